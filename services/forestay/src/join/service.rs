@@ -306,6 +306,14 @@ impl Cluster for ClusterService {
         Ok(Response::new(JoinNodeResponse { terms, kubelet_certificate, proxy_certificate }))
     }
 
+    async fn list_joined_nodes(
+        &self,
+        request: Request<api::ListJoinedNodesRequest>,
+    ) -> Result<Response<api::ListJoinedNodesResponse>, Status> {
+        require_administrator(&request)?;
+        Err(Status::unimplemented("this master does not record joined nodes"))
+    }
+
     async fn join_master(&self, request: Request<JoinMasterRequest>) -> Result<Response<JoinMasterResponse>, Status> {
         let client = self.admin_client()?;
         self.check_token(&client, &request.into_inner().token.unwrap_or_default(), MachineKind::Master).await?;

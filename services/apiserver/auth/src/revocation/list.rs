@@ -102,7 +102,8 @@ impl Revocation {
             || (certificate.issued <= self.revoked && !self.exceptions.contains(&certificate.serial))
     }
 
-    pub(super) fn except(&mut self, certificate: &Certificate) {
+    /// Exempts a certificate from this revocation, whatever its date.
+    pub fn except(&mut self, certificate: &Certificate) {
         if self.exceptions.len() >= EXCEPTIONS_MAX {
             self.exceptions.remove(0);
         }
@@ -143,6 +144,13 @@ impl Certificate {
         let nodes = subject.organizations.iter().filter_map(|group| group.strip_prefix(NODE_GROUP)).map(Name::of_node);
         let names = nodes.chain([Name::User(subject.common_name.clone()), Name::Serial(serial.clone())]).collect();
         Self { serial, issued: certificate.validity().map_or(i64::MIN, |time| time.issued.as_second()), names }
+    }
+
+    /// Ignores revocations by serial number, which leave the holder's other certificates valid.
+    #[must_use]
+    pub fn by_user_only(mut self) -> Self {
+        self.names.retain(|name| matches!(name, Name::User(_)));
+        self
     }
 }
 

@@ -282,13 +282,12 @@ fn leaf(subject: &Subject, lifetime: Duration, now: Timestamp) -> Result<Certifi
 /// The file cannot be written.
 pub fn write_private(path: &Path, text: &str) -> Result<(), Error> {
     let partial = path.with_extension("partial");
+    // An existing file may be a link, or belong to another user. If it cannot be removed, the exclusive open fails.
+    let _ = fs::remove_file(&partial);
     let written = OpenOptions::new()
         .write(true)
-        .create(true)
-        .truncate(true)
+        .create_new(true)
         .mode(0o600)
-        // Root writes here too, and a sandboxed master can leave a link.
-        .custom_flags(libc::O_NOFOLLOW)
         .open(&partial)
         .and_then(|mut opened| opened.write_all(text.as_bytes()).and_then(|()| opened.sync_all()))
         .and_then(|()| fs::rename(&partial, path));
@@ -396,6 +395,17 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = |name| folder.path().join(name);
         std::os::unix::fs::symlink(path("other"), path("key.partial")).unwrap();
-        assert!(write_private(&path("key"), "text").is_err() && !path("other").exists());
+        write_private(&path("key"), "text").unwrap();
+        assert!(!path("other").exists() && !path("key").is_symlink());
+    }
+
+    #[test]
+    fn write_private_does_not_reuse_an_existing_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name);
+        fs::write(path("other"), "").unwrap();
+        fs::hard_link(path("other"), path("key.partial")).unwrap();
+        write_private(&path("key"), "text").unwrap();
+        assert_eq!([path("key"), path("other")].map(|file| fs::read_to_string(file).unwrap()), ["text", ""]);
     }
 }

@@ -22,7 +22,7 @@ use proto::forestay::{
     api::v1::{history_server::HistoryServer, objects_server::ObjectsServer, transactions_server::TransactionsServer},
     node::v1::{
         images_server::ImagesServer, network_server::NetworkServer, node_server::NodeServer,
-        volumes_server::VolumesServer,
+        volume_directories_server::VolumeDirectoriesServer, volumes_server::VolumesServer,
     },
 };
 use tonic::service::Routes;
@@ -43,6 +43,8 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
         .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let images = ImagesServer::new(images::ImagesService::new(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
     let volumes = VolumesServer::new(volumes::VolumesService(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
+    let volume_directories = VolumeDirectoriesServer::new(volumes::VolumesService(api.clone()))
+        .max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
     let network =
         NetworkServer::new(network::NetworkService::new(api.clone())).max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
     let history = HistoryServer::new(history::HistoryService(api.clone()))
@@ -57,8 +59,13 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
     health.set_serving::<NodeServer<node::NodeService>>().await;
     health.set_serving::<ImagesServer<images::ImagesService>>().await;
     health.set_serving::<NetworkServer<network::NetworkService>>().await;
-    let routes =
-        routes.add_service(objects).add_service(node).add_service(images).add_service(volumes).add_service(network);
+    let routes = routes
+        .add_service(objects)
+        .add_service(node)
+        .add_service(images)
+        .add_service(volumes)
+        .add_service(volume_directories)
+        .add_service(network);
     routes.add_service(health_service).add_service(process_runtime::reflection::Reflection::new(proto::DESCRIPTORS))
 }
 

@@ -94,6 +94,12 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
         "node.v1.Images/Remove" => {
             one(|_, sent| Ok(of_node(Verb::Delete, "proxy", decode::<node::RemoveImageRequest>(sent)?.node)))
         }
+        "node.v1.VolumeDirectories/List" => {
+            one(|_, sent| Ok(of_node(Verb::Get, "proxy", decode::<node::ListVolumeDirectoriesRequest>(sent)?.node)))
+        }
+        "node.v1.VolumeDirectories/Purge" => {
+            one(|_, sent| Ok(of_node(Verb::Delete, "proxy", decode::<node::PurgeVolumeDirectoryRequest>(sent)?.node)))
+        }
         "node.v1.Volumes/Export" => {
             one(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::ExportVolumeRequest>(sent)?.node)))
         }

@@ -1,4 +1,4 @@
-//! `forestay.node.v1.Volumes` for the whole cluster: forwards each call to the kubelet of the node that it names.
+//! `forestay.node.v1.Volumes` and `VolumeDirectories` for the whole cluster: forwards each call to the kubelet of the node that it names.
 
 use std::sync::Arc;
 
@@ -10,7 +10,10 @@ use apiserver_request::{
 };
 use apiserver_verbs::Api;
 use futures::StreamExt;
-use proto::forestay::node::{v1 as wire, v1::volumes_client::VolumesClient};
+use proto::forestay::node::{
+    v1 as wire,
+    v1::{volume_directories_client::VolumeDirectoriesClient, volumes_client::VolumesClient},
+};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
 use super::{node::until_end, response::status};
@@ -22,13 +25,17 @@ type RpcResult<T> = std::result::Result<Response<T>, Status>;
 impl VolumesService {
     /// Connects to the kubelet of a node. Reading needs `create` on `nodes/proxy` too: monitoring often has `get`.
     async fn kubelet(&self, state: &RequestState, node: &str) -> Result<VolumesClient<Channel>> {
+        self.channel(state, Verb::Create, node).await.map(VolumesClient::new)
+    }
+
+    async fn channel(&self, state: &RequestState, verb: Verb, node: &str) -> Result<Channel> {
         if node.is_empty() {
             return Err(StatusError::bad_request("node is required: the name of a node"));
         }
         let resource = self.0.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
         let target = Target { resource, namespace: "", name: node, subresource: "proxy" };
-        self.0.authorize(state, Verb::Create, &target).await?;
-        self.0.kubelet_channel(node).await.map(VolumesClient::new)
+        self.0.authorize(state, verb, &target).await?;
+        self.0.kubelet_channel(node).await
     }
 }
 
@@ -53,5 +60,28 @@ impl wire::volumes_server::Volumes for VolumesService {
         let mut kubelet = self.kubelet(&state, &first.node).await.map_err(status)?;
         let requests = futures::stream::iter([first]).chain(until_end(requests, self.0.shutdown.clone()));
         kubelet.import(requests).await
+    }
+}
+
+#[tonic::async_trait]
+impl wire::volume_directories_server::VolumeDirectories for VolumesService {
+    async fn list(
+        &self,
+        request: Request<wire::ListVolumeDirectoriesRequest>,
+    ) -> RpcResult<wire::ListVolumeDirectoriesResponse> {
+        let state = RequestState::of_extensions(request.extensions());
+        let request = request.into_inner();
+        let channel = self.channel(&state, Verb::Get, &request.node).await.map_err(status)?;
+        VolumeDirectoriesClient::new(channel).list(request).await
+    }
+
+    async fn purge(
+        &self,
+        request: Request<wire::PurgeVolumeDirectoryRequest>,
+    ) -> RpcResult<wire::PurgeVolumeDirectoryResponse> {
+        let state = RequestState::of_extensions(request.extensions());
+        let request = request.into_inner();
+        let channel = self.channel(&state, Verb::Delete, &request.node).await.map_err(status)?;
+        VolumeDirectoriesClient::new(channel).purge(request).await
     }
 }

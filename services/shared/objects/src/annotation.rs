@@ -62,6 +62,8 @@ pub const BETA_STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 pub const VOLUME_FOLDERS: &str = "forestay.dev/volumes";
 /// Of a claim and its built-in volume: the deleted volume of a claim of the same name, whose files it begins with.
 pub const RESTORE_VOLUME: &str = "forestay.dev/restore-volume";
+/// On a built-in volume: the target node of an unfinished `forestay restore --to-node`.
+pub const RESTORING_TO_NODE: &str = "forestay.dev/restoring-to-node";
 
 // History
 /// On a Namespace that an undo creates: the uid of the deleted namespace that it restores.

@@ -46,7 +46,18 @@ pub const STORAGE: &str = "storage";
 pub mod local {
     use std::path::{Path, PathBuf};
 
-    use proto::{Kind, k8s::core::v1::PersistentVolume};
+    use proto::{
+        Kind,
+        k8s::core::v1::{
+            LocalVolumeSource, Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
+            VolumeNodeAffinity,
+        },
+    };
+
+    use crate::label::HOSTNAME;
+
+    /// How much of a claim's name is part of its directory's name, which is limited to 255 bytes.
+    const CLAIM_NAME_BYTES_MAX: usize = 100;
 
     /// The built-in provisioner.
     pub const PROVISIONER: &str = "forestay.dev/local-folder";
@@ -73,6 +84,47 @@ pub mod local {
         let source = volume.spec.as_ref()?.persistent_volume_source.as_ref()?.local.as_ref()?;
         let name = Path::new(&source.path).file_name()?;
         Some(folders.join(name))
+    }
+
+    /// The name of the volume's directory.
+    pub fn directory(volume: &PersistentVolume) -> Option<&str> {
+        let source = volume.spec.as_ref()?.persistent_volume_source.as_ref()?.local.as_ref()?;
+        Path::new(&source.path).file_name()?.to_str()
+    }
+
+    /// The name that the provisioner gives to the directory of a new volume.
+    pub fn directory_name(namespace: &str, claim: &str, volume: &str) -> String {
+        let claim: String = claim.chars().take(CLAIM_NAME_BYTES_MAX).collect();
+        format!("{namespace}_{claim}_{volume}")
+    }
+
+    /// The namespace and the possibly truncated claim name in a [`directory_name`].
+    pub fn claim_of_directory(directory: &str) -> Option<(&str, &str)> {
+        let (namespace, rest) = directory.split_once('_')?;
+        Some((namespace, rest.split_once('_')?.0))
+    }
+
+    /// Points the volume at the directory `path` on `node`.
+    pub fn set_location(volume: &mut PersistentVolume, node: &Node, path: String) {
+        let node = node.meta();
+        let on_node = NodeSelectorRequirement {
+            key: HOSTNAME.to_owned(),
+            operator: "In".to_owned(),
+            values: vec![node.labels.get(HOSTNAME).unwrap_or(&node.name).clone()],
+        };
+        let term = NodeSelectorTerm { match_expressions: vec![on_node], match_fields: Vec::new() };
+        volume.meta_mut().labels.insert(NODE.to_owned(), node.name.clone());
+        let spec = volume.spec.get_or_insert_default();
+        spec.node_affinity =
+            Some(VolumeNodeAffinity { required: Some(NodeSelector { node_selector_terms: vec![term] }) });
+        spec.persistent_volume_source.get_or_insert_default().local = Some(LocalVolumeSource { path, fs_type: None });
+    }
+
+    /// [`set_location`] for a directory that already has files. The kubelet never creates an empty one in its place.
+    pub fn set_existing_location(volume: &mut PersistentVolume, node: &Node, path: String) {
+        set_location(volume, node, path);
+        crate::meta::add_finalizer(volume.meta_mut(), FOLDER);
+        volume.meta_mut().annotations.remove(crate::annotation::RESTORE_VOLUME);
     }
 }
 

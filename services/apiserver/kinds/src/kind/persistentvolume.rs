@@ -6,7 +6,7 @@ use objects::{
     label, phase,
     pod::defaults::round_up,
     validate,
-    volume::{CLASS_ANNOTATION, FILESYSTEM, STORAGE},
+    volume::{CLASS_ANNOTATION, FILESYSTEM, STORAGE, local},
 };
 use prost::Message;
 use proto::{
@@ -100,7 +100,14 @@ impl Strategy for PersistentVolumes {
         // An earlier version may have stored it without defaults.
         let mut old = old.clone();
         set_defaults(self, &mut old);
+        let is_built_in = |volume: &PersistentVolume| local::node(volume).and(local::directory(volume)).is_some();
+        let may_move = is_built_in(new) && is_built_in(&old);
         let (new, mut old) = (new.spec.clone().unwrap_or_default(), old.spec.unwrap_or_default());
+        // A built-in volume moves to another directory or node in one write, so that its claim is never unbound.
+        if may_move {
+            old.persistent_volume_source.clone_from(&new.persistent_volume_source);
+            old.node_affinity = None;
+        }
         let stored = old.persistent_volume_source.as_mut().and_then(|source| source.csi.as_mut());
         if let Some((stored, sent)) = stored.zip(csi(&new))
             && stored.controller_expand_secret_ref.is_none()

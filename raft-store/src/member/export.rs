@@ -26,6 +26,8 @@ pub struct Export {
     pub revision: i64,
     /// The last entry of the log.
     pub applied: Option<LogId>,
+    /// Whether the cluster has a witness as of that entry.
+    pub has_witness: bool,
     file: SnapshotFileWriter,
     /// The directory that contains the files.
     _copy: Arc<TempDir>,
@@ -54,10 +56,12 @@ impl Export {
             state.flush()?;
             state.checkpoint(&path).map(|()| (path, position))
         })?;
+        let membership = position.membership.as_ref().and_then(|stored| stored.membership.as_ref());
+        let has_witness = membership.is_some_and(|members| members.peers.values().any(consensus::witness::is_witness));
         let Position { cluster_id, applied, revision, .. } = position;
         let header = ArchiveHeader { cluster_id, applied, revision, ..ArchiveHeader::default() };
         let file = SnapshotFileWriter::of(Checkpoint::Files(Arc::new(TempDir { path })), header)?;
-        Ok(Export { revision, applied, file, _copy: copy })
+        Ok(Export { revision, applied, has_witness, file, _copy: copy })
     }
 
     /// Writes the snapshot file, as [`super::Restore`] reads it.

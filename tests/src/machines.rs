@@ -9,6 +9,7 @@
 
 pub mod cluster;
 pub mod containerd;
+mod power;
 pub mod stock_kubelet;
 
 use std::{

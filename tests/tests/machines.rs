@@ -13,6 +13,7 @@ mod many_machines {
     mod load_balancers;
     mod migration;
     mod nat;
+    mod released;
     mod stock_kubelet;
     mod upgrades;
     mod ways;

@@ -28,7 +28,10 @@ use tonic::{Code, Status, transport::Channel};
 /// The commits of the releases, which name their folders.
 const RELEASE_0_1: &str = "386a39a";
 const RELEASE_0_2: &str = "076877c";
-/// Those of 0.2 that have pods.
+const RELEASE_0_3: &str = "a0c5696f";
+/// The flags with which 0.3 ran, and a retention that keeps its history records.
+const FLAGS_0_3: [&str; 3] = ["--secrets-encryption", "--history-secret-values", "--history-retention=87600h"];
+/// Those of 0.2 and 0.3 that have pods.
 const WORKLOADS: [(&str, &str); 3] =
     [("shop", "deployment/web"), ("shop", "statefulset/db"), ("default", "daemonset/agent")];
 
@@ -107,7 +110,8 @@ impl Cluster {
 
     /// Starts the cluster, and checks that it has all objects of the release.
     async fn start(&self) -> (Process, Client) {
-        let process = Process::forestay(&arguments(self.role, &self.settings, &FAKE_NODE), &self.log());
+        let flags = [&FAKE_NODE[..], if self.release == RELEASE_0_3 { &FLAGS_0_3 } else { &[] }].concat();
+        let process = Process::forestay(&arguments(self.role, &self.settings, &flags), &self.log());
         let client = eventually("the API answers", || async {
             // The kubeconfig that the release left names another port until this build has written its own.
             let config = Config::from_kubeconfig(self.settings.directories().admin_kubeconfig()).ok()?;
@@ -128,11 +132,15 @@ impl Cluster {
 
     /// Runs `stay` as administrator, for the JSON that it prints.
     fn stay(&self, words: &[&str]) -> Value {
+        serde_json::from_str(&self.stay_text(&[words, &["--output=json"]].concat())).unwrap()
+    }
+
+    fn stay_text(&self, words: &[&str]) -> String {
         let mut stay = Command::new(binary("stay"));
         stay.env("KUBECONFIG", self.settings.directories().admin_kubeconfig());
-        let output = stay.args(words).arg("--output=json").output().unwrap();
+        let output = stay.args(words).output().unwrap();
         assert!(output.status.success(), "stay {words:?}: {}", String::from_utf8_lossy(&output.stderr));
-        serde_json::from_slice(&output.stdout).unwrap()
+        String::from_utf8(output.stdout).unwrap()
     }
 
     /// The objects of these kinds, separated by commas, that are not being deleted.
@@ -174,14 +182,46 @@ impl Cluster {
         self.stop(process);
     }
 
-    /// Checks all that 0.2 stored, on the first start of this build and on later ones.
+    /// Checks all that the release stored, on the first start of this build and on later ones.
     async fn check_is_whole(&self) {
         let (process, client) = self.start().await;
         self.check_contents();
         self.check_signing_key(&client).await;
         self.check_workloads_keep_their_pods(1).await;
+        if self.release == RELEASE_0_3 {
+            self.check_settings();
+            self.check_history(&client).await;
+        }
         self.stop(process);
         self.check_continues().await;
+    }
+
+    /// All shared settings still exist, and the one that was set keeps its value.
+    fn check_settings(&self) {
+        let mut forestay = Command::new(binary("forestay"));
+        let output = forestay.arg("settings").args(arguments("list", &self.settings, &[])).output().unwrap();
+        let table = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let row = |name: &str| table.lines().find(|row| row.split(' ').next() == Some(name));
+        for name in lines(&tests::package().join("compatibility").join(self.release).join("settings.txt")) {
+            assert!(row(&name).is_some(), "the setting {name} is missing:\n{table}");
+        }
+        assert!(row("eviction-seconds").unwrap().ends_with(" 200"), "{table}");
+    }
+
+    /// The records of an update, a Secret's update, a deletion and an atomic apply can be read and undone.
+    async fn check_history(&self, client: &Client) {
+        let history = |object| self.stay_text(&["history", "-n", "shop", object]);
+        let settings = history("configmap/settings");
+        assert!(settings.contains("blue") && settings.contains("red"), "{settings}");
+        for object in ["configmap/settings", "secret/password", "configmap/gone"] {
+            self.stay_text(&["undo", "-n", "shop", "--yes", object]);
+        }
+        assert!(client.get::<ConfigMap>("shop", "settings").await.unwrap().data.values().any(|value| value == "blue"));
+        assert!(client.get::<Secret>("shop", "password").await.unwrap().data.values().any(|value| value == b"first"));
+        client.get::<ConfigMap>("shop", "gone").await.unwrap();
+        let atomic_apply = history("configmap/pair-a");
+        let plan = self.stay_text(&["undo", "-n", "shop", "--dry-run", atomic_apply.split(' ').next().unwrap()]);
+        assert!(plan.contains("pair-a") && plan.contains("pair-b"), "{plan}");
     }
 
     /// Specs, data and managedFields are as the release served them.
@@ -196,9 +236,12 @@ impl Cluster {
 
     /// A token that the release signed holds, and others can still verify it.
     async fn check_signing_key(&self, client: &Client) {
-        const KEY_ID: &str = "T_5VWF_Z7-HAcl522iM3xxO2j6CDha7WU6z8Cy2DI9g";
+        let key_id = match self.release {
+            RELEASE_0_2 => "T_5VWF_Z7-HAcl522iM3xxO2j6CDha7WU6z8Cy2DI9g",
+            _ => "5zZaaUkpwpQKjBQgwWPEHLoRhvVb25zTYqFTH1gXT1M",
+        };
         let keys = client.get_json("/openid/v1/jwks").await.unwrap();
-        assert!(keys["keys"].as_array().unwrap().iter().any(|key| key["kid"] == KEY_ID), "{keys}");
+        assert!(keys["keys"].as_array().unwrap().iter().any(|key| key["kid"] == key_id), "{keys}");
 
         let secret: Secret = client.get("shop", "till").await.unwrap();
         let token = std::str::from_utf8(&secret.data["token"]).unwrap();
@@ -298,6 +341,16 @@ async fn a_backup_of_0_2_is_restored_with_its_objects_pods_and_tokens() {
     Cluster::of_backup(RELEASE_0_2).check_is_whole().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_0_3_keeps_its_objects_pods_settings_and_history() {
+    Cluster::of_data_directory(RELEASE_0_3).check_is_whole().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_of_0_3_is_restored_with_its_objects_pods_settings_and_history() {
+    Cluster::of_backup(RELEASE_0_3).check_is_whole().await;
+}
+
 /// 0.2 gave templates the defaults of Pods.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_manifests_of_0_2_replace_no_pod() {
@@ -324,8 +377,12 @@ async fn defaults_of_0_2_go_with_what_they_were_derived_from() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn resources_verbs_and_routes_of_0_2_are_served() {
-    let listed = |name: &str| lines(&tests::package().join("compatibility").join(RELEASE_0_2).join(name));
+async fn resources_verbs_and_routes_of_the_releases_are_served() {
+    let listed = |name: &str| {
+        [RELEASE_0_2, RELEASE_0_3]
+            .map(|release| lines(&tests::package().join("compatibility").join(release).join(name)))
+            .concat()
+    };
     let cluster = Cluster::of_data_directory(RELEASE_0_2);
     let (process, client) = cluster.start().await;
     for line in listed("resources.txt") {
@@ -443,6 +500,26 @@ async fn a_snapshot_of_the_release_is_restored_with_its_keys_history_and_lease()
         .unwrap();
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
     check_store_continues(folder.path()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_of_0_3_keeps_its_users_and_permissions() {
+    let directory = tempfile::tempdir().unwrap();
+    unpack(RELEASE_0_3, "store-data-dir.tar.gz", directory.path());
+    let url = format!("http://127.0.0.1:{}", free_port());
+    let data = format!("--data-dir={}", directory.path().join("store").display());
+    let flags = ["--name=n1".to_owned(), data, format!("--listen-client-urls={url}")];
+    let _store = Process::start(&binary("raft-store"), &flags, &directory.path().join("log"));
+    let get = |user: &str, key: &str| {
+        let output = Command::new("etcdctl").args(["--endpoints", &url, "--user", user, "get", key]).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    eventually("the user reads its key", || async {
+        get("app:app-password", "app/key").starts_with("app/key\nvalue\n").then_some(())
+    })
+    .await;
+    assert!(get("app:app-password", "other/key").contains("permission denied"));
+    assert!(get("app:wrong", "app/key").contains("authentication failed"));
 }
 
 /// `FORESTAY_LOG` has no flag, so the tests of flags do not cover it.

@@ -102,10 +102,21 @@ fn refused(command: &clap::Command) -> impl Iterator<Item = String> {
 
 /// The texts of the releases, by program.
 pub mod released {
-    pub const FORESTAY: &[&str] = &[include_str!("../386a39a/forestay.json"), include_str!("../076877c/forestay.json")];
-    pub const RAFT_STORE: &[&str] =
-        &[include_str!("../386a39a/raft-store.json"), include_str!("../076877c/raft-store.json")];
-    pub const STAY: &[&str] = &[include_str!("../386a39a/stay.json"), include_str!("../076877c/stay.json")];
+    pub const FORESTAY: &[&str] = &[
+        include_str!("../386a39a/forestay.json"),
+        include_str!("../076877c/forestay.json"),
+        include_str!("../a0c5696f/forestay.json"),
+    ];
+    pub const RAFT_STORE: &[&str] = &[
+        include_str!("../386a39a/raft-store.json"),
+        include_str!("../076877c/raft-store.json"),
+        include_str!("../a0c5696f/raft-store.json"),
+    ];
+    pub const STAY: &[&str] = &[
+        include_str!("../386a39a/stay.json"),
+        include_str!("../076877c/stay.json"),
+        include_str!("../a0c5696f/stay.json"),
+    ];
 }
 
 /// JSON with a line for each argument.

@@ -10,7 +10,11 @@ use prost_types::{
 };
 
 /// What the releases had.
-const RELEASED: &str = concat!(include_str!("../386a39a/messages.txt"), include_str!("../076877c/messages.txt"));
+const RELEASED: &str = concat!(
+    include_str!("../386a39a/messages.txt"),
+    include_str!("../076877c/messages.txt"),
+    include_str!("../a0c5696f/messages.txt")
+);
 
 /// What stands in the packages, by what others know it by: a number where they see numbers, else a name.
 type Contract = BTreeMap<String, String>;

@@ -6,6 +6,7 @@ mod many_machines {
     mod addresses;
     mod backups;
     mod crashes;
+    mod disasters;
     mod ip_families;
     mod k3s;
     mod keys;

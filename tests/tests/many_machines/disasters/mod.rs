@@ -1,0 +1,97 @@
+//! A model-based test of procedures and faults in combination. See "Disasters" in docs/testing.md.
+
+mod advice;
+mod application;
+mod checks;
+mod cluster;
+mod ledger;
+mod procedures;
+mod scenario;
+mod site;
+
+use std::{env, panic::catch_unwind, path::PathBuf};
+
+use tests::{cluster::binary, machines::in_testbed};
+
+use self::{
+    cluster::Cluster,
+    scenario::{Cut, Layout, RestoreMethod, Scenario, Step},
+    site::{FIRST_MASTER, Site},
+};
+
+fn run(scenario: &Scenario) {
+    println!("# {scenario:?}");
+    in_testbed(async |testbed| {
+        let mut site = Site::new(testbed);
+        let older = env::var_os("FORESTAY_OLDER").map(PathBuf::from);
+        if let Some(older) = &older {
+            site.binaries = older.with_file_name("");
+        }
+        tokio::spawn(application::write_continuously(site.application.clone()));
+        let mut cluster = Cluster::install(site, scenario).await;
+        cluster.heal().await;
+        cluster.back_up(Cut::Never).await;
+        if older.is_some() {
+            upgrade_to_this_build(&mut cluster).await;
+        }
+        for step in &scenario.steps {
+            cluster.perform(*step).await;
+        }
+    });
+}
+
+async fn upgrade_to_this_build(cluster: &mut Cluster<'_>) {
+    let identities = "stay get pv,pvc,pods,nodes -A -o jsonpath='{..uid} {..containerID}'";
+    let (before, build) = (cluster.site.run(FIRST_MASTER, identities), binary("forestay"));
+    cluster.site.run(
+        FIRST_MASTER,
+        &format!("stay upgrade {build:?} --sha256 $(sha256sum <{build:?} | cut -c-64) --min-ready 2s"),
+    );
+    cluster.site.binaries = build.with_file_name("");
+    cluster.heal().await;
+    assert_eq!(cluster.site.run(FIRST_MASTER, identities), before, "the upgrade replaced an object or a container");
+}
+
+fn run_seeds(seeds: impl Iterator<Item = u64>) {
+    let fails = |seed: &u64| {
+        println!("# DISASTER_SEEDS={seed}");
+        catch_unwind(|| run(&Scenario::from_seed(*seed))).is_err()
+    };
+    let failed: Vec<u64> = seeds.filter(fails).collect();
+    assert!(failed.is_empty(), "these seeds failed; DISASTER_SEEDS=N repeats one: {failed:?}");
+}
+
+#[test]
+fn seeded_scenarios_lose_no_records() {
+    let seeds = env::var("DISASTER_SEEDS").unwrap_or_else(|_| "1".to_owned());
+    let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
+    let parse = |seed: &str| seed.parse::<u64>().expect("DISASTER_SEEDS is N or FIRST-LAST");
+    run_seeds(parse(first)..=parse(last));
+}
+
+#[test]
+fn recovery_keeps_the_volumes_of_old_masters() {
+    let steps = vec![Step::LoseMajority(Cut::Never)];
+    run(&Scenario { layout: Layout::ThreeMasters, has_short_retention: false, steps });
+}
+
+#[test]
+fn retention_keeps_the_last_copy_of_a_lost_volume() {
+    run(&Scenario {
+        layout: Layout::OneMaster,
+        has_short_retention: true,
+        steps: vec![Step::LoseNodeAndRecreateClaim],
+    });
+}
+
+#[test]
+fn restore_brings_back_the_files_of_a_deleted_claim() {
+    let steps = vec![Step::DeleteClaimAndRestore(RestoreMethod::AfterReset)];
+    run(&Scenario { layout: Layout::OneMaster, has_short_retention: false, steps });
+}
+
+#[test]
+fn interrupted_restore_does_not_start_an_empty_cluster() {
+    let steps = vec![Step::Restore(RestoreMethod::AfterReset, Cut::AfterWriting("cluster-flags"))];
+    run(&Scenario { layout: Layout::OneMaster, has_short_retention: false, steps });
+}

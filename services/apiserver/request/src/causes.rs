@@ -10,8 +10,15 @@ const CAUSES_MAX: usize = 1000;
 /// The validation errors of one object.
 #[derive(Debug, Default, PartialEq)]
 pub struct Causes {
-    errors: Vec<StatusCause>,
+    errors: Vec<Error>,
     warnings: Vec<String>,
+}
+
+#[derive(Debug, PartialEq)]
+struct Error {
+    cause: StatusCause,
+    /// See [`Causes::harmless`].
+    is_harmless: bool,
 }
 
 impl Causes {
@@ -105,11 +112,24 @@ impl Causes {
     pub fn extend(&mut self, causes: impl IntoIterator<Item = StatusCause>) {
         for cause in causes {
             if self.errors.len() < CAUSES_MAX {
-                self.errors.push(cause);
+                self.errors.push(Error { cause, is_harmless: false });
             } else if self.errors.len() == CAUSES_MAX {
-                self.errors.push(others());
+                self.errors.push(Error { cause: others(), is_harmless: false });
             }
         }
+    }
+
+    /// Runs a rule that version 0.2 did not have, and whose violation harms neither the node nor other pods. Its errors reject an
+    /// object like any others, but a pod can inherit them from a template that an older release stored.
+    pub fn harmless(&mut self, rule: impl FnOnce(&mut Self)) {
+        let before = self.errors.len();
+        rule(self);
+        self.errors.iter_mut().take(CAUSES_MAX).skip(before).for_each(|error| error.is_harmless = true);
+    }
+
+    /// Keeps the errors of [`Causes::harmless`] rules, and those whose field `is_harmless_field` selects.
+    pub fn retain_harmless(&mut self, is_harmless_field: impl Fn(&str) -> bool) {
+        self.errors.retain(|error| error.is_harmless || is_harmless_field(&error.cause.field));
     }
 
     pub fn is_empty(&self) -> bool {
@@ -117,25 +137,24 @@ impl Causes {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &StatusCause> {
-        self.errors.iter()
+        self.errors.iter().map(|error| &error.cause)
     }
 
     /// Keeps those that `is_kept` selects. It may change them.
     pub fn retain(&mut self, mut is_kept: impl FnMut(&mut StatusCause) -> bool) {
         let others = others();
-        self.errors.retain_mut(|cause| *cause == others || is_kept(cause));
+        self.errors.retain_mut(|Error { cause, .. }| *cause == others || is_kept(cause));
     }
 
     /// Keeps the first of those that are equal.
     pub fn drop_repeated(&mut self) {
         let mut seen = std::collections::BTreeSet::new();
-        self.errors.retain(|cause| seen.insert((cause.field.clone(), cause.message.clone())));
+        self.errors.retain(|Error { cause, .. }| seen.insert((cause.field.clone(), cause.message.clone())));
     }
 
     /// Drops those that are known. Those that were not kept may be new.
     pub fn forgive(&mut self, known: &Self) {
-        let others = others();
-        self.errors.retain(|cause| *cause == others || !known.errors.contains(cause));
+        self.retain(|cause| !known.iter().any(|known| known == cause));
     }
 
     /// For a mistake that does not make the object invalid.
@@ -148,12 +167,12 @@ impl Causes {
     }
 
     pub fn into_causes(self) -> Vec<StatusCause> {
-        self.errors
+        self.errors.into_iter().map(|error| error.cause).collect()
     }
 
     /// `field: message` lines, for tests.
     pub fn lines(&self) -> String {
-        self.errors.iter().map(|cause| format!("{}: {}\n", cause.field, cause.message)).collect()
+        self.iter().map(|cause| format!("{}: {}\n", cause.field, cause.message)).collect()
     }
 }
 

@@ -29,13 +29,17 @@ mod volume_restore;
 
 use apiserver_kinds::AnyObject;
 use proto::k8s::{
+    apps::v1::ControllerRevision,
     certificates::v1::{CertificateSigningRequest as Csr, ClusterTrustBundle, PodCertificateRequest},
     core::v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod},
     networking::v1::Ingress,
     scheduling::v1::PriorityClass,
 };
 
-use crate::rule::{Action, Attempt, Rule};
+use crate::{
+    inherited_mistakes,
+    rule::{Action, Attempt, Rule},
+};
 
 /// A [`Rule`] of its name, the writes that it applies to, and an `async fn`.
 macro_rules! rule {
@@ -105,6 +109,8 @@ pub const VALIDATING: &[Rule] = &[
     rule!("PodSecurity", any::<Namespace>, Validate(pod_security::validate_namespace)),
     rule!("PodSecurity", pod_security::applies, Validate(pod_security::validate)),
     rule!("DeviceAdminAccess", device_access::applies, Validate(device_access::validate)),
+    // This runs here so that no webhook can remove its annotation.
+    rule!("InvalidTemplate", created::<ControllerRevision>, Mutate(inherited_mistakes::mark_revision)),
 ];
 
 /// For a client's updates of a status, after the validation of their kind.

@@ -1,7 +1,8 @@
 //! ControllerRevisions: what a controller keeps of an object's earlier states. Only their number may change.
 
 use apiserver_request::Causes;
-use proto::k8s::apps::v1::ControllerRevision;
+use objects::annotation::INVALID_TEMPLATE;
+use proto::{Kind, k8s::apps::v1::ControllerRevision};
 
 use crate::Strategy;
 
@@ -9,6 +10,13 @@ pub(super) struct ControllerRevisions;
 
 impl Strategy for ControllerRevisions {
     type Object = ControllerRevision;
+
+    fn prepare_update(&self, new: &mut ControllerRevision, old: &ControllerRevision) {
+        // Without the annotation, the revision would pass for one that an older release stored.
+        if let Some(value) = old.meta().annotations.get(INVALID_TEMPLATE) {
+            new.meta_mut().annotations.insert(INVALID_TEMPLATE.to_owned(), value.clone());
+        }
+    }
 
     fn validate(&self, revision: &ControllerRevision, causes: &mut Causes) {
         match revision.data.as_ref().map_or(&[][..], |data| &data.raw) {

@@ -21,7 +21,6 @@ use apiserver_kinds::{
 };
 use apiserver_request::{
     Causes, StoredObject, Target, WriteOptions, WriteResult,
-    notes::Notes,
     state::RequestState,
     status_error::{Result, StatusError},
     verbs::Verb,
@@ -192,7 +191,7 @@ impl Api {
             notes.warn_all(strategy.prepare_create(&mut *object, now));
 
             // 5. Validation.
-            self.validate_new(registered, &*object, notes).await?;
+            self.validate_new(attempt.state, registered, &*object).await?;
             notes.warn_all(strategy.warnings(&*object, None));
 
             // 6. Validating admission: built-in rules.
@@ -204,13 +203,18 @@ impl Api {
         })
     }
 
-    async fn validate_new(&self, registered: &RegisteredResource, object: &dyn AnyObject, notes: &Notes) -> Result<()> {
+    async fn validate_new(
+        &self,
+        state: &RequestState,
+        registered: &RegisteredResource,
+        object: &dyn AnyObject,
+    ) -> Result<()> {
         let mut causes = Causes::default();
         meta::validate(registered.info, object.meta(), |name| registered.strategy.validate_name(name), &mut causes);
         registered.strategy.validate(object, &mut causes);
-        notes.warn_all(causes.take_warnings());
+        state.notes.warn_all(causes.take_warnings());
         if !causes.is_empty() {
-            self.admission.cluster.forgive_inherited(registered, object, &mut causes).await?;
+            self.admission.cluster.forgive_inherited(state, registered, object, &mut causes).await?;
         }
         if causes.is_empty() {
             return Ok(());

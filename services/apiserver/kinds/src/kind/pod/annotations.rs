@@ -37,18 +37,20 @@ pub(super) fn validate(annotations: &Annotations, spec: &PodSpec, field: &str, c
         if key == CONFIG_MIRROR && spec.node_name.is_empty() {
             causes.invalid(at_key(), value, "must set spec.nodeName if mirror pod annotation is set");
         } else if key == annotation::POD_DELETION_COST && !is_cost(value) {
-            causes.invalid(at_key(), value, "must be a 32bit integer");
+            causes.harmless(|causes| causes.invalid(at_key(), value, "must be a 32bit integer"));
         } else if key == TOLERATIONS && !value.is_empty() {
-            validate_tolerations(value, field, causes);
+            causes.harmless(|causes| validate_tolerations(value, field, causes));
         } else if key == SECCOMP_OF_POD || key.starts_with(SECCOMP) {
             match seccomp_of(value) {
                 Some((_, path)) => validate_descending(path.unwrap_or_default(), &format!("{field}.{key}"), causes),
-                None => causes.invalid(format!("{field}.{key}"), value, "must be a valid seccomp profile"),
+                None => causes.harmless(|causes| {
+                    causes.invalid(format!("{field}.{key}"), value, "must be a valid seccomp profile")
+                }),
             }
         } else if let Some(container) = key.strip_prefix(APP_ARMOR) {
             let names = || members(spec, "").iter().map(|member| member.container.name.clone()).collect();
             if !containers.get_or_insert_with(names).contains(container) {
-                causes.invalid(at_key(), container, "container not found");
+                causes.harmless(|causes| causes.invalid(at_key(), container, "container not found"));
             }
             if !value.is_empty() && app_armor_of(value).is_none() {
                 causes.invalid(at_key(), value, format!("invalid AppArmor profile name: {value:?}"));
@@ -92,7 +94,7 @@ pub(super) fn validate_profiles_agree(annotations: &Annotations, spec: &PodSpec,
         let Some((annotation, profile)) = annotations.get(&key).zip(profile) else { continue };
         let set = (profile.r#type.as_str(), profile.localhost_profile.as_deref());
         let field = format!("{field}.securityContext.seccompProfile");
-        compare("seccomp", seccomp_of(annotation).unwrap_or_default(), set, &field, causes);
+        causes.harmless(|causes| compare("seccomp", seccomp_of(annotation).unwrap_or_default(), set, &field, causes));
     }
     for Member { field, container, .. } in members.iter().filter(|_| !is_windows(spec)) {
         let annotation = annotations.get(&format!("{APP_ARMOR}{}", container.name));

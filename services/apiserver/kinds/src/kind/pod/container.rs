@@ -186,7 +186,7 @@ fn validate_host_ports(containers: &[Container], field: &str, causes: &mut Cause
         for (at, port) in container.ports.iter().enumerate().filter(|(_, port)| port.host_port != 0) {
             if !seen.insert((&port.protocol, &port.host_ip, port.host_port)) {
                 let taken = format!("{}/{}/{}", port.protocol, port.host_ip, port.host_port);
-                causes.duplicate(format!("{field}[{index}].ports[{at}].hostPort"), &taken);
+                causes.harmless(|causes| causes.duplicate(format!("{field}[{index}].ports[{at}].hostPort"), &taken));
             }
         }
     }

@@ -35,7 +35,7 @@ pub(super) fn validate(spec: &PodSpec, field: &str, causes: &mut Causes) {
     validate_searches(&config.searches, &format!("{field}.searches"), causes);
     for (index, option) in config.options.iter().enumerate() {
         if option.name.is_empty() {
-            causes.required(format!("{field}.options[{index}]"), "must not be empty");
+            causes.harmless(|causes| causes.required(format!("{field}.options[{index}]"), "must not be empty"));
         }
         for (name, text) in [("name", option.name.as_str()), ("value", option.value())] {
             if text.contains(['\n', '\r']) {

@@ -108,10 +108,12 @@ pub(super) fn validate_field(reference: &ObjectFieldSelector, supported: &[&str]
     let subscripted = path.strip_suffix("']").and_then(|path| path.split_once("['"));
     let problem = match subscripted.filter(|(map, _)| !map.is_empty()) {
         _ if api_version != "v1" => format!("unsupported pod version: {api_version}"),
-        Some(("metadata.labels", key)) => return causes.invalid_each(field, key, validate::qualified_name(key)),
+        Some(("metadata.labels", key)) => {
+            return causes.harmless(|causes| causes.invalid_each(field, key, validate::qualified_name(key)));
+        }
         Some(("metadata.annotations", key)) => {
             let key = key.to_lowercase();
-            return causes.invalid_each(field, &key, validate::qualified_name(&key));
+            return causes.harmless(|causes| causes.invalid_each(field, &key, validate::qualified_name(&key)));
         }
         Some(_) => format!("field label does not support subscript: {path}"),
         None if supported.contains(&path) => return,
@@ -144,7 +146,7 @@ pub(super) fn validate_resource(reference: &ResourceFieldSelector, is_volume: bo
     if !divisors.contains(&divisor.to_string().as_str()) {
         let detail =
             format!("only divisor's values {} are supported with the {kind} resource", divisors.join(separator));
-        causes.invalid(format!("{field}.divisor"), resource, detail);
+        causes.harmless(|causes| causes.invalid(format!("{field}.divisor"), resource, detail));
     }
 }
 

@@ -32,13 +32,17 @@ fn validate_mounts(container: &Container, volumes: &Volumes<'_>, field: &str, ca
             causes.invalid(at("mountPath"), mount_path, "must be unique");
         }
         if device_names.contains(name) {
-            causes.invalid(at("name"), name, "must not already exist in volumeDevices");
+            causes.harmless(|causes| causes.invalid(at("name"), name, "must not already exist in volumeDevices"));
         }
         if device_paths.contains(mount_path) {
-            causes.invalid(at("mountPath"), mount_path, "must not already exist as a path in volumeDevices");
+            causes.harmless(|causes| {
+                causes.invalid(at("mountPath"), mount_path, "must not already exist as a path in volumeDevices")
+            });
         }
         if !sub_path.is_empty() && !sub_path_expr.is_empty() {
-            causes.invalid(at("subPathExpr"), sub_path_expr, "subPathExpr and subPath are mutually exclusive");
+            causes.harmless(|causes| {
+                causes.invalid(at("subPathExpr"), sub_path_expr, "subPathExpr and subPath are mutually exclusive")
+            });
         }
         // The paths of the following have no index, as in Kubernetes.
         for (name, path) in [("subPath", sub_path), ("subPathExpr", sub_path_expr)] {
@@ -50,7 +54,9 @@ fn validate_mounts(container: &Container, volumes: &Volumes<'_>, field: &str, ca
             validate_propagation(mode, is_privileged, &format!("{field}.mountPropagation"), causes);
         }
         if let Some(mode) = mount.recursive_read_only.as_deref().filter(|mode| *mode != "Disabled") {
-            validate_recursive_read_only(mount, mode, &format!("{field}.recursiveReadOnly"), causes);
+            causes.harmless(|causes| {
+                validate_recursive_read_only(mount, mode, &format!("{field}.recursiveReadOnly"), causes)
+            });
         }
     }
 }
@@ -94,7 +100,7 @@ fn validate_devices(container: &Container, volumes: &Volumes<'_>, field: &str, c
             }
         }
         if mount_names.contains(name) {
-            causes.invalid(&at_name, name, "must not already exist in volumeMounts");
+            causes.harmless(|causes| causes.invalid(&at_name, name, "must not already exist in volumeMounts"));
         }
         let (path, at_path) = (&device.device_path, format!("{field}[{index}].devicePath"));
         if path.split('/').any(|step| step == "..") {
@@ -103,7 +109,8 @@ fn validate_devices(container: &Container, volumes: &Volumes<'_>, field: &str, c
             causes.invalid(&at_path, path, "must be unique");
         }
         if mount_paths.contains(path) {
-            causes.invalid(&at_path, path, "must not already exist as a path in volumeMounts");
+            causes
+                .harmless(|causes| causes.invalid(&at_path, path, "must not already exist as a path in volumeMounts"));
         }
     }
 }

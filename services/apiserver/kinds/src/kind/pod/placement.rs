@@ -80,9 +80,13 @@ fn validate_node_term(term: &NodeSelectorTerm, is_required: bool, field: &str, c
     for (index, requirement) in term.match_expressions.iter().enumerate() {
         let field = format!("{field}.matchExpressions[{index}]");
         validate_node_operator(requirement, &field, causes);
-        causes.invalid_each(format!("{field}.key"), &requirement.key, validate::qualified_name(&requirement.key));
+        causes.harmless(|causes| {
+            causes.invalid_each(format!("{field}.key"), &requirement.key, validate::qualified_name(&requirement.key))
+        });
         for (at, value) in requirement.values.iter().enumerate().filter(|_| is_required) {
-            causes.invalid_each(format!("{field}.values[{at}]"), value, validate::label_value(value));
+            causes.harmless(|causes| {
+                causes.invalid_each(format!("{field}.values[{at}]"), value, validate::label_value(value))
+            });
         }
     }
     for (index, NodeSelectorRequirement { key, operator, values }) in term.match_fields.iter().enumerate() {
@@ -98,7 +102,9 @@ fn validate_node_term(term: &NodeSelectorTerm, is_required: bool, field: &str, c
             continue;
         }
         for (at, name) in values.iter().enumerate() {
-            causes.invalid_each(format!("{field}.values[{at}]"), name, validate::dns_subdomain(name));
+            causes.harmless(|causes| {
+                causes.invalid_each(format!("{field}.values[{at}]"), name, validate::dns_subdomain(name))
+            });
         }
     }
 }

@@ -87,10 +87,10 @@ fn validate_probe(probe: &Probe, is_readiness: bool, field: &str, causes: &mut C
     if let Some(seconds) = probe.termination_grace_period_seconds {
         let field = format!("{field}.terminationGracePeriodSeconds");
         if seconds <= 0 {
-            causes.invalid_number(&field, seconds, "must be greater than 0");
+            causes.harmless(|causes| causes.invalid_number(&field, seconds, "must be greater than 0"));
         }
         if is_readiness {
-            causes.invalid_number(&field, seconds, "must not be set for readinessProbes");
+            causes.harmless(|causes| causes.invalid_number(&field, seconds, "must not be set for readinessProbes"));
         }
     }
     if !is_readiness && probe.success_threshold != 1 {
@@ -112,7 +112,7 @@ fn validate_actions(actions: [Option<Action<'_>>; 4], grace_seconds: Option<i64>
         Action::Sleep { seconds } => {
             if let Some(grace) = grace_seconds.filter(|grace| !(0..=*grace).contains(&seconds)) {
                 let detail = format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
-                causes.invalid_number(at, seconds, detail);
+                causes.harmless(|causes| causes.invalid_number(at, seconds, detail));
             }
         }
     }

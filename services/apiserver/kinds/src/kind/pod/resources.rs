@@ -107,7 +107,9 @@ pub(super) fn validate_pod_level(spec: &PodSpec, field: &str, causes: &mut Cause
         let given = Resources::of(given);
         for name in needed.above(&given) {
             let detail = format!("must be greater than or equal to aggregate container {list} of {}", needed.get(name));
-            causes.invalid(format!("{field}.{list}[{name}]"), &given.get(name).to_string(), detail);
+            causes.harmless(|causes| {
+                causes.invalid(format!("{field}.{list}[{name}]"), &given.get(name).to_string(), detail)
+            });
         }
     }
     let of_pod = Resources::of(&whole.limits);
@@ -116,7 +118,7 @@ pub(super) fn validate_pod_level(spec: &PodSpec, field: &str, causes: &mut Cause
         for name in limits.above(&of_pod) {
             let detail = format!("must be less than or equal to pod limits of {}", of_pod.get(name));
             let field = format!("{field}.containers[{index}][{name}].limits");
-            causes.invalid(field, &limits.get(name).to_string(), detail);
+            causes.harmless(|causes| causes.invalid(field, &limits.get(name).to_string(), detail));
         }
     }
 }
@@ -166,11 +168,12 @@ fn validate_amounts(own: &ResourceRequirements, level: Level, field: &str, cause
             }
             _ => continue,
         };
-        causes.invalid(format!("{field}.requests"), &request.string, detail);
+        let report = |causes: &mut Causes| causes.invalid(format!("{field}.requests"), &request.string, detail);
+        if is_exact || matches!(level, Level::Pod) { causes.harmless(report) } else { report(causes) }
     }
     let names = || own.limits.keys().chain(own.requests.keys());
     if names().any(|name| name.starts_with(HUGE_PAGES)) && !names().any(|name| COMPUTE.contains(&name.as_str())) {
-        causes.forbidden(field, "HugePages require cpu or memory");
+        causes.harmless(|causes| causes.forbidden(field, "HugePages require cpu or memory"));
     }
 }
 
@@ -184,13 +187,15 @@ fn validate_name(name: &str, level: Level, field: &str, causes: &mut Causes) {
     }
     match level {
         Level::Pod if problems.is_empty() && !is_of_pods => {
-            causes.not_supported(field, name, &["cpu", HUGE_PAGES, "memory"]);
+            causes.harmless(|causes| causes.not_supported(field, name, &["cpu", HUGE_PAGES, "memory"]));
         }
         Level::Container if !name.contains('/') && !is_of_containers => {
             problems.push("must be a standard resource for containers".to_owned());
         }
         Level::Container if !is_native(name) && !is_extended(name) => {
-            problems.push("doesn't follow extended resource name standard".to_owned());
+            causes.invalid_each(field, name, problems);
+            return causes
+                .harmless(|causes| causes.invalid(field, name, "doesn't follow extended resource name standard"));
         }
         Level::Pod | Level::Container => {}
     }
@@ -206,12 +211,14 @@ fn validate_amount(name: &str, text: &Quantity, field: &str, causes: &mut Causes
         causes.invalid(field, &text.string, "must be greater than or equal to 0");
     }
     if is_fraction(text) && is_extended(name) {
-        causes.invalid(field, &text.string, "must be an integer");
+        causes.harmless(|causes| causes.invalid(field, &text.string, "must be an integer"));
     }
     if let Some(size) = name.strip_prefix(HUGE_PAGES) {
         let size = Quantity { string: size.to_owned() };
         if size.value() <= 0 || is_fraction(&size) || amount.value() % size.value() != 0 {
-            causes.invalid(field, &text.string, format!("{text} is not positive integer multiple of {name}"));
+            causes.harmless(|causes| {
+                causes.invalid(field, &text.string, format!("{text} is not positive integer multiple of {name}"))
+            });
         }
     }
 }

@@ -50,13 +50,18 @@ pub(super) fn validate(spec: &PodSpec, members: &[Member<'_>], field: &str, caus
 
 fn validate_escalation(context: &SecurityContext, field: &str, causes: &mut Causes) {
     let is_admin = context.capabilities.iter().flat_map(|it| &it.add).any(|name| name == "CAP_SYS_ADMIN");
-    for (other, is_set) in
-        [("`privileged` to true", context.privileged()), ("`capabilities.Add` CAP_SYS_ADMIN", is_admin)]
-    {
-        if is_set && context.allow_privilege_escalation == Some(false) {
-            let detail = format!("cannot set `allowPrivilegeEscalation` to false and {other}");
-            causes.inconsistent(format!("{field}.securityContext"), detail);
-        }
+    if context.allow_privilege_escalation != Some(false) {
+        return;
+    }
+    let report = |other: &str, causes: &mut Causes| {
+        let detail = format!("cannot set `allowPrivilegeEscalation` to false and {other}");
+        causes.inconsistent(format!("{field}.securityContext"), detail);
+    };
+    if context.privileged() {
+        report("`privileged` to true", causes);
+    }
+    if is_admin {
+        causes.harmless(|causes| report("`capabilities.Add` CAP_SYS_ADMIN", causes));
     }
 }
 

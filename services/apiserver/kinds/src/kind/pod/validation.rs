@@ -105,7 +105,7 @@ fn validate_volumes_of_pod(spec: &PodSpec, pod: &str, causes: &mut Causes) {
             let claim = format!("{pod}-{}", volume.name);
             for problem in validate::dns_subdomain(&claim) {
                 let detail = format!("PVC name {claim:?}: {problem}");
-                causes.invalid(format!("spec.volumes[{index}].name"), &volume.name, detail);
+                causes.harmless(|causes| causes.invalid(format!("spec.volumes[{index}].name"), &volume.name, detail));
             }
         }
     }
@@ -124,7 +124,13 @@ fn validate_claims_in_volumes(spec: &PodSpec, pod: &str, causes: &mut Causes) {
             && own_claims.contains(&claim.claim_name)
         {
             let detail = "must not reference a PVC that gets created for an ephemeral volume";
-            causes.invalid(format!("spec.volumes[{index}].persistentVolumeClaim.claimName"), &claim.claim_name, detail);
+            causes.harmless(|causes| {
+                causes.invalid(
+                    format!("spec.volumes[{index}].persistentVolumeClaim.claimName"),
+                    &claim.claim_name,
+                    detail,
+                )
+            });
         }
         for (at, projection) in source.projected.iter().flat_map(|projected| &projected.sources).enumerate() {
             if projection.service_account_token.is_some() && spec.service_account_name.is_empty() {

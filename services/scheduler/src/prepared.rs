@@ -92,31 +92,36 @@ impl Prepared {
     }
 
     /// Why a pod like this one fitted no node, if nothing has changed since.
-    pub fn failure(&self, pod: &PodRequirements) -> Option<&FitError> {
-        known(&self.failure, self.state, pod).filter(|_| !self.has_devices)
+    pub fn failure(&self, cache: &ClusterCache, pod: &PodRequirements) -> Option<&FitError> {
+        self.current(self.failure.as_ref()).filter(|_| self.shares_failures(cache, pod))
     }
 
     /// Why evictions would not have helped it.
-    pub fn no_victims(&self, pod: &PodRequirements) -> Option<&FitError> {
-        known(&self.no_victims, self.state, pod).filter(|_| !self.has_devices)
+    pub fn no_victims(&self, cache: &ClusterCache, pod: &PodRequirements) -> Option<&FitError> {
+        self.current(self.no_victims.as_ref()).filter(|_| self.shares_failures(cache, pod))
     }
 
-    pub fn set_failure(&mut self, error: &FitError) {
-        self.failure = Some((self.state, error.clone()));
+    pub fn set_failure(&mut self, cache: &ClusterCache, pod: &PodRequirements, error: &FitError) {
+        if self.shares_failures(cache, pod) {
+            self.failure = Some((self.state, error.clone()));
+        }
     }
 
-    pub fn set_no_victims(&mut self, error: &FitError) {
-        self.no_victims = Some((self.state, error.clone()));
+    pub fn set_no_victims(&mut self, cache: &ClusterCache, pod: &PodRequirements, error: &FitError) {
+        if self.shares_failures(cache, pod) {
+            self.no_victims = Some((self.state, error.clone()));
+        }
     }
-}
 
-/// Volumes and devices of claims change apart from the rest, and each pod has its own.
-fn known<'a>(
-    found: &'a Option<(ClusterState, FitError)>,
-    state: ClusterState,
-    pod: &PodRequirements,
-) -> Option<&'a FitError> {
-    found.as_ref().filter(|(at, _)| *at == state && !pod.has_claims()).map(|(_, error)| error)
+    /// Whether the pod's failure depends only on its template and on [`ClusterState`]. Claims, devices and a nomination are
+    /// further inputs, so a pod with any of them neither reads nor writes cached failures.
+    fn shares_failures(&self, cache: &ClusterCache, pod: &PodRequirements) -> bool {
+        !pod.has_claims() && !self.has_devices && cache.nominations.node_of(&pod.key).is_none()
+    }
+
+    fn current<'a>(&self, cached: Option<&'a (ClusterState, FitError)>) -> Option<&'a FitError> {
+        cached.filter(|(state, _)| *state == self.state).map(|(_, error)| error)
+    }
 }
 
 /// Addresses of template and profile.

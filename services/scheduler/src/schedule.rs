@@ -87,9 +87,9 @@ pub fn schedule(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample)
     let mut prepared = cache.prepare(pod);
     let decision = decide(cache, pod, sample, &mut prepared);
     if let Decision::Unschedulable(error) = &decision
-        && prepared.failure(pod).is_none()
+        && prepared.failure(cache, pod).is_none()
     {
-        prepared.set_failure(error);
+        prepared.set_failure(cache, pod, error);
     }
     cache.keep(pod, prepared);
     decision
@@ -97,7 +97,7 @@ pub fn schedule(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample)
 
 fn decide(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample, prepared: &mut Prepared) -> Decision {
     let nominated = cache.nominations.node_of(&pod.key).and_then(|name| cache.node(name));
-    if let Some(error) = prepared.failure(pod).filter(|_| nominated.is_none()) {
+    if let Some(error) = prepared.failure(cache, pod) {
         return Decision::Unschedulable(error.clone());
     }
     let (state, nodes) = (CycleState::with(cache, pod, prepared.counts.clone()), cache.nodes());

@@ -70,17 +70,13 @@ pub fn plan(
     // The place that is kept for a pod is free for it, but for no other: what it finds there serves only itself.
     let nominated = cache.nominations.node_of(&pod.key).and_then(|name| cache.node(name));
     nominated.into_iter().for_each(|node| prepared.candidates.forget(node.at));
-    let preemption = match prepared.no_victims(pod).filter(|_| nominated.is_none()) {
+    let preemption = match prepared.no_victims(cache, pod) {
         Some(error) => Preemption::NotHelpful(error.clone()),
         None => search(cache, pod, &mut prepared, error, budgets, offset),
     };
-    match nominated {
-        Some(node) => prepared.candidates.forget(node.at),
-        None => {
-            if let Preemption::NotHelpful(error) = &preemption {
-                prepared.set_no_victims(error);
-            }
-        }
+    nominated.into_iter().for_each(|node| prepared.candidates.forget(node.at));
+    if let Preemption::NotHelpful(error) = &preemption {
+        prepared.set_no_victims(cache, pod, error);
     }
     cache.keep(pod, prepared);
     preemption

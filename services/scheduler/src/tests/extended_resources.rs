@@ -19,16 +19,16 @@ use crate::{
     testing::{PodBuilder, cache, decide, manifest, node, pod},
 };
 
-const GPU: &str = "example.com/gpu";
+pub(super) const GPU: &str = "example.com/gpu";
 
-fn add_class(cache: &mut ClusterCache, name: &str, year: u32) {
+pub(super) fn add_class(cache: &mut ClusterCache, name: &str, year: u32) {
     let text = format!(
         "{{metadata: {{name: {name}, creationTimestamp: '{year}-01-01T00:00:00Z'}}, spec: {{extendedResourceName: {GPU}}}}}"
     );
     cache.observe_device_class(name, manifest::<DeviceClass>(&text).pop().map(Arc::new));
 }
 
-fn add_devices(cache: &mut ClusterCache, node: &str, count: usize) {
+pub(super) fn add_devices(cache: &mut ClusterCache, node: &str, count: usize) {
     let devices: Vec<String> = (0..count).map(|at| format!("{{name: gpu-{at}}}")).collect();
     let pool = format!("{{name: {node}, generation: 1, resourceSliceCount: 1}}");
     let text = format!("spec: {{driver: d, nodeName: {node}, pool: {pool}, devices: [{}]}}", devices.join(", "));

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Few templates, so that what is kept for one of them is used again.
-fn template(at: usize, name: &str) -> PodBuilder {
+pub(super) fn template(at: usize, name: &str) -> PodBuilder {
     let small = || pod(name).requests(&[("cpu", "300m")]);
     let anyway =
         TopologySpreadConstraint { when_unsatisfiable: "ScheduleAnyway".to_owned(), ..spread("rack", 1, "app=web") };
@@ -38,10 +38,10 @@ fn template(at: usize, name: &str) -> PodBuilder {
     }
 }
 
-const TEMPLATES: usize = 11;
+pub(super) const TEMPLATES: usize = 11;
 
 #[derive(Clone, Debug)]
-enum Step {
+pub(super) enum Step {
     Schedule { name: u8, template: usize, start: usize },
     RemovePod(u8),
     TerminatePod(u8),
@@ -53,7 +53,7 @@ enum Step {
 }
 
 prop_compose! {
-    fn any_node()(name in 0..6u8, cpu in 1..5i64, zone in prop::option::weighted(0.9, 0..3u8), rack in 0..3u8,
+    pub(super) fn any_node()(name in 0..6u8, cpu in 1..5i64, zone in prop::option::weighted(0.9, 0..3u8), rack in 0..3u8,
                   tainted in prop::bool::weighted(0.1)) -> NodeBuilder {
         let cpu = cpu.to_string();
         let mut node = node(&format!("n{name}")).allocatable(&[("cpu", &cpu), ("memory", "8Gi"), ("pods", "9")]);
@@ -64,7 +64,7 @@ prop_compose! {
     }
 }
 
-fn any_step() -> impl Strategy<Value = Step> {
+pub(super) fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         20 => (0..25u8, 0..TEMPLATES, 0..6usize).prop_map(|(name, template, start)| Step::Schedule { name, template, start }),
         4 => (0..25u8).prop_map(Step::RemovePod),
@@ -78,8 +78,8 @@ fn any_step() -> impl Strategy<Value = Step> {
 }
 
 #[derive(Default)]
-struct Cluster {
-    cache: ClusterCache,
+pub(super) struct Cluster {
+    pub cache: ClusterCache,
     nodes: BTreeMap<String, Node>,
     pods: BTreeMap<String, (Pod, String)>,
     nominated: Vec<(PodRequirements, String)>,
@@ -110,7 +110,7 @@ impl Cluster {
         }
     }
 
-    fn apply(&mut self, step: Step) {
+    pub fn apply(&mut self, step: Step) {
         match step {
             Step::Schedule { name, template: at, start } => {
                 let name = format!("p{name}");

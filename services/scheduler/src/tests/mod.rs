@@ -1,5 +1,6 @@
 //! Tests of the rules between pods, and of all rules together against a reference.
 
+mod cached_decisions;
 mod explain;
 mod extended_resources;
 mod incremental;

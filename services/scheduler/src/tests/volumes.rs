@@ -37,7 +37,7 @@ fn user(name: &str, claim: &str) -> PodBuilder {
 }
 
 /// A claim, bound to a volume of the driver with the same name.
-fn bind(cache: &mut ClusterCache, name: &str, labels: &[(&str, &str)]) {
+pub(super) fn bind(cache: &mut ClusterCache, name: &str, labels: &[(&str, &str)]) {
     let source = CsiPersistentVolumeSource {
         driver: DRIVER.to_owned(),
         volume_handle: name.to_owned(),
@@ -56,7 +56,7 @@ fn bind(cache: &mut ClusterCache, name: &str, labels: &[(&str, &str)]) {
     cache.volumes.observe_claim(claim_key("default", name), Some(Arc::new(claim)));
 }
 
-fn limit(cache: &mut ClusterCache, node: &str, count: i32) -> bool {
+pub(super) fn limit(cache: &mut ClusterCache, node: &str, count: i32) -> bool {
     let allocatable = Some(VolumeNodeResources { count: Some(count) });
     let driver = CsiNodeDriver { name: DRIVER.to_owned(), allocatable, ..CsiNodeDriver::default() };
     let csi_node = CsiNode { spec: Some(CsiNodeSpec { drivers: vec![driver] }), ..CsiNode::default() };

@@ -248,6 +248,18 @@ fn the_programs_of_kubernetes_are_not_replaced() {
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
 }
 
+#[test]
+fn envtest_store_listens_only_on_loopback() {
+    let directory = tempfile::tempdir().unwrap();
+    assert!(write_assets(directory.path()).status.success());
+    for host in ["0.0.0.0", "[::]"] {
+        // With this data directory it cannot start serving, even if the check is missing.
+        let flags = ["--data-dir=/dev/null/data".to_owned(), format!("--listen-client-urls=http://{host}:0")];
+        let output = Command::new(directory.path().join("etcd")).args(flags).output().unwrap();
+        assert!(!output.status.success() && text(&output.stderr).contains("use a loopback address"), "{output:?}");
+    }
+}
+
 /// Follows `ControlPlane.Start` of controller-runtime.
 struct Envtest {
     folder: TempDir,

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use process_runtime::shutdown::Shutdown;
 use raft_store::{Engine, Member, Options};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, lookup_host};
 
 use crate::role::store_failed;
 
@@ -20,7 +20,7 @@ pub struct Flags {
     /// Directory of the data. For a temporary one of envtest they stay in memory
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: PathBuf,
-    /// Where to serve clients, as in http://127.0.0.1:2379
+    /// Where to serve clients: a loopback address, as in http://127.0.0.1:2379
     #[arg(long, value_name = "URL")]
     listen_client_urls: String,
     /// Has no effect: there is one member
@@ -48,7 +48,14 @@ pub async fn run(flags: Flags, shutdown: Shutdown) -> Result<()> {
     let Flags { data_dir, listen_client_urls: url, .. } = flags;
     let address = url.strip_prefix("http://").map(|address| address.trim_end_matches('/'));
     let address = address.with_context(|| format!("--listen-client-urls {url} must be one URL with http://"))?;
-    let listener = TcpListener::bind(address).await.with_context(|| format!("listen on --listen-client-urls {url}"))?;
+    let addresses: Vec<_> =
+        lookup_host(address).await.with_context(|| format!("resolve --listen-client-urls {url}"))?.collect();
+    ensure!(
+        addresses.iter().all(|address| address.ip().is_loopback()),
+        "--listen-client-urls {url} would allow access without authentication: use a loopback address such as 127.0.0.1"
+    );
+    let listener =
+        TcpListener::bind(&addresses[..]).await.with_context(|| format!("listen on --listen-client-urls {url}"))?;
     let is_temporary = data_dir.file_name().is_some_and(|name| name.to_string_lossy().starts_with(TEMPORARY));
     let options = if is_temporary { in_memory() } else { Options { engine: Engine::RocksDb, data_dir, ..in_memory() } };
     let member = Member::start(options).await.context("open the store")?;

@@ -21,6 +21,33 @@ def test_each_test_has_a_new_cluster(forestay_client: Client, _turn: int) -> Non
         assert by_environment.get(ConfigMap, "settings").metadata.name == "settings"
 
 
+SUITE_WITH_KUBERNETES = """
+import os
+import kubernetes
+
+kubernetes.config.load_kube_config()
+
+def nodes():
+    return len(kubernetes.client.CoreV1Api().list_node().items)
+
+def test_with_fixture(forestay_sandbox):
+    assert nodes() == 1
+    kubernetes.config.load_kube_config()
+    assert nodes() == 1
+    assert "KUBERNETES_SERVICE_HOST" not in os.environ
+
+def test_without_fixture():
+    assert nodes() == 2
+"""
+
+
+def test_fixture_redirects_imported_kubernetes_package(tmp_path: Path) -> None:
+    (tmp_path / "test_suite.py").write_text(SUITE_WITH_KUBERNETES)
+    with Sandbox(nodes=2) as real:
+        environment = {**os.environ, "KUBECONFIG": real.kubeconfig, "KUBERNETES_SERVICE_HOST": "127.0.0.1"}
+        subprocess.run([sys.executable, "-m", "pytest", "--quiet"], cwd=tmp_path, env=environment, timeout=120, check=True)
+
+
 def test_a_sandbox_has_its_nodes_and_leaves_nothing() -> None:
     with Sandbox(nodes=2) as sandbox, Client.from_kubeconfig(sandbox.kubeconfig) as client:
         assert [node.metadata.name for node in client.list(Node)] == ["node-1", "node-2"]

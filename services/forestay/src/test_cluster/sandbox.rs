@@ -122,6 +122,8 @@ pub async fn run(flags: SandboxFlags) -> Result<u8> {
             return Ok(0);
         };
         let mut command = Command::new(program);
+        // In a pod, many programs prefer the in-cluster configuration to KUBECONFIG.
+        command.env_remove("KUBERNETES_SERVICE_HOST").env_remove("KUBERNETES_SERVICE_PORT");
         let ended = wait_for(command.args(arguments).env("KUBECONFIG", &kubeconfig), &mut signals).await;
         ended.with_context(|| format!("run {}", program.display()))
     };

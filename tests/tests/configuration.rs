@@ -13,7 +13,7 @@ use proto::{
     Kind,
     k8s::{
         coordination::v1::Lease,
-        core::v1::{ConfigMap, Event, Node},
+        core::v1::{ConfigMap, Event, Node, Secret},
         meta::v1::DeleteOptions,
     },
 };
@@ -234,6 +234,7 @@ async fn manifests_are_kept_applied_by_masters_that_do_not_fight() {
     until_event(&client, "deleted.yaml:4").await;
     until_event(&client, "secret.yaml:1: Secret s").await;
     assert!(!m1.stay(&["get", "events", "-A"]).0.contains("not-base64") && !m1.log_text().contains("not-base64"));
+    client.get::<Secret>("kube-system", "forestay-manifests-key").await.unwrap();
     until_has("deleted.yaml:4", || m1.stay(&["doctor"]).0).await;
     assert!(widget().await.is_some() && client.get::<ConfigMap>("shop", "deleted").await.is_ok());
     assert_eq!((until_map(&client, "edited", "two").await, until_map(&client, "same", "one").await), (edited, same));

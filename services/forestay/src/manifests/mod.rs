@@ -1,6 +1,7 @@
 //! Keeps the manifests of `--manifests-dir` applied (docs/design/0027). It never deletes an object.
 
 mod applier;
+mod digest_key;
 mod folder;
 mod plan;
 
@@ -22,6 +23,7 @@ use tracing::warn;
 
 use self::{
     applier::Applier,
+    digest_key::{DigestKey, is_secret},
     folder::{Content, Listing},
     plan::Folder,
 };
@@ -46,6 +48,7 @@ struct Reconciler {
     client: Client,
     recorder: Recorder,
     applier: Applier,
+    digest_key: DigestKey,
     /// The files from which `content` was read.
     listing: Option<Listing>,
     content: Content,
@@ -90,9 +93,19 @@ async fn publish(records: &Records, folder: &Folder) -> Result<(), Status> {
     records.set(&format!("{FOLDERS}{}", records.own_id()), folder).await
 }
 
+/// Deletes the records of removed masters. Those of version 0.3 contain plain digests of Secrets.
+async fn delete_orphaned(records: &Records) -> Result<(), Status> {
+    let (published, masters) = (records.list::<Folder>(FOLDERS).await?, records.masters()?);
+    for id in published.keys().filter(|id| !masters.contains_key(*id)) {
+        records.set(&format!("{FOLDERS}{id}"), &Folder::default()).await?;
+    }
+    Ok(())
+}
+
 /// Returns if this master has no folder.
 async fn run(context: &ProcessContext, shutdown: &Shutdown) -> Result<()> {
     let Some(records) = context.store.clone().map(Records) else { return Ok(()) };
+    delete_orphaned(&records).await?;
     let Some(root) = context.settings.manifests_dir.clone() else {
         // It may have had one.
         return Ok(publish(&records, &Folder::default()).await?);
@@ -105,6 +118,7 @@ async fn run(context: &ProcessContext, shutdown: &Shutdown) -> Result<()> {
         recorder: Recorder::start(client.clone(), COMPONENT, &context.settings.node_name(), &tasks, shutdown.clone()),
         applier: Applier::new(client.clone()),
         client,
+        digest_key: DigestKey(rand::random()),
         listing: None,
         content: Content::default(),
         discovery: Backoff::new(INTERVAL, RETRY_MAX),
@@ -154,7 +168,11 @@ impl Reconciler {
         let resources = self.client.resources().await?;
         let mut folders = published(&self.records).await?;
         let own = self.records.masters()?.remove(&self.records.own_id()).unwrap_or_default();
-        let plan = plan::plan(&self.content, &resources, &folders, &own);
+        let had_secrets = folders.get(&own).is_some_and(|folder| folder.claims.keys().any(|key| is_secret(key)));
+        if had_secrets || self.content.manifests.iter().any(|manifest| manifest.kind == "Secret") {
+            self.digest_key.sync(&self.client).await?;
+        }
+        let plan = plan::plan(&self.content, &resources, &folders, &own, &self.digest_key);
         let reported = folders.remove(&own).unwrap_or_default().problems;
         let mut folder = Folder { path: self.root.display().to_string(), claims: plan.claims, problems: reported };
         // Before the objects change, or another master would take that for drift.

@@ -12,7 +12,10 @@ use api_client::{Target, target_of};
 use proto::schema::Resource;
 use serde::{Deserialize, Serialize};
 
-use super::folder::{Content, Manifest, OBJECTS_MAX};
+use super::{
+    digest_key::DigestKey,
+    folder::{Content, Manifest, OBJECTS_MAX},
+};
 
 /// What a master publishes about its folder.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -54,9 +57,14 @@ pub(super) fn plan<'content>(
     resources: &[Resource],
     folders: &BTreeMap<String, Folder>,
     own: &str,
+    digest_key: &DigestKey,
 ) -> Plan<'content> {
     let mut plan = Plan { problems: content.problems.clone(), ..Plan::default() };
-    let earlier = folders.get(own).map(|folder| folder.claims.clone()).unwrap_or_default();
+    let mut folders = folders.clone();
+    for (key, claim) in folders.values_mut().flat_map(|folder| &mut folder.claims) {
+        claim.digest = digest_key.protect(key, &claim.digest);
+    }
+    let mut earlier = folders.get(own).map(|folder| folder.claims.clone()).unwrap_or_default();
     let mut seen = BTreeSet::new();
     for manifest in &content.manifests {
         let Manifest { place, group, kind, name, digest, .. } = manifest;
@@ -69,6 +77,11 @@ pub(super) fn plan<'content>(
         if !seen.insert(key.clone()) {
             plan.problems.push(format!("{place}: {kind} {name} is in the folder twice, and only the first is applied"));
             continue;
+        }
+        let digest = &digest_key.protect(&key, digest);
+        // A new key is not an edit: an outdated file must not win because of it.
+        if let Some(claim) = earlier.get_mut(&key).filter(|claim| digest_key.is_foreign(&claim.digest)) {
+            claim.digest.clone_from(digest);
         }
         let others = folders.iter().filter(|(master, _)| *master != own);
         let rivals = others.filter_map(|(master, folder)| Some((master.as_str(), folder.claims.get(&key)?)));
@@ -129,10 +142,17 @@ mod tests {
     use super::*;
     use crate::manifests::folder::parse;
 
-    fn resources() -> [Resource; 2] {
-        [("ConfigMap", "configmaps", true), ("Namespace", "namespaces", false)].map(|(kind, plural, namespaced)| {
-            Resource { kind: kind.into(), plural: plural.into(), namespaced, ..Resource::default() }
-        })
+    const KEY: DigestKey = DigestKey([1; 32]);
+
+    fn resources() -> [Resource; 3] {
+        [("Secret", "secrets", true), ("ConfigMap", "configmaps", true), ("Namespace", "namespaces", false)].map(
+            |(kind, plural, namespaced)| Resource {
+                kind: kind.into(),
+                plural: plural.into(),
+                namespaced,
+                ..Resource::default()
+            },
+        )
     }
 
     fn content(text: &str) -> Content {
@@ -149,7 +169,7 @@ mod tests {
     /// Publishes a master's claim, and returns whether it applies its object.
     fn applies(folders: &mut BTreeMap<String, Folder>, master: &str, value: &str) -> bool {
         let content = content(&object("ConfigMap", value));
-        let Plan { claims, objects, .. } = plan(&content, &resources(), folders, master);
+        let Plan { claims, objects, .. } = plan(&content, &resources(), folders, master, &KEY);
         folders.insert(master.to_owned(), Folder { claims, ..Folder::default() });
         !objects.is_empty()
     }
@@ -185,7 +205,7 @@ mod tests {
     fn namespaces_come_first_and_no_object_twice() {
         let content =
             content(&["ConfigMap", "Widget", "ConfigMap", "Namespace"].map(|kind| object(kind, "v")).concat());
-        let plan = plan(&content, &resources(), &BTreeMap::new(), "m1");
+        let plan = plan(&content, &resources(), &BTreeMap::new(), "m1", &KEY);
         let keys: Vec<String> = plan.objects.iter().map(|(target, _)| key_of(target)).collect();
         assert_eq!(keys, ["/namespaces//a", "/configmaps/default/a"]);
         assert_eq!((plan.problems.len(), plan.unknown_kinds.len()), (1, 1));
@@ -205,5 +225,32 @@ mod tests {
         assert!(!applies(&mut folders, "replacement", "four"));
         folders.remove("m1");
         assert!(applies(&mut folders, "replacement", "four"));
+    }
+
+    #[test]
+    fn secret_digests_are_keyed_and_a_new_key_is_not_an_edit() {
+        const SECRET: &str = "/secrets/default/a";
+        let masters = [("m1", "old", 1), ("m2", "new", 2)]
+            .map(|(master, value, edition)| (master, content(&object("Secret", value)), edition));
+        // Version 0.3 published plain digests.
+        let (mut folders, mut digests) = (BTreeMap::new(), BTreeSet::new());
+        for (master, content, edition) in &masters {
+            let claim = Claim { digest: content.manifests[0].digest.clone(), edition: *edition, is_outdated: false };
+            digests.insert(claim.digest.clone());
+            folders.insert(
+                (*master).to_owned(),
+                Folder { claims: [(SECRET.to_owned(), claim)].into(), ..Folder::default() },
+            );
+        }
+        for key in [KEY, DigestKey([2; 32])] {
+            for (master, content, edition) in &masters {
+                let Plan { claims, objects, .. } = plan(content, &resources(), &folders, master, &key);
+                assert!(digests.insert(claims[SECRET].digest.rsplit(':').next().unwrap().to_owned()));
+                assert_eq!((claims[SECRET].edition, objects.is_empty()), (*edition, *master == "m1"));
+                folders.insert((*master).to_owned(), Folder { claims, ..Folder::default() });
+            }
+        }
+        let edited = content(&object("Secret", "edited"));
+        assert_eq!(plan(&edited, &resources(), &folders, "m1", &DigestKey([2; 32])).objects.len(), 1);
     }
 }

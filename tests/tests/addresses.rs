@@ -2,13 +2,13 @@
 
 use std::{fs, future::ready, net::Ipv4Addr};
 
-use api_client::{Client, Config, Selection};
+use api_client::{Client, Config, PatchKind, Selection};
 use process_runtime::{ports_and_paths::DATA_DIR, tls::PeerCertificate};
 use proto::{
     Kind,
     k8s::{
         coordination::v1::Lease,
-        core::v1::{ConfigMap, Endpoints, Node},
+        core::v1::{ConfigMap, Endpoints, Node, Service, ServicePort, ServiceSpec},
     },
 };
 use tests::{
@@ -378,5 +378,76 @@ fn a_master_holds_the_virtual_address_with_two_capabilities_and_says_when_it_lac
         bed.machine_mut("m1").stop("setpriv");
         start_with(bed, "-all,+net_admin,+net_raw");
         api_at(bed, VIRTUAL).await;
+    });
+}
+
+async fn create_load_balancer(client: &Client, port: i32, external_ips: Vec<String>) {
+    let ports = vec![ServicePort { port, ..ServicePort::default() }];
+    let spec = ServiceSpec { r#type: "LoadBalancer".into(), ports, external_ips, ..ServiceSpec::default() };
+    let mut service = Service { spec: Some(spec), ..Service::default() };
+    (service.meta_mut().namespace, service.meta_mut().name) = ("default".into(), format!("port-{port}"));
+    eventually("the Service is created", || async { client.create(&service).await.ok() }).await;
+}
+
+#[test]
+fn load_balancer_pool_skips_masters_and_witness() {
+    in_testbed(async |bed| {
+        bed.start(&[("m1", 1), ("m2", 1), ("pi", 1)]);
+        start(bed, "m1", "master --init --load-balancer-addresses=10.88.1.1-10.88.1.9");
+        let client = api_at(bed, "10.88.1.1").await;
+        create_load_balancer(&client, 80, Vec::new()).await;
+        let address = || async {
+            let service = client.get::<Service>("default", "port-80").await.ok()?;
+            model::load_balancer::addresses(&service).next().map(|address| address.to_string())
+        };
+        assert_eq!(eventually("the Service has an address", address).await, "10.88.1.2");
+
+        let (as_master, as_witness) = (join_line(bed, "master").await, join_line(bed, "witness").await);
+        start(bed, "m2", &as_master);
+        start(bed, "pi", &as_witness);
+        eventually("the Service moves to a free address", || async { address().await.filter(|it| it == "10.88.1.4") })
+            .await;
+    });
+}
+
+#[test]
+fn node_reaches_master_whose_address_services_have() {
+    in_testbed(async |bed| {
+        bed.start(&[("m1", 1), ("w1", 1)]);
+        start(bed, "m1", "master --init");
+        let client = api_at(bed, "10.88.1.1").await;
+        create_load_balancer(&client, 6443, vec!["10.88.1.1".into()]).await;
+        // Version 0.3 allocated such addresses. Without a pool, the Service keeps them.
+        create_load_balancer(&client, 80, Vec::new()).await;
+        let status = serde_json::json!({"status": {
+            "loadBalancer": {"ingress": [{"ip": "10.88.1.1"}, {"ip": "10.88.1.200"}]},
+            "conditions": [{
+                "type": model::load_balancer::ALLOCATED, "status": "True", "reason": "IPAllocated", "message": "",
+                "lastTransitionTime": "2026-01-01T00:00:00Z",
+            }],
+        }});
+        client
+            .patch::<Service>("default", "port-80", "status", PatchKind::Merge, status.to_string().as_bytes())
+            .await
+            .unwrap();
+
+        let line = join_line(bed, "node").await + " --runtime=fake --proxy-mode=nftables";
+        let words: Vec<&str> = line.split_whitespace().collect();
+        for is_locked_out in [false, true] {
+            if is_locked_out {
+                bed.machine_mut("w1").stop("forestay");
+                let stale = "flush chain ip forestay_announce guard; add rule ip forestay_announce guard ip daddr 10.88.1.1 reject";
+                bed.machine("w1").run("nft", &[stale]);
+            }
+            bed.machine_mut("w1").start(binary("forestay"), &words);
+            let node = bed.machine("w1");
+            eventually("the proxy has written its rules", || {
+                let rules = node.run("nft", &["list", "ruleset"]);
+                let has_filter = rules.lines().any(|rule| rule.contains("daddr != ") && rule.contains("10.88.1.200"));
+                ready((has_filter && rules.contains("10.96.0.1 ")).then_some(()))
+            })
+            .await;
+            node.run("timeout", &["10", "bash", "-c", ": </dev/tcp/10.88.1.1/6443"]);
+        }
     });
 }

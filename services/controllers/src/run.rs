@@ -1,6 +1,10 @@
 //! Starts the controllers, on one leader at a time.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::Context;
 use api_client::{Backoff, Client};
@@ -47,6 +51,8 @@ pub struct Options {
     pub node_prefix: u8,
     /// Services of type LoadBalancer get their addresses from these; empty: from another load balancer.
     pub load_balancer_addresses: Vec<AddressRange>,
+    /// The addresses of masters and of the witness in that pool. No Service gets one.
+    pub control_plane_addresses: Vec<IpAddr>,
     /// A node that does not renew its lease for this long is not ready.
     pub node_monitor_grace: Duration,
     /// Renewals that no watch shows.
@@ -77,6 +83,7 @@ impl Default for Options {
             pod_cidr: Ipv4Net::new_assert([10, 244, 0, 0].into(), 16).into(),
             node_prefix: 24,
             load_balancer_addresses: Vec::new(),
+            control_plane_addresses: Vec::new(),
             node_monitor_grace: Duration::from_secs(40),
             deferred_renewals: Arc::new(|_| None),
             eviction_after: Duration::from_secs(300),
@@ -193,7 +200,10 @@ fn start(
         .with_client(account("service-cidrs-controller")?, ServiceCidrs)
         .with_client(
             account("service-controller")?,
-            LoadBalancers { pool: options.load_balancer_addresses.as_slice().into() },
+            LoadBalancers {
+                pool: options.load_balancer_addresses.as_slice().into(),
+                control_plane: options.control_plane_addresses.clone(),
+            },
         )
         .with_client(account("persistent-volume-binder")?, Claims)
         .with_client(account("persistent-volume-binder")?, Volumes)

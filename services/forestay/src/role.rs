@@ -1,6 +1,12 @@
 //! The roles of the server: their ports, certificates and options, and how each is run.
 
-use std::{net::SocketAddr, ops::ControlFlow, path::Path, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    ops::ControlFlow,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
 use api_client::Client;
@@ -26,6 +32,7 @@ use tokio::{
 use tonic::{service::Routes, transport::Channel};
 
 use crate::{
+    addresses::control_plane,
     certificates::{Certificates, Holder},
     console_routes,
     diagnostics::DiagnosticsService,
@@ -327,15 +334,18 @@ impl ProcessContext {
                 }
             };
             let (moved, stop) = (self.settings.until_moved(), shutdown.child());
-            let outdated = select(Box::pin(rotated), Box::pin(moved));
-            if run_until(outdated, &stop, self.run_controllers(stop.clone())).await?.is_break() {
+            let reserved = control_plane::in_pool(self);
+            let moved = select(Box::pin(moved), Box::pin(control_plane::until_changed_in_pool(self, &reserved)));
+            let outdated = select(Box::pin(rotated), moved);
+            let running = self.run_controllers(reserved.iter().copied().collect(), stop.clone());
+            if run_until(outdated, &stop, running).await?.is_break() {
                 break;
             }
         }
         Ok(())
     }
 
-    async fn run_controllers(&self, shutdown: Shutdown) -> Result<()> {
+    async fn run_controllers(&self, control_plane_addresses: Vec<IpAddr>, shutdown: Shutdown) -> Result<()> {
         let settings = &self.settings;
         let heartbeats = self.heartbeats.clone();
         let options = controllers::Options {
@@ -343,6 +353,7 @@ impl ProcessContext {
             pod_cidr: settings.pod_cidr,
             node_prefix: settings.node_cidr_mask_size,
             load_balancer_addresses: settings.load_balancer_addresses.clone(),
+            control_plane_addresses,
             node_monitor_grace: Duration::from_secs(settings.node_grace_seconds),
             eviction_after: Duration::from_secs(settings.eviction_seconds),
             root_ca_pem: self.certificates().cluster_ca()?,
@@ -427,7 +438,9 @@ impl ProcessContext {
             ProxyChoice::Recording => proxy::Mode::Recording,
             ProxyChoice::None => return Ok(()),
         };
+        let (control_plane, following) = control_plane::follow(self).await;
         let options = proxy::Options {
+            control_plane,
             node_name: settings.node_name(),
             node_ip: Some(settings.source_address()),
             node_ip_changes: settings.address_changes(),
@@ -449,7 +462,10 @@ impl ProcessContext {
             api_proxy: self.pod_api_proxy,
             ..proxy::Options::default()
         };
-        proxy::run(options, self.client(&Role::Proxy)?, shutdown).await
+        tokio::select! {
+            ended = proxy::run(options, self.client(&Role::Proxy)?, shutdown) => ended,
+            never = following => match never {},
+        }
     }
 
     /// A client of the API server with the role's certificate.

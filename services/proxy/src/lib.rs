@@ -11,6 +11,7 @@
 
 mod announce;
 pub mod conntrack;
+mod control_plane;
 pub mod dataplane;
 pub mod diff;
 pub mod dns;

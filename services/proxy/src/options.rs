@@ -11,7 +11,7 @@ use ipnet::Ipv4Net;
 use objects::ip_family::Cidrs;
 use tokio::sync::watch;
 
-use crate::{dns, recording::Recording};
+use crate::{control_plane::ControlPlane, dns, recording::Recording};
 
 /// The proxy mode: how rules are applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,6 +72,8 @@ pub struct Options {
     /// The address where pods reach this node's API proxy. The `kubernetes` Service leads there, because its
     /// endpoints list a failed master for some seconds more.
     pub api_proxy: Option<SocketAddr>,
+    /// Endpoints whose traffic no Service may capture.
+    pub control_plane: ControlPlane,
     /// Whether to enforce NetworkPolicies.
     pub network_policies: bool,
 }
@@ -93,6 +95,7 @@ impl Default for Options {
             tls: None,
             dns: None,
             api_proxy: None,
+            control_plane: watch::Sender::default().subscribe(),
             network_policies: true,
         }
     }

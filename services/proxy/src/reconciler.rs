@@ -27,6 +27,7 @@ use tracing::{debug, info, warn};
 
 use crate::{
     conntrack,
+    control_plane::{self, ControlPlane, Reserved},
     dataplane::{Dataplane, Maintenance},
     diff::{Changes, MergedRules},
     dns,
@@ -55,6 +56,9 @@ pub struct Reconciler {
     pub dns_server: Option<dns::DnsServer>,
     /// The address of this node's API proxy for pods.
     pub api_proxy: Option<SocketAddr>,
+    pub control_plane: ControlPlane,
+    /// Derived from `control_plane`.
+    pub reserved: Reserved,
     pub rule_state: Arc<RwLock<RuleState>>,
     pub sync_status: watch::Sender<SyncStatus>,
     pub checks: watch::Sender<HealthChecks>,
@@ -121,6 +125,13 @@ impl Reconciler {
                     state = self.rebuild(RETRY_FIRST).await;
                     continue;
                 }
+                Ok(()) = self.control_plane.changed() => {
+                    let changes = self.recompute_all();
+                    if matches!(state, SyncState::InSync) {
+                        state = self.apply(&changes).await;
+                    }
+                    continue;
+                }
                 first = events.recv() => {
                     let Some(first) = first else { break };
                     tokio::time::sleep(COALESCE).await;
@@ -147,10 +158,16 @@ impl Reconciler {
         for slice in self.slices.list() {
             owners.extend(owner(&slice).map(|owner| (name_of(&*slice), owner)));
         }
+        self.recompute_all();
+    }
+
+    fn recompute_all(&mut self) -> Changes {
+        let (own, is_ipvs) = (control_plane::own_addresses(), self.dataplane.name() == "ipvs");
+        self.reserved = Reserved::new(&self.control_plane.borrow_and_update(), &own, is_ipvs);
         let mut services: BTreeSet<ServiceKey> =
             self.services.list().iter().map(|service| key_of(&**service)).collect();
         services.extend(self.dns_server.map(|_| dns::DnsServer::service()));
-        self.recompute(services);
+        self.recompute(services)
     }
 
     /// Recomputes the Services that the events affect.
@@ -202,6 +219,13 @@ impl Reconciler {
             let snapshot = Snapshot { node, zone, families: &families, service: &service, slices: &slices };
             (wanted, local) = (rules(&snapshot), local_endpoints(&snapshot));
         }
+        wanted.retain(|frontend, _| {
+            let is_reserved = self.reserved.contains(frontend);
+            if is_reserved {
+                warn!(service = %key, %frontend, "ignoring a Service address that would capture control plane traffic");
+            }
+            !is_reserved
+        });
         if let Some(dns_server) = &self.dns_server {
             dns_server.add_rules(key, &mut wanted);
         }

@@ -17,6 +17,7 @@ use tracing::{info, warn};
 
 use crate::{
     announce::{self, Announcer},
+    control_plane::{self, Reserved},
     dataplane::Dataplane,
     dns,
     dual_stack::DualStack,
@@ -45,6 +46,9 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
     }
     let host_network = HostNetwork::prepare(&options).await?;
     let dataplane = open_dataplane(&options).await?;
+    if let Some(host_network) = &host_network {
+        host_network.unblock_control_plane(&options).await?;
+    }
     let shutdown = shutdown.child();
     let tasks = Tasks::of(&shutdown);
     let own = Selection { fields: format!("metadata.name={}", options.node_name), ..Selection::default() };
@@ -101,6 +105,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
                 client,
                 node_name: options.node_name.clone(),
                 node_ip: options.node_ip_changes.clone().unwrap_or_else(|| watch::channel(node_ip).1),
+                control_plane: options.control_plane.clone(),
                 filter: match dataplane.name() {
                     "ipvs" => Some(announce::Rules::DropArpReplies),
                     "nftables" => Some(announce::Rules::RefuseOtherPorts),
@@ -123,6 +128,8 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             dataplane,
             dns_server,
             api_proxy: options.api_proxy,
+            control_plane: options.control_plane.clone(),
+            reserved: Reserved::default(),
             rule_state,
             sync_status,
             checks,
@@ -257,6 +264,15 @@ impl HostNetwork {
             routes.check_free(services).await?;
         }
         Ok(Some(Self(routes)))
+    }
+
+    /// Removes routes and filters of an earlier process that block a master. The caches cannot sync before that.
+    async fn unblock_control_plane(&self, options: &Options) -> anyhow::Result<()> {
+        announce::stop_rejecting().await;
+        let is_of_control_plane = |range: IpNet| {
+            range == IpNet::from(range.addr()) && control_plane::has_address(&options.control_plane, range.addr())
+        };
+        self.0.remove(|range| !is_of_control_plane(range)).await
     }
 
     /// Installs routes and settings once the node's address is known. False if shutdown came first.

@@ -227,3 +227,20 @@ async fn administrators_see_the_rules_in_force() {
     shutdown.trigger();
     running.await.unwrap().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn external_ip_is_ignored_while_it_is_a_control_plane_endpoint() {
+    let (client, api) = FakeApi::start().await;
+    let mut web = service("web", "10.96.0.10");
+    web.spec.as_mut().unwrap().external_ips = vec!["192.0.2.1".to_owned(), "192.0.2.2".to_owned()];
+    api.put(&web);
+    let (recording, shutdown) = (Recording::default(), Shutdown::new());
+    let (masters, control_plane) = tokio::sync::watch::channel(["192.0.2.1:80".parse().unwrap()].into());
+    let running = tokio::spawn(proxy::run(Options { control_plane, ..options(&recording) }, client, shutdown.clone()));
+    let frontends = |rules: &RuleSet| rules.keys().map(ToString::to_string).collect::<Vec<_>>();
+    recording.until(|rules| frontends(rules) == ["10.96.0.10:80 TCP", "192.0.2.2:80 TCP"]).await;
+    masters.send_replace(["192.0.2.2:80".parse().unwrap()].into());
+    recording.until(|rules| frontends(rules) == ["10.96.0.10:80 TCP", "192.0.2.1:80 TCP"]).await;
+    shutdown.trigger();
+    running.await.unwrap().unwrap();
+}

@@ -23,6 +23,7 @@ pub use self::pool::{AddressRange, Family};
 
 pub struct LoadBalancers {
     pub pool: Arc<[AddressRange]>,
+    pub control_plane: Vec<IpAddr>,
 }
 
 #[derive(Clone, Debug)]
@@ -30,8 +31,8 @@ pub struct Snapshot {
     pub pool: Arc<[AddressRange]>,
     /// All Services with an address from outside, or in need of one: what one gets depends on what the others have.
     pub services: Vec<Arc<Service>>,
-    /// The nodes by their own addresses, which no Service may get.
-    pub nodes: BTreeMap<IpAddr, String>,
+    /// The addresses of the cluster's machines, which no Service may get, each with a description of the machine.
+    pub machines: BTreeMap<IpAddr, String>,
     pub now: Timestamp,
 }
 
@@ -53,8 +54,11 @@ impl Controller for LoadBalancers {
             return None;
         }
         let nodes = caches.cache::<Node>().list();
-        let nodes = nodes.iter().flat_map(|node| addresses(node).map(|address| (address, node.meta().name.clone())));
-        Some(Snapshot { pool: self.pool.clone(), services, nodes: nodes.collect(), now })
+        let nodes = nodes
+            .iter()
+            .flat_map(|node| addresses(node).map(|address| (address, format!("node {}", node.meta().name))));
+        let control_plane = self.control_plane.iter().map(|address| (*address, "a master or witness".to_owned()));
+        Some(Snapshot { pool: self.pool.clone(), services, machines: control_plane.chain(nodes).collect(), now })
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {

@@ -141,8 +141,8 @@ impl<'a> Allocation<'a> {
                 "{address} is not in --load-balancer-addresses: choose one of {pool}, or add it there"
             ));
         }
-        if let Some(node) = self.snapshot.nodes.get(&address) {
-            return Err(format!("{address} is the address of node {node}: choose another one"));
+        if let Some(machine) = self.snapshot.machines.get(&address) {
+            return Err(format!("{address} is the address of {machine}: choose another one"));
         }
         let is_obstacle = |holder: &&&Service| !std::ptr::eq(**holder, service) && !may_share(holder, service);
         match self.holders.get(&address).into_iter().flatten().find(is_obstacle) {
@@ -178,8 +178,8 @@ impl<'a> Allocation<'a> {
         {
             return Ok(*shared);
         }
-        let (holders, nodes) = (&self.holders, &self.snapshot.nodes);
-        let is_free = |address: &IpAddr| !holders.contains_key(address) && !nodes.contains_key(address);
+        let (holders, machines) = (&self.holders, &self.snapshot.machines);
+        let is_free = |address: &IpAddr| !holders.contains_key(address) && !machines.contains_key(address);
         let free = self.rest.get_mut(&family).and_then(|rest| rest.find(is_free));
         free.ok_or_else(|| {
             let name = family.name();

@@ -48,7 +48,7 @@ fn pool(ranges: &str) -> Arc<[AddressRange]> {
 }
 
 fn snapshot(ranges: &str, fake_objects: &FakeObjects) -> Snapshot {
-    Snapshot { pool: pool(ranges), services: fake_objects.list(), nodes: BTreeMap::new(), now: now() }
+    Snapshot { pool: pool(ranges), services: fake_objects.list(), machines: BTreeMap::new(), now: now() }
 }
 
 /// What is written until all is settled, one plan after the other.
@@ -128,8 +128,8 @@ fn a_wished_address_is_given_if_it_is_free() {
         asks_for("f", "web.example"),
         asks_for("g", "10.0.0.5"),
     ]);
-    let nodes = [(host(5), "n1".to_owned())].into();
-    let actions = plan(&Snapshot { nodes, ..snapshot("10.0.0.1-10.0.0.9", &fake_objects) });
+    let machines = [(host(5), "node n1".to_owned())].into();
+    let actions = plan(&Snapshot { machines, ..snapshot("10.0.0.1-10.0.0.9", &fake_objects) });
     check(
         actions.into_iter().filter(Action::is_write),
         expect![[r#"

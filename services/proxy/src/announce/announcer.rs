@@ -28,6 +28,7 @@ use super::{
     segment::{Interface, Segment},
 };
 use crate::{
+    control_plane::{self, ControlPlane},
     handover,
     reconciler::{BY_SERVICE, SyncStatus},
 };
@@ -54,6 +55,8 @@ pub struct Announcer {
     pub node_name: String,
     /// Addresses are announced on the interface with this one.
     pub node_ip: watch::Receiver<IpAddr>,
+    /// Its addresses are neither announced nor filtered, even if a Service has one.
+    pub control_plane: ControlPlane,
     /// What has to be filtered in this proxy mode.
     pub filter: Option<Rules>,
     /// The proxy's caches, with the index [`ANNOUNCED`].
@@ -94,6 +97,7 @@ impl Announcer {
                 let mut announcing = Announcing {
                     node_name: &self.node_name,
                     node_ip: &self.node_ip,
+                    control_plane: &self.control_plane,
                     reflector: &self.reflector,
                     services: self.reflector.cache(),
                     slices: self.reflector.cache(),
@@ -130,6 +134,7 @@ struct Address {
 struct Announcing<'a> {
     node_name: &'a str,
     node_ip: &'a watch::Receiver<IpAddr>,
+    control_plane: &'a ControlPlane,
     reflector: &'a Reflector,
     services: Cache<Service>,
     slices: Cache<EndpointSlice>,
@@ -159,7 +164,7 @@ impl Announcing<'_> {
             }
             let is_in_force = sync_status.borrow_and_update().is_in_force;
             self.elect(is_in_force && self.segment.is_some());
-            if self.addresses.is_empty() {
+            if self.addresses.is_empty() && self.services.by_index(ANNOUNCED, "").is_empty() {
                 return;
             }
             if let Some(filter) = &mut self.filter {
@@ -230,6 +235,7 @@ impl Announcing<'_> {
                 services.entry(address).or_default().push(service.clone());
             }
         }
+        services.retain(|address, _| !control_plane::has_address(self.control_plane, *address));
         self.addresses.retain(|address, known| {
             let is_wanted = services.contains_key(address);
             if !is_wanted && known.claim.is_held() {

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 use netfilter::{header, nft};
 use objects::ip_family::Family;
-use tracing::warn;
+use tracing::{debug, warn};
 
 const TABLE: &str = "forestay_announce";
 
@@ -71,6 +71,15 @@ impl Filter {
 /// Where it exists and cannot be removed.
 pub async fn remove() -> anyhow::Result<()> {
     netfilter::remove_table(TABLE).await
+}
+
+/// Removes the rules of [`Rules::RefuseOtherPorts`] that an earlier process left. Services work without them.
+pub async fn stop_rejecting() {
+    let script = Rules::RefuseOtherPorts.script(&Family::ALL.into(), &BTreeSet::new());
+    if let Err(error) = nft(&["--file", "-"], &script).await {
+        // This is normal on machines without nftables.
+        debug!(%error, "cannot remove the packet filter for load balancer addresses");
+    }
 }
 
 impl Rules {

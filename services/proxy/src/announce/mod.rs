@@ -13,4 +13,4 @@ mod segment;
 pub mod virtual_address;
 
 pub use announcer::{ANNOUNCED, Announcer, announced};
-pub use filter::{Rules, remove};
+pub use filter::{Rules, remove, stop_rejecting};

@@ -6,7 +6,7 @@
 //!
 //! A module uses only those that stand before it here:
 //!
-//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `process_group`, `state_file`, `plugin_api`, `duration`, `pressure`, `node_ips`, `node_registration`.
+//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `path_name`, `process_group`, `state_file`, `plugin_api`, `duration`, `pressure`, `node_ips`, `node_registration`.
 //! 2. The machine: `file_tree`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
 //! 3. Plugins: `plugin_registration`, `devices`, `resource_claims`, `cpu_manager`.
 //! 4. The decisions about a pod: `pod`.
@@ -37,6 +37,7 @@ pub mod node_registration;
 mod node_shutdown;
 mod options;
 mod panics;
+mod path_name;
 pub mod plugin_api;
 pub mod plugin_registration;
 pub mod pod;

@@ -19,7 +19,7 @@ use proto::{
         core::v1::{
             ConfigMap, ConfigMapEnvSource, Container, ContainerPort, EnvFromSource, EphemeralContainer,
             EphemeralContainerCommon, Event, LocalObjectReference, Namespace, Node, NodeAddress, Pod, PodSpec,
-            ResourceRequirements,
+            ResourceRequirements, Volume,
         },
         meta::v1::DeleteOptions,
         resource::Quantity,
@@ -324,6 +324,33 @@ async fn a_pod_with_a_missing_image_reports_image_pull_back_off() {
     }
     hollow.fake.add_image("img:1");
     hollow.until_ready("web").await;
+    hollow.stop().await;
+}
+
+#[tokio::test]
+async fn pods_with_names_that_are_paths_are_rejected_even_if_they_already_run() {
+    let hollow = start().await;
+    let add_volume = |pod: &mut Pod| {
+        pod.spec.as_mut().unwrap().volumes.push(Volume { name: "/PVC name/../marker".into(), ..Default::default() });
+    };
+    hollow.client.create(&pod("running", &["a"])).await.unwrap();
+    hollow.until_ready("running").await;
+    let (client, api, fake) = hollow.stop().await;
+    api.edit::<Pod>("default", "running", add_volume);
+    let hollow = run(client, api, fake, |_| ());
+
+    let mut with_volume = pod("volume", &["a"]);
+    add_volume(&mut with_volume);
+    for new in [with_volume, pod("container", &["../a"])] {
+        hollow.client.create(&new).await.unwrap();
+    }
+    for name in ["running", "volume", "container"] {
+        let failed = hollow.until_pod(name, "it has failed", |pod| objects::pod::status(pod).phase == "Failed").await;
+        assert_eq!(objects::pod::status(&failed).reason, "InvalidName");
+        let is_stopped =
+            || !hollow.fake.state(&failed.meta().uid).containers.iter().any(|container| container.is_running());
+        until("no container runs", is_stopped).await;
+    }
     hollow.stop().await;
 }
 

@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status, service::Routes};
 use tracing::{info, warn};
 
 use super::DeviceManager;
+use crate::path_name::RelativePath;
 use crate::{
     grpc::server::serve_unix,
     plugin_api::v1beta1::{
@@ -92,6 +93,7 @@ impl Registration for RegistrationService {
             let message = format!("requested API version {version:?} is not supported by kubelet: use {VERSION:?}");
             return Err(Status::invalid_argument(message));
         }
+        let endpoint = RelativePath::parse("endpoint", &endpoint).map_err(Status::invalid_argument)?;
         let registered = self.devices.connect(&resource_name, &self.folder.join(endpoint)).await;
         registered.map(|()| Response::new(Empty {})).map_err(|error| {
             warn!(resource = resource_name, error, "refused a device plugin");

@@ -292,7 +292,7 @@ impl EvictionManager {
             used.containers.insert(container.name.clone(), files);
         }
         for (name, _) in limits::empty_dirs_on_disk(pod) {
-            let folder = self.volumes.empty_dir(uid, name);
+            let Ok(folder) = self.volumes.empty_dir(uid, name) else { continue };
             let files = tasks::blocking(move || disk_use(&folder)).await;
             used.empty_dirs.insert(name.to_owned(), files.ok().and_then(Result::ok).unwrap_or_default());
         }

@@ -15,6 +15,7 @@ impl PodExecutor {
         for volume in &spec(pod).volumes {
             let Some(source) = volume.volume_source.as_ref().and_then(|source| source.image.as_ref()) else { continue };
             let path = volumes.image_folder(&key(pod).uid, &volume.name);
+            let path = path.map_err(|error| action_error(FailureReason::Config)(error.to_string()))?;
             if container.volume_mounts.iter().all(|mount| mount.name != volume.name)
                 || is_mount_point(&path).is_ok_and(|is_mounted| is_mounted)
             {

@@ -39,6 +39,7 @@ use crate::{
     events::Events,
     network::Network,
     node_ips::NodeIps,
+    path_name::InvalidName,
     pod::{
         env::ValueSources,
         plan::{Action, StopReason},
@@ -249,7 +250,7 @@ impl PodExecutor {
         let mut referenced =
             ReferencedObjects { objects, tokens, certificates: CertificateFiles::new(), services, node: self.node() };
         let Some(volumes) = &self.volumes else { return Ok((referenced, BTreeMap::new())) };
-        let pod_dir = volumes.pod_dir(&key(pod).uid);
+        let pod_dir = volumes.pod_dir(&key(pod).uid).map_err(|error| failed(error.into()))?;
         let mounted = self.claimed_volumes.prepare(pod, &pod_dir).await.map_err(failed)?;
         // Boxed, so that other pods have no room for it.
         referenced.certificates = Box::pin(self.certificates.for_pod(pod, &pod_dir)).await.map_err(failed)?;
@@ -263,7 +264,8 @@ impl PodExecutor {
     /// The pod runs without this, too.
     async fn publish_volumes(&self, volumes: &Volumes, pod: &Pod, mounted: &BTreeMap<String, PodVolume>) {
         let (uid, mut folders) = (key(pod).uid, self.claimed_volumes.places(pod));
-        let empty_dirs = mounted.iter().filter(|(name, volume)| volume.path == volumes.empty_dir(&uid, name));
+        let empty_dirs =
+            mounted.iter().filter(|(name, volume)| volumes.empty_dir(&uid, name).is_ok_and(|path| path == volume.path));
         folders.extend(
             empty_dirs.map(|(name, volume)| ((volume::published::EMPTY_DIR, name.clone()), volume.path.clone())),
         );
@@ -355,8 +357,9 @@ impl PodExecutor {
             if let runtime::Seccomp::Profile(path) = &mut config.security.seccomp {
                 *path = volumes.seccomp_profile(path);
             }
-            let termination_log = volumes.termination_log(&key(pod).uid, &container.name, number);
-            let sub_path_dir = volumes.sub_paths(&key(pod).uid, &container.name);
+            let invalid = |error: InvalidName| fail(FailureReason::Config, error.to_string());
+            let termination_log = volumes.termination_log(&key(pod).uid, &container.name, number).map_err(invalid)?;
+            let sub_path_dir = volumes.sub_paths(&key(pod).uid, &container.name).map_err(invalid)?;
             (config.mounts, sub_paths) = mounts(container, &config.env, &files, &termination_log, &sub_path_dir)
                 .map_err(|message| fail(FailureReason::Config, message))?;
             config.mounts.iter_mut().for_each(|mount| mount.relabel &= self.node_config.has_se_linux);

@@ -105,7 +105,8 @@ impl PodExecutor {
         self.runtime.remove_container(id).await.map_err(stop_error("remove container"))?;
         let dead = state.containers.iter().find(|container| container.id == id);
         let (Some(volumes), Some(dead)) = (&self.volumes, dead) else { return Ok(()) };
-        let removed = file_tree::remove(&volumes.termination_log(&key(pod).uid, &dead.name, dead.attempt));
+        let Ok(log) = volumes.termination_log(&key(pod).uid, &dead.name, dead.attempt) else { return Ok(()) };
+        let removed = file_tree::remove(&log);
         removed.map_err(|error| action_error(FailureReason::Stop)(format!("remove the termination log: {error}")))
     }
 
@@ -197,7 +198,7 @@ impl PodExecutor {
         const LOG_BYTES_MAX: usize = 2048;
         const LOG_LINES_MAX: i64 = 80;
         let Some(volumes) = &self.volumes else { return String::new() };
-        let path = volumes.termination_log(&key(pod).uid, &dead.name, dead.attempt);
+        let Ok(path) = volumes.termination_log(&key(pod).uid, &dead.name, dead.attempt) else { return String::new() };
         let message = volume::read_end(&path, TERMINATION_MESSAGE_BYTES_MAX).unwrap_or_default();
         if !message.is_empty() {
             return String::from_utf8_lossy(&message).into_owned();

@@ -20,7 +20,10 @@ use proto::{
 };
 
 use super::{runtime_config::with_dots, security::needs_app_armor};
-use crate::pressure::{Pressure, Pressures};
+use crate::{
+    path_name::FileName,
+    pressure::{Pressure, Pressures},
+};
 
 /// From this priority on a pod is critical: it is never evicted.
 const CRITICAL_PRIORITY: i32 = 2_000_000_000;
@@ -63,6 +66,19 @@ impl Rejection {
 
 pub fn is_critical(pod: &Pod) -> bool {
     spec(pod).priority.unwrap_or(0) >= CRITICAL_PRIORITY
+}
+
+/// Rejects pods whose names would lead out of their directories. Container runtimes build paths from these names, too.
+///
+/// # Errors
+/// The pod has to fail with this reason.
+pub fn check_names(pod: &Pod) -> Result<(), Rejection> {
+    let own = [FileName::parse("namespace", &pod.meta().namespace), FileName::parse("pod name", &pod.meta().name)];
+    let containers = objects::pod::containers(pod).map(|container| FileName::container(&container.name));
+    let volumes = spec(pod).volumes.iter().map(|volume| FileName::volume(&volume.name));
+    let Some(error) = own.into_iter().chain(containers).chain(volumes).find_map(Result::err) else { return Ok(()) };
+    let message = format!("Pod was rejected: {error}");
+    Err(Rejection { reason: "InvalidName".to_owned(), message, ..Rejection::default() })
 }
 
 /// Refuses new pods while the node is short of something. Critical pods are accepted, and with only memory short, those

@@ -1,6 +1,6 @@
 //! What a container may do: its user and groups, capabilities and profiles. Pure.
 
-use std::path::{Component, Path};
+use std::path::Path;
 
 use proto::k8s::core::v1::{Container, Pod, PodSecurityContext, SeLinuxOptions, SecurityContext};
 
@@ -9,7 +9,10 @@ use super::{
     runtime_config::ConfigError,
     snapshot::{key, spec},
 };
-use crate::runtime::{Image, Seccomp, Security};
+use crate::{
+    path_name::RelativePath,
+    runtime::{Image, Seccomp, Security},
+};
 
 /// Type of profiles that are files of the node.
 const LOCALHOST: &str = "Localhost";
@@ -73,16 +76,14 @@ fn user((of_pod, own): Contexts<'_>, of_image: ImageUser) -> String {
 }
 
 fn seccomp((of_pod, own): Contexts<'_>, profiles: &Path) -> Result<Seccomp, ConfigError> {
-    let is_below = |path: &str| {
-        !path.is_empty()
-            && Path::new(path).components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir))
-    };
     let profile = own.seccomp_profile.as_ref().or(of_pod.seccomp_profile.as_ref());
     Ok(match profile.map(|profile| (profile.r#type.as_str(), profile.localhost_profile())) {
         // Nothing restricts the system calls of a privileged container.
         _ if own.privileged() => Seccomp::Unconfined,
-        Some((LOCALHOST, path)) if is_below(path) => Seccomp::Profile(profiles.join(path)),
-        Some((LOCALHOST, path)) => return Err(ConfigError::SeccompProfile(path.to_owned())),
+        Some((LOCALHOST, path)) => match RelativePath::parse("localhostProfile", path) {
+            Ok(path) => Seccomp::Profile(profiles.join(path)),
+            Err(_) => return Err(ConfigError::SeccompProfile(path.to_owned())),
+        },
         Some(("RuntimeDefault", _)) => Seccomp::RuntimeDefault,
         // The Kubernetes default. The runtime's own profile must be requested explicitly.
         _ => Seccomp::Unconfined,

@@ -26,6 +26,7 @@ use crate::{
     eviction::Eviction,
     executor::PodExecutor,
     panics,
+    path_name::FileName,
     pod::{
         admission::{self, Rejection},
         backoff::BackoffPolicy,
@@ -347,6 +348,13 @@ impl PodWorkers {
 
     /// Checks a pod that this node has not seen before against those that are here.
     fn rejection(&self, desired: &Desired) -> Option<Rejection> {
+        // Also for pods that an older kubelet has started.
+        if !desired.orphaned
+            && let Err(rejection) = admission::check_names(&desired.pod)
+        {
+            self.executor.events.rejected(&desired.pod, &rejection);
+            return Some(rejection);
+        }
         let status = objects::pod::status(&desired.pod);
         let has_started = status.start_time.is_some() || self.last_seen.contains_key(&desired.pod.meta().uid);
         if desired.orphaned || has_started || is_deleting(desired.pod.meta()) {
@@ -372,6 +380,10 @@ impl PodWorkers {
     }
 
     fn start_worker(&mut self, uid: String, desired: Desired) {
+        // Even the worker of a rejected pod would remove directories and cgroups by this uid.
+        if let Err(error) = FileName::pod_uid(&uid) {
+            return self.executor.events.warning(&desired.pod, "InvalidName", &error.to_string());
+        }
         let rejection = self.rejection(&desired);
         self.spawn_worker(uid, desired, rejection, 0);
     }

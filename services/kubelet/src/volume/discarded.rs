@@ -21,7 +21,7 @@ impl Volumes {
     /// # Errors
     /// A mount is in use, or the files can be neither moved nor removed.
     pub async fn discard(&self, uid: &str) -> io::Result<()> {
-        let (dir, folder, published) = (self.pod_dir(uid), self.discarded(), self.published_dir(uid));
+        let (dir, folder, published) = (self.pod_dir(uid)?, self.discarded(), self.published_dir(uid)?);
         blocking(move || {
             super::published::withdraw(published.as_deref())?;
             unmount_pod(&dir)?;
@@ -59,12 +59,12 @@ mod tests {
     async fn discarded_files_are_removed_after_a_restart_and_new_ones_of_the_pod_stay() {
         let dir = tempfile::tempdir().unwrap();
         let open = || Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
-        fs::create_dir_all(open().empty_dir("1", "old")).unwrap();
+        fs::create_dir_all(open().empty_dir("1", "old").unwrap()).unwrap();
         open().discard("1").await.unwrap();
         assert!(open().uids().is_empty());
         let volumes = open();
-        fs::create_dir_all(volumes.empty_dir("1", "new")).unwrap();
+        fs::create_dir_all(volumes.empty_dir("1", "new").unwrap()).unwrap();
         volumes.remove_discarded().unwrap().await.unwrap();
-        assert!(volumes.remove_discarded().is_none() && volumes.empty_dir("1", "new").exists());
+        assert!(volumes.remove_discarded().is_none() && volumes.empty_dir("1", "new").unwrap().exists());
     }
 }

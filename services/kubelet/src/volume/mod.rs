@@ -39,6 +39,7 @@ use proto::{
 use crate::{
     disk_use::{FileUse, disk_use},
     file_tree,
+    path_name::{FileName, InvalidName},
     pod::{
         dns::{self, ClusterDns},
         expansion::Allowance,
@@ -59,6 +60,8 @@ pub enum Error {
     File { what: &'static str, path: PathBuf, source: io::Error },
     #[error(transparent)]
     Dns(#[from] dns::LineBreak),
+    #[error(transparent)]
+    Name(#[from] InvalidName),
 }
 
 /// Folder of volumes of type emptyDir.
@@ -103,23 +106,23 @@ impl Volumes {
         Self { root, dns, resolv_conf, removing: Arc::default(), plugin_root: None, publishing: Arc::default() }
     }
 
-    pub fn pod_dir(&self, uid: &str) -> PathBuf {
-        self.root.join("pods").join(uid)
+    pub fn pod_dir(&self, uid: &str) -> Result<PathBuf, InvalidName> {
+        Ok(self.root.join("pods").join(FileName::pod_uid(uid)?))
     }
 
     /// The folder of a volume of type emptyDir.
-    pub fn empty_dir(&self, uid: &str, volume: &str) -> PathBuf {
-        self.pod_dir(uid).join("volumes").join(EMPTY_DIR).join(volume)
+    pub fn empty_dir(&self, uid: &str, volume: &str) -> Result<PathBuf, InvalidName> {
+        Ok(volume_dir(&self.pod_dir(uid)?, EMPTY_DIR, FileName::volume(volume)?))
     }
 
     /// The folder of a volume of type image. Its files are there once a container that uses it starts.
-    pub fn image_folder(&self, uid: &str, volume: &str) -> PathBuf {
-        self.pod_dir(uid).join("volumes").join(IMAGE).join(volume)
+    pub fn image_folder(&self, uid: &str, volume: &str) -> Result<PathBuf, InvalidName> {
+        Ok(volume_dir(&self.pod_dir(uid)?, IMAGE, FileName::volume(volume)?))
     }
 
     /// The termination log of one attempt of a container.
-    pub fn termination_log(&self, uid: &str, container: &str, attempt: u32) -> PathBuf {
-        self.pod_dir(uid).join(CONTAINERS).join(container).join(attempt.to_string())
+    pub fn termination_log(&self, uid: &str, container: &str, attempt: u32) -> Result<PathBuf, InvalidName> {
+        Ok(self.pod_dir(uid)?.join(CONTAINERS).join(FileName::container(container)?).join(attempt.to_string()))
     }
 
     /// Creates or updates the volumes that a pod uses. `volumes` are those that are not made of API objects.
@@ -132,7 +135,7 @@ impl Volumes {
         mut volumes: BTreeMap<String, PodVolume>,
     ) -> Result<BTreeMap<String, PodVolume>, Error> {
         let pod = sources.values.pod;
-        let dir = self.pod_dir(&pod.meta().uid);
+        let dir = self.pod_dir(&pod.meta().uid)?;
         create_dir(&dir, 0o750)?;
         let (mut allowance, mut points) = (Allowance::new(payload::POD_BYTES_MAX), mount_points::nested(pod));
         for volume in &spec(pod).volumes {
@@ -151,7 +154,7 @@ impl Volumes {
     /// # Errors
     /// The file system refuses, or the pod's text would break a line of these files.
     pub fn files(&self, pod: &Pod, ips: &[IpAddr], volumes: BTreeMap<String, PodVolume>) -> Result<PodFiles, Error> {
-        let dir = self.pod_dir(&pod.meta().uid);
+        let dir = self.pod_dir(&pod.meta().uid)?;
         let files = PodFiles { volumes, hosts: dir.join(HOSTS), resolv_conf: dir.join(RESOLV_CONF) };
         self.write_network_files(pod, ips, &files)?;
         Ok(files)
@@ -183,7 +186,8 @@ impl Volumes {
         let pod = sources.values.pod;
         let refuse = |why: String| Error::Volume { volume: volume.name.clone(), why };
         let source = volume.volume_source.clone().unwrap_or_default();
-        let volume_dir = |kind: &str| dir.join("volumes").join(kind).join(&volume.name);
+        let name = FileName::volume(&volume.name)?;
+        let volume_dir = |kind| volume_dir(dir, kind, name);
         let fs_group = spec(pod).security_context.as_ref().and_then(|context| context.fs_group);
         if let Some(host_path) = &source.host_path {
             return self::host_path(host_path).map(|path| PodVolume { path, ..Default::default() }).map_err(refuse);
@@ -220,7 +224,7 @@ impl Volumes {
     /// # Errors
     /// A mount is in use, or a file cannot be removed.
     pub async fn remove(&self, uid: &str) -> io::Result<()> {
-        let (dir, published) = (self.pod_dir(uid), self.published_dir(uid));
+        let (dir, published) = (self.pod_dir(uid)?, self.published_dir(uid)?);
         blocking(move || {
             published::withdraw(published.as_deref())?;
             if dir.exists() { unmount_pod(&dir).and_then(|()| file_tree::remove(&dir)) } else { Ok(()) }
@@ -234,7 +238,7 @@ impl Volumes {
     /// # Errors
     /// A mount is in use, or a file cannot be removed.
     pub async fn remove_written_files(&self, uid: &str) -> io::Result<()> {
-        let (dir, published) = (self.pod_dir(uid), self.published_dir(uid));
+        let (dir, published) = (self.pod_dir(uid)?, self.published_dir(uid)?);
         blocking(move || {
             published::withdraw(published.as_deref())?;
             let local = dir.join("volumes").join(LOCAL);
@@ -256,7 +260,7 @@ impl Volumes {
 
     /// What a pod's /etc/hosts, /etc/resolv.conf and termination logs take of the disk: its containers can write to them.
     pub async fn disk_use_of_files(&self, uid: &str) -> FileUse {
-        let dir = self.pod_dir(uid);
+        let Ok(dir) = self.pod_dir(uid) else { return FileUse::default() };
         let measure = move || {
             let uses = [HOSTS, RESOLV_CONF, CONTAINERS].map(|name| disk_use(&dir.join(name)).unwrap_or_default());
             Ok(uses.into_iter().sum::<FileUse>())
@@ -265,8 +269,8 @@ impl Volumes {
     }
 
     /// Directory of a container's `subPath` mounts while it starts.
-    pub fn sub_paths(&self, uid: &str, container: &str) -> PathBuf {
-        self.pod_dir(uid).join("volume-subpaths").join(container)
+    pub fn sub_paths(&self, uid: &str, container: &str) -> Result<PathBuf, InvalidName> {
+        Ok(self.pod_dir(uid)?.join("volume-subpaths").join(FileName::container(container)?))
     }
 
     /// Uids of pods that have files.
@@ -274,6 +278,10 @@ impl Volumes {
         let entries = fs::read_dir(self.root.join("pods")).into_iter().flatten().flatten();
         entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
     }
+}
+
+fn volume_dir(pod_dir: &Path, kind: &'static str, name: FileName) -> PathBuf {
+    pod_dir.join("volumes").join(kind).join(name)
 }
 
 /// Whether a container has the volume. Others are left alone, as in `processPodVolumes`.
@@ -528,14 +536,14 @@ mod tests {
     async fn files_in_the_folder_of_a_share_are_not_removed() {
         let dir = tempfile::tempdir().unwrap();
         let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
-        let share = volumes.pod_dir("1").join("volumes/nfs/share");
+        let share = volumes.pod_dir("1").unwrap().join("volumes/nfs/share");
         fs::create_dir_all(&share).unwrap();
         fs::write(share.join("file"), "").unwrap();
         let refused = volumes.remove("1").await.unwrap_err().to_string();
         assert!(refused.contains("volumes/nfs/share"), "{refused}");
         fs::remove_file(share.join("file")).unwrap();
         volumes.remove("1").await.unwrap();
-        assert!(!volumes.pod_dir("1").exists());
+        assert!(!volumes.pod_dir("1").unwrap().exists());
     }
 
     /// The files of an evicted pod filled the disk until somebody deleted the pod, and one pod after the other followed.
@@ -543,14 +551,14 @@ mod tests {
     async fn a_pod_that_has_ended_keeps_no_files_in_empty_dirs() {
         let dir = tempfile::tempdir().unwrap();
         let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
-        let log = volumes.termination_log("1", "web", 0);
-        let claimed = volumes.pod_dir("1").join("volumes/nfs/share/file");
-        for file in [&volumes.empty_dir("1", "cache").join("deep/file"), &log, &claimed] {
+        let log = volumes.termination_log("1", "web", 0).unwrap();
+        let claimed = volumes.pod_dir("1").unwrap().join("volumes/nfs/share/file");
+        for file in [&volumes.empty_dir("1", "cache").unwrap().join("deep/file"), &log, &claimed] {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, "x").unwrap();
         }
         volumes.remove_written_files("1").await.unwrap();
-        assert!(!volumes.empty_dir("1", "cache").exists() && log.exists() && claimed.exists());
+        assert!(!volumes.empty_dir("1", "cache").unwrap().exists() && log.exists() && claimed.exists());
         volumes.remove_written_files("1").await.unwrap();
     }
 
@@ -559,11 +567,11 @@ mod tests {
         let dir = file_tree::tests::scratch();
         let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
         for uid in ["ended", "deleted"] {
-            file_tree::tests::nest(&volumes.empty_dir(uid, "deep"), 20_000);
+            file_tree::tests::nest(&volumes.empty_dir(uid, "deep").unwrap(), 20_000);
         }
         volumes.remove_written_files("ended").await.unwrap();
         volumes.remove("deleted").await.unwrap();
-        assert!(!volumes.empty_dir("ended", "deep").exists() && !volumes.pod_dir("deleted").exists());
+        assert!(!volumes.empty_dir("ended", "deep").unwrap().exists() && !volumes.pod_dir("deleted").unwrap().exists());
     }
 
     /// A container could fill the disk through them, whatever its limit was.
@@ -571,9 +579,10 @@ mod tests {
     async fn hosts_resolv_conf_and_termination_logs_count_until_the_pod_has_ended() {
         let dir = tempfile::tempdir().unwrap();
         let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
-        let log = volumes.termination_log("1", "web", 0);
+        let log = volumes.termination_log("1", "web", 0).unwrap();
         fs::create_dir_all(log.parent().unwrap()).unwrap();
-        for file in [&volumes.pod_dir("1").join(HOSTS), &volumes.pod_dir("1").join(RESOLV_CONF), &log] {
+        for file in [&volumes.pod_dir("1").unwrap().join(HOSTS), &volumes.pod_dir("1").unwrap().join(RESOLV_CONF), &log]
+        {
             fs::write(file, "x".repeat(1 << 20) + "the end").unwrap();
         }
         assert!(volumes.disk_use_of_files("1").await.bytes >= 3 << 20);
@@ -657,5 +666,19 @@ mod tests {
         assert!(host(&dir.path().join("file"), "FileOrCreate").unwrap().is_file());
         assert!(host(&dir.path().join("file"), "Directory").unwrap_err().contains("is not a directory"));
         assert!(host(Path::new("/a/../b"), "").is_err());
+    }
+
+    #[tokio::test]
+    async fn no_path_is_built_from_an_invalid_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
+        let other = volumes.pod_dir("other").unwrap();
+        fs::create_dir_all(&other).unwrap();
+        for name in ["", "..", "other/.", other.to_str().unwrap()] {
+            assert!(volumes.empty_dir("1", name).is_err() && volumes.image_folder("1", name).is_err(), "{name}");
+            assert!(volumes.termination_log("1", name, 0).is_err() && volumes.sub_paths("1", name).is_err(), "{name}");
+            assert!(volumes.remove(name).await.is_err() && volumes.discard(name).await.is_err(), "{name}");
+        }
+        assert!(other.exists());
     }
 }

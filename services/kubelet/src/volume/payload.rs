@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::{Component, Path},
+    path::Path,
 };
 
 use proto::{
@@ -18,10 +18,13 @@ use super::{
     certificates::CertificateFiles,
     tokens::{TokenUse, Tokens},
 };
-use crate::pod::{
-    env::{self, ValueSources},
-    expansion::Allowance,
-    snapshot::{ephemeral_containers, spec},
+use crate::{
+    path_name::RelativePath,
+    pod::{
+        env::{self, ValueSources},
+        expansion::Allowance,
+        snapshot::{ephemeral_containers, spec},
+    },
 };
 
 /// The folder of projected volumes.
@@ -186,7 +189,7 @@ fn select<'a>(
     if items.is_empty() {
         for key in keys {
             let content = content(key).unwrap_or_default().to_vec();
-            files.insert(key.clone(), File { content, mode: permissions(mode), owner: None })?;
+            files.insert(checked(key)?, File { content, mode: permissions(mode), owner: None })?;
         }
         return Ok(());
     }
@@ -251,8 +254,8 @@ fn permissions(mode: i32) -> u32 {
 }
 
 fn checked(path: &str) -> Result<String, String> {
-    let is_plain = Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
-    if is_plain && !path.is_empty() && !path.starts_with("..") {
+    // Names that begin with ".." belong to the atomic writer.
+    if RelativePath::parse("path", path).is_ok() && !path.starts_with("..") && !Path::new(path).starts_with(".") {
         return Ok(path.to_owned());
     }
     Err(format!("path \"{path}\" must be relative, without \"..\""))
@@ -380,5 +383,17 @@ pub(super) mod tests {
             || with_sources(&pod, &Tokens::new(), |sources| of_volume(sources, "", &source, &mut allowance)).map(drop);
         assert_eq!(made(), Ok(()));
         assert!(made().unwrap_err().ends_with("mount fewer keys"));
+    }
+
+    #[test]
+    fn keys_that_leave_the_volume_are_rejected() {
+        let is_accepted = |key: &str| {
+            let mut files = Files { by_path: &mut BTreeMap::new(), allowance: &mut Allowance::new(POD_BYTES_MAX) };
+            select("", [key.to_owned()].iter(), |_| None, &[], false, DEFAULT_MODE, &mut files).is_ok()
+        };
+        assert_eq!(
+            [".env", "/etc/a", "../a", "a/../../b", "..data"].map(is_accepted),
+            [true, false, false, false, false]
+        );
     }
 }

@@ -11,6 +11,7 @@ use std::{
 use nix::mount::{MsFlags, mount};
 
 use super::{Volumes, blocking, create_dir, mounts_below, remove_mount_points, subpath::unmount};
+use crate::path_name::{FileName, InvalidName};
 
 pub const EMPTY_DIR: &str = "kubernetes.io~empty-dir";
 pub const LOCAL: &str = "kubernetes.io~local-volume";
@@ -25,8 +26,9 @@ impl Volumes {
         Self { plugin_root, ..self }
     }
 
-    pub(super) fn published_dir(&self, uid: &str) -> Option<PathBuf> {
-        self.plugin_root.as_ref().map(|root| root.join("pods").join(uid).join("volumes"))
+    pub(super) fn published_dir(&self, uid: &str) -> Result<Option<PathBuf>, InvalidName> {
+        let uid = FileName::pod_uid(uid)?;
+        Ok(self.plugin_root.as_ref().map(|root| root.join("pods").join(uid).join("volumes")))
     }
 
     /// Mounts each folder at its place, unless that is done.
@@ -34,14 +36,14 @@ impl Volumes {
     /// # Errors
     /// The kernel refuses.
     pub async fn publish(&self, uid: &str, folders: Vec<(Place, PathBuf)>) -> io::Result<()> {
-        let Some(dir) = self.published_dir(uid).filter(|_| !folders.is_empty()) else { return Ok(()) };
+        let Some(dir) = self.published_dir(uid)?.filter(|_| !folders.is_empty()) else { return Ok(()) };
         let held = self.publishing.clone().lock_owned().await;
         blocking(move || {
             fs::create_dir_all(&dir)?;
             let (dir, mut mounted) = (dir.canonicalize()?, mounts_below(&dir)?);
             let mut missing = Vec::new();
             for ((kind, name), source) in folders {
-                let target = dir.join(kind).join(name);
+                let target = dir.join(kind).join(FileName::volume(&name)?);
                 if !mounted.contains(&target) {
                     // An emptyDir is open to all users.
                     create_dir(&dir.join(kind), 0o750).map_err(io::Error::other)?;

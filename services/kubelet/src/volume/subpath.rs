@@ -18,6 +18,8 @@ use nix::{
     sys::stat::{Mode, fchmod, mkdirat},
 };
 
+use crate::path_name::RelativePath;
+
 /// Unmounts on drop. A running container keeps its own mount.
 #[derive(Debug)]
 pub struct SubPathMount {
@@ -89,10 +91,8 @@ pub fn unmount(path: &Path) -> io::Result<()> {
 
 /// Opens a `subPath` inside its volume. Creates it if it is missing.
 fn find(volume: &Path, sub_path: &str) -> Result<OwnedFd, String> {
-    let path = Path::new(sub_path);
-    if !path.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir)) {
-        return Err(format!("subPath \"{sub_path}\" must be a relative path without \"..\""));
-    }
+    let path = RelativePath::parse("subPath", sub_path)?;
+    let path = path.as_ref();
     let root = open(volume, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty());
     let found = root.and_then(|root| match open_beneath(&root, path) {
         Err(Errno::ENOENT) => create_missing(&root, path),

@@ -42,12 +42,11 @@ impl Volumes {
     /// # Errors
     /// A record cannot be read or written, or no block is free.
     pub fn first_host_id(&self, uid: &str) -> io::Result<u32> {
-        let path = |uid: &str| self.pod_dir(uid).join("userns");
+        let path = |uid: &str| self.pod_dir(uid).map(|dir| dir.join("userns"));
         let recorded = |uid: &str| {
-            let failed = |error| io::Error::other(format!("{}: {error}", path(uid).display()));
-            state_file::read::<Record>(&path(uid))
-                .map(|found| found.map(|it| it.uid_mappings[0].host_id))
-                .map_err(failed)
+            let path = path(uid)?;
+            let failed = |error| io::Error::other(format!("{}: {error}", path.display()));
+            state_file::read::<Record>(&path).map(|found| found.map(|it| it.uid_mappings[0].host_id)).map_err(failed)
         };
         let _held = ALLOCATION.lock();
         if let Some(first) = recorded(uid)? {
@@ -58,8 +57,8 @@ impl Volumes {
         let host_id =
             free_block(rand::random_range(BLOCKS), &used).ok_or_else(|| io::Error::other("no ids are free"))?;
         let mapping = [Mapping { host_id, container_id: 0, length: IDS_PER_POD }];
-        super::create_dir(&self.pod_dir(uid), 0o750).map_err(io::Error::other)?;
-        state_file::write(&path(uid), &Record { uid_mappings: mapping, gid_mappings: mapping })?;
+        super::create_dir(&self.pod_dir(uid)?, 0o750).map_err(io::Error::other)?;
+        state_file::write(&path(uid)?, &Record { uid_mappings: mapping, gid_mappings: mapping })?;
         Ok(host_id)
     }
 }
@@ -84,7 +83,7 @@ mod tests {
         assert_eq!((BTreeSet::from([a, b, c]).len(), again), (3, a));
         assert_ne!([a, b, c], [1, 2, 3].map(|block| block * IDS_PER_POD), "every node would give out the same");
         // Its block might be given out twice.
-        std::fs::write(volumes.pod_dir("b").join("userns"), "{").unwrap();
+        std::fs::write(volumes.pod_dir("b").unwrap().join("userns"), "{").unwrap();
         assert!(volumes.first_host_id("d").unwrap_err().to_string().contains("b/userns"));
     }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::rotated;
-use crate::runtime::ContainerSummary;
+use crate::{path_name::FileName, runtime::ContainerSummary};
 
 /// The longest name of a file.
 const NAME_BYTES_MAX: usize = 255;
@@ -81,9 +81,8 @@ fn unless(harmless: io::ErrorKind, outcome: io::Result<()>) -> io::Result<()> {
 pub fn log_path(pods_dir: &Path, summary: &ContainerSummary) -> Option<PathBuf> {
     let ContainerSummary { pod, container, attempt, .. } = summary;
     let (folder, container) = (format!("{}_{}_{}", pod.namespace, pod.name, pod.uid), container.as_ref()?);
-    let is_name = |name: &str| !name.contains('/') && !name.starts_with('.') && !name.is_empty();
-    (is_name(&folder) && is_name(container))
-        .then(|| pods_dir.join(folder).join(container).join(format!("{attempt}.log")))
+    let (folder, container) = (FileName::parse("pod", &folder).ok()?, FileName::container(container).ok()?);
+    Some(pods_dir.join(folder).join(container).join(format!("{attempt}.log")))
 }
 
 /// The link to a log file, in `containers` beside the folder of pods: Kubernetes' `legacyLogSymlink`. Pure.

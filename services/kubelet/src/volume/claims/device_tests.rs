@@ -83,7 +83,7 @@ impl Testbed {
 
     /// Has a kubelet that knows nothing yet mount the claim for a pod.
     async fn mount(&self, uid: &str, read_only: bool) -> Result<PodVolume, String> {
-        let prepared = self.kubelet().prepare(&pod(uid, read_only), &self.files().pod_dir(uid)).await;
+        let prepared = self.kubelet().prepare(&pod(uid, read_only), &self.files().pod_dir(uid).unwrap()).await;
         prepared.map(|volumes| volumes["files"].clone()).map_err(|error| error.to_string())
     }
 
@@ -172,8 +172,9 @@ async fn a_local_folder_has_its_options_and_grows_with_its_claim() {
     fs::create_dir(&folder).unwrap();
     testbed.put_claim(&folder, None, &["noexec"]);
     let kubelet = testbed.kubelet();
-    let path =
-        kubelet.prepare(&pod("one", false), &testbed.files().pod_dir("one")).await.unwrap()["files"].path.clone();
+    let path = kubelet.prepare(&pod("one", false), &testbed.files().pod_dir("one").unwrap()).await.unwrap()["files"]
+        .path
+        .clone();
     assert!(shown(&path).contains("noexec"), "{}", shown(&path));
     fs::write(path.join("file"), "").unwrap();
 

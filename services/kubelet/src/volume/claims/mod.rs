@@ -39,6 +39,7 @@ use super::{
     published::{self, Place},
 };
 use crate::{
+    path_name::FileName,
     pod::{
         runtime_config::PodVolume,
         snapshot::{key, spec},
@@ -235,7 +236,7 @@ impl ClaimedVolumes {
         for volume in spec(pod).volumes.iter().filter(|volume| is_missing(pod, &known, &volume.name)) {
             let failed = |why| Error::Volume { volume: volume.name.clone(), why };
             if let Some(share) = volume.volume_source.as_ref().and_then(|source| source.nfs.as_ref()) {
-                let mounted = nfs::mount(share, &[], &nfs::folder(pod_dir).join(&volume.name)).await;
+                let mounted = nfs::mount(share, &[], &nfs::folder(pod_dir).join(FileName::volume(&volume.name)?)).await;
                 let place = Some((published::NFS, volume.name.clone()));
                 remember(
                     &volume.name,
@@ -276,6 +277,8 @@ impl ClaimedVolumes {
         volume: PersistentVolume,
         pod_dir: &Path,
     ) -> Result<Prepared, String> {
+        let dir_name = FileName::volume(&used.volume)?;
+        FileName::parse("PersistentVolume name", &volume.meta().name)?;
         let volume_spec = volume.spec.clone().unwrap_or_default();
         let mode = volume_spec.volume_mode.as_deref().unwrap_or(FILESYSTEM);
         check_mode(pod, &used.volume, mode)?;
@@ -300,13 +303,13 @@ impl ClaimedVolumes {
         let mut prepared = if local::is_local(&volume) {
             Prepared::files(local_folder::ensure(&self.client, volume, &self.folders).await?, read_only)
         } else if let Some(local) = &source.local {
-            let target = pod_dir.join("volumes").join(LOCAL).join(&used.volume);
+            let target = pod_dir.join("volumes").join(LOCAL).join(dir_name);
             let prepared = mount_local(local, options, read_only, target).await?;
             self.follow(&pod.meta().uid, prepared, &claim).await
         } else if let Some(source) = &source.host_path {
             return Ok(Prepared::files(host_path(source)?, read_only));
         } else if let Some(share) = &source.nfs {
-            let target = nfs::folder(pod_dir).join(&used.volume);
+            let target = nfs::folder(pod_dir).join(dir_name);
             let mounted = Prepared::files(nfs::mount(share, &options, &target).await?, read_only || share.read_only);
             return Ok(Prepared { place: Some((published::NFS, name)), ..mounted });
         } else {
@@ -317,7 +320,7 @@ impl ClaimedVolumes {
         if let (Some(group), false) = (pod_group(pod)?, prepared.volume.read_only) {
             let context = spec(pod).security_context.clone().unwrap_or_default();
             let (path, policy) = (prepared.volume.path.clone(), context.fs_group_change_policy.unwrap_or_default());
-            let done = pod_dir.join("fs-group").join(&used.volume);
+            let done = pod_dir.join("fs-group").join(dir_name);
             let given = tasks::blocking(move || ownership::give_once(&path, group, &policy, &done)).await;
             let given = given.map_err(std::io::Error::other).and_then(|given| given);
             given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", used.volume))?;

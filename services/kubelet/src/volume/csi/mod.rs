@@ -231,6 +231,7 @@ impl CsiVolumes {
         if is_terminal(pod) {
             return Err("the pod has ended".to_owned());
         }
+        volume.record.check_names()?;
         let uid = &pod.meta().uid;
         let _busy = self.lock(&volume.record).await;
         let known = self.record(uid, &volume.record.name)?;

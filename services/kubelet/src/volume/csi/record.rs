@@ -13,7 +13,10 @@ use std::{
 use objects::volume::{BLOCK, csi::hash};
 use serde::{Deserialize, Serialize};
 
-use crate::volume::subpath::unmount;
+use crate::{
+    path_name::{FileName, InvalidName},
+    volume::subpath::unmount,
+};
 
 /// The file that says what is mounted beside it.
 const FILE: &str = "vol_data.json";
@@ -56,6 +59,11 @@ pub enum Progress {
 }
 
 impl Record {
+    /// Checks the names that become paths. Records come from API objects, and from files that drivers can write.
+    pub fn check_names(&self) -> Result<(), InvalidName> {
+        FileName::volume(&self.name).and(FileName::parse("CSI driver name", &self.driver_name)).map(drop)
+    }
+
     pub fn is_block(&self) -> bool {
         self.volume_mode == BLOCK
     }
@@ -134,7 +142,7 @@ impl Folders {
     /// # Errors
     /// Names a file that cannot be read. Its volume may still be mounted.
     pub fn of_pod(&self, uid: &str) -> io::Result<Vec<Record>> {
-        read_records(&self.pods().join(uid).join("volumes").join(PLUGIN))
+        read_records(&self.pods().join(FileName::pod_uid(uid)?).join("volumes").join(PLUGIN))
     }
 
     /// Has a folder for each volume that its last pod has left staged. No driver can have this name.
@@ -266,7 +274,11 @@ fn read_records(folder: &Path) -> io::Result<Vec<Record>> {
         let file = entry.join(FILE);
         let failed = |error: io::Error| io::Error::new(error.kind(), format!("read {}: {error}", file.display()));
         match fs::read(&file) {
-            Ok(text) => found.push(serde_json::from_slice(&text).map_err(|error| failed(error.into()))?),
+            Ok(text) => {
+                let record: Record = serde_json::from_slice(&text).map_err(|error| failed(error.into()))?;
+                record.check_names().map_err(|error| failed(error.into()))?;
+                found.push(record);
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(failed(error)),
         }

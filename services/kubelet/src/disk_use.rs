@@ -13,6 +13,8 @@ use nix::{fcntl::AtFlags, sys::stat::fstatat};
 use crate::file_tree::{Found, MEMORY_BYTES_MAX, open_root, walk};
 
 const BLOCK_BYTES: u64 = 512;
+/// Limits the memory for files with several names. Further such files count once for each name.
+const LINKED_FILES_MAX: usize = 1_500_000;
 /// Stands for folders that are nested too deeply to be measured. Files there must not escape their limit.
 const ABOVE_ALL_LIMITS: FileUse = FileUse { bytes: 1 << 60, inodes: 1 << 60 };
 
@@ -60,7 +62,11 @@ fn disk_use_within(path: &Path, memory_bytes_max: usize) -> io::Result<FileUse> 
             Found::TooDeep => used = used + ABOVE_ALL_LIMITS,
             Found::File | Found::Folder => {
                 let Ok(file) = fstatat(folder, name, AtFlags::AT_SYMLINK_NOFOLLOW) else { return Ok(()) };
-                if found == Found::Folder || file.st_nlink <= 1 || linked.insert((file.st_dev, file.st_ino)) {
+                let inode = (file.st_dev, file.st_ino);
+                if !linked.contains(&inode) {
+                    if found == Found::File && file.st_nlink > 1 && linked.len() < LINKED_FILES_MAX {
+                        linked.insert(inode);
+                    }
                     used = used + FileUse { bytes: file.st_blocks.unsigned_abs() * BLOCK_BYTES, inodes: 1 };
                 }
             }

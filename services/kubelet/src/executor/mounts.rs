@@ -5,6 +5,7 @@ use std::path::Path;
 use proto::k8s::core::v1::Container as ContainerSpec;
 
 use crate::{
+    file_tree::UntrustedFile,
     pod::runtime_config::volume_mounts,
     runtime::Mount,
     volume::{PodFiles, subpath::SubPathMount},
@@ -38,11 +39,9 @@ pub fn mounts(
     };
     let write = |path: &Path| {
         let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-        made.and_then(|()| std::fs::OpenOptions::new().create(true).append(true).open(path).map(drop))
+        made.and_then(|()| UntrustedFile::create(path)?.set_mode(0o666))
     };
     write(termination_log).map_err(|error| format!("make {}: {error}", termination_log.display()))?;
-    let allow_all = std::os::unix::fs::PermissionsExt::from_mode(0o666);
-    std::fs::set_permissions(termination_log, allow_all).map_err(|error| format!("open {path} to all: {error}"))?;
     let has_read_only_root = container.security_context.as_ref().is_some_and(|own| own.read_only_root_filesystem());
     let own = [
         (files.hosts.as_path(), "/etc/hosts"),

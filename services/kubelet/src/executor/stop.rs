@@ -15,13 +15,13 @@ use tracing::{info, warn};
 
 use super::{ActionError, PodExecutor, action_error, stop_error};
 use crate::{
-    file_tree,
+    file_tree::{self, UntrustedFile},
     pod::{
         plan::{self, StopReason},
         snapshot::{FailureReason, container, key, restart_policy_of, spec},
     },
     runtime::{self, ContainerSummary, PodState, in_use::check_unused},
-    volume::{self, TERMINATION_MESSAGE_BYTES_MAX},
+    volume::TERMINATION_MESSAGE_BYTES_MAX,
 };
 
 /// Grace period that is left to a container after a preStop hook used up all of it.
@@ -199,7 +199,8 @@ impl PodExecutor {
         const LOG_LINES_MAX: i64 = 80;
         let Some(volumes) = &self.volumes else { return String::new() };
         let Ok(path) = volumes.termination_log(&key(pod).uid, &dead.name, dead.attempt) else { return String::new() };
-        let message = volume::read_end(&path, TERMINATION_MESSAGE_BYTES_MAX).unwrap_or_default();
+        let message =
+            UntrustedFile::at(&path).and_then(|log| log.read_end(TERMINATION_MESSAGE_BYTES_MAX)).unwrap_or_default();
         if !message.is_empty() {
             return String::from_utf8_lossy(&message).into_owned();
         }

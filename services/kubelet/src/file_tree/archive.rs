@@ -12,7 +12,7 @@ use std::{
         unix::{ffi::OsStrExt, fs::MetadataExt},
     },
     path::{Path, PathBuf},
-    time::UNIX_EPOCH,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use rustix::{
@@ -22,6 +22,7 @@ use rustix::{
 use tar::{Builder, EntryType, Header};
 
 use super::{
+    UntrustedFile,
     archive_reader::{ROOT, check_length, read},
     open_root, path_of, sparse,
     walk::open_below,
@@ -31,21 +32,26 @@ use super::{
 const LINKED_BYTES_MAX: usize = 48 << 20;
 /// What remembering a file takes besides its name.
 const LINKED_FILE_BYTES: usize = 128;
+/// How long one archive waits for file leases in total. File servers such as Samba release theirs when asked.
+const LEASE_WAIT_MAX: Duration = Duration::from_secs(2);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 struct Packer<'out> {
     archive: Builder<&'out mut dyn Write>,
     /// First names, by [`identity`].
     linked: HashMap<(u64, i64, i64), PathBuf>,
     linked_bytes: usize,
+    lease_wait: Duration,
 }
 
 /// Writes the archive. Mounts, sockets, pipes and devices are left out. Blocks the thread.
 ///
 /// # Errors
-/// A file cannot be read, or lies too deep to be unpacked again.
+/// A file cannot be read, has a lease that is not released, or lies too deep to be unpacked again.
 pub fn pack(folder: &Path, out: &mut dyn Write) -> io::Result<()> {
     let root = open_root(folder)?;
-    let mut packer = Packer { archive: Builder::new(out), linked: HashMap::new(), linked_bytes: 0 };
+    let mut packer =
+        Packer { archive: Builder::new(out), linked: HashMap::new(), linked_bytes: 0, lease_wait: Duration::ZERO };
     packer.add(&root, Path::new(ROOT))?;
     packer.archive.finish()
 }
@@ -117,7 +123,22 @@ impl Packer<'_> {
             self.linked_bytes += LINKED_FILE_BYTES + name.as_os_str().len();
             self.linked.insert(identity, name.to_owned());
         }
-        sparse::append(&mut self.archive, header, name, &File::open(path_of(file))?)
+        let file = self.open(&UntrustedFile::new(file.try_clone()?)?);
+        let file = file.map_err(|error| io::Error::new(error.kind(), format!("open {name:?}: {error}")))?;
+        sparse::append(&mut self.archive, header, name, &file)
+    }
+
+    /// The first attempt makes the kernel ask the holder of a lease to release it.
+    fn open(&mut self, file: &UntrustedFile) -> io::Result<File> {
+        loop {
+            match file.stream() {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock && self.lease_wait < LEASE_WAIT_MAX => {
+                    std::thread::sleep(LEASE_POLL_INTERVAL);
+                    self.lease_wait += LEASE_POLL_INTERVAL;
+                }
+                opened => return opened,
+            }
+        }
     }
 }
 

@@ -1,10 +1,12 @@
-//! Removes and visits folders whose content pods choose, and may change meanwhile.
+//! All access to files and directories that containers, images or plugins control, and may change at any time. Single files
+//! go through `UntrustedFile`; `tests/lint/file_reads.py` keeps other reads out of the kubelet.
 //!
-//! Pods can nest folders deeper than a thread's stack, the limit of open files and the length of a path allow. So everything
-//! here goes through one [`walk`], which needs none of them. It follows no link and enters no mount below its root.
+//! Pods can nest folders deeper than a thread's stack, the limit of open files and the length of a path allow. So every
+//! traversal goes through one [`walk`], which needs none of them. It follows no link and enters no mount below its root.
 
 pub mod archive;
 mod archive_reader;
+mod file;
 mod sparse;
 mod walk;
 
@@ -20,6 +22,7 @@ use rustix::{
     io::Errno,
 };
 
+pub(crate) use file::{UntrustedFile, open_beneath, read_config};
 pub(crate) use walk::{Found, MEMORY_BYTES_MAX, walk};
 
 /// A folder that is not empty after so many walks is being filled by somebody.

@@ -22,6 +22,7 @@ use tokio_util::codec::{FramedRead, LinesCodec};
 use tracing::warn;
 
 use super::{Network, veth::POD_INTERFACE};
+use crate::file_tree::UntrustedFile;
 use crate::{
     runtime::{cni::CniFolders, namespace::NetworkNamespace},
     state_file,
@@ -78,7 +79,9 @@ pub fn uninstall(folders: &CniFolders) -> io::Result<()> {
 /// The paths of the script: not that of another's [`LOOPBACK`].
 fn own_programs(folders: &CniFolders) -> impl Iterator<Item = PathBuf> {
     let folder = folders.bin_dirs.first().cloned().unwrap_or_default();
-    let is_foreign = fs::read(folder.join(LOOPBACK)).is_ok_and(|program| !program.starts_with(SCRIPT_START));
+    let start = UntrustedFile::following_links(&folder.join(LOOPBACK))
+        .and_then(|file| file.read_start(SCRIPT_START.len() as u64));
+    let is_foreign = start.is_ok_and(|start| start != SCRIPT_START);
     [folder.join(PLUGIN)].into_iter().chain((!is_foreign).then(|| folder.join(LOOPBACK)))
 }
 

@@ -11,7 +11,7 @@ use std::{
     path::Path,
 };
 
-use crate::file_tree;
+use crate::file_tree::{self, UntrustedFile};
 
 const DATA: &str = "..data";
 const DATA_NEXT: &str = "..data_tmp";
@@ -80,7 +80,9 @@ fn has_files(new_dir: &Path, files: &BTreeMap<String, File>) -> bool {
     });
     counted.is_ok()
         && present.get() == files.len()
-        && files.iter().all(|(name, file)| super::holds(&new_dir.join(name), &file.content))
+        && files.iter().all(|(name, file)| {
+            UntrustedFile::beneath(new_dir, Path::new(name)).is_ok_and(|present| present.has_content(&file.content))
+        })
 }
 
 fn swap(dir: &Path, next: &str) -> io::Result<()> {

@@ -1,17 +1,11 @@
 //! Files of environment variables that one container writes to an emptyDir for later ones (`fileKeyRef`).
 
-use std::{collections::BTreeMap, fs, io::Read, path::Path};
+use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 
-use nix::{
-    errno::Errno,
-    fcntl::{OFlag, open},
-    sys::stat::Mode,
-};
 use proto::k8s::core::v1::{Container, Pod};
 
-use super::subpath::open_beneath;
 use crate::{
-    file_tree::path_of,
+    file_tree::UntrustedFile,
     pod::{env_file::EnvFiles, runtime_config::PodVolume, snapshot::spec},
 };
 
@@ -47,23 +41,19 @@ pub fn read(pod: &Pod, container: &Container, volumes: &BTreeMap<String, PodVolu
 
 /// A container has made the file: it may be a link to the node's own, a pipe that never ends, or huge.
 fn read_file(volume: &Path, path: &Path) -> Result<Option<String>, String> {
-    let root = open(volume, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty());
-    let file = match root.and_then(|root| open_beneath(&root, path)) {
-        Err(Errno::ENOENT) => return Ok(None),
-        Err(Errno::EXDEV) => return Err("it leads out of its volume".to_owned()),
-        file => file.map_err(|error| error.to_string())?,
-    };
-    let opened = path_of(&file);
-    if !fs::metadata(&opened).is_ok_and(|found| found.is_file() && found.len() <= FILE_BYTES_MAX) {
-        return Err(format!("it must be a regular file of at most {FILE_BYTES_MAX} bytes"));
+    match UntrustedFile::beneath(volume, path).and_then(|file| file.read_text(FILE_BYTES_MAX)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) if error.kind() == ErrorKind::CrossesDevices => Err("it leads out of its volume".to_owned()),
+        text => text.map(Some).map_err(|error| error.to_string()),
     }
-    let mut text = String::new();
-    let read = fs::File::open(opened).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text));
-    read.map(|_| Some(text)).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
+    use nix::sys::stat::Mode;
+
     use super::*;
 
     #[test]

@@ -22,8 +22,7 @@ mod user_namespace;
 
 use std::{
     collections::BTreeMap,
-    fs,
-    io::{self, Read, Seek},
+    fs, io,
     net::IpAddr,
     os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt},
     path::{Component, Path, PathBuf},
@@ -38,7 +37,7 @@ use proto::{
 
 use crate::{
     disk_use::{FileUse, disk_use},
-    file_tree,
+    file_tree::{self, UntrustedFile},
     path_name::{FileName, InvalidName},
     pod::{
         dns::{self, ClusterDns},
@@ -309,7 +308,9 @@ fn cut_to_message(log: &Path, found: &fs::Metadata) -> io::Result<()> {
     if !found.is_file() || found.len() <= TERMINATION_MESSAGE_BYTES_MAX {
         return Ok(());
     }
-    fs::write(log, read_end(log, TERMINATION_MESSAGE_BYTES_MAX)?)
+    // `visit` passes a link in /proc/self/fd.
+    let log = UntrustedFile::following_links(log)?;
+    log.overwrite(&log.read_end(TERMINATION_MESSAGE_BYTES_MAX)?)
 }
 
 /// Removes the folders in which shares are mounted. The kernel refuses it while one is: its files stay.
@@ -363,29 +364,6 @@ fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(mounts.lines().filter_map(path).filter(|path| path.starts_with(&dir)).collect())
 }
 
-/// Whether a file has this content. Reads no more than needed: containers can make their files larger than memory.
-fn holds(path: &Path, content: &[u8]) -> bool {
-    let read = || {
-        let mut present = Vec::new();
-        fs::File::open(path)?.take(content.len() as u64 + 1).read_to_end(&mut present)?;
-        io::Result::Ok(present)
-    };
-    read().is_ok_and(|present| present == content)
-}
-
-/// The last bytes of a file, which may be larger than memory.
-///
-/// # Errors
-/// The file cannot be read.
-pub fn read_end(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let mut file = fs::File::open(path)?;
-    let size = file.metadata()?.len();
-    file.seek(io::SeekFrom::Start(size.saturating_sub(bytes_max)))?;
-    let mut end = Vec::new();
-    file.take(bytes_max).read_to_end(&mut end)?;
-    Ok(end)
-}
-
 fn create_dir(path: &Path, mode: u32) -> Result<(), Error> {
     let failed = |source| Error::File { what: "make folder", path: path.to_owned(), source };
     if path.is_dir() {
@@ -405,10 +383,12 @@ pub fn create_shared_dir(path: &Path) -> io::Result<()> {
 
 /// Writes in place: containers see the file's inode through a bind mount.
 fn write_if_changed(path: &Path, text: &str) -> Result<(), Error> {
-    if holds(path, text.as_bytes()) {
-        return Ok(());
-    }
-    let written = fs::write(path, text).and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o644)));
+    let written = UntrustedFile::create(path).and_then(|file| {
+        if !file.has_content(text.as_bytes()) {
+            file.overwrite(text.as_bytes())?;
+        }
+        file.set_mode(0o644)
+    });
     written.map_err(|source| Error::File { what: "write", path: path.to_owned(), source })
 }
 
@@ -482,9 +462,7 @@ fn host_path(source: &HostPathVolumeSource) -> Result<PathBuf, String> {
     let made = match kind {
         // A missing path becomes a directory, as in Kubernetes.
         "" | "DirectoryOrCreate" if !path.exists() => create_shared_dir(&path),
-        "FileOrCreate" if !path.exists() => {
-            fs::write(&path, b"").and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(0o644)))
-        }
+        "FileOrCreate" if !path.exists() => UntrustedFile::create(&path).and_then(|file| file.set_mode(0o644)),
         _ => Ok(()),
     };
     made.map_err(|error| format!("hostPath make {}: {error}", source.path))?;
@@ -588,23 +566,7 @@ mod tests {
         assert!(volumes.disk_use_of_files("1").await.bytes >= 3 << 20);
         volumes.remove_written_files("1").await.unwrap();
         assert!(volumes.disk_use_of_files("1").await.bytes < 1 << 20);
-        assert!(read_end(&log, 7).unwrap() == b"the end");
-    }
-
-    /// A container could fill its termination log or /etc/hosts, and the kubelet read all of it into memory.
-    #[test]
-    fn huge_files_of_containers_are_not_read_completely() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("huge");
-        fs::write(&path, "begin").unwrap();
-        let file = fs::OpenOptions::new().append(true).open(&path).unwrap();
-        file.set_len(1 << 40).unwrap();
-        io::Write::write_all(&mut &file, b"the end").unwrap();
-        assert!(read_end(&path, 7).unwrap() == b"the end");
-        assert_eq!(read_end(&path, 4096).unwrap().len(), 4096);
-        assert!(!holds(&path, b"begin"));
-        write_if_changed(&path, "begin").unwrap();
-        assert!(holds(&path, b"begin") && read_end(&path, 4096).unwrap() == b"begin");
+        assert!(fs::read(&log).unwrap().ends_with(b"the end"));
     }
 
     #[test]

@@ -13,12 +13,12 @@ use std::{
 
 use nix::{
     errno::Errno,
-    fcntl::{OFlag, OpenHow, ResolveFlag, open, openat, openat2},
+    fcntl::{OFlag, open, openat},
     mount::{MntFlags, MsFlags, mount, umount2},
     sys::stat::{Mode, fchmod, mkdirat},
 };
 
-use crate::path_name::RelativePath;
+use crate::{file_tree, path_name::RelativePath};
 
 /// Unmounts on drop. A running container keeps its own mount.
 #[derive(Debug)]
@@ -104,15 +104,8 @@ fn find(volume: &Path, sub_path: &str) -> Result<OwnedFd, String> {
     })
 }
 
-/// Opens a path, as a place only, without leaving the root.
-pub(super) fn open_beneath(root: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
-    const TRIES: usize = 100;
-    let how = OpenHow::new()
-        .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
-        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    // EAGAIN means that part of the path was renamed during the lookup.
-    let mut tries = (0..TRIES).map(|_| openat2(root, path, how));
-    tries.find(|found| !matches!(found, Err(Errno::EAGAIN))).unwrap_or(Err(Errno::EAGAIN))
+fn open_beneath(root: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
+    file_tree::open_beneath(root, path).map_err(|error| Errno::from_raw(error.raw_os_error()))
 }
 
 /// Creates missing directories with the volume's mode, so that the same users can write to them.

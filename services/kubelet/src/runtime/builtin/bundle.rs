@@ -15,7 +15,10 @@ use super::{
     spec::{self, Inputs},
     users::Staging,
 };
-use crate::runtime::{ContainerConfig, Error, Mount, Seccomp, Security, User, accounts, cdi};
+use crate::{
+    file_tree,
+    runtime::{ContainerConfig, Error, Mount, Seccomp, Security, User, accounts, cdi},
+};
 
 pub const CONFIG: &str = "config.json";
 /// Has the home folder of the container's user. Once a container runs, its files are not safe to open.
@@ -103,8 +106,8 @@ fn not_staged(path: &Path) -> impl Fn(std::io::Error) -> Error {
 /// A file without an action would leave the container unconfined.
 fn seccomp_profile(path: &Path) -> Result<serde_json::Value, Error> {
     let failed = |error: String| Error::Refused(format!("cannot load seccomp profile {path:?}: {error}"));
-    let text = fs::read(path).map_err(|error| failed(error.to_string()))?;
-    let profile: serde_json::Value = serde_json::from_slice(&text).map_err(|error| failed(error.to_string()))?;
+    let text = file_tree::read_config(path).map_err(|error| failed(error.to_string()))?;
+    let profile: serde_json::Value = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
     if profile["defaultAction"].is_string() { Ok(profile) } else { Err(failed("it has no defaultAction".into())) }
 }
 
@@ -125,7 +128,9 @@ fn with_cdi_devices(config: ContainerConfig, hooks: &mut Vec<cdi::Hook>) -> Resu
 /// Mounts do not propagate from a private mount, and the OCI runtime would not say so.
 fn check_propagation(mounts: &[Mount]) -> Result<(), Error> {
     for mount in mounts.iter().filter(|mount| matches!(mount.propagation, "rshared" | "rslave")) {
-        let table = fs::read_to_string("/proc/thread-self/mountinfo").map_err(file_error(Path::new("/proc")))?;
+        let table = fs::read("/proc/thread-self/mountinfo").map_err(file_error(Path::new("/proc")))?;
+        // It lists the directories of subPath mounts, whose names containers choose.
+        let table = String::from_utf8_lossy(&table);
         let path = fs::canonicalize(&mount.host_path).map_err(file_error(&mount.host_path))?;
         let lines = table.lines().map(|line| line.split(' ').collect::<Vec<_>>());
         let holding =

@@ -50,6 +50,7 @@ use super::{
 };
 use crate::{
     disk_use::{FileUse, disk_use},
+    file_tree::UntrustedFile,
     tasks,
     turns::Turns,
 };
@@ -156,7 +157,7 @@ impl LogWriter for Builtin {
         match tokio::time::timeout(REOPEN_DELAY_MAX, begun).await {
             Ok(()) => Ok(()),
             // conmon will replace what is at this path, so the old file must not return there.
-            Err(_) => File::options().append(true).create(true).open(path).map(drop).map_err(file_error(path)),
+            Err(_) => UntrustedFile::create(path).map(drop).map_err(file_error(path)),
         }
     }
 }

@@ -68,21 +68,22 @@ pub async fn create(
     record: &ContainerRecord,
     log: &Path,
 ) -> Result<i32, Error> {
+    const REPORT_BYTES_MAX: u64 = 1 << 20;
     let line = format!(r#"echo $$ >{PID_FILE} && _OCI_SYNCPIPE=3 exec "$@" 3>&1"#);
     let mut command = programs::unrestricted(host, dir, &line, arguments(conmon, dir, record, log));
     // Systemd's client is no longer needed once the unit runs.
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(host.is_service);
     let mut child = command.spawn().map_err(file_error(conmon))?;
-    let Some((stdout, mut stderr)) = child.stdout.take().zip(child.stderr.take()) else {
+    let Some((stdout, stderr)) = child.stdout.take().zip(child.stderr.take()) else {
         return Err(Error::Refused("conmon has no output".into()));
     };
     let reported = async {
         let mut text = Vec::new();
-        let _ = BufReader::new(stdout).read_until(b'\n', &mut text).await;
+        let _ = BufReader::new(stdout.take(REPORT_BYTES_MAX)).read_until(b'\n', &mut text).await;
         match serde_json::from_str(&String::from_utf8_lossy(&text)) {
             Ok(Report { data: pid @ 1.., .. }) => return Ok(pid),
             Ok(Report { message, .. }) => text = message.into_bytes(),
-            Err(_) => _ = stderr.read_to_end(&mut text).await,
+            Err(_) => _ = stderr.take(REPORT_BYTES_MAX).read_to_end(&mut text).await,
         }
         Err(Error::Refused(match String::from_utf8_lossy(&text).trim() {
             "" => format!("conmon or {} has ended without a reason", record.runtime.name()),

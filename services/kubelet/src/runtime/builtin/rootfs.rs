@@ -8,6 +8,7 @@ use std::{
         unix::fs::{MetadataExt, PermissionsExt},
     },
     path::{Path, PathBuf},
+    process::{Command, Stdio},
 };
 
 use nix::{
@@ -16,12 +17,16 @@ use nix::{
 };
 use rustix::fs::OFlags;
 
+use crate::file_tree::UntrustedFile;
+
 /// Below a container's folder.
 pub const ROOT: &str = "rootfs";
 pub const WRITTEN: &str = "upper";
 pub const VOLUMES: &str = "volumes";
 /// What is read of a file of accounts.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+/// `cp` reports an error for each file, and an image can have millions.
+const ERROR_BYTES_MAX: u64 = 300;
 
 /// A path of an open file. It is short enough for all layers to fit into the options of a mount, and has none of their
 /// separators.
@@ -74,15 +79,11 @@ fn open_inside(dir: &Path, path: &str, flags: OFlags) -> io::Result<File> {
 
 /// A file of a container that has not started; empty if there is none.
 pub fn read(dir: &Path, path: &str) -> io::Result<String> {
-    let mut text = Vec::new();
-    match open_inside(dir, path, OFlags::RDONLY | OFlags::NONBLOCK) {
-        Ok(file) if file.metadata()?.is_file() => _ = file.take(FILE_BYTES_MAX).read_to_end(&mut text)?,
-        Err(error) if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-            return Err(error);
-        }
-        _ => {}
+    use io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
+    match open_inside(dir, path, OFlags::PATH).and_then(|file| UntrustedFile::new(file.into())) {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidInput) => Ok(String::new()),
+        file => Ok(String::from_utf8_lossy(&file?.read_start(FILE_BYTES_MAX)?).into_owned()),
     }
-    Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Copies what the image has at this path into a new folder, for a container that has not started.
@@ -94,9 +95,21 @@ pub fn image_volume(dir: &Path, path: &str, number: usize, owner: u32) -> io::Re
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(copy),
         opened => fs::read_link(short_path(&opened?))?,
     };
-    let copied = std::process::Command::new("cp").arg("-a").arg(source.join(".")).arg(&copy).output()?;
-    match copied.status.success() {
+    let mut cp = Command::new("cp")
+        .arg("-a")
+        .arg(source.join("."))
+        .arg(&copy)
+        .stdin(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let mut errors = Vec::new();
+    if let Some(mut stderr) = cp.stderr.take() {
+        // The exit status decides, whether or not the messages can be read.
+        let _ = stderr.by_ref().take(ERROR_BYTES_MAX).read_to_end(&mut errors);
+        let _ = io::copy(&mut stderr, &mut io::sink());
+    }
+    match cp.wait()?.success() {
         true => Ok(copy),
-        false => Err(io::Error::other(format!("{:.300}", String::from_utf8_lossy(&copied.stderr).trim()))),
+        false => Err(io::Error::other(String::from_utf8_lossy(&errors).trim().to_owned())),
     }
 }

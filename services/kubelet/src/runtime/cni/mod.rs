@@ -82,7 +82,9 @@ impl Cni {
             |path: &PathBuf| path.extension().is_some_and(|end| end == "conf" || end == "conflist" || end == "json");
         let none = || format!("no network config found in {}: install a network add-on", folder.display());
         let path = files.filter(is_config).min().ok_or_else(none)?;
-        let read = fs::read(&path).map_err(|error| error.to_string()).and_then(|text| NetworkConfig::parse(&text));
+        let read = crate::file_tree::read_config(&path)
+            .map_err(|error| error.to_string())
+            .and_then(|text| NetworkConfig::parse(text.as_bytes()));
         read.map_err(|error| format!("{}: {error}", path.display()))
     }
 

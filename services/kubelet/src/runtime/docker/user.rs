@@ -4,17 +4,19 @@
 
 use std::{
     fs,
-    io::Read,
     path::{Path, PathBuf},
 };
 
 use bollard::models::ContainerInspectResponse;
 
 use super::image_store;
-use crate::runtime::{
-    User,
-    accounts::{id, resolve},
-    labels::{TYPE, TYPE_CONTAINER},
+use crate::{
+    file_tree::UntrustedFile,
+    runtime::{
+        User,
+        accounts::{id, resolve},
+        labels::{TYPE, TYPE_CONTAINER},
+    },
 };
 
 /// What is read of a file of accounts.
@@ -49,14 +51,12 @@ fn read(layers: &[PathBuf], name: &str) -> Option<String> {
     }
     let kind = |path: &Path| fs::symlink_metadata(path).ok().map(|found| found.file_type());
     for layer in layers {
-        let (folder, mut text) = (layer.join("etc"), Vec::new());
+        let folder = layer.join("etc");
         let file = folder.join(name);
-        match kind(&folder).and_then(|found| if found.is_dir() { kind(&file) } else { Some(found) }) {
+        let text = match kind(&folder).and_then(|found| if found.is_dir() { kind(&file) } else { Some(found) }) {
             None => continue,
             Some(found) if found.is_symlink() => return None,
-            Some(found) if found.is_file() => {
-                fs::File::open(file).ok()?.take(FILE_BYTES_MAX).read_to_end(&mut text).ok()?
-            }
+            Some(found) if found.is_file() => UntrustedFile::at(&file).ok()?.read_start(FILE_BYTES_MAX).ok()?,
             // A device: this layer deletes it.
             Some(_) => break,
         };

@@ -13,6 +13,7 @@ use std::{
 };
 
 use super::format::{Entry, LogFormat};
+use crate::file_tree::UntrustedFile;
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Longer entries are the result of a power failure.
@@ -30,7 +31,8 @@ struct LogFile {
 
 impl LogFile {
     fn open(path: &Path) -> io::Result<Self> {
-        let file = File::open(path)?;
+        // Log collectors can write to these directories.
+        let file = UntrustedFile::at(path)?.stream()?;
         let id = id(&file.metadata()?);
         Ok(Self { file, id })
     }

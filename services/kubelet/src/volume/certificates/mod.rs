@@ -10,7 +10,6 @@ mod requests;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    fs,
     path::Path,
     sync::Arc,
     time::Duration,
@@ -42,6 +41,8 @@ use self::{key::PrivateKey, on_demand::OnDemand, requests::Issuance};
 use super::payload;
 use crate::{
     events::Events,
+    file_tree::UntrustedFile,
+    path_name::FileName,
     pod::{expansion::Allowance, snapshot::spec},
     volume,
 };
@@ -155,8 +156,10 @@ impl PodCertificates {
         for (name, paths, outcome) in outcomes {
             let contents = outcome.or_else(|error| {
                 let error = volume::Error::Volume { volume: name.to_owned(), why: error.to_string() };
-                let folder = pod_dir.join("volumes").join(payload::PROJECTED).join(name);
-                let present: Option<Vec<_>> = paths.iter().map(|path| fs::read(folder.join(path)).ok()).collect();
+                let folder = volume::volume_dir(pod_dir, payload::PROJECTED, FileName::volume(name)?);
+                let read =
+                    |path: &str| UntrustedFile::beneath(&folder, Path::new(path))?.read(payload::POD_BYTES_MAX as u64);
+                let present: Option<Vec<_>> = paths.iter().map(|path| read(path).ok()).collect();
                 let Some(present) = present else { return Err(error) };
                 self.setup.events.warning(pod, reason::FAILED_MOUNT, &error.to_string());
                 Ok(present)

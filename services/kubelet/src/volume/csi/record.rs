@@ -14,6 +14,7 @@ use objects::volume::{BLOCK, csi::hash};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    file_tree,
     path_name::{FileName, InvalidName},
     volume::subpath::unmount,
 };
@@ -261,7 +262,9 @@ impl Folders {
 fn write_record(folder: &Path, volume: &Record) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let new = folder.join(NEW_FILE);
-    let mut written = fs::File::create(&new)?;
+    // Drivers can write here: do not open a link or a FIFO of this name.
+    remove(&new)?;
+    let mut written = fs::File::create_new(&new)?;
     written.write_all(&serde_json::to_vec(volume)?)?;
     written.sync_all()?;
     fs::rename(new, folder.join(FILE))
@@ -273,9 +276,9 @@ fn read_records(folder: &Path) -> io::Result<Vec<Record>> {
     for entry in entries(folder)? {
         let file = entry.join(FILE);
         let failed = |error: io::Error| io::Error::new(error.kind(), format!("read {}: {error}", file.display()));
-        match fs::read(&file) {
+        match file_tree::read_config(&file) {
             Ok(text) => {
-                let record: Record = serde_json::from_slice(&text).map_err(|error| failed(error.into()))?;
+                let record: Record = serde_json::from_str(&text).map_err(|error| failed(error.into()))?;
                 record.check_names().map_err(|error| failed(error.into()))?;
                 found.push(record);
             }

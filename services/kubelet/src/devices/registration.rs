@@ -16,9 +16,9 @@ use tonic::{Request, Response, Status, service::Routes};
 use tracing::{info, warn};
 
 use super::DeviceManager;
-use crate::path_name::RelativePath;
 use crate::{
     grpc::server::serve_unix,
+    path_name::RelativePath,
     plugin_api::v1beta1::{
         Empty, RegisterRequest,
         registration_server::{Registration, RegistrationServer},

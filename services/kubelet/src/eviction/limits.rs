@@ -20,7 +20,7 @@ pub struct PodDiskUse {
     pub empty_dirs: BTreeMap<String, FileUse>,
     /// Files and logs of running containers, by name.
     pub containers: BTreeMap<String, FileUse>,
-    /// /etc/hosts, /etc/resolv.conf and termination logs.
+    /// /etc/hosts, /etc/hostname, /etc/resolv.conf and termination logs.
     pub files: FileUse,
 }
 

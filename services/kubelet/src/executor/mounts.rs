@@ -11,7 +11,7 @@ use crate::{
     volume::{PodFiles, subpath::SubPathMount},
 };
 
-/// The container's volume mounts, and `/etc/hosts`, `/etc/resolv.conf` and the termination log unless it mounts its
+/// The container's volume mounts, and `/etc/hosts`, `/etc/hostname`, `/etc/resolv.conf` and the termination log unless it mounts its
 /// own.
 ///
 /// The `subPath` mounts must be kept until the container has started.
@@ -45,16 +45,17 @@ pub fn mounts(
     let has_read_only_root = container.security_context.as_ref().is_some_and(|own| own.read_only_root_filesystem());
     let own = [
         (files.hosts.as_path(), "/etc/hosts"),
+        (files.hostname.as_path(), "/etc/hostname"),
         (files.resolv_conf.as_path(), "/etc/resolv.conf"),
         (termination_log, path),
     ];
     for (host_path, container_path) in own {
-        if mounts.iter().all(|mount: &Mount| mount.container_path != container_path) {
+        if mounts.iter().all(|mount: &Mount| Path::new(&mount.container_path) != Path::new(container_path)) {
             mounts.push(Mount {
                 host_path: host_path.to_owned(),
                 container_path: container_path.to_owned(),
-                // As containerd mounts it for Kubernetes.
-                read_only: host_path == files.resolv_conf && has_read_only_root,
+                // As containerd mounts them for Kubernetes.
+                read_only: (host_path == files.resolv_conf || host_path == files.hostname) && has_read_only_root,
                 propagation: "rprivate",
                 relabel: true,
                 ..Default::default()

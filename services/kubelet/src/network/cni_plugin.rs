@@ -22,8 +22,8 @@ use tokio_util::codec::{FramedRead, LinesCodec};
 use tracing::warn;
 
 use super::{Network, veth::POD_INTERFACE};
-use crate::file_tree::UntrustedFile;
 use crate::{
+    file_tree::UntrustedFile,
     runtime::{cni::CniFolders, namespace::NetworkNamespace},
     state_file,
 };

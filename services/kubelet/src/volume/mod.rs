@@ -1,4 +1,4 @@
-//! Volumes and other files of pods: /etc/hosts, /etc/resolv.conf and termination logs.
+//! Volumes and other files of pods: /etc/hosts, /etc/hostname, /etc/resolv.conf and termination logs.
 //!
 //! All files of a pod are below `pods/<uid>`. Preparing them is idempotent. It is repeated before every container start
 //! and when a ConfigMap, Secret or pod field changes.
@@ -38,6 +38,7 @@ use proto::{
 use crate::{
     disk_use::{FileUse, disk_use},
     file_tree::{self, UntrustedFile},
+    machine_info::read_line,
     path_name::{FileName, InvalidName},
     pod::{
         dns::{self, ClusterDns},
@@ -61,6 +62,8 @@ pub enum Error {
     Dns(#[from] dns::LineBreak),
     #[error(transparent)]
     Name(#[from] InvalidName),
+    #[error("{0}")]
+    Hostname(String),
 }
 
 /// Folder of volumes of type emptyDir.
@@ -72,6 +75,7 @@ const LOCAL: &str = "local";
 /// Folder of termination logs.
 const CONTAINERS: &str = "containers";
 const HOSTS: &str = "hosts";
+const HOSTNAME: &str = "hostname";
 const RESOLV_CONF: &str = "resolv.conf";
 
 /// So much of the end of a termination log is its message.
@@ -97,6 +101,8 @@ pub struct Volumes {
 pub struct PodFiles {
     pub volumes: BTreeMap<String, PodVolume>,
     pub hosts: PathBuf,
+    /// Replaces the runtime's own file, whose size nobody measures.
+    pub hostname: PathBuf,
     pub resolv_conf: PathBuf,
 }
 
@@ -147,15 +153,25 @@ impl Volumes {
         Ok(volumes)
     }
 
-    /// Writes the pod's /etc/hosts and /etc/resolv.conf. Containers may change them: only the start of one may write
+    /// Writes the pod's files for /etc. Containers may change them: only the start of one may write
     /// them again.
     ///
     /// # Errors
     /// The file system refuses, or the pod's text would break a line of these files.
     pub fn files(&self, pod: &Pod, ips: &[IpAddr], volumes: BTreeMap<String, PodVolume>) -> Result<PodFiles, Error> {
         let dir = self.pod_dir(&pod.meta().uid)?;
-        let files = PodFiles { volumes, hosts: dir.join(HOSTS), resolv_conf: dir.join(RESOLV_CONF) };
+        let files = PodFiles {
+            volumes,
+            hosts: dir.join(HOSTS),
+            hostname: dir.join(HOSTNAME),
+            resolv_conf: dir.join(RESOLV_CONF),
+        };
         self.write_network_files(pod, ips, &files)?;
+        let hostname = match spec(pod).host_network {
+            true => read_line("/proc/sys/kernel/hostname"),
+            false => dns::hostname(pod, &self.dns.domain).map_err(Error::Hostname)?,
+        };
+        write_if_changed(&files.hostname, &format!("{hostname}\n"))?;
         Ok(files)
     }
 
@@ -232,7 +248,7 @@ impl Volumes {
     }
 
     /// Frees the disk of what the containers of a pod have written, once they have ended for good: removes volumes of type
-    /// emptyDir, /etc/hosts and /etc/resolv.conf, cuts termination logs to their messages, and unmounts local volumes.
+    /// emptyDir and the files for /etc, cuts termination logs to their messages, and unmounts local volumes.
     ///
     /// # Errors
     /// A mount is in use, or a file cannot be removed.
@@ -250,18 +266,19 @@ impl Volumes {
                 unmount_below(&empty_dirs)?;
                 file_tree::remove(&empty_dirs)?;
             }
-            [HOSTS, RESOLV_CONF].iter().try_for_each(|name| file_tree::remove(&dir.join(name)))?;
+            [HOSTS, HOSTNAME, RESOLV_CONF].iter().try_for_each(|name| file_tree::remove(&dir.join(name)))?;
             let logs = dir.join(CONTAINERS);
             if logs.exists() { file_tree::visit(&logs, cut_to_message) } else { Ok(()) }
         })
         .await
     }
 
-    /// What a pod's /etc/hosts, /etc/resolv.conf and termination logs take of the disk: its containers can write to them.
+    /// What a pod's files for /etc and its termination logs take of the disk: its containers can write to them.
     pub async fn disk_use_of_files(&self, uid: &str) -> FileUse {
         let Ok(dir) = self.pod_dir(uid) else { return FileUse::default() };
         let measure = move || {
-            let uses = [HOSTS, RESOLV_CONF, CONTAINERS].map(|name| disk_use(&dir.join(name)).unwrap_or_default());
+            let uses =
+                [HOSTS, HOSTNAME, RESOLV_CONF, CONTAINERS].map(|name| disk_use(&dir.join(name)).unwrap_or_default());
             Ok(uses.into_iter().sum::<FileUse>())
         };
         blocking(measure).await.unwrap_or_default()

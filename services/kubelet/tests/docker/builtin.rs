@@ -98,6 +98,18 @@ fn a_container_does_not_run_on_without_its_monitor() {
 }
 
 #[test]
+fn a_huge_etc_hostname_does_not_reach_the_next_container() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        let mut web = pod("web", &[("a", "sleep 1000"), ("init", "busybox truncate -s 40M /etc/hostname")]);
+        let spec = web.spec.as_mut().unwrap();
+        spec.init_containers = spec.containers.split_off(1);
+        testbed.client.create(&web).await.unwrap();
+        testbed.until_ready("web").await;
+        assert_eq!(testbed.shell("web", "a", "echo $HOSTNAME; head -c 100 /etc/hostname").await, "web\nweb\n");
+    });
+}
+
+#[test]
 fn pods_start_again_after_a_power_cut() {
     in_variant(Variant::BUILTIN, async |testbed| {
         for name in ["web", "damaged"] {

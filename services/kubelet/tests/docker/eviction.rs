@@ -57,9 +57,10 @@ fn a_node_short_of_disk_evicts_the_pod_that_uses_most_and_refuses_new_ones() {
 }
 
 #[test]
-fn a_pod_that_fills_etc_hosts_beyond_its_limit_is_evicted() {
+fn a_pod_that_fills_etc_hosts_and_hostname_beyond_its_limit_is_evicted() {
     in_testbed(async |testbed: &Testbed| {
-        let mut filler = pod("filler", &[("a", "head -c 6000000 /dev/zero >> /etc/hosts; sleep 1000")]);
+        let script = "for name in hosts hostname; do head -c 3000000 /dev/zero >> /etc/$name; done; sleep 1000";
+        let mut filler = pod("filler", &[("a", script)]);
         let limits = quantities(&[("ephemeral-storage", "5Mi")]);
         first(&mut filler).resources = Some(ResourceRequirements { limits, ..Default::default() });
         testbed.client.create(&filler).await.unwrap();

@@ -58,7 +58,7 @@ impl Bundle {
         let passwd = read("/etc/passwd")?;
         let user = user(&config.security, &image.user, &passwd, &read("/etc/group")?).map_err(Error::Refused)?;
         fs::write(dir.join(HOME), accounts::home(user.uid, &passwd)).map_err(file_error(dir))?;
-        let (hostname, mut further_mounts) = sandbox::files(sandbox_dir, &config)?;
+        let (hostname, mut further_mounts) = sandbox::files(sandbox_dir, &config);
         let is_mounted =
             |path: &str| config.mounts.iter().any(|it| Path::new(&it.container_path) == Path::new("/").join(path));
         for (number, path) in image.volumes.keys().filter(|path| !is_mounted(path)).enumerate() {

@@ -347,12 +347,15 @@ impl Runtime for Builtin {
     }
 
     async fn disk_use(&self, id: &str) -> Result<FileUse, Error> {
-        self.0.container(id)?;
+        let sandbox_dir = self.0.sandbox_dir(&self.0.container(id)?.get().sandbox_id);
         let (dir, log) = (self.0.container_dir(id), self.0.log_folders.path(id));
         blocking(move || {
             let written =
                 [rootfs::WRITTEN, rootfs::VOLUMES].into_iter().filter_map(|name| disk_use(&dir.join(name)).ok());
-            Ok(written.chain(log.map(|path| logs::disk_use(&path))).sum())
+            Ok(written
+                .chain(sandbox::hostname_disk_use(&sandbox_dir))
+                .chain(log.map(|path| logs::disk_use(&path)))
+                .sum())
         })
         .await
     }

@@ -24,6 +24,7 @@ use super::{
     users,
 };
 use crate::{
+    disk_use::{FileUse, disk_use},
     file_tree,
     machine_info::read_line,
     runtime::{ContainerConfig, ContainerSummary, Error, Mount, Sandbox, SandboxConfig, namespace::NetworkNamespace},
@@ -54,8 +55,12 @@ pub fn namespaces(dir: &Path, config: &SandboxConfig) -> Namespaces {
 }
 
 /// The pod's host name, and the mounts that a container has of its sandbox.
-pub fn files(dir: &Path, config: &ContainerConfig) -> Result<(String, Vec<Mount>), Error> {
-    let hostname = fs::read_to_string(dir.join(HOSTNAME)).map_err(file_error(dir))?;
+pub fn files(dir: &Path, config: &ContainerConfig) -> (String, Vec<Mount>) {
+    // Never from the file: containers can write to it.
+    let hostname = match config.sandbox.host_network {
+        true => read_line("/proc/sys/kernel/hostname"),
+        false => config.sandbox.hostname.clone(),
+    };
     let shm = if config.sandbox.host_ipc { "/dev/shm".into() } else { dir.join(SHM) };
     let mounts = [(dir.join(HOSTNAME), "/etc/hostname", config.security.read_only_root), (shm, "/dev/shm", false)];
     let mount = |(host_path, path, read_only): (_, &str, _)| Mount {
@@ -64,7 +69,14 @@ pub fn files(dir: &Path, config: &ContainerConfig) -> Result<(String, Vec<Mount>
         read_only,
         ..Default::default()
     };
-    Ok((hostname.trim_end().to_owned(), mounts.map(mount).into()))
+    (hostname, mounts.map(mount).into())
+}
+
+/// The disk use of the sandbox's /etc/hostname, if a container has filled it. Containers that release 0.3 started have this
+/// file instead of the one in their pod's directory.
+pub fn hostname_disk_use(dir: &Path) -> Option<FileUse> {
+    const BLOCK_BYTES_MAX: u64 = 64 << 10;
+    disk_use(&dir.join(HOSTNAME)).ok().filter(|used| used.bytes > BLOCK_BYTES_MAX)
 }
 
 /// The files below `/proc/sys` with their values. A sysctl of no namespace of the pod would change the node. Pure.
@@ -245,7 +257,8 @@ impl Shared {
         }
         blocking(move || {
             let names = [NETWORK.1, UTS.1, IPC.1, users::NAMESPACE];
-            names.iter().try_for_each(|name| unmount(&dir.join(name))).map_err(file_error(&dir))
+            names.iter().try_for_each(|name| unmount(&dir.join(name))).map_err(file_error(&dir))?;
+            file_tree::remove(&dir.join(HOSTNAME)).map_err(file_error(&dir))
         })
         .await
     }
@@ -285,5 +298,14 @@ mod tests {
         {
             assert!(files(name, host_network).is_err(), "{name}");
         }
+    }
+
+    #[test]
+    fn a_filled_hostname_file_is_measured_but_not_read() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(HOSTNAME), vec![b'x'; 1 << 20]).unwrap();
+        let sandbox = SandboxConfig { hostname: "web".into(), ..Default::default() };
+        assert!(files(dir.path(), &ContainerConfig { sandbox, ..Default::default() }).0 == "web");
+        assert!(hostname_disk_use(dir.path()).unwrap().bytes >= 1 << 20);
     }
 }

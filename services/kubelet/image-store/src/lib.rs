@@ -10,6 +10,7 @@ mod documents;
 mod folder;
 mod implied;
 mod load;
+mod minimum_rate;
 mod pull;
 mod registry;
 mod sources;

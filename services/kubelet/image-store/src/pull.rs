@@ -1,6 +1,7 @@
 //! Pulls an image. Its layers are unpacked while they arrive, several at a time.
 
 use std::{
+    collections::BTreeMap,
     io,
     sync::{
         Arc,
@@ -10,15 +11,16 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use reqwest::StatusCode;
-use tokio::sync::mpsc;
+use reqwest::{Response, StatusCode};
+use tokio::{sync::mpsc, time::Instant};
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use crate::{
     Digest, Error, Image, Login, Sources, Store, blocking,
     documents::{self, Config, Descriptor, Manifest},
+    minimum_rate::MinimumRate,
     registry::{Repository, request_error},
-    store::Turn,
+    store::Claim,
 };
 
 /// Longer than the kubelet's longest back-off between two pulls.
@@ -47,7 +49,7 @@ pub struct Progress {
 /// The layers of an image that is not listed yet. If it never is, they stay for a while, for the next attempt.
 struct Unlisted {
     store: Store,
-    claims: Vec<Arc<Turn>>,
+    claims: Vec<Arc<Claim>>,
 }
 
 impl Unlisted {
@@ -70,7 +72,8 @@ impl Drop for Unlisted {
 }
 
 impl Store {
-    /// Always asks a registry, so that its answer proves the login. Layers that are present are not fetched.
+    /// Always asks a registry, so that its answer proves the login. A layer that is present is downloaded again
+    /// unless it is public or came from the same repository.
     ///
     /// # Errors
     /// What each server has failed with.
@@ -117,45 +120,59 @@ impl Store {
             return Err(Error("the image's indexes are nested too deeply".into()));
         };
         // Also for a known image: who names its digest does not prove to have it.
-        let Config { config: settings, rootfs } =
-            Config::parse(&verified(from, "blobs", &config.digest).await?, layers.len())?;
+        let document = verified(from, "blobs", &config.digest).await?;
+        let Config { config: settings, rootfs } = Config::parse(&document, layers.len())?;
         let mut unlisted = Unlisted { store: self.clone(), claims: self.claim(&rootfs.diff_ids) };
-        let fetches: Vec<_> = (layers.iter().zip(&rootfs.diff_ids).zip(&unlisted.claims))
-            .map(|((blob, layer), turn)| self.fetch_layer(from, blob, layer, turn.clone(), progress))
-            .collect();
-        stream::iter(fetches).buffer_unordered(LAYERS_AT_ONCE).try_collect::<()>().await?;
+        let size_bytes = match self.image(config.digest.as_str()).filter(|known| known.was_pulled_from(repository)) {
+            Some(known) => known.size_bytes,
+            None => {
+                let fetches: Vec<_> = (layers.iter().zip(&rootfs.diff_ids).zip(&unlisted.claims))
+                    .map(|((blob, layer), claim)| self.fetch_layer(from, blob, layer, claim.clone(), progress))
+                    .collect();
+                // An image can list one layer many times.
+                let sizes: BTreeMap<Digest, u64> =
+                    stream::iter(fetches).buffer_unordered(LAYERS_AT_ONCE).try_collect().await?;
+                document.len() as u64 + sizes.values().sum::<u64>()
+            }
+        };
 
         let tagged = pinned.is_none().then(|| format!("{repository}:{tag_or_digest}"));
         let image = Image {
             id: config.digest,
             names: tagged.into_iter().chain([format!("{repository}@{}", Digest::of(&top))]).collect(),
             layers: rootfs.diff_ids,
-            size_bytes: layers.iter().fold(config.size, |sum, layer| sum.saturating_add(layer.size)),
+            size_bytes,
             settings,
         };
         blocking(move || unlisted.store.add(image).map(|()| unlisted.listed())).await
     }
 
+    /// Returns the layer with its measured size.
+    ///
     /// The digest of the uncompressed layer vouches for all that is kept, so the download is not hashed, too.
     async fn fetch_layer(
         &self,
         from: &Repository,
         blob: &Descriptor,
         layer: &Digest,
-        turn: Arc<Turn>,
+        claim: Arc<Claim>,
         progress: &Progress,
-    ) -> Result<(), Error> {
-        let turn = turn.lock_owned().await;
-        if self.has_layer(layer) {
-            return Ok(());
+    ) -> Result<(Digest, u64), Error> {
+        let repository = from.name();
+        let _downloading = claim.lock(&repository).await;
+        if let Some(size) = self.catalog().reusable_size(layer, &repository).filter(|_| self.has_layer(layer)) {
+            return Ok((layer.clone(), size));
         }
         progress.total_bytes.fetch_add(blob.size, Ordering::Relaxed);
         let (sender, mut receiver) = mpsc::channel::<Bytes>(CHUNKS_WAITING_MAX);
         let chunks = stream::poll_fn(move |context| receiver.poll_recv(context)).map(io::Result::Ok);
-        let (store, layer, content) = (self.clone(), layer.clone(), SyncIoBridge::new(StreamReader::new(chunks)));
-        let unpacked = blocking(move || store.add_layer(&layer, content).map(|()| drop(turn)));
+        let (store, digest, content) = (self.clone(), layer.clone(), SyncIoBridge::new(StreamReader::new(chunks)));
+        let unpacked = blocking(move || store.add_layer(&digest, content).map(|()| drop(claim)));
         let (downloaded, unpacked) = tokio::join!(download(from, blob, sender, progress), unpacked);
-        downloaded.map_err(|error| Error(format!("blob {}: {error}", blob.digest))).and(unpacked)
+        let size = downloaded.map_err(|error| Error(format!("blob {}: {error}", blob.digest)))?;
+        unpacked?;
+        self.add_origin(layer.clone(), size, from.has_login().then_some(repository));
+        Ok((layer.clone(), size))
     }
 }
 
@@ -167,23 +184,24 @@ async fn verified(from: &Repository, kind: &str, digest: &Digest) -> Result<Vec<
     Ok(document)
 }
 
-/// Sends a blob, and no more than its manifest says that it has. Ends early if nobody reads.
+/// Sends a blob, and no more than its manifest says that it has. Ends early if nobody reads. Returns the bytes sent.
 async fn download(
     from: &Repository,
     blob: &Descriptor,
     to: mpsc::Sender<Bytes>,
     progress: &Progress,
-) -> Result<(), Error> {
+) -> Result<u64, Error> {
     let (mut sent, mut failure) = (0, Error("it is shorter than its manifest says".into()));
     for _ in 0..ATTEMPTS {
         let mut response = from.get(&format!("blobs/{}", blob.digest), sent).await?;
         let mut repeated = if response.status() == StatusCode::PARTIAL_CONTENT { 0 } else { sent };
+        let mut rate = MinimumRate::default();
         while sent < blob.size {
-            let mut chunk = match response.chunk().await {
+            let mut chunk = match next_chunk(&mut response, &mut rate).await {
                 Ok(Some(chunk)) => chunk,
                 Ok(None) => break,
                 Err(error) => {
-                    failure = request_error(error);
+                    failure = error;
                     break;
                 }
             };
@@ -194,12 +212,18 @@ async fn download(
             sent += chunk.len() as u64;
             progress.received_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
             if to.send(chunk).await.is_err() {
-                return Ok(());
+                return Ok(sent);
             }
         }
         if sent == blob.size {
-            return Ok(());
+            return Ok(sent);
         }
     }
     Err(failure)
+}
+
+async fn next_chunk(response: &mut Response, rate: &mut MinimumRate) -> Result<Option<Bytes>, Error> {
+    let asked = Instant::now();
+    let Some(chunk) = response.chunk().await.map_err(request_error)? else { return Ok(None) };
+    rate.check(chunk.len(), asked.elapsed()).map(|()| Some(chunk))
 }

@@ -73,6 +73,15 @@ impl Repository {
         })
     }
 
+    /// The repository's name with its registry, also if this is a mirror.
+    pub fn name(&self) -> String {
+        format!("{}/{}", self.registry, self.path)
+    }
+
+    pub fn has_login(&self) -> bool {
+        self.login.is_some()
+    }
+
     /// A manifest or a configuration. `what` is "manifests/TAG" or "blobs/DIGEST".
     pub async fn document(&self, what: &str) -> Result<Vec<u8>, Error> {
         body(self.get(what, 0).await?).await

@@ -17,7 +17,7 @@ use crate::{
     Digest, Error, Image,
     catalog::Catalog,
     file_error, implied,
-    unpack::{Limits, unpack},
+    unpack::{self, Limits, unpack},
 };
 
 /// A file that makes room for a new list of images on a full disk.
@@ -32,11 +32,23 @@ struct Shared {
     dir: PathBuf,
     catalog: Mutex<Arc<Catalog>>,
     /// Held while the catalog changes, and while unused layers are chosen.
-    claims: Mutex<HashMap<Digest, Weak<Turn>>>,
+    claims: Mutex<HashMap<Digest, Weak<Claim>>>,
 }
 
-/// Held by whoever fetches a layer, so that others wait for it.
-pub type Turn = tokio::sync::Mutex<()>;
+/// Keeps a layer from being removed while no image lists it.
+#[derive(Default)]
+pub struct Claim {
+    /// By repository, so that no pull waits for a registry that another pod has chosen.
+    downloads: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+impl Claim {
+    /// Waits until no other pull downloads the layer from this repository.
+    pub async fn lock(&self, repository: &str) -> tokio::sync::OwnedMutexGuard<()> {
+        let download = self.downloads.lock().entry(repository.to_owned()).or_default().clone();
+        download.lock_owned().await
+    }
+}
 
 /// A path in `drafts`. What is there is removed with it.
 pub struct Draft(pub PathBuf);
@@ -72,7 +84,7 @@ impl Store {
         Ok(store)
     }
 
-    fn catalog(&self) -> Arc<Catalog> {
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
         self.0.catalog.lock().clone()
     }
 
@@ -135,6 +147,7 @@ impl Store {
         let (mut catalog, draft, path) =
             (Catalog::clone(&self.catalog()), self.draft(), self.0.dir.join("images.json"));
         change(&mut catalog);
+        catalog.origins.retain(|layer, _| self.has_layer(layer));
         let write = || {
             let mut file = File::create(&draft.0)?;
             file.write_all(&serde_json::to_vec(&catalog)?)?;
@@ -159,7 +172,7 @@ impl Store {
     }
 
     /// The layers are not removed while the results live, though no image has them yet.
-    pub(crate) fn claim(&self, layers: &[Digest]) -> Vec<Arc<Turn>> {
+    pub(crate) fn claim(&self, layers: &[Digest]) -> Vec<Arc<Claim>> {
         let mut claims = self.0.claims.lock();
         claims.retain(|_, claim| claim.strong_count() > 0);
         let mut claim = |layer: &Digest| {
@@ -170,10 +183,19 @@ impl Store {
         layers.iter().map(&mut claim).collect()
     }
 
-    /// Unpacks a claimed layer, and keeps it if it has this digest.
+    /// See [`Catalog::add_origin`]. It is saved with the next image: a crash before that costs another download.
+    pub(crate) fn add_origin(&self, layer: Digest, size_bytes: u64, private_to: Option<String>) {
+        let _claims = self.0.claims.lock();
+        Arc::make_mut(&mut self.0.catalog.lock()).add_origin(layer, size_bytes, private_to);
+    }
+
+    /// Unpacks a claimed layer, and keeps it if it has this digest. For a layer that is present, it only verifies `content`.
     pub(crate) fn add_layer(&self, layer: &Digest, content: impl Read) -> Result<(), Error> {
         let draft = self.draft();
         let add = || {
+            if self.has_layer(layer) {
+                return layer.check(&unpack::digest(content)?).map_err(io::Error::other);
+            }
             fs::create_dir(&draft.0)?;
             fs::set_permissions(&draft.0, fs::Permissions::from_mode(0o755))?;
             // Opened first: `syncfs` reports the write errors since then.

@@ -83,6 +83,11 @@ pub fn unpack(layer: impl Read, target: &Path, limits: Limits) -> io::Result<Dig
     plain.finish(HEADER_BYTES_MAX)
 }
 
+/// The digest of the plain archive, without unpacking it.
+pub fn digest(layer: impl Read) -> io::Result<Digest> {
+    Hashing::new(decompressed(layer)?).finish(Limits::default().bytes)
+}
+
 /// By its first bytes: registries and archives name the compression wrongly, or not at all.
 fn decompressed<'a>(mut layer: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut start = Vec::new();

@@ -23,6 +23,8 @@ struct Content {
     needs_token: bool,
     /// Each answer ends after so many bytes.
     cut_after: Option<usize>,
+    /// The body of this blob never arrives. Each request for it is signaled.
+    stalled: Option<(Digest, Arc<tokio::sync::Notify>)>,
     /// Blobs are at this address.
     redirect: Option<String>,
     /// Path, query and authorization of each request.
@@ -50,6 +52,10 @@ async fn answer(State(registry): State<Registry>, request: Request) -> Response 
     if let Some(address) = content.redirect.as_ref().filter(|_| path.contains("/blobs/")) {
         let location = format!("{address}/{}", path.rsplit('/').next().unwrap());
         return (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, location)]).into_response();
+    }
+    if let Some((_, requested)) = content.stalled.as_ref().filter(|(blob, _)| path.ends_with(blob.as_str())) {
+        requested.notify_one();
+        return Body::from_stream(stream::pending::<std::io::Result<Vec<u8>>>()).into_response();
     }
     let Some(file) = content.files.get(path.rsplit('/').next().unwrap()) else {
         return (StatusCode::NOT_FOUND, json!({"errors": [{"message": "it is unknown"}]}).to_string()).into_response();
@@ -147,6 +153,82 @@ async fn images_share_layers_which_go_with_the_last_of_them() {
     assert_eq!(texts(&store, &name(":1")), ["two", "base"]);
     store.remove(&first.id).unwrap();
     assert_eq!((store.images().len(), count(&dir, "layers"), count(&dir, "drafts")), (1, 2, 0));
+}
+
+#[tokio::test]
+async fn a_private_layer_is_reused_only_by_repositories_that_deliver_it() {
+    if !is_root() {
+        return;
+    }
+    let (owner, other, dir) = (Registry::start().await, Registry::start().await, tempfile::tempdir().unwrap());
+    let store = Store::open(dir.path()).unwrap();
+    owner.push("1", &[file("private")]);
+    owner.pull(&store, "1").await.unwrap();
+
+    let borrowed = json!({"config": other.put(config(&[file("private")])), "layers": [other.put(b"nothing".into())]});
+    other.content.lock().files.insert("1".into(), borrowed.to_string().into());
+    for _ in 0..2 {
+        let error = other.pull(&store, "1").await.unwrap_err().to_string();
+        assert!(error.contains("and should be sha256:"), "{error}");
+    }
+    other.push("1", &[file("private")]);
+    other.pull(&store, "1").await.unwrap();
+    assert_eq!(count(&dir, "layers"), 1);
+}
+
+#[tokio::test]
+async fn public_layers_are_reused_after_a_restart_and_declared_sizes_are_ignored() {
+    if !is_root() {
+        return;
+    }
+    let (public, other, dir) = (Registry::start().await, Registry::start().await, tempfile::tempdir().unwrap());
+    public.push("1", &[file("base")]);
+    let name = Name { repository: &format!("{}/web", public.host), tag_or_digest: "1" };
+    Store::open(dir.path()).unwrap().pull(&Sources::default(), name, None, &Progress::default()).await.unwrap();
+
+    let (store, settings) = (Store::open(dir.path()).unwrap(), config(&[file("base"), file("base")]));
+    let huge = json!({"digest": other.put(settings.clone())["digest"], "size": 1_u64 << 50});
+    other.content.lock().files.insert("1".into(), json!({"config": huge, "layers": [huge, huge]}).to_string().into());
+    other.pull(&store, "1").await.unwrap();
+    let image = store.image(&format!("{}/web:1", other.host)).unwrap();
+    assert_eq!(image.size_bytes, (settings.len() + gzip(&file("base")).len()) as u64);
+}
+
+#[tokio::test]
+async fn a_stalled_registry_does_not_block_the_same_layer_from_another() {
+    if !is_root() {
+        return;
+    }
+    let (slow, fast, dir) = (Registry::start().await, Registry::start().await, tempfile::tempdir().unwrap());
+    let (store, requested) = (Store::open(dir.path()).unwrap(), Arc::new(tokio::sync::Notify::new()));
+    slow.push("1", &[file("common")]);
+    fast.push("1", &[file("common")]);
+    slow.content.lock().stalled = Some((Digest::of(&gzip(&file("common"))), requested.clone()));
+    let second = async {
+        requested.notified().await;
+        fast.pull(&store, "1").await
+    };
+    tokio::select! {
+        ended = slow.pull(&store, "1") => panic!("the stalled pull ended first: {ended:?}"),
+        pulled = second => pulled.unwrap(),
+    }
+}
+
+#[tokio::test]
+async fn images_of_a_catalog_without_origins_are_not_downloaded_again() {
+    if !is_root() {
+        return;
+    }
+    let (registry, dir) = (Registry::start().await, tempfile::tempdir().unwrap());
+    registry.push("1", &[file("one")]);
+    let store = Store::open(dir.path()).unwrap();
+    registry.pull(&store, "1").await.unwrap();
+    // The format of release 0.3.
+    fs::write(dir.path().join("images.json"), json!({"images": store.images()}).to_string()).unwrap();
+    let store = Store::open(dir.path()).unwrap();
+    registry.pull(&store, "1").await.unwrap();
+    assert_eq!(texts(&store, &format!("{}/web:1", registry.host)), ["one"]);
+    assert_eq!(registry.requests_for(Digest::of(&gzip(&file("one"))).as_str()), 1);
 }
 
 /// A small file system, for as long as this lives.

@@ -4,7 +4,6 @@ use std::{path::PathBuf, sync::Arc, time::Instant};
 
 use objects::reason;
 use proto::k8s::core::v1::{Container as ContainerSpec, Pod};
-use tokio::sync::Semaphore;
 
 use super::{ActionError, PodExecutor, action_error};
 use crate::{
@@ -15,11 +14,12 @@ use crate::{
         credential_provider::CredentialProviders,
         pull_credentials::{PullCredentials, credentials},
         pull_records::PullRecords,
+        pull_slots::PullSlots,
         reference::Reference,
     },
     pod::{
         runtime_config::{PullPolicy, pull_policy},
-        snapshot::{FailureReason, spec},
+        snapshot::{FailureReason, key, spec},
     },
     runtime::{Image, PullProgress},
     volume::payload,
@@ -30,7 +30,7 @@ pub struct ImagePulls {
     pub records: Arc<PullRecords>,
     pub verification: Verification,
     /// Limits how many images are pulled at the same time.
-    pub slots: Semaphore,
+    pub slots: PullSlots,
     /// The node's own credentials, as Docker's `config.json`. The file may be missing.
     pub credentials_file: PathBuf,
     /// Plugins that give more credentials of the node.
@@ -68,18 +68,23 @@ impl PodExecutor {
         let provided = self.image_pulls.providers.credentials(&reference.repository).await;
         self.events.container(pod, container, reason::PULLING, &format!("Pulling image \"{name}\""));
         let asked = Instant::now();
-        let slot = self.image_pulls.slots.acquire().await;
-        let began = Instant::now();
         let report = |PullProgress { received_bytes, total_bytes }| {
             let (received, total) = (received_bytes >> 20, total_bytes >> 20);
             let message = format!("Pulling image \"{name}\": {received} of at least {total} MiB are downloaded");
             self.events.container(pod, container, reason::PULLING, &message);
         };
-        let image = self.pull(pod, name, &reference, provided, &report).await.map_err(|error| {
+        let (mut began, mut running) = (asked, None);
+        let attempt = || {
+            began = Instant::now();
+            // It outlasts the loss of a slot: the runtime may still finish the canceled attempt.
+            running.get_or_insert_with(|| self.image_pulls.records.begin_pull(&reference));
+            self.pull(pod, name, &reference, provided.clone(), &report)
+        };
+        let image = self.image_pulls.slots.run(&key(pod).namespace, attempt).await.map_err(|error| {
             let message = format!("Failed to pull image \"{name}\": {error}");
             fail(events::FAILED, FailureReason::ImagePull, message)
         })?;
-        drop(slot);
+        drop(running);
         let message = format!(
             "Successfully pulled image \"{name}\" in {} ({} including waiting). Image size: {} bytes.",
             go_duration(began.elapsed()),
@@ -115,7 +120,6 @@ impl PodExecutor {
         let mut credentials = self.pull_credentials(pod, reference).await?;
         credentials.extend(provided);
         let records = &self.image_pulls.records;
-        let _running = records.begin_pull(reference);
         let attempts = credentials.iter().map(Some).chain(credentials.is_empty().then_some(None));
         let mut errors = Vec::new();
         for credentials in attempts {

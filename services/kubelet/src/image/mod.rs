@@ -5,6 +5,7 @@ pub mod credential_provider;
 pub mod gc_policy;
 pub mod pull_credentials;
 pub mod pull_records;
+pub(crate) mod pull_slots;
 
 pub use crate::runtime::reference;
 pub use gc_policy::CollectionPolicy;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use process_runtime::clock;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 use super::{Context, Host};
 use crate::{
@@ -15,6 +15,7 @@ use crate::{
     },
     eviction::Eviction,
     executor::{PodExecutor, image_pull::ImagePulls, runtime_class::KnownHandlers, start_slots::StartSlots},
+    image::pull_slots::PullSlots,
     network::Network,
     node_shutdown::ShutdownManager,
     plugin_registration::{self, PluginHandler},
@@ -50,7 +51,7 @@ pub async fn start_executor(
     let image_pulls = ImagePulls {
         records: Arc::new(host.pull_records(context).await),
         verification: options.images.verification.clone(),
-        slots: Semaphore::new(options.images.pulls_max.max(1)),
+        slots: PullSlots::new(options.images.pulls_max),
         credentials_file: options.root_dir.join("config.json"),
         providers: options.credential_providers.clone(),
     };

@@ -99,8 +99,7 @@ impl PodExecutor {
     async fn usable_image(&self, pod: &Pod, name: &str, reference: &Reference) -> Result<Option<Image>, String> {
         let Some(image) = self.runtime.image(name).await.map_err(|error| error.to_string())? else { return Ok(None) };
         let ImagePulls { records, verification, .. } = &self.image_pulls;
-        let may_use =
-            |credentials: &[PullCredentials]| records.may_use(verification, &image.id, reference, credentials);
+        let may_use = |credentials: &[PullCredentials]| records.may_use(verification, &image, reference, credentials);
         // Most images need no credentials, and reading them takes a request. Plugins are not asked: what their
         // logins have pulled is open to all.
         let is_usable = may_use(&[]) || may_use(&self.pull_credentials(pod, reference).await?);

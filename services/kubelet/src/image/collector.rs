@@ -119,7 +119,7 @@ impl ImageCollector {
             let known = seen.entry(image.id.clone()).or_insert(ImageHistory { first: now, last_used: None });
             if in_use.contains(&image.id) {
                 known.last_used = Some(now);
-            } else if image.is_copy || self.records.was_pulled(&image.id) {
+            } else if image.is_copy || (self.records.was_pulled(&image.id) && !self.records.has_imported_name(image)) {
                 unused.push(UnusedImage {
                     id: image.id.clone(),
                     size_bytes: u64::try_from(image.size_bytes).unwrap_or(0),
@@ -208,6 +208,7 @@ mod tests {
         fake.create_container(&ContainerConfig { pod, image: "used:1".into(), ..Default::default() }).await.unwrap();
         let records = Arc::new(PullRecords::open(None));
         records.pulled("pulled", "docker.io/library/pulled", None);
+        records.pulled("imported", "registry.example/copy", None);
         records.pulled("used", "docker.io/library/used", None);
         let collector = ImageCollector::new(
             Arc::new(fake.clone()),

@@ -68,9 +68,17 @@ struct Records {
 }
 
 impl Records {
-    fn may_use(&self, policy: &Verification, id: &str, name: &Reference, credentials: &[PullCredentials]) -> bool {
-        let (record, repository) = (self.images.get(id), &name.repository);
-        if !policy.is_needed(repository, record.is_some() || self.pulling.contains(&name.full_name())) {
+    /// Whether the kubelet has pulled the image under this name. Anyone can pull a copy of an imported image from a registry of
+    /// their own, and that must not affect the imported name.
+    fn is_pulled_as(&self, image: &Image, name: &Reference) -> bool {
+        let Some(record) = self.images.get(&image.id) else { return false };
+        // Runtimes also find an image by its id, which looks like a name without a record.
+        record.contains_key(&name.repository) || !names([image]).any(|(_, own)| own.repository == name.repository)
+    }
+
+    fn may_use(&self, policy: &Verification, image: &Image, name: &Reference, credentials: &[PullCredentials]) -> bool {
+        let (record, repository) = (self.images.get(&image.id), &name.repository);
+        if !policy.is_needed(repository, self.is_pulled_as(image, name) || self.pulling.contains(&name.full_name())) {
             return true;
         }
         let Some(access) = record.and_then(|names| names.get(repository)) else { return false };
@@ -128,13 +136,29 @@ impl PullRecords {
     }
 
     /// Whether a pod with these credentials may use an image that is present, without asking the registry.
-    pub fn may_use(&self, policy: &Verification, id: &str, name: &Reference, credentials: &[PullCredentials]) -> bool {
-        self.records.lock().may_use(policy, id, name, credentials)
+    pub fn may_use(
+        &self,
+        policy: &Verification,
+        image: &Image,
+        name: &Reference,
+        credentials: &[PullCredentials],
+    ) -> bool {
+        self.records.lock().may_use(policy, image, name, credentials)
     }
 
     /// Whether the kubelet has pulled this image.
     pub fn was_pulled(&self, id: &str) -> bool {
         self.records.lock().images.contains_key(id)
+    }
+
+    /// Whether the image has a tag that no pull could bring back.
+    pub fn has_imported_name(&self, image: &Image) -> bool {
+        let records = self.records.lock();
+        image
+            .names
+            .iter()
+            .filter_map(|name| Reference::parse(name).ok())
+            .any(|name| !records.is_pulled_as(image, &name))
     }
 
     /// Records that a pull has begun, until the result is dropped.
@@ -292,12 +316,16 @@ mod tests {
             (vec![login("shop/b/2", "other"), login("shop/b/3", "old")], true),
             (vec![login("shop/a/1", "new")], true),
         ] {
-            assert_eq!(records.may_use(&policy, "id", &name(WEB), &credentials), expected, "{credentials:?}");
+            assert_eq!(
+                records.may_use(&policy, &image("id", WEB), &name(WEB), &credentials),
+                expected,
+                "{credentials:?}"
+            );
         }
         let copy = name("registry.example/copy");
-        assert!(!records.may_use(&policy, "id", &copy, &[login("shop/a/1", "old")]), "another name");
+        assert!(!records.may_use(&policy, &image("id", WEB), &copy, &[login("shop/a/1", "old")]), "another name");
         records.pulled("id", WEB, None);
-        assert!(records.may_use(&policy, "id", &name(WEB), &[]), "it has become public");
+        assert!(records.may_use(&policy, &image("id", WEB), &name(WEB), &[]), "it has become public");
         records.retain(|id| id != "id");
         assert!(!records.was_pulled("id"));
     }
@@ -306,7 +334,7 @@ mod tests {
     fn the_policy_says_which_present_images_need_credentials() {
         let records = PullRecords::open(None);
         records.pulled("pulled", WEB, Some(&login("shop/a/1", "x")));
-        let may_use = |policy: &Verification, id: &str| records.may_use(policy, id, &name(WEB), &[]);
+        let may_use = |policy: &Verification, id: &str| records.may_use(policy, &image(id, WEB), &name(WEB), &[]);
         assert!(may_use(&Verification::Never, "pulled") && may_use(&Verification::NeverPreloaded, "preloaded"));
         assert!(!may_use(&Verification::NeverPreloaded, "pulled") && !may_use(&Verification::Always, "preloaded"));
         for (pattern, expected) in [("registry.example/*", true), (WEB, true), ("registry.example/we", false)] {
@@ -326,14 +354,14 @@ mod tests {
         let records = PullRecords::open(Some(path));
         records.settle(&[image("cut off", &format!("{WEB}:latest")), image("imported", &format!("{WEB}:1"))]);
         assert!(records.was_pulled("cut off") && !records.was_pulled("imported"));
-        let may_use = |id: &str| records.may_use(&Verification::default(), id, &name(WEB), &[]);
+        let may_use = |id: &str| records.may_use(&Verification::default(), &image(id, WEB), &name(WEB), &[]);
         assert!(!may_use("cut off") && may_use("imported"));
     }
 
     #[test]
     fn a_pull_lasts_until_the_last_one_of_its_image_ends() {
         let records = PullRecords::open(None);
-        let may_use = |text: &str| records.may_use(&Verification::default(), "id", &name(text), &[]);
+        let may_use = |text: &str| records.may_use(&Verification::default(), &image("id", WEB), &name(text), &[]);
         let pulls = [records.begin_pull(&name(WEB)), records.begin_pull(&name(WEB))];
         assert!(!may_use(WEB) && may_use("registry.example/web:1"), "another tag may have been imported");
         let [first, second] = pulls;
@@ -351,7 +379,16 @@ mod tests {
         records.adopt([&pulled].into_iter());
         assert!(records.was_pulled("old"));
         for text in [WEB, "copy:1"] {
-            assert!(records.may_use(&Verification::default(), "old", &name(text), &[]), "{text}");
+            assert!(records.may_use(&Verification::default(), &image("old", WEB), &name(text), &[]), "{text}");
         }
+    }
+
+    #[test]
+    fn pulling_a_copy_of_an_imported_image_does_not_affect_the_imported_name() {
+        let records = PullRecords::open(None);
+        let both = Image { names: vec!["imported:1".into(), format!("{WEB}:1")], ..image("sha256:abc", WEB) };
+        records.pulled(&both.id, WEB, Some(&login("shop/a/1", "x")));
+        let may_use = |text| records.may_use(&Verification::default(), &both, &name(text), &[]);
+        assert_eq!(["imported:1", WEB, "sha256:abc", "abc"].map(may_use), [true, false, false, false]);
     }
 }

@@ -3,7 +3,7 @@
 use objects::{annotation, label};
 use proto::{Kind as _, k8s::core::v1::Node};
 
-use super::{Problem, error, is_ready};
+use super::{Problem, error, is_ready, warning};
 
 pub fn is_behind_nat(node: &Node) -> bool {
     node.meta().labels.contains_key(label::BEHIND_NAT)
@@ -20,6 +20,7 @@ fn has_pod_network(node: &Node) -> bool {
 
 /// Pure.
 pub fn problems(nodes: &[Node]) -> Vec<Problem> {
+    let has_named_relays = nodes.iter().any(|node| relay_permission(node) == Some(true));
     let nodes: Vec<&Node> = nodes.iter().filter(|node| has_pod_network(node)).collect();
     let names = |is_so: fn(&Node) -> bool| -> Vec<&str> {
         nodes.iter().filter(|node| is_so(node)).map(|node| node.meta().name.as_str()).collect()
@@ -31,6 +32,8 @@ pub fn problems(nodes: &[Node]) -> Vec<Problem> {
         (plain, "those have WireGuard", "read the log of forestay there: the kernel or the build may lack WireGuard")
     } else if hidden.len() == nodes.len() {
         (hidden, "all ready nodes are behind NAT", "add a node that the others can connect to: it relays for them")
+    } else if hidden.len() > 1 {
+        return relay_problem(&nodes, has_named_relays).into_iter().collect();
     } else {
         return Vec::new();
     };
@@ -38,6 +41,29 @@ pub fn problems(nodes: &[Node]) -> Vec<Problem> {
         return Vec::new();
     }
     vec![error(format!("pods on {} do not reach those of other nodes: {why}", cut_off.join(", ")), remedy.to_owned())]
+}
+
+fn relay_permission(node: &Node) -> Option<bool> {
+    node.meta().labels.get(label::WIREGUARD_RELAY).map(|value| value == "true")
+}
+
+/// For a cluster in which several of the `ready` nodes are behind NAT.
+fn relay_problem(ready: &[&Node], has_named_relays: bool) -> Option<Problem> {
+    let age = |node: &Node| node.meta().creation_timestamp.as_ref().map(|time| time.seconds);
+    let may_relay = |node: &Node| relay_permission(node).unwrap_or(!has_named_relays);
+    let best = ready.iter().filter(|node| !is_behind_nat(node)).min_by_key(|node| (!may_relay(node), age(node)))?;
+    let (name, label) = (&best.meta().name, label::WIREGUARD_RELAY);
+    let remedy = format!(
+        "if you trust {name} with that traffic, run `stay label node {name} {label}=true --overwrite` on any machine"
+    );
+    match (may_relay(best), has_named_relays) {
+        (true, true) => None,
+        (true, false) => Some(warning(
+            format!("no WireGuard relay is named, so {name} can read the traffic between nodes behind NAT"),
+            remedy,
+        )),
+        (false, _) => Some(error("no ready node may relay the traffic between nodes behind NAT", remedy)),
+    }
 }
 
 #[cfg(test)]
@@ -55,6 +81,8 @@ mod tests {
             let meta = node.meta_mut();
             meta.name = (*name).to_owned();
             meta.labels.extend(name.contains("nat").then(|| (label::BEHIND_NAT.into(), "true".into())));
+            meta.labels
+                .extend(name.split_once("relay-").map(|(_, value)| (label::WIREGUARD_RELAY.into(), value.into())));
             meta.annotations.extend(name.contains("key").then(|| (annotation::WIREGUARD_KEY.into(), String::new())));
             node
         };
@@ -70,5 +98,13 @@ mod tests {
         );
         assert_eq!(told(&["a", "key"]), "pods on a do not reach those of other nodes: those have WireGuard");
         assert!(told(&["nat-key-1", "nat-key-2"]).ends_with("all ready nodes are behind NAT"));
+    }
+
+    #[test]
+    fn a_missing_or_unnamed_relay_is_reported() {
+        let with = |third| told(&["nat-key-1", "nat-key-2", third]);
+        assert_eq!(with("key-relay-true"), "");
+        assert!(with("key").starts_with("no WireGuard relay is named, so key can read"));
+        assert!(with("key-relay-false").starts_with("no ready node may relay"));
     }
 }

@@ -838,3 +838,14 @@ async fn the_pod_resources_socket_tells_which_container_has_which_device() {
     hollow.stop().await;
     assert!(!socket.exists());
 }
+
+#[tokio::test]
+async fn a_node_that_leaves_nat_declines_to_relay() {
+    use objects::label::{BEHIND_NAT, WIREGUARD_RELAY};
+    let (client, api, fake) = start_with(|options| options.behind_nat = true).await.stop().await;
+    let hollow = run(client, api, fake, |_| ());
+    let labels = |api: &FakeApi| api.get::<Node>("", "n1").unwrap().meta().labels.clone();
+    hollow.api.until("the node has left NAT", |api| !labels(api).contains_key(BEHIND_NAT)).await;
+    assert_eq!(labels(&hollow.api)[WIREGUARD_RELAY], "false");
+    hollow.stop().await;
+}

@@ -252,7 +252,11 @@ impl Profile {
     async fn update_metadata(&self, client: &Client) -> Result<(), api_client::Error> {
         let mut known = client.get::<Node>("", &self.name).await?;
         let before = known.meta().clone();
-        known.meta_mut().labels.remove(label::BEHIND_NAT);
+        let labels = &mut known.meta_mut().labels;
+        if labels.remove(label::BEHIND_NAT).is_some() && !self.labels.contains_key(label::BEHIND_NAT) {
+            // NodeRestriction requires this: leaving NAT must not make the node a relay.
+            labels.entry(label::WIREGUARD_RELAY.to_owned()).or_insert_with(|| false.to_string());
+        }
         if !self.has_wireguard {
             known.meta_mut().annotations.remove(annotation::WIREGUARD_KEY);
         }

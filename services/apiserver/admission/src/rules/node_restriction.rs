@@ -191,10 +191,23 @@ fn check_node(node: &str, subresource: &str, new: &Node, old: &Node) -> Result<(
             return Err(format!("node {node:?} is not allowed to modify ownerReferences"));
         }
     }
+    check_leaving_nat(node, new.meta(), old.meta())?;
     match forbidden_labels(new.meta(), old.meta()) {
         labels if labels.is_empty() => Ok(()),
         labels => Err(format!("is not allowed to modify labels: {labels}")),
     }
+}
+
+/// Unless relays are named, WireGuard's relay is the oldest node that is not behind NAT and has no relay label.
+fn check_leaving_nat(node: &str, new: &ObjectMeta, old: &ObjectMeta) -> Result<(), String> {
+    let (nat, relay) = (label::BEHIND_NAT, label::WIREGUARD_RELAY);
+    if old.labels.contains_key(nat) && !new.labels.contains_key(nat) && !new.labels.contains_key(relay) {
+        return Err(format!(
+            "node {node:?} is not allowed to remove the label {nat}, since it could become the WireGuard relay: run \
+             `stay label node {node} {relay}=false` first"
+        ));
+    }
+    Ok(())
 }
 
 fn check_pod(node: &str, new: &Pod, old: &Pod) -> Result<(), String> {
@@ -234,6 +247,9 @@ fn check_claim(node: &str, new: &PersistentVolumeClaim, old: &PersistentVolumeCl
 /// The changed labels that a node may not give itself: workloads are steered by them.
 fn forbidden_labels(new: &ObjectMeta, old: &ObjectMeta) -> String {
     let changed = new.labels.iter().filter(|(key, value)| old.labels.get(*key) != Some(value));
+    // A node may decline to relay, unless an administrator has decided.
+    let changed = changed
+        .filter(|(key, value)| *key != label::WIREGUARD_RELAY || *value != "false" || old.labels.contains_key(*key));
     let removed = old.labels.iter().filter(|(key, _)| !new.labels.contains_key(*key));
     let keys = changed.chain(removed).map(|(key, _)| key.as_str());
     let mut forbidden: Vec<&str> = keys.filter(|key| !label::is_allowed_for_kubelet(key)).collect();

@@ -98,3 +98,24 @@ fn a_node_reports_the_size_of_a_claim_and_no_more() {
         "#]],
     );
 }
+
+#[test]
+fn a_node_cannot_make_itself_the_wireguard_relay() {
+    let (nat, yes, no) = (
+        Some((label::BEHIND_NAT, "true")),
+        Some((label::WIREGUARD_RELAY, "true")),
+        Some((label::WIREGUARD_RELAY, "false")),
+    );
+    let node = |label: Option<(&str, &str)>| {
+        let labels = label.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        Node { metadata: Some(ObjectMeta { labels, ..Default::default() }), ..Default::default() }
+    };
+    for subresource in ["", "status"] {
+        let is_allowed = |(old, new)| check_node("n1", subresource, &node(new), &node(old)).is_ok();
+        assert_eq!([(nat, no), (None, nat), (yes, yes)].map(is_allowed), [true; 3]);
+        assert_eq!(
+            [(nat, None), (nat, yes), (None, yes), (no, None), (no, yes), (yes, no)].map(is_allowed),
+            [false; 6]
+        );
+    }
+}

@@ -1,7 +1,8 @@
 //! Computes a node's WireGuard peers from the Node objects. Pure.
 //!
 //! A node behind NAT has no endpoint: it sends first, and its peers answer to where that came from. Two such nodes cannot
-//! reach each other, so both send through the same third one.
+//! reach each other, so both send through the same third one. That relay can read and forge their traffic, so a node
+//! must not be able to make itself the relay.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,6 +15,7 @@ use ipnet::IpNet;
 use objects::{
     annotation, condition,
     ip_family::{Cidrs, Family},
+    label,
 };
 use process_runtime::ports_and_paths;
 use proto::{Kind, k8s::core::v1::Node};
@@ -54,7 +56,9 @@ pub fn peers(nodes: &[Arc<Node>], local: &LocalNode) -> Peers {
     });
     let mut seen = BTreeSet::new();
     keyed.retain(|(key, node)| seen.insert(*key) && node.meta().name != local.name);
-    let relay = keyed.iter().filter(|(_, node)| !is_behind_nat(node)).min_by_key(|(_, node)| !is_ready(node));
+    let has_named_relays = nodes.iter().any(|node| relay_permission(node) == Some(true));
+    let may_relay = |node: &Node| !is_behind_nat(node) && relay_permission(node).unwrap_or(!has_named_relays);
+    let relay = keyed.iter().filter(|(_, node)| may_relay(node)).min_by_key(|(_, node)| !is_ready(node));
 
     let mut peers = Peers::new();
     for owner @ (_, node) in &keyed {
@@ -69,6 +73,10 @@ pub fn peers(nodes: &[Arc<Node>], local: &LocalNode) -> Peers {
         peer.allowed_ips.extend(networks.filter(|pods| local.cluster_cidr.iter().any(|all| all.contains(pods))));
     }
     peers
+}
+
+fn relay_permission(node: &Node) -> Option<bool> {
+    node.meta().labels.get(label::WIREGUARD_RELAY).map(|value| value == "true")
 }
 
 pub fn public_key(node: &Node) -> Option<PublicKey> {
@@ -89,7 +97,6 @@ fn is_ready(node: &Node) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use objects::label;
     use proto::k8s::core::v1::{NodeAddress, NodeCondition, NodeSpec, NodeStatus};
 
     use super::*;
@@ -168,5 +175,19 @@ mod tests {
             assert_eq!(BASE64_STANDARD.encode(key), text);
             true
         });
+    }
+
+    #[test]
+    fn only_permitted_nodes_relay() {
+        let relay = |nodes| peers_of(3, nodes).iter().position(|peer| peer.contains("10.244.4.0"));
+        let labeled = |index: usize, value: &str| {
+            let mut nodes = [1, 2, 3, 4].map(node);
+            nodes[index].meta_mut().labels.insert(label::WIREGUARD_RELAY.into(), value.into());
+            nodes
+        };
+        assert_eq!([relay(labeled(0, "false")), relay(labeled(1, "true"))], [Some(1), Some(1)]);
+        let mut without_key = labeled(1, "true");
+        without_key[1].meta_mut().annotations.clear();
+        assert_eq!(relay(without_key), None, "no other node replaces a named relay");
     }
 }

@@ -83,6 +83,7 @@ fn huge_page_size(file: &str) -> Option<String> {
 
 /// Whether the file exists and has another value.
 fn differs(path: &Path, value: &str) -> bool {
+    // trusted: provided by the kernel
     fs::read_to_string(path).is_ok_and(|held| held.trim() != value)
 }
 
@@ -157,6 +158,7 @@ pub fn has_oom_kills(parent: &str, container_id: &str) -> bool {
     let folders = container_paths(parent, container_id);
     let files = folders.iter().flat_map(|folder| ["memory.events", "memory.oom_control"].map(|name| folder.join(name)));
     let has_kills = |text: String| text.lines().any(|line| line.strip_prefix("oom_kill ").is_some_and(|it| it != "0"));
+    // trusted: provided by the kernel
     files.filter_map(|file| fs::read_to_string(file).ok()).any(has_kills)
 }
 
@@ -174,6 +176,7 @@ fn container_path(parent: &Path, container_id: &str) -> Option<PathBuf> {
 
 /// A file of a cgroup, in whichever hierarchy has it.
 fn read(cgroup: &str, name: &str) -> Option<String> {
+    // trusted: provided by the kernel
     paths(&relative_path(cgroup)).iter().find_map(|path| fs::read_to_string(path.join(name)).ok())
 }
 
@@ -193,6 +196,7 @@ pub fn has_processes(cgroup: &str) -> bool {
 
 fn has_processes_below(cgroup: &Path) -> bool {
     let has_processes =
+        // trusted: provided by the kernel
         |cgroup: &PathBuf| fs::read_to_string(cgroup.join("cgroup.procs")).is_ok_and(|processes| !processes.is_empty());
     with_descendants(cgroup).iter().any(has_processes)
 }

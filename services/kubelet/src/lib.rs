@@ -6,8 +6,8 @@
 //!
 //! A module uses only those that stand before it here:
 //!
-//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `path_name`, `process_group`, `state_file`, `plugin_api`, `duration`, `pressure`, `node_ips`, `node_registration`.
-//! 2. The machine: `file_tree`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
+//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `path_name`, `process_group`, `plugin_api`, `duration`, `pressure`, `node_ips`, `node_registration`.
+//! 2. The machine: `file_tree`, `state_file`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
 //! 3. Plugins: `plugin_registration`, `devices`, `resource_claims`, `cpu_manager`.
 //! 4. The decisions about a pod: `pod`.
 //! 5. What pods need: `events`, `probe`, `image`, `volume`, `config_watcher`, `static_pods`.

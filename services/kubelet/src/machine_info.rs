@@ -56,6 +56,7 @@ fn huge_pages(folder: &Path) -> BTreeMap<String, u64> {
     let read = |entry: fs::DirEntry| {
         let name = entry.file_name().into_string().ok()?;
         let kib: u64 = name.strip_prefix("hugepages-")?.strip_suffix("kB")?.parse().ok()?;
+        // trusted: provided by the kernel
         let count: u64 = fs::read_to_string(entry.path().join("nr_hugepages")).ok()?.trim().parse().ok()?;
         let size = match kib {
             kib if kib.is_multiple_of(1 << 20) => format!("{}Gi", kib >> 20),
@@ -74,6 +75,7 @@ pub fn has_app_armor() -> bool {
 
 /// Reads a file of one line; empty if it does not exist.
 pub fn read_line(path: &str) -> String {
+    // trusted: callers name files in /proc, /sys and /etc
     fs::read_to_string(path).map(|text| text.trim().to_owned()).unwrap_or_default()
 }
 

@@ -9,8 +9,11 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 
+use crate::file_tree::UntrustedFile;
+
 /// None if the file is missing.
 pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    // trusted: written only by the kubelet
     match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         read => Ok(Some(serde_json::from_slice(&read?)?)),
@@ -24,7 +27,7 @@ pub fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
 
 /// Makes its folder, too. Does nothing if the file has this content.
 pub fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    if fs::read(path).is_ok_and(|known| known == content) {
+    if UntrustedFile::following_links(path).is_ok_and(|file| file.has_content(content)) {
         return Ok(());
     }
     path.parent().map_or(Ok(()), fs::create_dir_all)?;

@@ -59,6 +59,7 @@ fn plain(path: &Path) -> PathBuf {
 
 impl Archive {
     fn open(path: &Path) -> io::Result<Self> {
+        // trusted: a private copy, read in chunks
         let (mut archive, mut locations) = (tar::Archive::new(File::open(path)?), HashMap::new());
         // Raw: long names would be read into memory, and those of a saved image are short.
         for entry in archive.entries_with_seek()?.raw(true).take(ENTRIES_MAX) {

@@ -72,6 +72,7 @@ impl Store {
             DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(file_error(&folder))?;
         }
         let path = dir.join("images.json");
+        // trusted: written only by the kubelet
         let catalog: Catalog = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Catalog::default(),
             read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)).map_err(file_error(&path))?,
@@ -199,6 +200,7 @@ impl Store {
             fs::create_dir(&draft.0)?;
             fs::set_permissions(&draft.0, fs::Permissions::from_mode(0o755))?;
             // Opened first: `syncfs` reports the write errors since then.
+            // trusted: a directory that the kubelet created
             let folder = File::open(&draft.0)?;
             layer.check(&unpack(content, &draft.0, Limits::default())?).map_err(io::Error::other)?;
             rustix::fs::syncfs(folder)?;

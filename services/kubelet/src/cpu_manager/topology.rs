@@ -32,6 +32,7 @@ pub struct Topology(pub BTreeMap<u32, (u32, u32)>);
 impl Topology {
     pub fn read() -> Self {
         const ROOT: &str = "/sys/devices/system/cpu";
+        // trusted: provided by the kernel
         let set = |path: String| parse(&fs::read_to_string(format!("{ROOT}/{path}")).ok()?);
         // Each group is named by its first CPU.
         let group =

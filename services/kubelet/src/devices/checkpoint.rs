@@ -57,6 +57,7 @@ pub fn write(path: &Path, ledger: &Ledger) -> io::Result<()> {
 
 /// What containers had. The plugins have to register again: until then no devices are known.
 pub fn read(path: &Path) -> Ledger {
+    // trusted: written only by the kubelet
     let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice::<Checkpoint>(&text)?));
     let checkpoint = read.unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {

@@ -17,6 +17,7 @@ use tracing::{info, warn};
 
 use super::DeviceManager;
 use crate::{
+    file_tree::UntrustedFile,
     grpc::server::serve_unix,
     path_name::RelativePath,
     plugin_api::v1beta1::{
@@ -70,7 +71,9 @@ const LOCK: &str = "kubelet.lock";
 
 /// Whether a kubelet that runs has the folder.
 pub fn is_served(folder: &Path) -> bool {
-    fs::File::open(folder.join(LOCK)).is_ok_and(|file| Flock::lock(file, FlockArg::LockExclusiveNonblock).is_err())
+    UntrustedFile::at(&folder.join(LOCK))
+        .and_then(|file| file.stream())
+        .is_ok_and(|file| Flock::lock(file, FlockArg::LockExclusiveNonblock).is_err())
 }
 
 /// Removes what a stopped kubelet has left in the folder.

@@ -140,6 +140,7 @@ impl PodExecutor {
         if self.volumes.is_none() {
             return Ok(Vec::new());
         }
+        // trusted: installed by the administrator
         let node = std::fs::read(&self.image_pulls.credentials_file).ok();
         let names = || spec(pod).image_pull_secrets.iter().map(|secret| secret.name.as_str());
         if names().next().is_none() {

@@ -262,6 +262,7 @@ fn names<'a>(images: impl IntoIterator<Item = &'a Image>) -> impl Iterator<Item 
 }
 
 fn read(path: &Path) -> Records {
+    // trusted: written only by the kubelet
     let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
     read.unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {

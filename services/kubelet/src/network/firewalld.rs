@@ -27,6 +27,7 @@ pub async fn accept(pods: IpNet, local: &[IpNet]) -> io::Result<()> {
         return Ok(());
     }
     let mut policies = Vec::from_iter(paths(pods).into_iter().zip(policies(pods, local)));
+    // trusted: installed by the administrator
     policies.retain(|(path, text)| !fs::read_to_string(path).is_ok_and(|known| known == *text));
     if policies.is_empty() || !is_in_force().await {
         return Ok(());

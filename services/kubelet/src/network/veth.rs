@@ -144,6 +144,7 @@ impl NodeTraffic {
 async fn connect_in(namespace: &NetworkNamespace, needs_ipv6: bool) -> Result<Handle, Error> {
     let runtime = tokio::runtime::Handle::current();
     let open = move || {
+        // trusted: provided by the kernel
         if needs_ipv6 && fs::read_to_string(DISABLE_IPV6)?.trim() != "0" {
             fs::write(DISABLE_IPV6, "0")?;
         }
@@ -404,6 +405,7 @@ async fn pod_interfaces(handle: &Handle) -> Result<Vec<LinkMessage>, Error> {
 
 fn enable_ip_forwarding(family: Family, state_dir: &Path) -> Result<(), Error> {
     let setting = ip_forward(family);
+    // trusted: provided by the kernel
     let now = match fs::read_to_string(setting) {
         Err(error) if error.kind() == io::ErrorKind::NotFound && family == Family::IPv6 => {
             let message = "this machine's kernel has no IPv6: enable it, or take the IPv6 networks out of --pod-cidr and --service-cidr";

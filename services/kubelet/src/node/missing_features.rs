@@ -75,6 +75,7 @@ pub fn missing_features() -> Vec<MissingFeature> {
 /// The built-in and installed kernel modules; None if the lists are missing.
 fn modules() -> Option<String> {
     let dir = Path::new("/lib/modules").join(read_line("/proc/sys/kernel/osrelease"));
+    // trusted: installed by the administrator
     let lists = ["modules.builtin", "modules.dep"].map(|list| fs::read_to_string(dir.join(list)).ok());
     lists.iter().any(Option::is_some).then(|| lists.into_iter().flatten().collect())
 }

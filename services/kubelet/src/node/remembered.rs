@@ -42,6 +42,7 @@ pub fn remember(folder: &Path, node: &Node, pod_cidr: &str) {
 
 /// The node as it was registered last; None if it never was, or had another name.
 pub fn recall(folder: &Path, name: &str) -> Option<Node> {
+    // trusted: written only by the kubelet
     let read = fs::read(path(folder)).and_then(|text| Ok(serde_json::from_slice::<Remembered>(&text)?));
     let remembered = match read {
         Ok(remembered) => remembered,

@@ -153,6 +153,7 @@ impl PreparedClaims {
     }
 
     pub fn read(path: &Path) -> Self {
+        // trusted: written only by the kubelet
         let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
         read.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {

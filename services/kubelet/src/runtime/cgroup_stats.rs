@@ -13,6 +13,7 @@ const TICK_NS: u64 = 10_000_000;
 pub fn read(parent: &str, id: &str) -> Stats {
     let folders = cgroup::container_paths(parent, id);
     // A machine with both versions of cgroups has a `cpu.stat` in each.
+    // trusted: provided by the kernel
     stats(&|name| folders.iter().filter_map(|folder| std::fs::read_to_string(folder.join(name)).ok()).collect())
 }
 

@@ -44,6 +44,7 @@ pub fn mount(id: &str, layers: &[PathBuf], target: &Path) -> Result<(), Error> {
 /// Docker's shorter name for a layer: its own is too long for images with many layers.
 fn short(layer: &Path) -> PathBuf {
     let link = layer.parent().and_then(|folder| {
+        // trusted: written by the runtime, outside the container
         let name = fs::read_to_string(folder.join("link")).ok()?;
         Some(folder.parent()?.join("l").join(name.trim()))
     });

@@ -28,6 +28,7 @@ impl NetworkNamespace {
     /// It is none of a pod, or it is gone.
     pub fn open(&self) -> io::Result<File> {
         let Self::At(path) = self else { return Err(io::Error::other("the pod's network namespace is not known")) };
+        // trusted: provided by the kernel
         File::open(path).map_err(|error| io::Error::new(error.kind(), format!("open {}: {error}", path.display())))
     }
 

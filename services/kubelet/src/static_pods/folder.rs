@@ -109,7 +109,7 @@ impl ManifestFolder {
         if size > BYTES_MAX {
             return Err(format!("{file}: {size} bytes are too many for a manifest: {BYTES_MAX} are allowed"));
         }
-        let text = fs::read_to_string(path).map_err(|error| format!("{file}: {error}"))?;
+        let text = crate::file_tree::read_config(path).map_err(|error| format!("{file}: {error}"))?;
         let read = manifest::read(&text, &file, &self.node, Timestamp::now())?;
         for warning in read.warnings {
             warn!(warning, "a field in the manifest of a static pod has no effect");

@@ -185,6 +185,7 @@ impl Volumes {
             }
             false => dns::hosts(pod, ips, &self.dns.domain),
         };
+        // trusted: installed by the administrator
         let node_conf = fs::read_to_string(&self.resolv_conf).unwrap_or_default();
         write_if_changed(&pod_files.hosts, &hosts)?;
         write_if_changed(&pod_files.resolv_conf, &dns::resolv_conf(pod, &self.dns, &node_conf))

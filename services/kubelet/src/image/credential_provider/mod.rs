@@ -58,6 +58,7 @@ impl CredentialProviders {
         }
         let mut configs = Vec::new();
         for file in files(config)? {
+            // trusted: installed by the administrator
             let text = fs::read_to_string(&file).map_err(|cause| Error::Unreadable { path: file.clone(), cause })?;
             let earlier = configs.len();
             config::read(&text, &file.to_string_lossy(), &mut configs)?;

@@ -51,6 +51,7 @@ impl SessionControl for Control {
 }
 
 fn connect(dir: &Path) -> io::Result<UnixDatagram> {
+    // trusted: a directory that the kubelet created
     let (folder, socket) = (File::open(dir)?, Socket::new(Domain::UNIX, Type::SEQPACKET, None)?);
     socket.set_nonblocking(true)?;
     socket.connect(&SockAddr::unix(short_path(&folder).join("attach"))?)?;

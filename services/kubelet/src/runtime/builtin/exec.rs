@@ -170,10 +170,12 @@ impl Shared {
         let (runtime, bundle) = (self.running(id)?.runtime, self.container_dir(id));
         let dir = programs::run_dir(id).join(format!("exec-{:.16}", records::new_id()));
         let start = || {
+            // trusted: written only by the kubelet
             let mut config: Value = serde_json::from_slice(&fs::read(bundle.join(bundle::CONFIG))?)?;
             let mut process = config["process"].take();
             (process["args"], process["terminal"]) = (json!(command), json!(streams.tty));
             // runc would set HOME, but crun does that only for a container's first process.
+            // trusted: written only by the kubelet
             let home = fs::read_to_string(bundle.join(bundle::HOME)).ok();
             set_default(&mut process, "TERM", streams.tty.then_some("xterm"));
             set_default(&mut process, "HOME", home.as_deref());

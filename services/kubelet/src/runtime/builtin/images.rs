@@ -46,6 +46,7 @@ impl Shared {
 
     pub(super) async fn mount_image(&self, id: &str, target: &Path) -> Result<(), Error> {
         let _images_stay = self.image_removal.read().await;
+        // trusted: a directory that the kubelet created
         let open = |folder: std::path::PathBuf| File::open(&folder).map_err(file_error(&folder));
         let layers: Vec<File> =
             self.store.layer_folders(&self.image(id)?).into_iter().map(open).collect::<Result<_, _>>()?;

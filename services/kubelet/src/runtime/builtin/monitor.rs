@@ -95,6 +95,7 @@ pub async fn create(
 }
 
 pub fn read_pid(path: &Path) -> Option<Pid> {
+    // trusted: written by the runtime, outside the container
     Pid::from_raw(fs::read_to_string(path).ok()?.trim().parse().ok().filter(|pid| *pid > 1)?)
 }
 
@@ -110,6 +111,7 @@ impl Monitor {
         let is_gone =
             |error: &std::io::Error| matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH | libc::EINVAL));
         let found = || {
+            // trusted: written by the runtime, outside the container
             let pid = fs::read_to_string(dir.join(PID_FILE))?.trim().parse().ok().filter(|pid| *pid > 1);
             let Some(pid) = pid.and_then(Pid::from_raw) else { return Ok(None) };
             let process = rustix::process::pidfd_open(pid, PidfdFlags::empty())?;
@@ -135,6 +137,7 @@ impl Monitor {
 pub fn exit_code(dir: &Path, id: &str) -> Option<(i32, SystemTime)> {
     // One outlasts a full disk, the other a reboot.
     [programs::run_dir(id).join("exit"), dir.join(id)].iter().find_map(|path| {
+        // trusted: written by the runtime, outside the container
         Some((fs::read_to_string(path).ok()?.trim().parse().ok()?, path.metadata().ok()?.modified().ok()?))
     })
 }

@@ -139,6 +139,7 @@ pub fn write(dir: &Path, record: &impl Serialize) -> Result<(), Error> {
 pub fn read_all<T: DeserializeOwned>(parent: &Path) -> Result<Vec<(String, Option<T>)>, Error> {
     let read = |entry: io::Result<fs::DirEntry>| {
         let entry = entry?;
+        // trusted: written only by the kubelet
         let record = match fs::read(entry.path().join(FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             bytes => serde_json::from_slice(&bytes?).ok(),

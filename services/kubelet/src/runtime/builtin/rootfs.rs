@@ -43,8 +43,10 @@ fn make_folder(path: PathBuf, owner: u32) -> io::Result<PathBuf> {
 /// `layers` has the topmost first. `owner` is the node's id of the container's root. Returns the mount point.
 pub fn mount(dir: &Path, layers: &[PathBuf], owner: u32) -> io::Result<PathBuf> {
     let made = |name: &str| make_folder(dir.join(name), owner);
+    // trusted: a directory that the kubelet created
     let (root, upper, work) = (made(ROOT)?, File::open(made(WRITTEN)?)?, File::open(made("work")?)?);
     let empty = layers.is_empty().then(|| made("empty")).transpose()?;
+    // trusted: a directory that the kubelet created
     let lower: Vec<File> = layers.iter().chain(&empty).map(File::open).collect::<io::Result<_>>()?;
     let short = |file: &File| short_path(file).display().to_string();
     let lower_dirs = lower.iter().map(short).collect::<Vec<_>>().join(":");
@@ -74,6 +76,7 @@ pub fn unmount(path: &Path) -> io::Result<()> {
 
 /// Opens a path as the container would find it: its links do not lead to the node's files.
 fn open_inside(dir: &Path, path: &str, flags: OFlags) -> io::Result<File> {
+    // trusted: a directory that the kubelet created
     Ok(image_store::open_in_root(File::open(dir.join(ROOT))?, Path::new(path), flags)?.into())
 }
 

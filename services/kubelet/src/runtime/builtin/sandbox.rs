@@ -102,6 +102,7 @@ fn make_namespaces(dir: &Path, config: &SandboxConfig) -> io::Result<()> {
     if let Some(first) = config.first_host_id {
         users::make_namespaces(dir, &Vec::from_iter(kinds.iter().map(|kind| kind.1)), first)?;
         for (_, name, flag, _) in kinds {
+            // trusted: provided by the kernel
             setns(File::open(dir.join(name))?, flag)?;
         }
     } else {

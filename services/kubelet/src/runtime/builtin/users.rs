@@ -112,6 +112,7 @@ impl Staging {
         let options = format!("mode=0710,gid={first_host_id},size=64k");
         mount(Some("staging"), &dir, Some("tmpfs"), MsFlags::empty(), Some(options.as_str()))?;
         mount(None::<&str>, &dir, None::<&str>, MsFlags::MS_PRIVATE, None::<&str>)?;
+        // trusted: provided by the kernel
         Ok(Self { dir, namespace: File::open(sandbox_dir.join(NAMESPACE))?, count: 0 })
     }
 

@@ -163,6 +163,7 @@ impl Docker {
         let program = match binary {
             None => Cow::Borrowed(pause::PROGRAM),
             Some(path) => {
+                // trusted: installed by the administrator
                 let program = tokio::fs::read(path).await;
                 let read_error = |error| Error::Refused(format!("read the pause program {}: {error}", path.display()));
                 Cow::Owned(program.map_err(read_error)?)
@@ -292,6 +293,7 @@ const PAUSE_DIGEST: &str = "forestay.dev/pause-digest";
 /// Tries it on the kubelet itself: lowering the OOM score needs CAP_SYS_RESOURCE, raising it again does not.
 fn may_lower_oom_score() -> bool {
     const OWN: &str = "/proc/self/oom_score_adj";
+    // trusted: provided by the kernel
     let Some(now) = std::fs::read_to_string(OWN).ok().and_then(|text| text.trim().parse::<i32>().ok()) else {
         return false;
     };

@@ -79,6 +79,7 @@ pub fn rotated(path: &Path) -> PathBuf {
 /// Log collectors may write to these folders, too.
 fn open(path: &Path) -> io::Result<File> {
     let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
+    // trusted: does not block or follow links, and is read in chunks
     let file = File::options().read(true).append(true).create(true).mode(0o640).custom_flags(flags).open(path)?;
     if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("it is no regular file")) }
 }

@@ -96,6 +96,7 @@ fn find(folder: &Path, url_path: &str) -> io::Result<Found> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
+    // trusted: the node's log directory
     let place = openat2(File::open(folder)?, &Path::new(".").join(&path), how).map_err(|error| match error {
         Errno::ELOOP | Errno::ENOTDIR | Errno::ENAMETOOLONG => Errno::ENOENT,
         error => error,

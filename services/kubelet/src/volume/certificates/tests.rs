@@ -1,3 +1,5 @@
+use std::fs;
+
 use api_client::events::Recorder;
 use client_testing::FakeApi;
 use objects::pem;

@@ -150,6 +150,7 @@ pub fn bind(folder: &Path, options: &[String], target: &Path) -> Result<(), Erro
 
 /// Waits for others that work on the device, by the lock that udev heeds too. It lasts as long as the file.
 fn lock(device: &Path) -> Result<File, Error> {
+    // trusted: the block device of a PersistentVolume
     let file = File::open(device).map_err(io_error("open it"))?;
     flock(&file, FlockOperation::LockExclusive).map_err(|error| io_error("lock it")(error.into()))?;
     Ok(file)
@@ -215,6 +216,7 @@ fn make_file_system(device: &Path, fs_type: &str) -> Result<(), Error> {
 /// `blkid` also finds nothing on a device that it cannot read, in a database's raw data, and where a superblock is damaged.
 fn is_empty(device: &Path) -> io::Result<bool> {
     // The kernel refuses this for a device that it uses itself.
+    // trusted: the block device of a PersistentVolume
     let mut file = fs::OpenOptions::new().read(true).custom_flags(libc::O_EXCL).open(device)?;
     let size = file.seek(SeekFrom::End(0))?;
     let length = size.min(EMPTY_BYTES);

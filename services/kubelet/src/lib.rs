@@ -10,7 +10,7 @@
 //! 2. The machine: `file_tree`, `state_file`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
 //! 3. Plugins: `plugin_registration`, `devices`, `resource_claims`, `cpu_manager`.
 //! 4. The decisions about a pod: `pod`.
-//! 5. What pods need: `events`, `probe`, `image`, `volume`, `config_watcher`, `static_pods`.
+//! 5. What pods need: `events`, `probe`, `image`, `volume_data`, `volume`, `config_watcher`, `static_pods`.
 //! 6. Running pods: `eviction`, `node_shutdown`, `executor`, `pod_workers`.
 //! 7. The node as a whole: `options`, `setup`, `node`, `server`, `start`, `clean_up`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -57,6 +57,7 @@ pub mod static_pods;
 mod tasks;
 mod turns;
 pub mod volume;
+pub mod volume_data;
 
 pub use clean_up::{UnreachableRuntime, clean_up, find_runtime, remove_containers};
 pub use machine_info::lasting_ipv6_addresses;

@@ -1,0 +1,87 @@
+//! The layout of `kubelet/volumes`.
+//!
+//! | Path | Content |
+//! |---|---|
+//! | `NAME` | the files of a volume |
+//! | `.deleted/SECONDS-NAME` | the files of a volume that was deleted at this Unix time |
+//! | `.deleted/0-NAME` | a directory that is being removed, and must never be used again |
+
+use std::{
+    fs::{self, DirBuilder, File},
+    io,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+
+const DELETED: &str = ".deleted";
+pub(super) const PURGED: i64 = 0;
+
+/// A directory that holds the files of a volume.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Directory {
+    pub name: String,
+    /// When its volume was deleted.
+    pub deleted_seconds: Option<i64>,
+}
+
+impl Directory {
+    pub fn in_place(name: &str) -> Self {
+        Self { name: name.to_owned(), deleted_seconds: None }
+    }
+
+    pub(super) fn deleted(name: &str, seconds: i64) -> Self {
+        Self { name: name.to_owned(), deleted_seconds: Some(seconds) }
+    }
+
+    pub fn path(&self, root: &Path) -> PathBuf {
+        match self.deleted_seconds {
+            None => root.join(&self.name),
+            Some(seconds) => root.join(DELETED).join(format!("{seconds}-{}", self.name)),
+        }
+    }
+}
+
+/// The directory that contains the volumes of the kubelet in `root_dir`.
+pub fn root(root_dir: &Path) -> PathBuf {
+    root_dir.join("volumes")
+}
+
+pub fn is_valid_name(name: &str) -> bool {
+    !name.is_empty() && !name.starts_with('.') && !name.contains('/') && name != "lost+found"
+}
+
+/// All volume directories, sorted by name and then by time of deletion.
+pub fn list(root: &Path) -> io::Result<Vec<Directory>> {
+    let mut all = list_deleted(root)?;
+    all.retain(|directory| directory.deleted_seconds != Some(PURGED));
+    let in_place = names(root)?.into_iter().filter(|name| is_valid_name(name) && root.join(name).is_dir());
+    all.extend(in_place.map(|name| Directory::in_place(&name)));
+    all.sort();
+    Ok(all)
+}
+
+pub(super) fn list_deleted(root: &Path) -> io::Result<Vec<Directory>> {
+    let parse = |entry: &String| {
+        let (seconds, name) = entry.split_once('-')?;
+        Some(Directory::deleted(name, seconds.parse().ok()?))
+    };
+    Ok(names(&root.join(DELETED))?.iter().filter_map(parse).collect())
+}
+
+/// The entries of a directory; empty if it does not exist.
+pub(super) fn names(directory: &Path) -> io::Result<Vec<String>> {
+    match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
+    }
+}
+
+/// Moves a directory durably. The kernel rejects a target that has files.
+pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    if let Some(parent) = to.parent() {
+        // Volume directories are world-writable.
+        DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
+    }
+    fs::rename(from, to)?;
+    [from, to].iter().filter_map(|path| path.parent()).try_for_each(|parent| File::open(parent)?.sync_all())
+}

@@ -1,0 +1,102 @@
+//! What `forestay reset` does with volumes, and how the machine's next kubelet finds them.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use tracing::info;
+
+use super::directories::{self, list, names, rename};
+use crate::file_tree;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnReset {
+    Keep,
+    /// Only for `--delete-volumes`.
+    Delete,
+}
+
+/// Removes the directory of a stopped kubelet, except for the volumes that are kept. Returns their paths. Blocks.
+///
+/// # Errors
+/// Returns an error if a file cannot be listed or removed.
+pub fn reset(root_dir: &Path, volumes: OnReset) -> io::Result<Vec<PathBuf>> {
+    let root = directories::root(root_dir);
+    if volumes == OnReset::Delete {
+        // Entry by entry, because the root may be a mount point or a link to another disk.
+        names(&root)?.iter().try_for_each(|name| file_tree::remove(&root.join(name)))?;
+    }
+    let kept: Vec<PathBuf> = list(&root)?.iter().map(|directory| directory.path(&root)).collect();
+    for path in names(root_dir)?.iter().map(|name| root_dir.join(name)).filter(|path| *path != root) {
+        file_tree::remove(&path)?;
+    }
+    if kept.is_empty() {
+        for name in names(&root)?.iter().filter(|name| name.starts_with('.')) {
+            file_tree::remove(&root.join(name))?;
+        }
+        // Mount points, links and unknown files stay.
+        let _ = fs::remove_dir(&root);
+        let _ = fs::remove_dir(root_dir);
+    }
+    Ok(kept)
+}
+
+/// Moves the volumes that a [`reset`] left in `former_root_dir` to the kubelet in `root_dir`. Does nothing if the former
+/// kubelet was not reset. Blocks.
+///
+/// # Errors
+/// Returns an error if a directory cannot be moved. It stays where it is.
+pub fn take_over(former_root_dir: &Path, root_dir: &Path) -> io::Result<()> {
+    let (from, to) = (directories::root(former_root_dir), directories::root(root_dir));
+    if !from.exists() || names(former_root_dir)?.len() > 1 {
+        return Ok(());
+    }
+    fs::create_dir_all(root_dir)?;
+    if names(&to)?.is_empty() {
+        rename(&from, &to)?;
+    } else {
+        let moved: Vec<_> = list(&from)?.iter().map(|found| rename(&found.path(&from), &found.path(&to))).collect();
+        moved.into_iter().collect::<io::Result<()>>()?;
+    }
+    info!(from = %from.display(), to = %to.display(), "moved the volumes that a reset had kept");
+    reset(former_root_dir, OnReset::Keep).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kubelet(root_dir: &Path, directories: &[&str]) {
+        for directory in directories {
+            fs::create_dir_all(root_dir.join(directory)).unwrap();
+            fs::write(root_dir.join(directory).join("file"), "").unwrap();
+        }
+    }
+
+    #[test]
+    fn reset_deletes_volumes_only_on_request() {
+        let data = tempfile::tempdir().unwrap();
+        let root_dir = data.path().join("kubelet");
+        kubelet(&root_dir, &["pods/1", "volumes/a", "volumes/.deleted/5-b"]);
+        let kept = reset(&root_dir, OnReset::Keep).unwrap();
+        assert_eq!(kept, [root_dir.join("volumes/a"), root_dir.join("volumes/.deleted/5-b")]);
+        assert!(kept.iter().all(|path| path.join("file").exists()) && !root_dir.join("pods").exists());
+        assert!(reset(&root_dir, OnReset::Delete).unwrap().is_empty() && !root_dir.exists());
+        assert!(reset(&root_dir, OnReset::Keep).unwrap().is_empty());
+    }
+
+    #[test]
+    fn volumes_are_taken_over_only_from_a_kubelet_that_was_reset() {
+        let data = tempfile::tempdir().unwrap();
+        let (former, new) = (data.path().join("node/kubelet"), data.path().join("kubelet"));
+        for volume in ["volumes/a", "volumes/.deleted/5-b"] {
+            kubelet(&former, &["pods/1", volume]);
+            take_over(&former, &new).unwrap();
+            assert!(!new.join(volume).exists());
+            reset(&former, OnReset::Keep).unwrap();
+            take_over(&former, &new).unwrap();
+            assert!(new.join(volume).join("file").exists() && !former.exists());
+        }
+    }
+}

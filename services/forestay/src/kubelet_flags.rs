@@ -72,7 +72,7 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
     pub image_maximum_gc_age: Duration,
 
-    /// How long the files of a deleted built-in volume stay for `stay undo`, while 15 % of the disk are free; 0s: not at all
+    /// How long the files of a deleted built-in volume stay for `stay undo`, even on a full disk; 0s: not at all
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration)]
     pub deleted_volume_retention: Duration,
 

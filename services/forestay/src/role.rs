@@ -413,6 +413,7 @@ impl ProcessContext {
             let bytes = raft_store::consensus::PUTS_MIN_BYTES / 2 * 3;
             kubelet::eviction::threshold::keep_free(&mut options.eviction.thresholds, disk.capacity_bytes, bytes);
         }
+        take_over_volumes(settings);
         kubelet::run(options, self.client(&Role::Kubelet)?, shutdown).await
     }
 
@@ -579,6 +580,21 @@ pub(crate) fn hollow_options(node: &str, runtime: Fake, folder: &Path) -> kubele
         pods_max: 1000,
         labels: [("forestay.dev/hollow".to_owned(), "true".to_owned())].into(),
         ..kubelet::Options::default()
+    }
+}
+
+/// A node beside a master has its data directory inside the master's, so a machine that was reset and joins in another
+/// role has its volumes in the other place.
+fn take_over_volumes(settings: &Settings) {
+    let own = settings.directories();
+    let outer =
+        own.root.parent().map(|parent| Settings { data_dir: parent.to_owned(), ..settings.clone() }.directories());
+    let outer = outer.filter(|outer| outer.node_beside_master().root == own.root);
+    for former in outer.into_iter().chain([own.node_beside_master()]).map(|former| former.kubelet()) {
+        if let Err(error) = kubelet::volume_data::take_over(&former, &own.kubelet()) {
+            let (from, to) = (former.join("volumes"), own.kubelet().join("volumes"));
+            tracing::error!(%error, ?from, ?to, "cannot move the volumes that a reset kept: move them by hand");
+        }
     }
 }
 

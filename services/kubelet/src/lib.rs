@@ -7,7 +7,7 @@
 //! A module uses only those that stand before it here:
 //!
 //! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `path_name`, `process_group`, `plugin_api`, `duration`, `pressure`, `node_ips`, `node_registration`.
-//! 2. The machine: `file_tree`, `state_file`, `disk_use`, `machine_info`, `cgroup`, `runtime`, `spans`, `network`.
+//! 2. The machine: `file_tree`, `state_file`, `disk_use`, `machine_info`, `mount_table`, `cgroup`, `runtime`, `spans`, `network`.
 //! 3. Plugins: `plugin_registration`, `devices`, `resource_claims`, `cpu_manager`.
 //! 4. The decisions about a pod: `pod`.
 //! 5. What pods need: `events`, `probe`, `image`, `volume_data`, `volume`, `config_watcher`, `static_pods`.
@@ -30,6 +30,7 @@ mod grpc;
 pub mod image;
 pub mod inspection;
 mod machine_info;
+mod mount_table;
 pub mod network;
 pub mod node;
 mod node_ips;

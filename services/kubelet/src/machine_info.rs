@@ -102,7 +102,7 @@ pub struct DiskSpace {
     pub capacity_bytes: u64,
     /// Free for all users. A part of the free space is reserved for root.
     pub available_bytes: u64,
-    pub free_bytes: u64,
+    pub used_bytes: u64,
     pub inodes: u64,
     pub inodes_free: u64,
 }
@@ -115,14 +115,10 @@ impl DiskSpace {
         Some(Self {
             capacity_bytes: stat.blocks() * stat.fragment_size(),
             available_bytes: stat.blocks_available() * stat.fragment_size(),
-            free_bytes: stat.blocks_free() * stat.fragment_size(),
+            used_bytes: stat.blocks().saturating_sub(stat.blocks_free()) * stat.fragment_size(),
             inodes: stat.files(),
             inodes_free: stat.files_free(),
         })
-    }
-
-    pub fn used_bytes(&self) -> u64 {
-        self.capacity_bytes.saturating_sub(self.free_bytes)
     }
 
     pub fn inodes_used(&self) -> u64 {

@@ -221,7 +221,7 @@ impl Default for Options {
 impl Options {
     /// Where the folders of local volumes are.
     pub(crate) fn volume_folders(&self) -> PathBuf {
-        self.root_dir.join("volumes")
+        crate::volume_data::root(&self.root_dir)
     }
 
     pub(crate) fn volumes(&self) -> Volumes {

@@ -13,11 +13,11 @@ pub mod pod_resources;
 pub mod stats;
 mod streaming;
 mod summary;
+mod volume_directories;
 mod volumes;
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    path::PathBuf,
     pin::Pin,
     sync::Arc,
     time::Duration,
@@ -39,6 +39,7 @@ use proto::{
         images_server::ImagesServer,
         network_server::NetworkServer,
         node_server::{Node, NodeServer},
+        volume_directories_server::VolumeDirectoriesServer,
         volumes_server::VolumesServer,
     },
     k8s::core::v1::Pod,
@@ -66,6 +67,7 @@ use crate::{
     },
     runtime::{Container, Error, Runtime, Sandbox, namespace::NetworkNamespace},
     static_pods::NodePods,
+    volume_data::{UsageMeter, VolumeData},
 };
 
 /// Connections that wait at once to learn whether their certificates are revoked.
@@ -88,7 +90,7 @@ pub struct NodeService {
     pods: NodePods,
     stats: Arc<StatsProvider>,
     dns: ClusterDns,
-    volumes: Option<(PathBuf, Vec<Threshold>)>,
+    volumes: Option<(VolumeData, Arc<UsageMeter>, Vec<Threshold>)>,
     /// False only in tests without TLS.
     requires_administrator: bool,
 }
@@ -104,10 +106,10 @@ impl NodeService {
         Self { stats, runtime, pods, dns: ClusterDns::default(), volumes: None, requires_administrator }
     }
 
-    /// Serves the data of the built-in volumes, which are below `folders`. A restore stays clear of the eviction `thresholds`.
+    /// Serves the data of the built-in volumes. A restore stays clear of the eviction `thresholds`.
     #[must_use]
-    pub fn with_volumes(self, folders: PathBuf, thresholds: Vec<Threshold>) -> Self {
-        Self { volumes: Some((folders, thresholds)), ..self }
+    pub fn with_volumes(self, data: VolumeData, meter: Arc<UsageMeter>, thresholds: Vec<Threshold>) -> Self {
+        Self { volumes: Some((data, meter, thresholds)), ..self }
     }
 
     /// With the DNS that pods ask.
@@ -136,7 +138,10 @@ impl NodeService {
         let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
         routes.add_service(health_server).add_service(reflection);
         routes.add_service(ImagesServer::new(self.clone())).add_service(NetworkServer::new(self.clone()));
-        if let Some((folders, thresholds)) = self.volumes.clone() {
+        if let Some((data, meter, thresholds)) = self.volumes.clone() {
+            let folders = data.root.clone();
+            let directories = volume_directories::VolumeDirectoriesService { node: self.clone(), data, meter };
+            routes.add_service(VolumeDirectoriesServer::new(directories));
             routes.add_service(VolumesServer::new(volumes::VolumesService::start(self.clone(), folders, thresholds)));
         }
         routes.add_service(NodeServer::new(self));

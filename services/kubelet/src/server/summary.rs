@@ -141,7 +141,7 @@ fn file_system(space: &DiskSpace, at: &str) -> Value {
         "time": at,
         "availableBytes": space.available_bytes,
         "capacityBytes": space.capacity_bytes,
-        "usedBytes": space.used_bytes(),
+        "usedBytes": space.used_bytes,
         "inodesFree": space.inodes_free,
         "inodes": space.inodes,
         "inodesUsed": space.inodes_used(),
@@ -224,7 +224,7 @@ mod tests {
               ]
             }"#]]
         .assert_eq(&shown(&facts));
-        let space = DiskSpace { capacity_bytes: 100, available_bytes: 60, free_bytes: 70, inodes: 9, inodes_free: 5 };
+        let space = DiskSpace { capacity_bytes: 100, available_bytes: 60, used_bytes: 30, inodes: 9, inodes_free: 5 };
         let whole = summary(&measurement(), &NodeInfo { disks: Some([space; 2]), ..facts }, &[]);
         assert_eq!(whole["node"]["fs"]["usedBytes"], 30);
         assert_eq!(whole["pods"][0]["network"]["rxBytes"], 10);

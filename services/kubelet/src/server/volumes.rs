@@ -1,9 +1,8 @@
 //! The data of this node's built-in volumes: `forestay.node.v1.Volumes`.
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, File},
     io::{self, BufWriter, Read, Write},
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -17,7 +16,7 @@ use proto::{
         ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest, ImportVolumeResponse, volumes_server::Volumes,
     },
 };
-use rustix::fs::{CWD, RenameFlags, renameat_with, statvfs, syncfs};
+use rustix::fs::{statvfs, syncfs};
 use sha2::{Digest, Sha256};
 use tokio::{
     runtime::Handle,
@@ -31,8 +30,9 @@ use tracing::{info, warn};
 use super::NodeService;
 use crate::{
     eviction::{Threshold, headroom},
-    file_tree::{self, archive},
+    file_tree::archive,
     tasks,
+    volume_data::{import, is_valid_name},
 };
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -40,8 +40,6 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Each takes a thread. Every master may ask at the same time.
 const EXPORTS_MAX: usize = 8;
-/// Where an import is unpacked, beside the volumes.
-const STAGING: &str = ".importing";
 /// What an import leaves free at least: a store may be on the same disk.
 const FREE_BYTES_MIN: u64 = 256 << 20;
 
@@ -100,7 +98,7 @@ impl VolumesService {
     pub fn start(node: NodeService, folders: PathBuf, thresholds: Vec<Threshold>) -> Self {
         let (exports, imports) = (Arc::new(Semaphore::new(EXPORTS_MAX)), Arc::new(Semaphore::new(1)));
         let service = Self { node, folders, thresholds, exports, imports };
-        if service.folders.join(STAGING).exists() {
+        if import::staging(&service.folders).exists() {
             let (own, permit) = (service.clone(), service.imports.clone().try_acquire_owned());
             tokio::task::spawn_blocking(move || {
                 let _permit = permit;
@@ -111,7 +109,7 @@ impl VolumesService {
     }
 
     fn remove_staging(&self) {
-        if let Err(error) = file_tree::remove(&self.folders.join(STAGING)) {
+        if let Err(error) = import::remove_staging(&self.folders) {
             warn!(%error, "cannot remove what is left of the import of a volume");
         }
     }
@@ -131,7 +129,7 @@ impl VolumesService {
     }
 
     fn folder(&self, name: &str) -> Result<PathBuf, Status> {
-        if name.is_empty() || name.starts_with('.') || name.contains('/') {
+        if !is_valid_name(name) {
             return Err(Status::invalid_argument(format!("folder {name:?}: give the last part of the volume's path")));
         }
         Ok(self.folders.join(name))
@@ -145,10 +143,8 @@ impl VolumesService {
         requests: Streaming<ImportVolumeRequest>,
     ) -> anyhow::Result<()> {
         self.check_replaceable(folder, first)?;
-        let staging = self.folders.join(STAGING);
-        fs::create_dir_all(&self.folders)?;
-        file_tree::remove(&staging)?;
-        DirBuilder::new().mode(0o700).create(&staging)?;
+        let staging = import::staging(&self.folders);
+        import::create_staging(&self.folders)?;
         let mut incoming = Incoming { requests, chunk: first.chunk.clone(), hasher: Sha256::new(), service: self };
         let unpacked = archive::unpack(&mut incoming, &staging, |bytes| self.check_room(bytes))?;
         io::copy(&mut incoming, &mut io::sink())?;
@@ -156,9 +152,7 @@ impl VolumesService {
         syncfs(File::open(&staging)?)?;
         // A pod may have come meanwhile.
         self.check_replaceable(folder, first)?;
-        let how = if folder.exists() { RenameFlags::EXCHANGE } else { RenameFlags::NOREPLACE };
-        renameat_with(CWD, &unpacked, CWD, folder, how)?;
-        File::open(&self.folders)?.sync_all()?;
+        import::install(&unpacked, folder, first.overwrite)?;
         info!(folder = %folder.display(), "volume restored");
         Ok(())
     }

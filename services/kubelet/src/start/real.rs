@@ -47,6 +47,7 @@ use crate::{
         local_folder,
         tokens::PodTokens,
     },
+    volume_data::VolumeData,
 };
 
 const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
@@ -152,9 +153,11 @@ impl Host for RealHost {
 
     fn start_volume_cleaner(&self, context: &Context) {
         let Context { options, client, reflector, recorder, tasks, shutdown, .. } = context;
-        let folders = (options.volume_folders(), options.deleted_volume_retention);
-        let clean = local_folder::clean(reflector.clone(), client.clone(), folders, recorder.clone(), shutdown.clone());
-        tasks.spawn("folders of deleted volumes", clean);
+        let data =
+            VolumeData { client: client.clone(), node: options.node_name.clone(), root: options.volume_folders() };
+        let retention = options.deleted_volume_retention;
+        let run = local_folder::run(reflector.clone(), data, retention, recorder.clone(), shutdown.clone());
+        tasks.spawn("volume directories", run);
     }
 
     async fn pull_records(&self, context: &Context<'_>) -> PullRecords {

@@ -14,6 +14,7 @@ use crate::{
         claim_usage::ClaimMeter,
         http_api::{HttpApi, NodeDetails, access::Access, configuration::configuration, system_logs::SystemLogs},
     },
+    volume_data::{UsageMeter, VolumeData},
 };
 
 /// None if the node has no server.
@@ -29,14 +30,16 @@ pub fn port(listener: Option<&TcpListener>) -> u16 {
 
 pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, pod_cidr: Cidrs) {
     let Context { options, client, runtime, profile, pods, tasks, shutdown, .. } = context;
+    let data = VolumeData { client: client.clone(), node: options.node_name.clone(), root: options.volume_folders() };
+    let meter = UsageMeter::new(options.volume_folders());
     let service = NodeService::new(runtime.clone(), executor.node_config.clone(), pods.clone(), options.tls.is_some())
-        .with_volumes(options.volume_folders(), options.eviction.thresholds.clone())
+        .with_volumes(data, meter.clone(), options.eviction.thresholds.clone())
         .with_dns(options.dns());
     let details = NodeDetails {
         name: options.node_name.clone(),
         machine: profile.machine.clone(),
         directories: [options.root_dir.clone(), profile.version.image_dir.clone()],
-        claims: ClaimMeter::new(executor.claimed_volumes.clone()),
+        claims: ClaimMeter::new(executor.claimed_volumes.clone()).with_built_in(meter, context.reflector.clone()),
         probes: executor.prober.counts(),
         terminations: executor.terminations.clone(),
         starts: executor.starts.clone(),

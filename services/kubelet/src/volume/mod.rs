@@ -7,7 +7,6 @@ pub mod atomic_writer;
 pub mod certificates;
 pub mod claims;
 pub mod csi;
-mod deleted_folders;
 mod discarded;
 pub mod env_files;
 pub mod local_folder;
@@ -39,6 +38,7 @@ use crate::{
     disk_use::{FileUse, disk_use},
     file_tree::{self, UntrustedFile},
     machine_info::read_line,
+    mount_table::mounts_below,
     path_name::{FileName, InvalidName},
     pod::{
         dns::{self, ClusterDns},
@@ -367,19 +367,6 @@ fn is_mounted(path: &Path) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
     }
-}
-
-/// All mounts below a directory, in the order in which they were mounted.
-fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let dir = dir.canonicalize()?;
-    let mounts = fs::read_to_string("/proc/self/mounts")?;
-    let path = |line: &str| {
-        // The kernel's octal escapes. The backslash must come last.
-        let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-        let path = line.split(' ').nth(1)?.to_owned();
-        Some(PathBuf::from(escapes.iter().fold(path, |path, (number, character)| path.replace(number, character))))
-    };
-    Ok(mounts.lines().filter_map(path).filter(|path| path.starts_with(&dir)).collect())
 }
 
 fn create_dir(path: &Path, mode: u32) -> Result<(), Error> {

@@ -20,14 +20,12 @@ pub struct RunningContainers {
 }
 
 const OF_VOLUMES: &[Definition<DiskSpace>] = &[
-    ("kubelet_volume_stats_available_bytes", "Free bytes of the claim's file system.", |space| {
-        space.available_bytes as f64
-    }),
-    ("kubelet_volume_stats_capacity_bytes", "Size of the claim's file system.", |space| space.capacity_bytes as f64),
-    ("kubelet_volume_stats_inodes", "Inodes of the claim's file system.", |space| space.inodes as f64),
-    ("kubelet_volume_stats_inodes_free", "Free inodes of the claim's file system.", |space| space.inodes_free as f64),
-    ("kubelet_volume_stats_inodes_used", "Used inodes of the claim's file system.", |space| space.inodes_used() as f64),
-    ("kubelet_volume_stats_used_bytes", "Used bytes of the claim's file system.", |space| space.used_bytes() as f64),
+    ("kubelet_volume_stats_available_bytes", "Free bytes of the claim's volume.", |space| space.available_bytes as f64),
+    ("kubelet_volume_stats_capacity_bytes", "Size of the claim's volume.", |space| space.capacity_bytes as f64),
+    ("kubelet_volume_stats_inodes", "Inodes of the claim's volume.", |space| space.inodes as f64),
+    ("kubelet_volume_stats_inodes_free", "Free inodes of the claim's volume.", |space| space.inodes_free as f64),
+    ("kubelet_volume_stats_inodes_used", "Used inodes of the claim's volume.", |space| space.inodes_used() as f64),
+    ("kubelet_volume_stats_used_bytes", "Used bytes of the claim's volume.", |space| space.used_bytes as f64),
 ];
 
 pub fn kubelet(
@@ -111,7 +109,7 @@ mod tests {
 
     #[test]
     fn the_space_of_claims_is_shown_by_claim() {
-        let space = DiskSpace { capacity_bytes: 100, available_bytes: 60, free_bytes: 70, inodes: 9, inodes_free: 5 };
+        let space = DiskSpace { capacity_bytes: 100, available_bytes: 60, used_bytes: 30, inodes: 9, inodes_free: 5 };
         let usage = ClaimUsage {
             namespace: "shop".into(),
             claim: "data".into(),

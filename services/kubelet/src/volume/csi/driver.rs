@@ -144,7 +144,8 @@ fn space(stats: &NodeGetVolumeStatsResponse) -> DiskSpace {
         let (total, free) = (count(usage.total), count(usage.total).saturating_sub(count(usage.used)));
         match usage.unit() {
             Unit::Bytes => {
-                (space.capacity_bytes, space.free_bytes, space.available_bytes) = (total, free, count(usage.available));
+                (space.capacity_bytes, space.used_bytes, space.available_bytes) =
+                    (total, total - free, count(usage.available));
             }
             Unit::Inodes => (space.inodes, space.inodes_free) = (total, free),
             Unit::Unknown => {}

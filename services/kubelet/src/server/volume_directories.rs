@@ -1,0 +1,53 @@
+//! The volume directories on this node's disk: `forestay.node.v1.VolumeDirectories`.
+
+use std::sync::Arc;
+
+use proto::forestay::node::v1::{
+    ListVolumeDirectoriesRequest, ListVolumeDirectoriesResponse, PurgeVolumeDirectoryRequest,
+    PurgeVolumeDirectoryResponse, VolumeDirectory, volume_directories_server::VolumeDirectories,
+};
+use tonic::{Request, Response, Status};
+
+use super::NodeService;
+use crate::{
+    tasks,
+    volume_data::{self, Directory, UsageMeter, VolumeData},
+};
+
+pub struct VolumeDirectoriesService {
+    pub node: NodeService,
+    pub data: VolumeData,
+    pub meter: Arc<UsageMeter>,
+}
+
+#[tonic::async_trait]
+impl VolumeDirectories for VolumeDirectoriesService {
+    async fn list(
+        &self,
+        request: Request<ListVolumeDirectoriesRequest>,
+    ) -> Result<Response<ListVolumeDirectoriesResponse>, Status> {
+        self.node.authorize(request.extensions())?;
+        let (path, root) = (self.data.root.clone(), self.data.root.display().to_string());
+        let listed = tasks::blocking(move || volume_data::list(&path)).await.unwrap_or_else(|error| Err(error.into()));
+        let listed = listed.map_err(|error| Status::internal(format!("list {root}: {error}")))?;
+        let usage = self.meter.usage().await;
+        let describe = |directory: Directory| VolumeDirectory {
+            used_bytes: usage.get(&directory).map(|used| used.bytes),
+            deleted_seconds: directory.deleted_seconds,
+            name: directory.name,
+        };
+        let directories = listed.into_iter().map(describe).collect();
+        Ok(Response::new(ListVolumeDirectoriesResponse { root, directories }))
+    }
+
+    async fn purge(
+        &self,
+        request: Request<PurgeVolumeDirectoryRequest>,
+    ) -> Result<Response<PurgeVolumeDirectoryResponse>, Status> {
+        self.node.authorize(request.extensions())?;
+        let PurgeVolumeDirectoryRequest { name, deleted_seconds, .. } = request.into_inner();
+        let purged = self.data.purge(Directory { name, deleted_seconds }).await;
+        purged.map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
+        Ok(Response::new(PurgeVolumeDirectoryResponse {}))
+    }
+}

@@ -9,7 +9,7 @@ use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use objects::{
     annotation::RESTORE_VOLUME,
-    condition, label,
+    condition,
     volume::{
         BOUND_BY_CONTROLLER, FILESYSTEM, PROVISIONED_BY, SELECTED_NODE, STORAGE, STORAGE_PROVISIONER, claim_class,
         is_in_topology, local, requested,
@@ -19,10 +19,7 @@ use process_runtime::clock::later;
 use proto::{
     Kind,
     k8s::{
-        core::v1::{
-            LocalVolumeSource, Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
-            PersistentVolumeClaim, PersistentVolumeSource, PersistentVolumeSpec, VolumeNodeAffinity,
-        },
+        core::v1::{Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec},
         storage::v1::StorageClass,
     },
 };
@@ -31,8 +28,6 @@ use proto::{
 const IN_TREE: &str = "kubernetes.io/";
 /// A claim that no node can hold is looked at again after this time.
 const RETRY: SignedDuration = SignedDuration::from_secs(10);
-/// Of a claim's name, so much is in that of its folder: file names have 255 bytes at most.
-const FOLDER_NAME_BYTES_MAX: usize = 100;
 
 /// A node on which a volume may be made.
 #[derive(Clone, Debug)]
@@ -158,34 +153,24 @@ fn choose<'a>(sites: &'a [CandidateNode], class: &StorageClass) -> Option<&'a Ca
 
 /// A volume that is a folder on one node, reserved for the claim.
 fn local_volume(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node, folders: &str) -> PersistentVolume {
-    let (meta, node_name) = (claim.meta(), &node.meta().name);
+    let meta = claim.meta();
     let name = format!("pvc-{}", meta.uid);
-    let shown: String = meta.name.chars().take(FOLDER_NAME_BYTES_MAX).collect();
-    let path = format!("{folders}/{}_{shown}_{name}", meta.namespace);
-    let on_node = NodeSelectorRequirement {
-        key: label::HOSTNAME.to_owned(),
-        operator: "In".to_owned(),
-        values: vec![node.meta().labels.get(label::HOSTNAME).unwrap_or(node_name).clone()],
-    };
-    let term = NodeSelectorTerm { match_expressions: vec![on_node], match_fields: Vec::new() };
-    let source = LocalVolumeSource { path, fs_type: None };
+    let path = format!("{folders}/{}", local::directory_name(&meta.namespace, &meta.name, &name));
     let spec = PersistentVolumeSpec {
         capacity: [(STORAGE.to_owned(), requested(claim).quantity())].into(),
-        persistent_volume_source: Some(PersistentVolumeSource { local: Some(source), ..Default::default() }),
         access_modes: claim.spec.as_ref().map(|spec| spec.access_modes.clone()).unwrap_or_default(),
         claim_ref: Some(reference(claim)),
         persistent_volume_reclaim_policy: class.reclaim_policy.clone().unwrap_or_else(|| "Delete".to_owned()),
         storage_class_name: class.meta().name.clone(),
         volume_mode: Some(FILESYSTEM.to_owned()),
-        node_affinity: Some(VolumeNodeAffinity { required: Some(NodeSelector { node_selector_terms: vec![term] }) }),
         ..Default::default()
     };
     let mut volume = PersistentVolume { spec: Some(spec), ..Default::default() };
+    local::set_location(&mut volume, node, path);
     let restored = meta.annotations.get_key_value(RESTORE_VOLUME).map(|(key, name)| (key.clone(), name.clone()));
     let meta = volume.meta_mut();
     meta.annotations.extend(restored);
     meta.name = name;
-    meta.labels.insert(local::NODE.to_owned(), node_name.clone());
     meta.annotations.insert(BOUND_BY_CONTROLLER.to_owned(), "yes".to_owned());
     meta.annotations.insert(PROVISIONED_BY.to_owned(), class.provisioner.clone());
     volume

@@ -396,6 +396,16 @@ fn a_released_volume_is_reclaimed_by_its_policy() {
 }
 
 #[test]
+fn unneeded_volume_is_deleted_only_if_it_has_no_files() {
+    let (claim, _) = bound(claim("data", "manual", "1Gi"), disk("disk-b", "manual", "1Gi"));
+    let mut snapshot =
+        volume::Snapshot { claim: Some(Arc::new(claim)), ..released("Delete", Some(local::PROVISIONER)) };
+    assert_eq!(volume::plan(&snapshot).len(), 1);
+    Arc::make_mut(&mut snapshot.volume).meta_mut().finalizers.push(local::FOLDER.into());
+    assert!(volume::plan(&snapshot).is_empty());
+}
+
+#[test]
 fn a_deleted_volume_waits_for_its_claim_and_its_folder() {
     let (claim, mut disk) = bound(claim("data", "manual", "1Gi"), disk("disk-a", "manual", "1Gi"));
     disk.status.as_mut().unwrap().phase = "Bound".into();

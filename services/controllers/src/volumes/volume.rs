@@ -110,7 +110,9 @@ pub fn plan(Snapshot { volume, claim, has_lost_node, now }: &Snapshot) -> Vec<Ac
     if let Some(action) = protect(volume, *has_lost_node) {
         return vec![action];
     }
-    let is_released = matches!(usage, Use::Released | Use::Unneeded) && phase == phase::volume::RELEASED;
+    // The claim of an unneeded volume still exists, so files in that volume must stay.
+    let is_surplus = usage == Use::Unneeded && !has_finalizer(volume.meta(), local::FOLDER);
+    let is_released = (usage == Use::Released || is_surplus) && phase == phase::volume::RELEASED;
     if is_released && !is_deleting(volume.meta()) { reclaim(volume, *now) } else { Vec::new() }
 }
 

@@ -106,6 +106,7 @@ pub enum Verb {
     Drain(verb::drain::Drain),
     Taint(verb::taint::Taint),
     Image(verb::image::Image),
+    Volume(verb::volume::Volume),
     Auth(verb::auth::Auth),
     Certificate(verb::certificate::Certificate),
     Config(verb::config::Config),

@@ -22,6 +22,7 @@ mod remote_nodes;
 mod store;
 mod unchecked;
 mod upgrades;
+mod volumes;
 mod witness;
 
 use std::{
@@ -71,6 +72,7 @@ const CHECKS: &[Check] = &[
     |cluster, _| remote_nodes::problems(&cluster.nodes),
     |cluster, _| reachability::problems(&cluster.paths),
     pod_network::check,
+    volumes::check,
     // What breaks nothing else.
     keys::check,
     configuration::check,

@@ -32,6 +32,7 @@ mod resource;
 mod selection;
 mod session;
 mod verb;
+mod volumes;
 mod watch;
 
 use std::{
@@ -157,6 +158,7 @@ async fn run_in(verb: Verb, session: &Session, streams: &mut Streams<'_>) -> any
         Verb::Drain(drain) => drain.run(session, streams).await?,
         Verb::Taint(taint) => taint.run(session, streams).await?,
         Verb::Image(image) => image.run(session, streams).await?,
+        Verb::Volume(volume) => volume.run(session, streams).await?,
         Verb::Auth(auth) => return auth.run(session, streams).await,
         Verb::Certificate(certificate) => certificate.run(session, streams).await?,
         Verb::Config(config) => config.run(session, streams)?,

@@ -17,7 +17,10 @@ use proto::{
     codec::{ResourceInfo, schema},
     forestay::{
         api::v1 as api,
-        node::v1::{images_client::ImagesClient, network_client::NetworkClient, node_client::NodeClient},
+        node::v1::{
+            images_client::ImagesClient, network_client::NetworkClient, node_client::NodeClient,
+            volume_directories_client::VolumeDirectoriesClient,
+        },
     },
     k8s::apiextensions::v1::CustomResourceDefinition,
     schema::Resource,
@@ -168,6 +171,14 @@ impl Session {
     /// As [`Self::client`].
     pub fn images_client(&self) -> anyhow::Result<ImagesClient<Channel>> {
         Ok(ImagesClient::new(self.node_channel()?.clone()))
+    }
+
+    /// The client for the volume directories of nodes.
+    ///
+    /// # Errors
+    /// As [`Self::client`].
+    pub fn volume_directories_client(&self) -> anyhow::Result<VolumeDirectoriesClient<Channel>> {
+        Ok(VolumeDirectoriesClient::new(self.node_channel()?.clone()))
     }
 
     /// The client that tries the network from nodes and pods.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use proto::forestay::cluster::v1::Disk;
 
-use super::{Cluster, Problem, components, error, warning};
+use super::{Cluster, Problem, components, error, volumes, warning};
 
 /// With less, a node cannot be expected to start a pod.
 const NODE_BYTES_MIN: u64 = 16 << 20;
@@ -20,8 +20,19 @@ const STALLED_SECONDS: f64 = 1.0;
 pub fn check_space(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     // Store, pods and images often share one file system.
     let mut told = BTreeSet::new();
-    let once = |(name, disk)| of_space(name, disk).filter(|_| told.insert((name, disk.capacity_bytes)));
-    disks(cluster).filter_map(once).collect()
+    let mut problems = Vec::new();
+    for (name, disk) in disks(cluster) {
+        let Some(mut problem) = of_space(name, disk).filter(|_| told.insert((name, disk.capacity_bytes))) else {
+            continue;
+        };
+        // A node reports the disk of its volumes first.
+        let of_volumes = cluster.examined.nodes.get(name).and_then(|node| node.as_ref().ok()?.machine.disks.first());
+        if of_volumes.is_some_and(|own| own.capacity_bytes == disk.capacity_bytes) {
+            volumes::add_largest(&cluster.examined.volumes, name, &mut problem);
+        }
+        problems.push(problem);
+    }
+    problems
 }
 
 pub fn is_any_full(cluster: &Cluster) -> bool {

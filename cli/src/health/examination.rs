@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api_client::{Client, Selection};
 use proto::{
-    Resource,
+    Kind as _, Resource,
     k8s::{apps::v1::Deployment, core::v1::Pod, networking::v1::NetworkPolicy},
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -15,7 +15,10 @@ use super::{
     pod_network::{self, LostProbe},
     reachability,
 };
-use crate::session::{Session, rest::Call};
+use crate::{
+    session::{Session, rest::Call},
+    volumes::Inventory,
+};
 
 /// A component without a leader is given this long for an election.
 const ELECTION_WITHIN: Duration = Duration::from_secs(8);
@@ -31,6 +34,7 @@ pub struct Examination {
     pub upgrade: Option<proto::forestay::cluster::v1::Upgrade>,
     pub pods: Vec<Pod>,
     pub deployments: Vec<Deployment>,
+    pub volumes: Inventory,
     pub lost_probes: Vec<LostProbe>,
     pub rotation: keys::Unfinished,
     pub configuration: configuration::Configuration,
@@ -66,6 +70,7 @@ impl Cluster {
             return Ok(cluster);
         }
         Box::pin(cluster.examine_workloads(session)).await?;
+        Box::pin(cluster.examine_volumes(session)).await;
         cluster.examined.upgrade = super::upgrades::observe(session).await;
         cluster.examined.unready = unready(session).await;
         let rotation = keys::observe(&session.client()?).await;
@@ -80,6 +85,18 @@ impl Cluster {
             }
         }
         Ok(cluster)
+    }
+
+    async fn examine_volumes(&mut self, session: &Session) {
+        let found = &mut self.examined;
+        // Other checks report the nodes that did not answer.
+        let mut nodes = Vec::from_iter(&self.nodes);
+        nodes.retain(|node| found.nodes.get(&node.meta().name).is_some_and(Result::is_ok));
+        let inventory = Inventory::read(session, &nodes).await.map_err(|error| format!("{error:#}"));
+        found.volumes = found.or_unchecked("volumes", inventory);
+        for (node, listed) in &found.volumes.nodes {
+            found.unchecked.extend(listed.as_ref().err().map(|why| (format!("the volumes of {node}"), why.clone())));
+        }
     }
 
     async fn examine_workloads(&mut self, session: &Session) -> anyhow::Result<()> {

@@ -49,6 +49,7 @@ pub mod ui;
 pub mod undo;
 pub mod upgrade;
 pub mod version;
+pub mod volume;
 pub mod wait;
 pub mod why;
 

@@ -1,0 +1,121 @@
+//! `stay volume`: the directories of built-in volumes on the nodes.
+
+mod adopt;
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use api_client::{Error, Selection};
+use jiff::Timestamp;
+use proto::{
+    Kind as _,
+    forestay::node::v1::{PurgeVolumeDirectoryRequest, VolumeDirectory},
+    k8s::core::v1::Node,
+};
+
+use crate::{
+    failure::Failures,
+    output::{Streams, columns},
+    session::Session,
+    volumes::{Inventory, full_name, size},
+};
+
+/// List, adopt and purge the directories of built-in volumes
+#[derive(Debug, clap::Args)]
+pub struct Volume {
+    #[command(subcommand)]
+    pub action: VolumeAction,
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub enum VolumeAction {
+    /// Show the volume directories of all nodes, with their disk usage
+    #[command(visible_alias = "ls")]
+    List,
+    Adopt(adopt::Adopt),
+    Purge(Purge),
+}
+
+/// Permanently delete an orphaned directory, or that of a deleted volume before its retention ends
+#[derive(Debug, clap::Args)]
+pub struct Purge {
+    #[command(flatten)]
+    pub location: Location,
+    /// Required: confirms that the files are deleted, even if this is their last copy
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub delete_files: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Location {
+    /// The directory's name, as shown by `stay volume list`
+    pub directory: String,
+    /// The node that has the directory
+    #[arg(long)]
+    pub node: String,
+}
+
+impl Volume {
+    pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
+        match self.action {
+            VolumeAction::List => list(session, streams).await,
+            VolumeAction::Adopt(adopt) => Box::pin(adopt.run(session, streams)).await,
+            VolumeAction::Purge(purge) => purge.run(session, streams).await,
+        }
+    }
+}
+
+impl Location {
+    /// The node's root of volumes, and the directory. Of several with this name, one that is not deleted comes first.
+    fn find<'a>(&self, inventory: &'a Inventory) -> anyhow::Result<(&'a str, &'a VolumeDirectory)> {
+        let Self { directory, node } = self;
+        let listed = inventory.nodes.get(node).with_context(|| format!("node {node} has no built-in volumes"))?;
+        let listed = listed.as_ref().map_err(|why| anyhow!("list the volumes of node {node}: {why}"))?;
+        let found = listed.directories.iter().find(|found| found.name == *directory);
+        let found =
+            found.with_context(|| format!("node {node} has no directory {directory:?}: see `stay volume list`"))?;
+        Ok((&listed.root, found))
+    }
+}
+
+async fn list(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
+    let (nodes, _) = session.client()?.list::<Node>("", Selection::default()).await?;
+    let inventory = Inventory::read(session, &Vec::from_iter(&nodes)).await?;
+    let mut rows = vec![["NODE", "DIRECTORY", "USED", "STATUS"].map(str::to_owned).to_vec()];
+    for (node, directory) in inventory.directories() {
+        let status = match (directory.deleted_seconds, inventory.volume_in(node, directory)) {
+            (Some(seconds), _) => format!("Deleted at {}", Timestamp::from_second(seconds).unwrap_or_default()),
+            (None, None) => "Orphaned".to_owned(),
+            (None, Some(volume)) => match inventory.claim_of(volume) {
+                Some(claim) => format!("Bound to {}", full_name(claim)),
+                None => format!("Unbound volume {}", volume.meta().name),
+            },
+        };
+        rows.push(vec![node.to_owned(), directory.name.clone(), size(directory), status]);
+    }
+    columns::print(streams.out, &rows)?;
+    let mut failures = Failures::default();
+    for (node, listed) in &inventory.nodes {
+        if let Err(why) = listed {
+            failures.report(streams, &anyhow!("node {node}: {why}"))?;
+        }
+    }
+    failures.into_result()
+}
+
+impl Purge {
+    async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
+        ensure!(self.delete_files, "this deletes files permanently: confirm with --delete-files");
+        let Location { directory: name, node } = &self.location;
+        let inventory = Inventory::read(session, &[&session.client()?.get::<Node>("", node).await?]).await?;
+        let (_, first) = self.location.find(&inventory)?;
+        // If a deleted volume and an orphan share the name, the one that expires anyway is meant.
+        let mut same_name = inventory.directories().map(|(_, found)| found).filter(|found| found.name == *name);
+        let directory = same_name.find(|found| found.deleted_seconds.is_some()).unwrap_or(first);
+        if let Some(volume) = inventory.volume_in(node, directory) {
+            bail!("directory {name} belongs to volume {}: delete its claim and the volume first", volume.meta().name);
+        }
+        let deleted_seconds = directory.deleted_seconds;
+        let request = PurgeVolumeDirectoryRequest { node: node.clone(), name: name.clone(), deleted_seconds };
+        session.volume_directories_client()?.purge(request).await.map_err(Error::from)?;
+        Ok(writeln!(streams.out, "{name} deleted from node {node}")?)
+    }
+}

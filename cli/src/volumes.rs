@@ -1,0 +1,105 @@
+//! Matches built-in volumes with the directories on the nodes, for `stay volume` and `stay doctor`.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use anyhow::Context as _;
+use api_client::Selection;
+use futures::{StreamExt as _, stream};
+use objects::{node::serves_grpc, volume::local};
+use proto::{
+    Kind as _,
+    forestay::node::v1::{ListVolumeDirectoriesRequest, ListVolumeDirectoriesResponse, VolumeDirectory},
+    k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim},
+};
+use tokio::time::{Instant, timeout, timeout_at};
+use tonic::Code;
+
+use crate::session::Session;
+
+const TIMEOUT: Duration = Duration::from_secs(12);
+const ALL_NODES_TIMEOUT: Duration = Duration::from_secs(40);
+const REQUESTS_MAX: usize = 32;
+
+#[derive(Clone, Debug, Default)]
+pub struct Inventory {
+    pub claims: Vec<PersistentVolumeClaim>,
+    pub volumes: Vec<PersistentVolume>,
+    /// By the name of each node that was asked: its directories, or why they are unknown.
+    pub nodes: BTreeMap<String, Result<ListVolumeDirectoriesResponse, String>>,
+}
+
+impl Inventory {
+    /// # Errors
+    /// Returns an error if claims or volumes cannot be listed.
+    pub async fn read(session: &Session, nodes: &[&Node]) -> anyhow::Result<Self> {
+        let client = session.client()?;
+        let lists =
+            futures::future::try_join(client.list("", Selection::default()), client.list("", Selection::default()));
+        let ((claims, _), (volumes, _)) = timeout(2 * TIMEOUT, lists).await.context("the API does not answer")??;
+        let (service, deadline) = (session.volume_directories_client()?, Instant::now() + ALL_NODES_TIMEOUT);
+        let names: Vec<String> =
+            nodes.iter().filter(|node| serves_grpc(node)).map(|node| node.meta().name.clone()).collect();
+        let asked = stream::iter(names).map(|node| {
+            let mut service = service.clone();
+            async move {
+                let listing = service.list(ListVolumeDirectoriesRequest { node: node.clone() });
+                let listed = match timeout_at(deadline.min(Instant::now() + TIMEOUT), listing).await {
+                    Ok(Ok(listed)) => Ok(listed.into_inner()),
+                    Ok(Err(status)) if status.code() == Code::Unimplemented => {
+                        Err("masters and nodes need Forestay 0.4 or later".to_owned())
+                    }
+                    Ok(Err(status)) => Err(status.message().to_owned()),
+                    Err(_) => Err("the node did not answer in time".to_owned()),
+                };
+                (node, listed)
+            }
+        });
+        Ok(Self { claims, volumes, nodes: asked.buffer_unordered(REQUESTS_MAX).collect().await })
+    }
+
+    /// All directories, each with its node.
+    pub fn directories(&self) -> impl Iterator<Item = (&str, &VolumeDirectory)> {
+        let answers = self.nodes.iter().filter_map(|(node, listed)| Some((node.as_str(), listed.as_ref().ok()?)));
+        answers.flat_map(|(node, listed)| listed.directories.iter().map(move |directory| (node, directory)))
+    }
+
+    /// The directory of a built-in volume, if its node has listed it.
+    pub fn directory_of(&self, volume: &PersistentVolume) -> Option<&VolumeDirectory> {
+        let (listed, name) = (self.nodes.get(local::node(volume)?)?.as_ref().ok()?, local::directory(volume)?);
+        listed.directories.iter().find(|directory| directory.name == name && directory.deleted_seconds.is_none())
+    }
+
+    /// The volume that uses a directory. It may be a `local` volume that a user wrote.
+    pub fn volume_in(&self, node: &str, directory: &VolumeDirectory) -> Option<&PersistentVolume> {
+        let uses = |volume: &&PersistentVolume| {
+            local::directory(volume) == Some(&directory.name) && local::node(volume).is_none_or(|own| own == node)
+        };
+        self.volumes.iter().find(uses).filter(|_| directory.deleted_seconds.is_none())
+    }
+
+    pub fn claim_of(&self, volume: &PersistentVolume) -> Option<&PersistentVolumeClaim> {
+        let uid = &volume.spec.as_ref()?.claim_ref.as_ref()?.uid;
+        self.claims.iter().find(|claim| claim.meta().uid == *uid)
+    }
+
+    pub fn claim(&self, namespace: &str, name: &str) -> Option<&PersistentVolumeClaim> {
+        self.claims.iter().find(|claim| claim.meta().namespace == namespace && claim.meta().name == name)
+    }
+
+    /// By the volume's own reference, because any claim can name any volume.
+    pub fn volume_of(&self, claim: &PersistentVolumeClaim) -> Option<&PersistentVolume> {
+        self.volumes.iter().find(|volume| {
+            let owner = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
+            owner.is_some_and(|owner| owner.uid == claim.meta().uid)
+        })
+    }
+}
+
+pub fn full_name(claim: &PersistentVolumeClaim) -> String {
+    format!("{}/{}", claim.meta().namespace, claim.meta().name)
+}
+
+/// Disk usage, rounded up.
+pub fn size(directory: &VolumeDirectory) -> String {
+    directory.used_bytes.map_or_else(|| "unmeasured".to_owned(), |bytes| format!("{}Mi", bytes.div_ceil(1 << 20)))
+}

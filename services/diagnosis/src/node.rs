@@ -7,20 +7,23 @@ use objects::{
     condition::{self, CERTIFICATE_OVERDUE, KERNEL_LACKS, find, is_true},
     disruption::covers,
     meta::controller_of,
+    node::has_stock_kubelet,
+    phase,
     pod::{is_terminal, spec},
+    volume::local,
 };
 use proto::{
     Kind,
     k8s::{
         apps::v1::DaemonSet,
-        core::v1::{Node, NodeCondition, Pod},
+        core::v1::{Node, NodeCondition, PersistentVolume, Pod},
         policy::v1::PodDisruptionBudget,
     },
 };
 
 use crate::{
     budget,
-    report::ObjectRef,
+    report::{ObjectRef, Remedy},
     snapshot::Snapshot,
     steps::{Cause, Steps, counted, quoted},
 };
@@ -100,14 +103,47 @@ fn silent(snapshot: &Snapshot, object: ObjectRef, ready: Option<&NodeCondition>,
     let silence = span((snapshot.now - since.seconds).max(0));
     steps.problem(object, format!("its kubelet has not reported for {silence}"));
     steps.evidence(ready.map_or("", |ready| &ready.message));
-    Cause::new(format!(
+    let cause = Cause::new(format!(
         "{name} has not answered for {silence}: the machine is off, its network is down, or its kubelet does not run."
     ))
-    .run("On the node, see whether the kubelet runs", "systemctl status 'forestay-*'")
-    .run(
-        "If the machine is gone for good, remove the node, and its pods run elsewhere",
-        format!("stay delete node {name}"),
-    )
+    .run("On the node, see whether the kubelet runs", "systemctl status 'forestay-*'");
+    let delete = format!("stay delete node {name}");
+    let Some(claims) = claims_on(snapshot, &name) else {
+        return cause
+            .run("If the machine is gone for good, remove the node; pods with volumes on it cannot move", delete);
+    };
+    if claims.is_empty() {
+        return cause.run("If the machine is gone for good, remove the node, and its pods run elsewhere", delete);
+    }
+    cause
+        .followed_by(format!(
+            "It has the files of {}, whose pods cannot run elsewhere: {}.",
+            counted(claims.len(), "claim"),
+            claims.join(", ")
+        ))
+        .with(vec![restore_elsewhere(snapshot, &claims.join(","))])
+        .run("Then remove the node", delete)
+}
+
+/// The claims whose built-in volumes are on a node, as `NAMESPACE/NAME`. None if volumes cannot be read.
+fn claims_on(snapshot: &Snapshot, node: &str) -> Option<Vec<String>> {
+    let mut volumes = snapshot.list::<PersistentVolume>("")?;
+    volumes.retain(|volume| local::node(volume) == Some(node));
+    volumes.retain(|volume| volume.status.as_ref().is_some_and(|status| status.phase == phase::volume::BOUND));
+    let claims = volumes.into_iter().filter_map(|volume| volume.spec.as_ref()?.claim_ref.as_ref());
+    Some(claims.map(|claim| format!("{}/{}", claim.namespace, claim.name)).collect())
+}
+
+/// How to restore the claims of a lost node on another one.
+pub fn restore_elsewhere(snapshot: &Snapshot, claims: &str) -> Remedy {
+    let mut nodes = snapshot.list::<Node>("").unwrap_or_default();
+    nodes.retain(|node| is_ready(node) && !has_stock_kubelet(node));
+    nodes.sort_by_key(|node| node.spec.as_ref().is_some_and(|spec| spec.unschedulable || !spec.taints.is_empty()));
+    let spare = nodes.first().map_or("NODE", |node| &node.meta().name);
+    Remedy {
+        text: "If the machine is gone for good, run this on a master to restore the last backup on another node".into(),
+        command: format!("forestay restore --to-time now --claims {claims} --to-node {spare}"),
+    }
 }
 
 /// The node lacks something that pods use.

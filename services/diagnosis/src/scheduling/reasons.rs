@@ -15,7 +15,7 @@ use scheduler::filter::Reason;
 
 use super::Unfit;
 use crate::{
-    remedies,
+    node, remedies,
     report::{ObjectRef, Remedy},
     snapshot::Snapshot,
     steps::{Cause, quoted},
@@ -313,23 +313,24 @@ fn volumes(snapshot: &Snapshot, pod: &Pod, nodes: &str) -> Judgement {
         return (format!("{nodes} cannot reach its volumes"), vec![advice("Add a node that can")]);
     };
     let all = snapshot.list::<Node>("").unwrap_or_default();
+    let restore = local::is_local(volume).then(|| node::restore_elsewhere(snapshot, &format!("{namespace}/{claim}")));
     if let Some(home) = all.iter().find(|node| is_reachable(volume, &node.meta().labels)) {
-        return (format!("the volume of its claim {claim:?} is on {}, not on {nodes}", home.meta().name), Vec::new());
+        return (
+            format!("the volume of its claim {claim:?} is on {}, not on {nodes}", home.meta().name),
+            Vec::from_iter(restore.filter(|_| !node::is_ready(home))),
+        );
     }
     let node = local::node(volume).map_or_else(
         || "a node that has left the cluster".to_owned(),
         |node| format!("{node}, which has left the cluster"),
     );
-    (
-        format!("the volume of its claim {claim:?} is on {node}"),
-        vec![
-            advice("Bring that node back"),
-            command(
-                "Or give up the data: delete the claim, and create it again unless a StatefulSet does so",
-                format!("stay delete pvc/{claim} -n {namespace} --wait=false"),
-            ),
-        ],
-    )
+    let mut remedies = vec![advice("Bring that node back")];
+    remedies.extend(restore);
+    remedies.push(command(
+        "Or give up the data: delete the claim, and create it again unless a StatefulSet does so",
+        format!("stay delete pvc/{claim} -n {namespace} --wait=false"),
+    ));
+    (format!("the volume of its claim {claim:?} is on {node}"), remedies)
 }
 
 #[cfg(test)]

@@ -64,6 +64,19 @@
       spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}], containers: [{name: db}]}
       status: {phase: Pending}
 
+- case: a silent node has the files of a claim
+  why: Node/n9
+  with: [node]
+  objects:
+    Node/n9:
+      status: {conditions: [{type: Ready, status: Unknown, lastTransitionTime: "2026-01-05T11:20:00Z"}]}
+    PersistentVolume/pv1:
+      metadata:
+        labels: {forestay.dev/node: n9}
+        annotations: {pv.kubernetes.io/provisioned-by: forestay.dev/local-folder}
+      spec: {claimRef: {namespace: shop, name: data}}
+      status: {phase: Bound}
+
 - case: a CSI driver is not registered on the node
   why: Pod/db
   with: [node]

@@ -17,6 +17,7 @@ mod many_machines {
     mod released;
     mod stock_kubelet;
     mod upgrades;
+    mod volumes;
     mod ways;
     mod webhook;
     mod why;

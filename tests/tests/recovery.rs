@@ -1,5 +1,7 @@
 //! A cluster that has lost its majority: backup, `forestay recover`, and old masters that come back.
 
+mod in_place;
+
 use std::{
     collections::BTreeSet,
     fs,
@@ -166,6 +168,8 @@ async fn a_running_survivor_continues_with_every_write_and_old_masters_are_refus
     })
     .await;
     assert!(eventually("the old masters answer", || renewal(&old)).await <= started);
+    let only_old = ["only-on-old-masters".to_owned()];
+    old.create(&config_map(&only_old[0])).await.unwrap();
 
     restart(folder, &mut a);
     until_node_follows(&a).await;
@@ -177,13 +181,20 @@ async fn a_running_survivor_continues_with_every_write_and_old_masters_are_refus
     until_doctor_says(&c, "doctor", &[named[1], "stopped serving"]).await;
     assert!(refused(&b, &["recover"]).contains("continues on a"));
 
-    for old in [&mut b, &mut c] {
+    let mut saved = String::new();
+    for (old, command) in [(&mut b, &["reset", "--master-only"][..]), (&mut c, &["reset"])] {
         assert_eq!(old.process.terminate(), Some(0));
-        old.run(&["reset"]);
+        let output = old.run(command);
+        assert!(output.contains("only copy of writes"), "{output}");
+        saved = in_place::saved_backup(&output);
     }
     let b = join(folder, "b", &a, 2).await;
     assert_has_all(&b.settings, &written).await;
     eventually("the doctor finds no error", || async { (a.stay(&["doctor"]).1 == Some(0)).then_some(()) }).await;
+
+    c.run(&["restore", &saved]);
+    restart(folder, &mut c);
+    assert_has_all(&c.settings, &only_old).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -212,7 +223,11 @@ async fn the_last_copy_is_not_reset_and_is_backed_up_and_recovered_without_a_quo
 
     // As a run that crashed has left it.
     fs::create_dir_all(a.settings.data_dir.join("recovering/store/log")).unwrap();
+    let known_stores = fs::read(a.settings.directories().known_stores()).unwrap();
     a.run(&["recover"]);
+    // The state after a crash that follows the exchange of the stores.
+    fs::write(a.settings.directories().known_stores(), known_stores).unwrap();
+    fs::write(a.settings.directories().joined(), b.settings.peer_url()).unwrap();
     restart(folder, &mut a);
     let first = assert_has_all(&a.settings, &written).await;
     // The old and the new store then have directories of the same names.

@@ -228,8 +228,17 @@ async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
         refusal(&b, &["recover"]).contains("lacks writes").then_some(())
     })
     .await;
+    witness.process.kill();
+    assert!(refusal(&b, &["recover"]).contains("cannot tell whether writes are missing"));
+    restart("witness", &mut witness);
     restart("master", &mut a);
     until_stay_says(&a, "doctor", 1, "new writes are only on a").await;
     a.run(&["members", "--remove=b"]);
     assert!(refusal(&a, &["members", "--remove=a"]).contains("not enough started members"));
+
+    a.process.kill();
+    witness.process.kill();
+    b.run(&["recover", "--force"]);
+    // The recovered cluster has no witness to ask.
+    b.run(&["recover"]);
 }

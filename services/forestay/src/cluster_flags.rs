@@ -1,22 +1,26 @@
 //! Cluster-wide flags: the same on all machines. A machine receives them when it joins, and keeps them in a file.
 
-use std::{fs, io, net::IpAddr};
+use std::{fs, io, net::IpAddr, path::Path};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Command, FromArgMatches};
 use controllers::AddressRange;
 use process_runtime::tls::write_private;
 use raft_store::consensus::Timing;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::{
     address_flags::{alternative_name, unicast_address},
+    flag_values,
     settings::{Settings, election_timeout},
 };
 
 /// The cluster-wide flags that roles follow through `ProcessContext::current`, as in `"--name"`. A change of any other
 /// restarts the process.
 pub const LIVE_FLAGS: &[&str] = &["--tls-san", "--virtual-address"];
+
+/// The flags that the addresses and names of existing objects depend on.
+const FIXED_FLAGS: [&str; 3] = ["--service-cidr=", "--pod-cidr=", "--cluster-domain="];
 
 impl Settings {
     /// The cluster-wide flags.
@@ -103,6 +107,57 @@ impl Settings {
     /// Where the file cannot be written.
     pub fn save_cluster_flags(&self) -> Result<()> {
         Ok(write_private(&self.directories().cluster_flags(), &self.cluster_flags_text())?)
+    }
+
+    /// For `up`, which otherwise takes cluster-wide flags from its command line: applies the saved address ranges and domain
+    /// where the command line has the default. Returns the flags that it applied.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read, or if a flag contradicts the backup that was just restored.
+    pub(crate) fn load_fixed_flags(&mut self) -> Result<Vec<String>> {
+        let path = self.directories().cluster_flags();
+        let text = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            text => text.with_context(|| format!("read {}", path.display()))?,
+        };
+        // A restore leaves no kubeconfig; the first start writes it.
+        let is_restored = self.directories().known_stores().exists() && !self.directories().admin_kubeconfig().exists();
+        let (given, defaults, mut applied) = (self.cluster_flags(), default_flags(), Vec::new());
+        for saved in text.lines().filter(|saved| !given.iter().any(|flag| flag == saved)) {
+            let Some(name) = FIXED_FLAGS.iter().find(|name| saved.starts_with(**name)) else {
+                if is_restored {
+                    warn!(
+                        flag = saved,
+                        "the backup has a flag that this command line lacks: pass it to keep it, unless it was set with `forestay settings`"
+                    );
+                }
+                continue;
+            };
+            let Some(flag) = given.iter().find(|flag| flag.starts_with(name) && !defaults.contains(flag)) else {
+                info!(flag = saved, file = %path.display(), "using the cluster's saved value instead of the default");
+                applied.push(saved.to_owned());
+                continue;
+            };
+            ensure!(!is_restored, "{flag} contradicts the restored cluster, which has {saved}: start without the flag");
+            warn!(
+                flag,
+                saved, "a flag has changed, but existing Services, nodes and pods keep their addresses and names"
+            );
+        }
+        self.apply_cluster_flags(applied.iter().map(String::as_str))
+            .with_context(|| format!("read {}", path.display()))?;
+        Ok(applied)
+    }
+
+    /// The cluster-wide flags that name a file which this machine does not have.
+    pub(crate) fn flags_with_missing_files(&self) -> Vec<String> {
+        let command = Self::augment_args(Command::new("forestay"));
+        let is_missing = |(name, value): (&str, &str)| {
+            flag_values::find(&command, name).is_some_and(flag_values::is_path) && !Path::new(value).exists()
+        };
+        let mut flags = self.cluster_flags();
+        flags.retain(|flag| flag.trim_start_matches('-').split_once('=').is_some_and(is_missing));
+        flags
     }
 
     /// Applies the flags that this machine received when it joined, and warns about those of the command line that they

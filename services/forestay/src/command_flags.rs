@@ -167,6 +167,15 @@ pub struct ResetFlags {
     /// Only remove the witness of this machine; a node beside it may keep running
     #[arg(long, conflicts_with = "keep_data")]
     pub witness: bool,
+
+    /// Only remove the master of this machine, after saving its state in backups/replaced of --data-dir. A node beside it may
+    /// keep running
+    #[arg(long, conflicts_with_all = ["keep_data", "witness"])]
+    pub master_only: bool,
+
+    /// Also delete the files of this machine's PersistentVolumes, which are kept by default
+    #[arg(long, conflicts_with_all = ["keep_data", "witness", "master_only"])]
+    pub delete_volumes: bool,
 }
 
 /// The flags of `forestay recover`.
@@ -175,8 +184,8 @@ pub struct RecoverFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Recover even if other masters answer, or the cluster was recovered elsewhere. They stop serving, and writes that
-    /// only they have are left out
+    /// Recover even if other masters answer, the witness does not, or the cluster was recovered elsewhere. The other masters
+    /// stop serving, and writes that only they have are left out
     #[arg(long)]
     pub force: bool,
 }

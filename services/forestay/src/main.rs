@@ -109,7 +109,7 @@ enum Command {
     Kubelet(Box<Settings>),
     /// Run the service proxy
     Proxy(Box<Settings>),
-    /// Remove what a stopped node left behind: containers, network, service rules, and all data but backups and upgraded builds
+    /// Remove what a stopped node left behind: containers, network, service rules, and all data except volumes, backups and upgraded builds
     Reset(Box<ResetFlags>),
     #[command(flatten)]
     Test(TestCommand),

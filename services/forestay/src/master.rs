@@ -9,6 +9,7 @@ use futures::future::LocalBoxFuture;
 use process_runtime::{
     ports_and_paths::{self, Port},
     shutdown::{Shutdown, Tasks},
+    tls::write_private,
 };
 use raft_store::{Bootstrap, Cluster, Member, consensus::Timing, membership_requests};
 use tonic::Status;
@@ -21,7 +22,7 @@ use crate::{
     },
     command_flags::{JoinFlags, MasterFlags},
     join, local_cluster, membership, node_name,
-    recovery::{control::ControlSocket, maintenance, replaced},
+    recovery::{control::ControlSocket, maintenance, replaced, unfinished},
     restart,
     role::{ProcessContext, Role, store_failed},
     settings::Settings,
@@ -56,6 +57,7 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
             () = shutdown.triggered() => return Ok(()),
         }
         let _lock = if supervision.supervised { None } else { Some(up::lock_data_dir(&settings)?) };
+        unfinished::check_usable(&settings.data_dir)?;
         if !supervision.supervised {
             node_name::settle(&mut settings)?;
             settings.load_cluster_flags()?;
@@ -79,9 +81,6 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         } else {
             settings.keys.create_keyring(&settings.directories().pki())?;
             up::make_certificates(&settings)?;
-        }
-        if supervision.supervised || !settings.directories().cluster_flags().exists() {
-            settings.save_cluster_flags()?;
         }
 
         let mut context = ProcessContext::new(settings);
@@ -156,7 +155,7 @@ async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, 
                 warn!(
                     master = settings.node_name(),
                     data = %settings.data_dir.display(),
-                    "this master was removed from the cluster; delete its data before it joins a cluster again"
+                    "this master was removed from the cluster; run `forestay reset --master-only` before it joins a cluster again"
                 );
                 return Ok(Ending::Exit);
             }
@@ -192,12 +191,9 @@ async fn start_mode(
     if let Some((address, token)) = joining.target()? {
         return Ok(StartMode::Join(join::as_master(settings, address, token).await?));
     }
-    let (folder, directories) = (settings.data_dir.display(), settings.directories());
     // A master that lost its disk must not create a second cluster, even if its service unit has --init.
-    ensure!(
-        !directories.joined().exists() && !directories.known_stores().exists(),
-        "{folder} belonged to a master whose store is gone: restore a backup with `forestay restore`, or empty {folder} and join again"
-    );
+    unfinished::check_complete_or_new(&settings.data_dir)?;
+    let folder = settings.data_dir.display();
     ensure!(
         init,
         "{folder} holds no master: create a cluster with --init, or join one with the command that `forestay token create --for master --print-join-command` prints on one of its masters"
@@ -241,15 +237,18 @@ async fn open_store(context: &ProcessContext, start_mode: &StartMode) -> Result<
         StartMode::Join(stores) => {
             let cluster = join_stores(stores, &options).await?;
             // Written before the store exists: a master that joined must never create a cluster of its own.
-            fs::write(&joined, format!("{}\n", stores.join("\n")))
-                .with_context(|| format!("write {}", joined.display()))?;
+            write_private(&joined, &format!("{}\n", stores.join("\n")))?;
             Bootstrap::JoinExisting(cluster)
         }
     };
     // The first line is its own name.
     let known = fs::read_to_string(settings.directories().known_stores()).unwrap_or_default();
     options.other_peer_urls = known.lines().skip(1).map(str::to_owned).collect();
-    Member::start(options).await.context("open the store")
+    let store = Member::start(options).await.context("open the store")?;
+    if context.is_supervised || !settings.directories().cluster_flags().exists() {
+        up::save_cluster_flags(settings, &store).await?;
+    }
+    Ok(store)
 }
 
 pub(crate) fn has_store(settings: &Settings) -> bool {

@@ -1,8 +1,8 @@
 //! Cluster membership: lists the masters, removes one, and keeps the addresses of their stores.
 
-use std::{convert::Infallible, fs, path::Path, time::Duration};
+use std::{convert::Infallible, fs, io, path::Path, time::Duration};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, stream::FuturesUnordered};
 use process_runtime::{
     ports_and_paths,
@@ -54,8 +54,10 @@ pub async fn follow_peers(store: &Member, known_stores: &Path) -> Infallible {
 /// What becomes of the cluster's data if a stopped master's copy is deleted.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Copies {
-    /// This master is the whole cluster, or the cluster continues without it after a recovery or restore.
+    /// This master is the whole cluster.
     NoOtherMembers,
+    /// The cluster was recovered or restored without this master, and may lack writes that it has.
+    Replaced,
     /// Another member answers.
     Elsewhere,
     /// The other members, with these peer URLs, do not answer.
@@ -68,8 +70,11 @@ pub enum Copies {
 /// Where this master's store or certificates cannot be read.
 pub async fn other_copies(settings: &Settings) -> Result<Copies> {
     let own = StoredMember::read(&settings.directories().store())?;
-    let (_, stores) = other_stores(settings, &own);
-    if stores.is_empty() || replaced::recorded(settings).is_some() {
+    let (_, stores) = other_stores(settings, &own)?;
+    if replaced::recorded(settings).is_some() {
+        return Ok(Copies::Replaced);
+    }
+    if stores.is_empty() {
         return Ok(Copies::NoOtherMembers);
     }
     let peering = &peering(settings)?;
@@ -78,7 +83,7 @@ pub async fn other_copies(settings: &Settings) -> Result<Copies> {
     while let Some((answer, url)) = answers.next().await {
         let Ok(answer) = answer else { continue };
         if replaced::successor_in(&answer, &url, (own.cluster_id, own.revision)).is_some() {
-            return Ok(Copies::NoOtherMembers);
+            return Ok(Copies::Replaced);
         }
         // A master of 0.2 tells no revision: it may have been restored, and `leave` finds out.
         if answer.cluster_id == own.cluster_id || (answer.revision == 0 && answer.successor.is_none()) {
@@ -94,7 +99,7 @@ pub async fn other_copies(settings: &Settings) -> Result<Copies> {
 /// Where the others do not answer, or have no quorum without this one, as one of two masters.
 pub async fn leave(settings: &Settings) -> Result<()> {
     let own = StoredMember::read(&settings.directories().store())?;
-    let (name, stores) = other_stores(settings, &own);
+    let (name, stores) = other_stores(settings, &own)?;
     if stores.is_empty() {
         return Ok(());
     }
@@ -119,11 +124,14 @@ pub async fn leave(settings: &Settings) -> Result<()> {
 }
 
 /// This master's name as a member, and the peer URLs of the other members.
-pub(crate) fn other_stores(settings: &Settings, own: &StoredMember) -> (String, Vec<String>) {
-    let read = |path| fs::read_to_string(path).unwrap_or_default();
-    let (known, joined) = (read(settings.directories().known_stores()), read(settings.directories().joined()));
+pub(crate) fn other_stores(settings: &Settings, own: &StoredMember) -> Result<(String, Vec<String>)> {
+    let read = |path: &Path| match fs::read_to_string(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        text => text.with_context(|| format!("read the addresses of the other masters in {}", path.display())),
+    };
+    let (known, joined) = (read(&settings.directories().known_stores())?, read(&settings.directories().joined())?);
     let name = known.lines().next().map_or_else(|| settings.node_name(), str::to_owned);
-    (name, known_peers(&known, &joined, own))
+    Ok((name, known_peers(&known, &joined, own)))
 }
 
 /// The saved peers. A master that has just joined, or was just joined, may have saved none yet: its store lists them,

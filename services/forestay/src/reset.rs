@@ -3,12 +3,16 @@
 use std::{
     fs::{self, File},
     io,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result, bail};
-use kubelet::UnreachableRuntime;
+use kubelet::{
+    UnreachableRuntime,
+    volume_data::{self, OnReset},
+};
 use nix::fcntl::Flock;
+use process_runtime::ports_and_paths::Directories;
 use tracing::{info, warn};
 
 use crate::{
@@ -16,7 +20,10 @@ use crate::{
     command_flags::ResetFlags,
     master,
     membership::{self, Copies},
-    recovery::maintenance,
+    recovery::{
+        maintenance, master_state, replaced,
+        unfinished::{self, Operation},
+    },
     role::kubelet_options,
     settings::{ProxyChoice, Settings},
     up, upgrade,
@@ -31,9 +38,10 @@ const ISOLATED: &str = "isolated";
 /// isolated: with `--runtime fake` and `--proxy-mode recording`.
 ///
 /// # Errors
-/// Where another process holds the lock, or the directory cannot be written.
+/// Returns an error if another process holds the lock, an operation is unfinished, or the directory cannot be written.
 pub fn lock_to_run(settings: &Settings) -> Result<Flock<File>> {
     let lock = up::lock_data_dir(settings)?;
+    unfinished::check_usable(&settings.data_dir)?;
     record_isolation(settings).with_context(|| format!("write to {}", settings.data_dir.display()))?;
     Ok(lock)
 }
@@ -62,17 +70,21 @@ fn is_isolated(data_dir: &Path) -> bool {
     data_dir.join(ISOLATED).exists()
 }
 
-/// Removes this master from the cluster, then containers, network, service rules, and the data directory. With `keep_data`
-/// the first and the last of these remain.
+/// Removes this master from the cluster, then containers, network, service rules, and the data directory except volumes
+/// and backups. With `keep_data` the first and the last of these remain. Prints what it has kept.
 ///
 /// # Errors
 /// Where Forestay still runs here, this may be the last copy of the data of several masters, or pods may still run
 /// because their runtime does not answer. Where a step fails; earlier steps are done then.
-pub async fn reset(ResetFlags { settings, force, keep_data, witness }: &ResetFlags) -> Result<()> {
+pub async fn reset(flags: &ResetFlags) -> Result<()> {
+    let ResetFlags { settings, force, keep_data, witness, master_only, delete_volumes } = flags;
     let folder = &settings.data_dir;
     if !folder.exists() {
         info!(folder = %folder.display(), "nothing to remove");
         return Ok(());
+    }
+    if *master_only {
+        return reset_master(settings, *force).await;
     }
     let of_witness = Files::of(settings);
     if *witness || (of_witness.exist() && fs::read_dir(folder)?.count() == 1) {
@@ -80,18 +92,19 @@ pub async fn reset(ResetFlags { settings, force, keep_data, witness }: &ResetFla
         return if *keep_data { Ok(()) } else { of_witness.remove(settings) };
     }
     let witness_lock = (of_witness.exist() && !keep_data).then(|| of_witness.lock(settings)).transpose()?;
-    let _locks = (maintenance::lock(folder).await?, up::lock_data_dir(settings)?);
+    maintenance::until_unlocked(folder).await;
+    let _lock = up::lock_data_dir(settings)?;
     // Routes and rules are found by the address ranges of the cluster.
     let mut settings = settings.clone();
     settings.load_cluster_flags()?;
     let settings = &settings;
-    let must_leave = master::has_store(settings) && !force && !keep_data && is_one_of_several(settings).await?;
+    let membership = if *keep_data { Membership::None } else { find_membership(settings, *force).await? };
     // A machine that is master and node has two processes. The node's directory is inside the master's.
     let data_dir = settings.directories().node_beside_master().root;
     if data_dir.exists() {
         let settings = Settings { data_dir, ..settings.clone() };
-        let beside = ResetFlags { settings, force: *force, keep_data: *keep_data, witness: false };
-        Box::pin(reset(&beside)).await.context("remove the node of this machine")?;
+        let beside = ResetFlags { settings, ..flags.clone() };
+        Box::pin(reset(&beside)).await.context("remove the node of this machine (--master-only leaves it alone)")?;
     }
     let is_isolated = is_isolated(folder);
     let kubelet = (settings.runtime.runs_containers() && !is_isolated).then(|| kubelet_options(settings));
@@ -100,7 +113,14 @@ pub async fn reset(ResetFlags { settings, force, keep_data, witness }: &ResetFla
         // Check before anything is removed.
         kubelet::find_runtime(kubelet, unreachable).await.context("find this machine's pods")?;
     }
-    if must_leave {
+    if membership == Membership::Replaced {
+        match save_master(settings, membership).await {
+            Err(error) if *force => warn!(error = format!("{error:#}"), "deleting this master's data without a backup"),
+            saved => saved.context("save this master's data (--force deletes it anyway)")?,
+        }
+    }
+    let _maintenance = maintenance::lock(folder).await?;
+    if membership == Membership::Member {
         membership::leave(settings).await.context("remove this master from the cluster")?;
     }
     let directories = settings.directories();
@@ -122,12 +142,48 @@ pub async fn reset(ResetFlags { settings, force, keep_data, witness }: &ResetFla
         drop(lock);
         of_witness.remove(settings)?;
     }
-    remove_data(settings)
+    remove_data(settings, if *delete_volumes { OnReset::Delete } else { OnReset::Keep })
 }
 
-/// Removes a data directory, but not its backups and upgraded builds: a reset is the step before a restore or a join.
-fn remove_data(settings: &Settings) -> Result<()> {
+/// Saves and removes the master. Pods, network, volumes and the node's files are not touched.
+async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
+    let data_dir = &settings.data_dir;
+    if !master_state::exists(settings) && unfinished::find(data_dir)?.is_none() {
+        info!(directory = %data_dir.display(), "no master to remove");
+        return Ok(());
+    }
+    maintenance::until_unlocked(data_dir).await;
+    let _lock = up::lock_data_dir(settings)?;
+    master_state::check_stopped(settings)?;
+    let membership = find_membership(settings, force).await?;
+    if membership == Membership::Member {
+        membership::leave(settings).await.context("remove this master from the cluster")?;
+    }
+    save_master(settings, membership).await?;
+    let _maintenance = maintenance::lock(data_dir).await?;
+    unfinished::begin(data_dir, Operation::MasterReset)?;
+    master_state::remove(settings)?;
+    unfinished::finish(data_dir, Operation::MasterReset)?;
+    info!(directory = %data_dir.display(), "removed the master");
+    Ok(())
+}
+
+async fn save_master(settings: &Settings, membership: Membership) -> Result<()> {
+    if membership == Membership::Replaced {
+        println!("This old master may have the only copy of writes that the recovered or restored cluster lacks.");
+    }
+    print!("{}", master_state::save(settings).await?);
+    Ok(())
+}
+
+/// Removes a data directory, except its backups, upgraded builds and, unless `volumes` says otherwise, volumes.
+fn remove_data(settings: &Settings, volumes: OnReset) -> Result<()> {
     let folder = &settings.data_dir;
+    if let Err(error) = unfinished::begin(folder, Operation::Reset) {
+        // A reset must work on a full disk.
+        warn!(error = format!("{error:#}"), "if this reset is interrupted, run it again before you start Forestay");
+    }
+    master_state::remove(settings)?;
     let mut kept = upgrade::settle_for_reset(folder)?;
     for build in &kept {
         warn!(folder = %build.display(), "kept the build of `stay upgrade`: delete it to run the installed program");
@@ -139,14 +195,13 @@ fn remove_data(settings: &Settings) -> Result<()> {
     }
     // What the reset of that node has kept.
     kept.extend(Some(settings.directories().node_beside_master().root).filter(|node| node.exists()));
-    if !kept.is_empty() {
-        for entry in fs::read_dir(folder)? {
-            let path = entry?.path();
-            // Without that file, a second reset would remove another cluster's containers.
-            if !path.ends_with(ISOLATED) && !kept.iter().any(|kept| kept.starts_with(&path)) {
-                kubelet::file_tree::remove(&path).with_context(|| format!("remove {}", path.display()))?;
-            }
-        }
+    kept.extend(reset_kubelets(&settings.directories(), volumes)?);
+    let is_anything_kept = !kept.is_empty();
+    // Without this file, a second reset would remove another cluster's containers.
+    kept.extend([folder.join(ISOLATED), Operation::Reset.marker(folder)]);
+    remove_except(folder, &kept)?;
+    unfinished::finish(folder, Operation::Reset)?;
+    if is_anything_kept {
         return Ok(());
     }
     match kubelet::file_tree::remove(folder) {
@@ -158,21 +213,68 @@ fn remove_data(settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// Whether this master has a cluster to leave.
-///
-/// # Errors
-/// Where its data may be the last copy.
-async fn is_one_of_several(settings: &Settings) -> Result<bool> {
+/// Removes the files of the kubelets, including those of `up --nodes`. Returns their directories that still have volumes.
+fn reset_kubelets(directories: &Directories, volumes: OnReset) -> Result<Vec<PathBuf>> {
+    let (mut roots, nodes) = (vec![directories.kubelet()], directories.root.join("nodes"));
+    if nodes.is_dir() && !nodes.is_symlink() {
+        for entry in fs::read_dir(nodes)? {
+            let entry = entry?;
+            roots.extend(entry.file_type()?.is_dir().then(|| Directories::below(entry.path()).kubelet()));
+        }
+    }
+    for root in &roots {
+        let kept = volume_data::reset(root, volumes).with_context(|| format!("clean up {}", root.display()))?;
+        if !kept.is_empty() {
+            println!("Kept these volumes; `forestay reset --delete-volumes` deletes them:");
+        }
+        for volume in kept {
+            println!("  {}", volume.display());
+        }
+    }
+    roots.retain(|root| !matches!(root.try_exists(), Ok(false)));
+    Ok(roots)
+}
+
+fn remove_except(directory: &Path, kept: &[PathBuf]) -> Result<()> {
+    for entry in fs::read_dir(directory).with_context(|| format!("read {}", directory.display()))? {
+        let path = entry?.path();
+        if !kept.iter().any(|kept| kept.starts_with(&path)) {
+            kubelet::file_tree::remove(&path).with_context(|| format!("remove {}", path.display()))?;
+        } else if !kept.contains(&path) && !path.is_symlink() {
+            remove_except(&path, kept)?;
+        }
+    }
+    Ok(())
+}
+
+/// How the master that is being reset relates to other masters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Membership {
+    /// There is no cluster to leave.
+    None,
+    Member,
+    /// The cluster was recovered or restored without this master.
+    Replaced,
+}
+
+/// Returns an error if the store is running or may be the last copy. With `force`, no other master is asked.
+async fn find_membership(settings: &Settings, force: bool) -> Result<Membership> {
+    if force || !master::has_store(settings) {
+        return Ok(if replaced::recorded(settings).is_some() { Membership::Replaced } else { Membership::None });
+    }
+    master_state::check_stopped(settings)?;
     let copies = membership::other_copies(settings).await;
     match copies.context("ask the other masters (--force resets this one without them)")? {
-        Copies::NoOtherMembers => Ok(false),
-        Copies::Elsewhere => Ok(true),
+        Copies::NoOtherMembers => Ok(Membership::None),
+        Copies::Replaced => Ok(Membership::Replaced),
+        Copies::Elsewhere => Ok(Membership::Member),
         // `up --masters`: the others are in this directory, and are removed with it.
-        Copies::MayBeLast(_) if settings.directories().master("m2").root.exists() => Ok(false),
+        Copies::MayBeLast(_) if settings.directories().master("m2").root.exists() => Ok(Membership::None),
         Copies::MayBeLast(stores) => bail!(
             "no other master answers ({}), so {} may hold the last copy of the cluster's data and keys; nothing was removed\n  \
              to continue the cluster on this master:  forestay recover\n  \
              to save its data:                        forestay backup --to FOLDER\n  \
+             to save it and remove only the master:   forestay reset --master-only --force\n  \
              to delete it anyway:                     forestay reset --force",
             stores.join(", "),
             settings.data_dir.display()

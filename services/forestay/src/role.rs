@@ -223,6 +223,7 @@ impl ProcessContext {
     }
 
     async fn raft_store(&self, shutdown: Shutdown) -> Result<()> {
+        crate::recovery::unfinished::check_complete_or_new(&self.settings.data_dir)?;
         let node = self.open_store().await?;
         let listener = self.listen(&Role::RaftStore).await?;
         let certificates = self.certificates();

@@ -29,7 +29,9 @@ use crate::{
     certificate_rotation,
     certificates::{Certificates, Holder},
     hollow::HollowThreads,
-    keyring, keys, kubeconfig, manifests, node, node_name, reset,
+    keyring, keys, kubeconfig, manifests, node, node_name,
+    recovery::unfinished::{self, Operation},
+    reset,
     role::{ProcessContext, Role, store_failed},
     settings::Settings,
     shared_settings::{self, Machine, Saved},
@@ -99,6 +101,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
     Box::pin(async move {
         node_name::settle(&mut settings)?;
         let _lock = reset::lock_to_run(&settings)?;
+        prepare_data_dir(&mut settings)?;
         let saved = Saved::start(&mut settings, Machine::Up)?;
         let own_address = OwnAddress::settle(&mut settings);
         let roles = roles(&settings);
@@ -106,12 +109,9 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         settings.check(&ports)?;
         settings.report_address();
 
-        crate::witness::Files::of(&settings).check_not_joined()?;
-        crate::migration::check_not_imported(&settings)?;
         settings.keys.create_keyring(&settings.directories().pki())?;
         make_certificates(&settings)?;
         node_name::remember(&settings)?;
-        settings.save_cluster_flags()?;
         let mut context = ProcessContext::new(settings);
         let _following = own_address.follow(context.current.subscribe(), ProcessKind::ControlPlane);
         context.saved_settings = Some(saved.into());
@@ -126,6 +126,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
                 names.join(", ")
             );
         }
+        save_cluster_flags(&context.settings, &store).await?;
         context.store = Some(store.clone());
         let api_proxy_shutdown = Shutdown::new();
         let tasks = Tasks::of(&api_proxy_shutdown);
@@ -143,6 +144,24 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         info!("stopped");
         ended.and(closed)
     })
+}
+
+/// Checks that `up` may run in the data directory, and applies the fixed settings of the cluster in it.
+pub(crate) fn prepare_data_dir(settings: &mut Settings) -> Result<()> {
+    crate::witness::Files::of(settings).check_not_joined()?;
+    unfinished::check_complete_or_new(&settings.data_dir)?;
+    crate::migration::check_not_imported(settings)?;
+    settings.load_fixed_flags().map(drop)
+}
+
+/// Saves the cluster-wide flags, or closes `store` if that fails. The store must exist first, because a data directory with
+/// flags and no store is taken to have lost its store.
+pub(crate) async fn save_cluster_flags(settings: &Settings, store: &raft_store::Member) -> Result<()> {
+    let saved = settings.save_cluster_flags();
+    if saved.is_err() {
+        store.shutdown().await.context("close the store")?;
+    }
+    saved
 }
 
 /// Starts an API proxy for pods if the API server listens on loopback only, which pods cannot reach.
@@ -211,6 +230,7 @@ async fn run_others(
         }
         () = shutdown.triggered() => return Ok(()),
     }
+    unfinished::finish(&context.settings.data_dir, Operation::Join)?;
     if context.is_supervised {
         info!(server = context.settings.local_server(), "the API answers");
     } else {

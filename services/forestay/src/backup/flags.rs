@@ -118,6 +118,11 @@ pub struct RestoreFlags {
     #[arg(long, conflicts_with = "claims")]
     pub dry_run: bool,
 
+    /// Restore in place on a stopped master. Its current state is saved in backups/replaced of --data-dir; pods and volumes are
+    /// not touched
+    #[arg(long, conflicts_with = "claims")]
+    pub replace: bool,
+
     /// Instead of the cluster, restore the data of these claims, or of `all`, into the running cluster
     #[arg(long, value_name = "NAMESPACE/NAME,...", value_delimiter = ',')]
     pub claims: Vec<String>,

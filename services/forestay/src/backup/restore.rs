@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use proto::etcdserverpb::{HashKvRequest, RangeRequest};
-use raft_store::Member;
+use raft_store::{Member, StoredMember};
 use tracing::warn;
 
 use super::{
@@ -24,15 +24,24 @@ use super::{
     space::Reserve,
     verify_checksum,
 };
-use crate::{master, recovery, role::ProcessContext, settings::Settings, up};
+use crate::{
+    master, node_name,
+    recovery::{
+        self, maintenance, master_state, replaced,
+        unfinished::{self, Operation, RESTORE_SCRATCH},
+    },
+    role::ProcessContext,
+    settings::Settings,
+    up,
+};
 
 /// Makes this machine the first master of a restored cluster, or restores claims. Returns the message to print.
 ///
 /// # Errors
-/// Where this machine is a master already, or the backup is damaged, incomplete or out of reach.
+/// Returns an error if this machine is a master and `--replace` is not given, or if the backup is damaged, incomplete or out of reach.
 pub async fn restore(flags: RestoreFlags) -> Result<String> {
     if !flags.dry_run && flags.claims.is_empty() {
-        check_is_no_master(&flags.settings)?;
+        replaces_master(&flags.settings, flags.replace)?;
     }
     let own = flags.clone();
     let backup = blocking(move || choose(&own)).await?;
@@ -40,13 +49,17 @@ pub async fn restore(flags: RestoreFlags) -> Result<String> {
     Ok(format!("{message}The backup: {backup}\n"))
 }
 
-fn check_is_no_master(settings: &Settings) -> Result<()> {
+/// Whether the data directory has files of a master that the restore replaces. Returns an error if that needs `--replace`.
+fn replaces_master(settings: &Settings, replace: bool) -> Result<bool> {
+    if unfinished::find(&settings.data_dir)?.is_some_and(|operation| operation != Operation::Join) {
+        return Ok(true);
+    }
     ensure!(
-        !master::has_store(settings),
-        "{} already holds a master, whose data may be newer than the backup: `forestay recover` continues the cluster with it; to go back to the backup, save it with `forestay backup`, then remove it with `forestay reset --force`",
+        replace || !master::has_store(settings),
+        "{} already holds a master, whose data may be newer than the backup: `forestay recover` continues the cluster with it; to roll back to the backup, stop the master and add --replace, which saves its current state first",
         settings.data_dir.display()
     );
-    Ok(())
+    Ok(replace && master_state::exists(settings))
 }
 
 fn choose(RestoreFlags { settings, from, to_time, .. }: &RestoreFlags) -> Result<Location> {
@@ -58,7 +71,8 @@ fn choose(RestoreFlags { settings, from, to_time, .. }: &RestoreFlags) -> Result
 }
 
 async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> {
-    let scratch = Scratch::create(&flags.settings.data_dir.join(".restoring"))?;
+    let replace = flags.replace;
+    let scratch = Scratch::create(&flags.settings.data_dir.join(RESTORE_SCRATCH))?;
     let (location, own, download) = (backup.clone(), flags.clone(), scratch.path().join("download"));
     let (folder, manifest) = blocking(move || fetch(&location, &own, download)).await?;
     let reserve = reserve(&flags)?;
@@ -71,25 +85,47 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
     // First into a folder of its own: what fails there has changed nothing.
     let mut trial = Settings { data_dir: scratch.path().join("trial"), ..settings.clone() };
     fs::create_dir(&trial.data_dir)?;
-    create_master(&mut trial, &folder)?;
+    create_master(&mut trial, &folder, 0)?;
+    let missing_files = describe_missing_files(&trial);
     if dry_run {
         let keys = start_and_read(trial).await.context("start the restored store")?;
         let claims = manifest.claims.len();
         blocking(move || claims::verify(&folder, &manifest)).await?;
-        return Ok(format!("It can be restored: {keys} keys, and the data of {claims} claims.\n"));
+        return Ok(format!("It can be restored: {keys} keys, and the data of {claims} claims.\n{missing_files}"));
     }
+    let is_of_other_cluster = has_other_cas(&settings, &trial);
     kubelet::file_tree::remove(&trial.data_dir)?;
     let _lock = up::lock_data_dir(&settings)?;
-    check_is_no_master(&settings)?;
-    // Or retention would delete the backups that are newer than this one.
-    Series::end(&settings.data_dir)?;
-    let revision = create_master(&mut settings, &folder)?;
+    let (mut message, previous) = (String::new(), StoredMember::read(&settings.directories().store()).ok());
+    let is_replacing = replaces_master(&settings, replace)?;
+    if is_replacing && previous.is_some() {
+        // Versions before 0.3 recorded the name only in files that are about to be removed.
+        node_name::settle(&mut settings)?;
+        node_name::remember(&settings)?;
+    }
+    if is_replacing {
+        check_is_replaceable(&settings)?;
+        message = master_state::save(&settings).await?;
+    } else {
+        ensure!(
+            !is_of_other_cluster,
+            "{} belongs to another cluster than the backup, or has other CAs: choose another --data-dir, or add --replace if it was a master's",
+            settings.data_dir.display()
+        );
+    }
+    let _maintenance = maintenance::lock(&settings.data_dir).await?;
+    unfinished::begin(&settings.data_dir, Operation::Restore)?;
+    let cleared = if is_replacing { master_state::remove(&settings) } else { Ok(()) };
+    let revision = cleared
+        .and_then(|()| install(&mut settings, &folder, previous))
+        .with_context(|| format!("{message}the master cannot start until a restore has succeeded"))?;
     if let Err(error) = origin::save(&settings.data_dir, &manifest, &backup.to_string()) {
         warn!(error = format!("{error:#}"), "`stay doctor` will not know of this backup");
     }
-    let mut message = format!(
+    unfinished::finish(&settings.data_dir, Operation::Restore)?;
+    message += &format!(
         "Restored as revision {revision}. Start this master as before (`forestay master` or `up`), then let the others join \
-         it: `forestay token create --for master --print-join-command` says how.\n"
+         it: `forestay token create --for master --print-join-command` says how.\n{missing_files}"
     );
     if !manifest.claims.is_empty() {
         message += "Once the nodes run, `forestay restore --claims all --from` with this backup restores the data of claims.\n";
@@ -141,11 +177,49 @@ fn fetch(backup: &Location, flags: &RestoreFlags, download: PathBuf) -> Result<(
     Ok((folder, manifest))
 }
 
-/// Fills a data directory. The store comes last: until it is there, a restore can be run again.
-fn create_master(settings: &mut Settings, backup: &Path) -> Result<i64> {
+/// Backups do not contain the files that settings name. A missing one is not an error: a backup may be tested anywhere.
+fn describe_missing_files(restored: &Settings) -> String {
+    let describe = |flag: &String| {
+        format!(
+            "Warning: the master will not start until you provide the file of {flag}, which is not in the backup.\n"
+        )
+    };
+    restored.flags_with_missing_files().iter().map(describe).collect()
+}
+
+fn has_other_cas(present: &Settings, restored: &Settings) -> bool {
+    ["ca.crt", "store-ca.crt"].iter().any(|name| {
+        let read = |settings: &Settings| fs::read(settings.directories().pki().join(name)).ok();
+        read(present).is_some_and(|own| Some(own) != read(restored))
+    })
+}
+
+fn check_is_replaceable(settings: &Settings) -> Result<()> {
+    let (store, device) = (settings.directories().store(), fs::metadata(&settings.data_dir)?.dev());
+    ensure!(
+        !fs::symlink_metadata(&store).is_ok_and(|store| store.dev() != device),
+        "cannot replace {}, which is a mount point: unmount it first",
+        store.display()
+    );
+    master_state::check_stopped(settings)
+}
+
+/// Creates the restored master, which succeeds the `previous` one of this data directory. Returns its revision.
+fn install(settings: &mut Settings, backup: &Path, previous: Option<StoredMember>) -> Result<i64> {
+    // Or retention would delete the backups that are newer than this one.
+    Series::end(&settings.data_dir)?;
+    let (revision, members) = previous.map(|member| (member.revision, member.members)).unwrap_or_default();
+    // The backup does not know the masters that joined after it.
+    replaced::record_old_masters(settings, &members.into_iter().map(|(_, peer)| peer).collect::<Vec<_>>())?;
+    create_master(settings, backup, revision)
+}
+
+/// Fills a data directory. The store comes last, so it never exists without its keys.
+fn create_master(settings: &mut Settings, backup: &Path, revision_seen: i64) -> Result<i64> {
     place_files(settings, backup)?;
     let name = settings.node_name();
-    let restored = recovery::create_store(settings, &name, &backup.join(STORE), &settings.directories().store(), 0);
+    let restored =
+        recovery::create_store(settings, &name, &backup.join(STORE), &settings.directories().store(), revision_seen);
     let revision = restored.context("restore the store")?.revision;
     recovery::forget_other_masters(settings, &name)?;
     Ok(revision)

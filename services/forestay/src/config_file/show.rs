@@ -83,7 +83,7 @@ fn from_machine(flag: &Arg, matches: &ArgMatches, place: Option<&String>) -> (St
 fn from_cluster(settings: &mut Settings, machine: Machine) -> Result<BTreeMap<String, (String, String)>> {
     let (path, mut sources) = (settings.directories().cluster_flags(), BTreeMap::new());
     let text = match fs::read_to_string(&path) {
-        _ if machine == Machine::Up => String::new(),
+        _ if machine == Machine::Up => settings.load_fixed_flags()?.join("\n"),
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         text => text.with_context(|| format!("read {}", path.display()))?,
     };

@@ -19,6 +19,7 @@ use super::{MASTER, token::Token};
 use crate::{
     certificates::{Certificates, Holder},
     command_flags::JoinFlags,
+    recovery::unfinished,
     settings::Settings,
 };
 
@@ -71,6 +72,7 @@ pub async fn as_master(settings: &mut Settings, address: &str, token: &Token) ->
         client.join_master(JoinMasterRequest { token: Some(token_message(token)) }).await
     };
     let answer = call_master(address, token, ask).await?;
+    unfinished::begin(&settings.data_dir, unfinished::Operation::Join)?;
     Certificates::of(&settings.directories()).import_bundle(&answer.authorities)?;
     save_terms(settings, &verified_terms(answer.terms, token)?)?;
     Ok(answer.stores)

@@ -31,7 +31,10 @@ use crate::{
     backup::scratch::Scratch,
     keyring::{self, Authority, Keyring},
     master,
-    recovery::{self, revisions},
+    recovery::{
+        self, master_state, revisions,
+        unfinished::{self, IMPORT_SCRATCH, Operation},
+    },
     settings::Settings,
     store::InProcessStore,
     temporary_store::{Pages, TemporaryStore, put_all},
@@ -107,7 +110,7 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
         // Its nodes could not make volumes of Forestay's class.
         (keys::STORAGE_CLASS_CREATED.to_owned(), Bytes::from_static(b"no")),
     ];
-    let scratch = Scratch::create(&settings.data_dir.join(".importing"))?;
+    let scratch = Scratch::create(&settings.data_dir.join(IMPORT_SCRATCH))?;
     let snapshot = scratch.path().join("converted");
     let source = open_source(&from, scratch.path().join("source"), dry_run).await?;
     let converted = async {
@@ -173,8 +176,12 @@ pub(crate) fn check_not_imported(settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// An import that was interrupted has left its keyring, and may be repeated.
+/// An import that was interrupted may be repeated. Version 0.3 left its keyring, but no marker.
 fn check_is_free(settings: &Settings, cluster: &Authority) -> Result<()> {
+    if unfinished::find(&settings.data_dir)? == Some(Operation::Import) {
+        return Ok(());
+    }
+    unfinished::check_usable(&settings.data_dir)?;
     let pki = settings.directories().pki();
     let is_of_other =
         pki.join("ca.crt").exists() && !Keyring::load(&pki).is_ok_and(|own| own.cluster.signer.key == cluster.key);
@@ -186,17 +193,20 @@ fn check_is_free(settings: &Settings, cluster: &Authority) -> Result<()> {
     Ok(())
 }
 
-/// The store comes last: until it is there, this machine is no master.
 fn create_master(settings: &Settings, created: &Keyring, snapshot: &Path) -> Result<()> {
     let (_lock, directories, name) = (up::lock_data_dir(settings)?, settings.directories(), settings.node_name());
     check_is_free(settings, &created.cluster.signer)?;
-    // From here on neither `up` nor `master --init` begins a new cluster here.
+    if unfinished::find(&settings.data_dir)? == Some(Operation::Import) {
+        master_state::remove(settings)?;
+    }
+    unfinished::begin(&settings.data_dir, Operation::Import)?;
     write_private(&settings.data_dir.join(MARK), "")?;
     recovery::forget_other_masters(settings, &name)?;
     let _keys_lock = keyring::lock(&directories.pki())?;
     created.save(&directories.pki())?;
     write_private(&directories.cluster_flags(), &settings.cluster_flags_text())?;
-    recovery::create_first_store(settings, &name, snapshot, &directories.store(), 0).map(drop)
+    recovery::create_first_store(settings, &name, snapshot, &directories.store(), 0)?;
+    unfinished::finish(&settings.data_dir, Operation::Import)
 }
 
 #[derive(Default)]

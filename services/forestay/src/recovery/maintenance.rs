@@ -26,7 +26,7 @@ pub async fn lock(data_dir: &Path) -> Result<Flock<File>> {
             Err((_, error)) => return Err(error).with_context(|| format!("lock {}", data_dir.display())),
         }
         if !std::mem::replace(&mut has_waited, true) {
-            info!(folder = %data_dir.display(), "waiting for `forestay backup`, `recover` or `reset` to finish");
+            info!(folder = %data_dir.display(), "waiting for `forestay backup`, `recover`, `restore` or `reset` to finish");
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }

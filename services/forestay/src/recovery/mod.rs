@@ -6,8 +6,10 @@
 
 pub(crate) mod control;
 pub(crate) mod maintenance;
+pub(crate) mod master_state;
 pub(crate) mod replaced;
 pub(crate) mod revisions;
+pub(crate) mod unfinished;
 
 use std::{
     fs::{self, File},
@@ -28,6 +30,7 @@ use raft_store::{
     membership_requests,
 };
 
+use self::unfinished::Operation;
 use crate::{command_flags::RecoverFlags, master, membership, settings::Settings, witness};
 
 /// Directory of the unfinished work, in the data directory.
@@ -42,25 +45,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Where this machine is no master, other masters answer, or the disk fails; the store is unchanged then.
 pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<String> {
     let (data_dir, store) = (&settings.data_dir, settings.directories().store());
+    unfinished::check_usable(data_dir)?;
     ensure!(
         master::has_store(settings),
         "{} holds no master: run this on one that has its data, or `forestay restore` with a backup",
         data_dir.display()
     );
     let lock = maintenance::lock(data_dir).await?;
+    ensure!(
+        *force || unfinished::find(data_dir)?.is_none(),
+        "this master has not finished joining, and may have none of the cluster's data: recover on another master, or restore a backup; --force recovers anyway"
+    );
     let own = StoredMember::read(&store)?;
-    let (name, stores) = membership::other_stores(settings, &own);
+    let (name, stores) = membership::other_stores(settings, &own)?;
     let others = Others::ask(settings, &own, &stores).await?;
     if !force && let Some(objection) = others.objection() {
         bail!("{objection}");
     }
-    let witness = if *force { None } else { witness::on_master::describe_known(settings, own.cluster_id).await };
-    let (has_leader, required) =
-        witness.map_or((false, None), |it| (it.has_leader, it.state.unwrap_or_default().required));
-    ensure!(
-        !has_leader,
-        "a master leads with the vote of the witness, so the cluster has its majority: remove a lost master with `forestay members --remove`; --force recovers anyway"
-    );
+    let required = if *force { Required::UpTo(None) } else { ask_witness(settings, own.cluster_id).await? };
 
     let was_running = control::request_restart(data_dir)?;
     if was_running {
@@ -74,18 +76,54 @@ pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<
     );
     let (kept, restored) =
         replace_store(settings, &name, others.successor.map_or(0, |successor| successor.revision), required)?;
+    unfinished::finish(data_dir, Operation::Join)?;
     drop(lock);
 
     if was_running {
         poll(|| control::await_api(data_dir)).await.context("the store is recovered, but the master does not serve")?;
     }
     Ok(format!(
-        "Recovered with all writes up to revision {kept}; the cluster continues at revision {} with {name} as its only master. {}\n\
+        "Recovered with all writes up to revision {kept}; later writes that only other masters have are missing. The cluster continues at revision {} with {name} as its only master. {}\n\
          Let other masters join it: `forestay token create --for master --print-join-command` says how. An old master that \
-         comes back is refused; run `forestay reset` on it before it joins.\n",
+         comes back is refused; run `forestay reset --master-only` on it before it joins.\n",
         restored.revision,
         if was_running { "It serves again." } else { "Start it as before (`forestay master`)." }
     ))
+}
+
+/// The part of the log that this master must have, according to the witness.
+#[derive(Clone, Copy)]
+enum Required {
+    UpTo(Option<LogId>),
+    /// No witness answers, or the cluster has none.
+    Unknown,
+}
+
+impl Required {
+    fn check(self, applied: Option<LogId>, has_witness: bool) -> Result<()> {
+        match self {
+            Self::UpTo(required) => ensure!(
+                applied.map(|id| (id.term, id.index)) >= required.map(|id| (id.term, id.index)),
+                "this master lacks writes that another one has committed with the witness: start that master, or recover there; --force continues without those writes"
+            ),
+            Self::Unknown => ensure!(
+                !has_witness,
+                "cannot tell whether writes are missing on this master, because the witness does not answer: start the witness or the other master; --force continues without any writes that only the other master has"
+            ),
+        }
+        Ok(())
+    }
+}
+
+async fn ask_witness(settings: &Settings, cluster_id: u64) -> Result<Required> {
+    let Some(answer) = witness::on_master::describe_known(settings, cluster_id).await else {
+        return Ok(Required::Unknown);
+    };
+    ensure!(
+        !answer.has_leader,
+        "a master leads with the vote of the witness, so the cluster has its majority: remove a lost master with `forestay members --remove`; --force recovers anyway"
+    );
+    Ok(Required::UpTo(answer.state.unwrap_or_default().required))
 }
 
 async fn poll(is_done: impl Fn() -> Result<bool>) -> Result<()> {
@@ -131,7 +169,7 @@ impl Others {
     fn objection(&self) -> Option<String> {
         if let Some(Successor { name, peer_url, .. }) = &self.successor {
             return Some(format!(
-                "the cluster was recovered or restored already, and continues on {name} ({peer_url}): run `forestay reset` here, and join it; --force continues on this master instead, without what was written there"
+                "the cluster was recovered or restored already, and continues on {name} ({peer_url}): run `forestay reset --master-only` here, and join it; --force continues on this master instead, without what was written there"
             ));
         }
         let running = self.running.iter().map(|(url, answer)| match answer.revision {
@@ -145,13 +183,8 @@ impl Others {
     }
 }
 
-/// Returns the last revision of the old store, and the new one. The old one must have the entry `required`.
-fn replace_store(
-    settings: &Settings,
-    name: &str,
-    revision_seen: i64,
-    required: Option<LogId>,
-) -> Result<(i64, Restored)> {
+/// Returns the last revision of the old store, and the new one.
+fn replace_store(settings: &Settings, name: &str, revision_seen: i64, required: Required) -> Result<(i64, Restored)> {
     let (directories, staging) = (settings.directories(), settings.data_dir.join(STAGING));
     let (store, snapshot, new_store) = (directories.store(), staging.join("snapshot"), staging.join("store"));
     let old = StoppedMember::open(&store)?;
@@ -160,10 +193,7 @@ fn replace_store(
     fs::create_dir(&staging).with_context(|| format!("create {}", staging.display()))?;
     let staging = TempDir { path: staging };
     let export = old.export()?;
-    ensure!(
-        export.applied.map(|id| (id.term, id.index)) >= required.map(|id| (id.term, id.index)),
-        "this master lacks writes that another one has committed with the witness: start that master, or recover there; --force continues without those writes"
-    );
+    required.check(export.applied, export.has_witness)?;
     let kept = export.revision;
     let written = File::create(&snapshot).and_then(|mut file| export.write_to(&mut file));
     written.with_context(|| format!("write {}", snapshot.display()))?;
@@ -175,7 +205,7 @@ fn replace_store(
     let _lock = RocksDataDir::lock(&store)?;
     renameat2(AT_FDCWD, &new_store, AT_FDCWD, &store, RenameFlags::RENAME_EXCHANGE).with_context(|| {
         format!(
-            "exchange {} with the new store (on a file system that cannot: `forestay backup`, `reset --force`, `restore`)",
+            "exchange {} with the new store (on a file system that cannot: `forestay backup`, then `forestay restore --replace`)",
             store.display()
         )
     })?;

@@ -7,9 +7,15 @@ use jiff::Timestamp;
 use super::{Cluster, Problem, error};
 
 /// The way on without a majority.
-pub const RECOVER: &str = "if half or more of them are gone for good, `forestay recover` on one that is left continues with every write that it has";
-const RESET: &str =
-    "stop it and run `forestay reset` there (before that, `forestay backup` saves what it has), then let it join again";
+pub const RECOVER: &str = "if half or more of them are gone for good, `forestay recover` on one that is left continues with every write that it has, and without those that only the lost masters have";
+
+/// How to turn a master of another cluster into a member of the cluster of `successor`. `--force` is safe, because
+/// `--master-only` always saves the data; it is needed because the master's former peers may be gone.
+fn rejoin(old: &str, successor: &str) -> String {
+    format!(
+        "on {old}, stop the master and run `forestay reset --master-only --force`, which saves its data as a backup and keeps pods and volumes; then on {successor} run `forestay token create --for master --print-join-command`, and run the printed command on {old}"
+    )
+}
 
 pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -22,7 +28,10 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
                 sides.len(),
                 sides.join("; ")
             ),
-            format!("choose the one to keep; for each master of another, {RESET}"),
+            format!(
+                "choose the cluster to keep; {}",
+                rejoin("each master of the other clusters", "a master that you keep")
+            ),
         ));
     }
     problems.extend(cluster.of_old_masters());
@@ -68,9 +77,9 @@ impl Cluster {
         let problem = |((old, successor), serves)| {
             let state = if serves { "it still runs, and may take writes" } else { "it has stopped serving" };
             let what = format!(
-                "old master {old} belongs to another cluster than {successor}, where this one was recovered or restored: {state}"
+                "old master {old} belongs to another cluster than {successor}, where this one was recovered or restored: {state}; it may have writes that the cluster of {successor} lacks"
             );
-            error(what, RESET)
+            error(what, rejoin(old, successor))
         };
         self.old_masters().into_iter().map(problem).collect()
     }
@@ -116,6 +125,8 @@ mod tests {
             let problems = cluster.problems(now());
             assert_eq!((problems.len(), problems[0].severity), (1, Severity::Error), "{problems:?}");
             assert!(problems[0].what.starts_with("old master b belongs to another cluster than m1"), "{problems:?}");
+            assert!(problems[0].what.contains("may have writes"), "{problems:?}");
+            assert!(problems[0].remedy.starts_with("on b, stop the master and run `forestay reset --master-only"));
         }
     }
 }

@@ -120,7 +120,9 @@ async fn changes_are_backed_up_and_a_reset_machine_goes_back_to_a_time() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failure_is_an_event_a_metric_and_a_line_of_doctor_and_deletes_nothing() {
     let mut machine = Machine::new("m1");
-    let client = machine.start(&format!("master --init {OFTEN} --backup-keep=1 --compaction-seconds=1")).await;
+    let client = machine
+        .start(&format!("master --init --no-secrets-encryption {OFTEN} --backup-keep=1 --compaction-seconds=1"))
+        .await;
     machine.change("first").await;
     // Tried again: controllers may still be making their first objects.
     eventually("leases and events cause no backup", || async {

@@ -126,7 +126,7 @@ fn verifies(master: &Master, folder: &Path, file: &str) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_encrypts_once_all_masters_have_it_and_outlasts_crashes_and_recovery() {
     let folder = tempfile::tempdir().unwrap();
-    let mut m1 = Master::create_cluster(folder.path(), "m1", &[]).await;
+    let mut m1 = Master::create_cluster(folder.path(), "m1", &["--no-secrets-encryption"]).await;
     create_secret(&m1, "early").await;
     let unencrypted = read_secret(&m1, "early").await;
     assert!(store_has(&m1, "plain-early"));

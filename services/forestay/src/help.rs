@@ -60,7 +60,7 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
             names("tls-san virtual-address"),
             names("store-peer-port store-election-timeout wireguard allow-upgrades upgrade-public-key"),
             names("manifests-dir"),
-            names("secrets-encryption"),
+            names("secrets-encryption no-secrets-encryption"),
             names(AUTHORITY_FLAGS),
             flags_of(ScheduleFlags::augment_args),
         ],
@@ -74,7 +74,7 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         "apiserver" => vec![
             machine,
             names("store api-port service-cidr cluster-domain cluster-dns"),
-            names("eviction-seconds certificate-seconds compaction-seconds"),
+            names("eviction-seconds certificate-seconds compaction-seconds no-history-secret-values"),
             flags_of(AuthenticationFlags::augment_args),
             flags_of(RequestFlags::augment_args),
         ],

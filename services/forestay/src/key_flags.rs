@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use apiserver::HistoryOptions;
 use clap::Args;
 use jiff::Timestamp;
 use process_runtime::tls::Ca;
@@ -13,18 +14,32 @@ use tracing::warn;
 
 use crate::{
     keyring::{self, Authority, Keyring, SecretsKey},
-    settings::absolute,
+    master,
+    settings::{Settings, absolute},
 };
 
 /// The flags that give authorities.
 pub const AUTHORITY_FLAGS: &str = "cluster-ca-file cluster-ca-key-file store-ca-file store-ca-key-file";
 
+/// Ends the name of the first key of a cluster that keeps the values of Secrets in its history. That key is never removed,
+/// and reaches every master and backup. A new field of the keyring would be dropped by masters of version 0.3.
+const HISTORY_SUFFIX: &str = "-history";
+
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Keys")]
 pub struct KeyFlags {
-    /// Encrypt Secrets in the store, present ones too, with a key that the cluster makes. It holds for all masters, and stays on
+    /// Encrypt Secrets in the store, present ones too, with a key that the cluster makes. It holds for all masters, and stays on.
+    /// This is the default for a new cluster without --encryption-provider-config
     #[arg(long)]
     pub secrets_encryption: bool,
+
+    /// Create a new cluster that does not encrypt Secrets, and so does not keep their values in the history
+    #[arg(long, conflicts_with = "secrets_encryption")]
+    pub no_secrets_encryption: bool,
+
+    /// Do not keep the values of Secrets in the history. A new cluster remembers this; otherwise pass it to all masters
+    #[arg(long, conflicts_with = "history_secret_values")]
+    pub no_history_secret_values: bool,
 
     /// Your own authority for a new cluster or for `keys rotate-authorities`: a root, or an intermediate followed by its
     /// issuers, in PEM format [default: the cluster makes one]
@@ -82,29 +97,56 @@ impl KeyFlags {
         let files = [&self.cluster_ca_file, &self.cluster_ca_key_file, &self.store_ca_file, &self.store_ca_key_file];
         files.iter().any(|file| file.is_some())
     }
+}
 
-    /// Makes the keyring of a new cluster in `folder`, if a flag asks for one.
+impl Settings {
+    /// Creates the keyring of a new cluster of `up` or `master`, which encrypts Secrets by default.
+    pub(crate) fn create_keyring(&self) -> Result<()> {
+        // The cluster's own key would take precedence over the operator's providers.
+        let is_default = !self.keys.no_secrets_encryption
+            && self.requests.encryption_provider_config.is_none()
+            && !master::has_store(self);
+        self.create_keyring_with(self.keys.secrets_encryption || is_default)
+    }
+
+    /// Creates a keyring if the data directory has no CAs, and the cluster `encrypts` Secrets or is given a CA.
     ///
     /// # Errors
     /// As [`KeyFlags::given`]; nothing is written then.
-    pub(crate) fn create_keyring(&self, folder: &Path) -> Result<()> {
-        if !self.secrets_encryption && !self.names_authority() {
-            return Ok(());
-        }
-        if ["ca.crt", "store-ca.crt", keyring::FILE].iter().any(|name| folder.join(name).exists()) {
-            let is_used = || Some(self.given().ok()?.is_in(&Keyring::load(folder).ok()?));
-            if self.names_authority() && is_used() != Some(true) {
+    pub(crate) fn create_keyring_with(&self, encrypts: bool) -> Result<()> {
+        let (flags, pki) = (&self.keys, &self.directories().pki());
+        if ["ca.crt", "store-ca.crt", keyring::FILE].iter().any(|name| pki.join(name).exists()) {
+            let is_used = || Some(flags.given().ok()?.is_in(&Keyring::load(pki).ok()?));
+            if flags.names_authority() && is_used() != Some(true) {
                 warn!(
                     "--cluster-ca-file and --store-ca-file have no effect, since the cluster has its authorities: `forestay keys rotate-authorities` replaces them"
                 );
             }
+            if flags.no_secrets_encryption && Keyring::saved(pki)?.is_some_and(|saved| !saved.secrets_keys.is_empty()) {
+                warn!("--no-secrets-encryption has no effect: this cluster already encrypts Secrets");
+            }
             return Ok(());
         }
-        let (cluster, store) = self.given()?.or_generated("")?;
-        let key = self.secrets_encryption.then(|| SecretsKey::generate(Timestamp::now()));
-        let created = Keyring::create(cluster, store, key)?;
-        let _lock = keyring::lock(folder)?;
-        created.save(folder)
+        if !encrypts && !flags.names_authority() {
+            return Ok(());
+        }
+        let (cluster, store) = flags.given()?.or_generated("")?;
+        let mut key = SecretsKey::generate(Timestamp::now());
+        if !flags.no_history_secret_values {
+            key.name.push_str(HISTORY_SUFFIX);
+        }
+        let created = Keyring::create(cluster, store, encrypts.then_some(key))?;
+        let _lock = keyring::lock(pki)?;
+        created.save(pki)
+    }
+
+    /// The options of the history: the flags, and whether the cluster was created to keep the values of Secrets.
+    pub(crate) fn history(&self) -> Result<HistoryOptions> {
+        let keys = Keyring::saved(&self.directories().pki())?.map(|saved| saved.secrets_keys).unwrap_or_default();
+        let is_default = keys.first().is_some_and(|key| key.name.ends_with(HISTORY_SUFFIX));
+        let mut options = self.requests.history();
+        options.keeps_secret_values |= is_default && !self.keys.no_history_secret_values;
+        Ok(options)
     }
 }
 
@@ -118,4 +160,44 @@ fn read(flag: &str, certificate: Option<&Path>, key: Option<&Path>) -> Result<Op
     let cert_pem = fs::read_to_string(certificate).with_context(|| format!("read {}", named[0]))?;
     let key_pem = fs::read_to_string(key).with_context(|| format!("read {}", named[1]))?;
     Ok(Some(Ca::import(&cert_pem, &key_pem, Timestamp::now()).with_context(|| named.join(" with "))?.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{certificates::Certificates, settings::tests::settings, up};
+
+    /// Returns whether a master that starts with `flags` encrypts Secrets, and whether it keeps their values.
+    fn start(data_dir: &Path, flags: &[&str]) -> (bool, bool) {
+        let settings = Settings { data_dir: data_dir.to_owned(), ..settings(flags) };
+        settings.create_keyring().unwrap();
+        up::make_certificates(&settings).unwrap();
+        let keyring = Keyring::load(&settings.directories().pki()).unwrap();
+        (keyring.active_key().is_some(), settings.history().unwrap().keeps_secret_values)
+    }
+
+    #[test]
+    fn secret_settings_of_a_new_cluster_survive_restart_join_and_restore() {
+        for (flags, expected) in [
+            (&[][..], (true, true)),
+            (&["--no-secrets-encryption"], (false, false)),
+            (&["--no-history-secret-values"], (true, false)),
+            (&["--encryption-provider-config=/providers"], (false, false)),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let [first, second] = ["first", "second"].map(|name| directory.path().join(name));
+            assert_eq!([start(&first, flags), start(&first, &[])], [expected; 2], "{flags:?}");
+            let of = |path: &Path| Certificates::of(&process_runtime::ports_and_paths::Directories::below(path));
+            of(&second).import_bundle(&of(&first).export_bundle().unwrap()).unwrap();
+            assert_eq!(start(&second, &[]), expected, "{flags:?}");
+            assert_eq!(start(&second, &["--no-history-secret-values"]), (expected.0, false));
+        }
+    }
+
+    #[test]
+    fn separate_roles_get_no_key_by_default() {
+        let directory = tempfile::tempdir().unwrap();
+        up::init(&Settings { data_dir: directory.path().to_owned(), ..settings(&[]) }).unwrap();
+        assert_eq!(start(directory.path(), &[]), (false, false));
+    }
 }

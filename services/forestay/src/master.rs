@@ -79,7 +79,7 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         if supervision.supervised {
             local_cluster::stop_when_parent_exits(&shutdown);
         } else {
-            settings.keys.create_keyring(&settings.directories().pki())?;
+            settings.create_keyring()?;
             up::make_certificates(&settings)?;
         }
 

@@ -273,7 +273,7 @@ impl ProcessContext {
             advertise: Some((settings.advertise_address(), settings.ports.api_port)),
             compaction_interval: settings.compaction_interval(),
             heartbeats: self.heartbeats.clone(),
-            history: settings.requests.history(),
+            history: settings.history()?,
             garbage_collection: true,
             lost_node_seconds: i64::try_from(settings.eviction_seconds).unwrap_or(i64::MAX),
             kubelets: Some(ClientTls { ca_pem: cluster_ca.clone(), identity: Some(kubelets) }),

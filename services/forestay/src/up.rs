@@ -49,7 +49,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn init(settings: &Settings) -> Result<()> {
     let context = ProcessContext::new(settings.clone());
     let certificates = context.certificates();
-    settings.keys.create_keyring(&settings.directories().pki())?;
+    // No key by default: separate API servers cannot distribute or rotate one.
+    settings.create_keyring_with(settings.keys.secrets_encryption)?;
     certificates.issue_all(&settings.server_names(), &node_names(settings), settings.certificate_lifetime())?;
     write_kubeconfig(&context)
 }
@@ -109,7 +110,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         settings.check(&ports)?;
         settings.report_address();
 
-        settings.keys.create_keyring(&settings.directories().pki())?;
+        settings.create_keyring()?;
         make_certificates(&settings)?;
         node_name::remember(&settings)?;
         let mut context = ProcessContext::new(settings);

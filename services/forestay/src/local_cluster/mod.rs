@@ -46,7 +46,7 @@ pub async fn up(flags: UpFlags, shutdown: Shutdown) -> Result<()> {
     let plan = Plan::new(&settings, masters, nodes.unwrap_or(1))?;
     let _lock = reset::lock_to_run(&settings)?;
     settings.check(&plan.ports())?;
-    settings.keys.create_keyring(&settings.directories().pki())?;
+    settings.create_keyring()?;
     make_certificates(&latest(&settings), &plan)?;
     let _following = own_address.follow(unresolved, ProcessKind::Supervisor);
     node_name::remember(&settings)?;

@@ -154,6 +154,7 @@ fn master_process(own: &Settings, settings: &Settings, first_peer: &str) -> Proc
     arguments.extend(own.manifests_dir.iter().map(|path| format!("--manifests-dir={}", path.display())));
     arguments.extend(own.backups.to_flags(&settings.data_dir));
     arguments.extend(own.keys.secrets_encryption.then(|| "--secrets-encryption".to_owned()));
+    arguments.extend(own.keys.no_history_secret_values.then(|| "--no-history-secret-values".to_owned()));
     arguments.extend(own.scheduler_config.iter().map(|path| format!("--scheduler-config={}", path.display())));
     arguments.push(match own.data_dir == settings.data_dir {
         true => "--init".to_owned(),

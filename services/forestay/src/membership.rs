@@ -37,7 +37,11 @@ pub fn peering(settings: &Settings) -> Result<Peering> {
 pub async fn follow_peers(store: &Member, known_stores: &Path) -> Infallible {
     let mut written = String::new();
     loop {
-        let members = store.members().unwrap_or_default();
+        // An empty list would tell `reset` and `recover` that there is nobody to ask.
+        let Ok(members) = store.members() else {
+            tokio::time::sleep(PEER_CHECK_INTERVAL).await;
+            continue;
+        };
         let others =
             members.iter().filter(|member| member.id != store.member_id()).flat_map(|member| &member.peer_ur_ls);
         let others = others.fold(format!("{}\n", store.options().name), |text, url| text + url + "\n");

@@ -228,16 +228,22 @@ async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
         refusal(&b, &["recover"]).contains("lacks writes").then_some(())
     })
     .await;
-    witness.process.kill();
-    assert!(refusal(&b, &["recover"]).contains("cannot tell whether writes are missing"));
-    restart("witness", &mut witness);
     restart("master", &mut a);
     until_stay_says(&a, "doctor", 1, "new writes are only on a").await;
     a.run(&["members", "--remove=b"]);
     assert!(refusal(&a, &["members", "--remove=a"]).contains("not enough started members"));
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recover_needs_force_if_the_witness_does_not_answer() {
+    let directory = tempfile::tempdir().unwrap();
+    let [mut a, mut b, mut witness] = two_masters_and_a_witness(directory.path(), &[]).await;
+    let kubeconfig = b.settings.directories().admin_kubeconfig();
+    eventually("b has finished joining", || async { kubeconfig.exists().then_some(()) }).await;
+    kill_under_writes(&mut b, &a).await;
     a.process.kill();
     witness.process.kill();
+    assert!(refusal(&b, &["recover"]).contains("cannot tell whether writes are missing"));
     b.run(&["recover", "--force"]);
     // The recovered cluster has no witness to ask.
     b.run(&["recover"]);

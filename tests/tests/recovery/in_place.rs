@@ -6,7 +6,7 @@ use std::{
     process::Stdio,
 };
 
-use proto::k8s::core::v1::ConfigMap;
+use proto::k8s::core::v1::{ConfigMap, Secret};
 use tests::{
     cluster::{FAKE_NODE, Process, admin_client, arguments, settings_on, spaced_free_ports},
     eventually,
@@ -190,4 +190,34 @@ async fn restore_names_missing_files_of_shared_settings() {
     assert!(!restore("--dry-run").contains("Warning"));
     fs::remove_file(file).unwrap();
     assert!(restore("--dry-run").contains(&flag) && restore("--replace").contains(&flag));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn interrupted_import_of_an_encrypted_export_can_be_repeated() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut master = Master::create_cluster(directory.path(), "a", &[]).await;
+    assert_eq!(master.stay(&["create", "secret", "generic", "db", "--from-literal=password=abc"]).1, Some(0));
+    let export = directory.path().join("export");
+    master.run(&["export", &format!("--to={}", export.display())]);
+    master.process.kill();
+    fs::copy(master.settings.directories().pki().join("apiserver.crt"), export.join("pki/apiserver.crt")).unwrap();
+    for name in ["kube-apiserver.yaml", "kube-controller-manager.yaml"] {
+        fs::write(export.join(name), "kind: Pod").unwrap();
+    }
+    let [from, pki, manifests, providers] =
+        [("from", "etcd.db"), ("pki", "pki"), ("manifests", ""), ("encryption-provider-config", "encryption.yaml")]
+            .map(|(flag, name)| format!("--{flag}={}", export.join(name).display()));
+    let import = ["import", &from, &pki, &manifests, &providers];
+    for step in ["+.importing", "+cluster-flags"] {
+        master.run(&["reset"]);
+        kill_after(&master, &import, &[step]);
+        let directories = master.settings.directories();
+        if directories.root.join("unfinished-import").exists() || !directories.store().exists() {
+            assert_start_fails(&mut master, &["master", "--init"], "`forestay import` did not finish").await;
+            master.run(&import);
+        }
+    }
+    start(&mut master, &["master", &providers]);
+    let secret = admin_client(&master.settings).await.get::<Secret>("default", "db").await.unwrap();
+    assert_eq!(&secret.data["password"][..], b"abc");
 }

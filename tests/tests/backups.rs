@@ -1,8 +1,10 @@
 //! Scheduled backups: to a folder and to S3, with claims, when they fail, and the way back.
 
+mod lost_volumes;
 mod machine;
 mod sandbox;
 mod seaweed;
+mod shared_directory;
 
 use std::{
     fs,
@@ -15,7 +17,7 @@ use api_client::{Client, Selection};
 use kubelet::volume::local_folder;
 use proto::k8s::{
     coordination::v1::Lease,
-    core::v1::{ConfigMap, Event, Node, NodeCondition, NodeStatus, PersistentVolume, Pod},
+    core::v1::{ConfigMap, Event, Node, NodeCondition, NodeStatus, PersistentVolume, PersistentVolumeClaim, Pod},
     meta::v1::ObjectMeta,
 };
 use serde_json::json;
@@ -70,7 +72,8 @@ async fn claim(master: &Machine, client: &Client, node: &Machine) -> PathBuf {
     })
     .await;
     // The fake runtime mounts nothing: this is what the kubelet does for a real pod.
-    let volume = client.list::<PersistentVolume>("", Selection::default()).await.unwrap().0.remove(0);
+    let bound = client.get::<PersistentVolumeClaim>("default", "db").await.unwrap().spec.unwrap().volume_name;
+    let volume = client.get::<PersistentVolume>("", &bound).await.unwrap();
     local_folder::ensure(client, volume, &node.settings.directories().kubelet().join("volumes")).await.unwrap()
 }
 

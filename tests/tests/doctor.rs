@@ -177,6 +177,10 @@ async fn a_full_disk_is_named_to_doctor_clients_and_log_and_heals_by_itself() {
     assert!(refusal.contains("InternalError") && refusal.contains("disk is full"), "{refusal}");
     let log = up.log_text();
     assert!(log.contains("refused until there is space") && !log.contains("start this member again"), "{log}");
+    let other_disk = tempfile::tempdir().unwrap();
+    let backup = role_arguments("backup", &up.settings, &[&format!("--to={}/backup", other_disk.path().display())]);
+    let error = String::from_utf8(Command::new(binary("forestay")).args(backup).output().unwrap().stderr).unwrap();
+    assert!(error.contains("Free 256 MiB") && !error.contains("stop this master"), "{error}");
     sandbox.leave_free(2000);
     until_well(&up).await;
     assert_eq!(up.stay(&["create", "configmap", "new"]).1, Some(0));

@@ -4,15 +4,21 @@
 mod catalog;
 mod changes;
 mod claims;
+mod copy_choice;
 mod encryption;
 pub mod flags;
+mod inventory;
+mod last_copies;
 mod manifest;
 mod origin;
+mod pruning;
+mod relocate;
 mod remote;
 #[cfg(test)]
 mod remote_tests;
 mod report;
 mod restore;
+mod restore_claims;
 mod retention;
 mod s3;
 mod s3_access;
@@ -20,6 +26,8 @@ mod sandbox;
 pub(crate) mod schedule;
 pub(crate) mod scratch;
 mod series;
+mod series_claims;
+mod shared_directory;
 mod space;
 
 use std::{
@@ -44,10 +52,10 @@ use sha2::{Digest, Sha256};
 use tokio::io::AsyncWriteExt;
 use tracing::warn;
 
-pub use self::{catalog::list, report::metrics_text, restore::restore};
+pub use self::{catalog::list, report::metrics_text};
 use self::{
-    flags::{BackupFlags, Location, S3Path},
-    manifest::Manifest,
+    flags::{BackupFlags, Location, RestoreFlags, S3Path},
+    manifest::{MANUAL, Manifest},
     remote::Remote,
     scratch::Scratch,
     space::Reserve,
@@ -75,6 +83,10 @@ const CHECKSUM_BYTES: u64 = 32;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Without a quorum the API cannot read.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// The default of `--backup-claims-timeout` for `forestay backup`.
+const CLAIMS_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// For the whole snapshot.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2 * 3600);
 
 /// Names and contents.
 type Files = Vec<(&'static str, String)>;
@@ -88,7 +100,7 @@ fn files(context: &ProcessContext) -> Result<Files> {
 
 /// Puts the [`files`] of a backup into a data directory.
 fn place_files(settings: &mut Settings, backup: &Path) -> Result<()> {
-    let read = |name: &str| fs::read_to_string(backup.join(name)).with_context(|| format!("read {name}"));
+    let read = |name: &str| shared_directory::read_text(&backup.join(name)).with_context(|| format!("read {name}"));
     let (authorities, cluster_flags, directories) = (read(AUTHORITIES)?, read(FLAGS)?, settings.directories());
     Certificates::of(&directories).import_bundle(&authorities)?;
     settings.apply_cluster_flags(cluster_flags.lines())?;
@@ -102,9 +114,9 @@ pub(crate) struct Contents {
     pub cluster_flags: String,
 }
 
-/// Backs up to a new folder, for use by this process. Returns whether the cluster goes on taking writes.
+/// Backs up to a new directory without claims, for use by this process. Returns whether the cluster goes on taking writes.
 pub(crate) async fn write_unrecorded(context: &ProcessContext, to: &Path) -> Result<bool> {
-    Ok(matches!(write_folder(context, to).await?.source, Source::Api))
+    Ok(matches!(write_folder(context, to, false).await?.source, Source::Api))
 }
 
 /// Verifies the folder of a backup. Blocks.
@@ -117,7 +129,7 @@ pub(crate) fn open(folder: &Path) -> Result<Contents> {
     if let Some(manifest) = Manifest::read(folder)? {
         manifest.verify(folder, &manifest.cluster_files())?;
     }
-    let read = |name: &str| fs::read_to_string(folder.join(name)).with_context(|| format!("read {name}"));
+    let read = |name: &str| shared_directory::read_text(&folder.join(name)).with_context(|| format!("read {name}"));
     let keys = keyring_in(&read(AUTHORITIES)?)?.map(|keyring| keyring.storage_keys()).unwrap_or_default();
     Ok(Contents { snapshot, keys, cluster_flags: read(FLAGS)? })
 }
@@ -152,7 +164,7 @@ pub async fn backup(BackupFlags { settings, to }: BackupFlags) -> Result<String>
     let (Written { source, manifest, bytes }, location, advice) = match &to {
         Location::Folder(folder) => {
             let advice = "keep it secret, it holds the keys of the cluster's certificate authorities";
-            (write_folder(&context, folder).await?, to.to_string(), advice)
+            (write_folder(&context, folder, context.settings.backups.backup_claims).await?, to.to_string(), advice)
         }
         Location::S3(prefix) => {
             let (written, object) = write_object(&context, prefix).await.with_context(|| format!("back up to {to}"))?;
@@ -181,59 +193,83 @@ pub async fn backup(BackupFlags { settings, to }: BackupFlags) -> Result<String>
     Ok(format!("{location}: revision {}, {bytes} bytes; {advice}\n", manifest.revision))
 }
 
-async fn write_folder(context: &ProcessContext, to: &Path) -> Result<Written> {
+/// Restores the cluster on this machine, or the data of claims. Returns the message to print.
+///
+/// # Errors
+/// Returns an error if the backup is damaged or unreachable, or if the target must not be replaced.
+pub async fn restore(flags: RestoreFlags) -> Result<String> {
+    if flags.claims.is_empty() { restore::restore(flags).await } else { restore_claims::restore(flags).await }
+}
+
+async fn write_folder(context: &ProcessContext, to: &Path, with_claims: bool) -> Result<Written> {
     let partial = partial_path(to)?;
     ensure!(!to.exists(), "{} already exists: choose a new directory, so that no backup is overwritten", to.display());
-    let made = DirBuilder::new().mode(0o700).create(&partial);
-    made.with_context(|| format!("create {}", partial.display()))?;
-    let placed = match write_contents(context, &partial).await {
-        Ok(written) => fs::rename(&partial, to).map(|()| written).with_context(|| format!("create {}", to.display())),
-        Err(error) => Err(error),
-    };
-    if placed.is_err() {
-        let _ = kubelet::file_tree::remove(&partial);
-    }
-    placed.and_then(|written| sync(to.parent()).map(|()| written))
+    // A missing parent may be a disk that is not mounted.
+    fs::metadata(to.with_file_name(".")).with_context(|| format!("create {}", to.display()))?;
+    let scratch = Scratch::create(&partial)?;
+    let unfinished = scratch.path().join("backup");
+    DirBuilder::new().mode(0o700).create(&unfinished).with_context(|| format!("write to {}", partial.display()))?;
+    let written = write_contents(context, &unfinished, with_claims).await?;
+    fs::rename(&unfinished, to).with_context(|| format!("create {}", to.display()))?;
+    sync(to.parent()).map(|()| written)
 }
 
 async fn write_object(context: &ProcessContext, prefix: &S3Path) -> Result<(Written, S3Path)> {
     let remote = Remote::open(prefix, &context.settings.backups.s3)?;
     let scratch = Scratch::create(&context.settings.data_dir.join(".uploading"))?;
-    let written = write_contents(context, scratch.path()).await?;
+    let written = write_contents(context, scratch.path(), context.settings.backups.backup_claims).await?;
     // A series of its own, of which no master deletes anything.
-    let name = written.manifest.name(&format!("manual{:04x}", rand::random::<u16>()));
+    let name = written.manifest.name(&format!("{MANUAL}{:04x}", rand::random::<u16>()));
     blocking(move || remote.upload(scratch.path(), &written.manifest, &name).map(|object| (written, object))).await
 }
 
 /// The temporary directory, on the same disk as the final one.
 fn partial_path(to: &Path) -> Result<PathBuf> {
     let name = to.file_name().with_context(|| format!("{} is no directory name", to.display()))?;
-    Ok(to.with_file_name(format!(".{}.partial-{}", name.to_string_lossy(), std::process::id())))
+    Ok(to.with_file_name(format!(".{}.partial", name.to_string_lossy())))
 }
 
-async fn write_contents(context: &ProcessContext, folder: &Path) -> Result<Written> {
+async fn write_contents(context: &ProcessContext, folder: &Path, with_claims: bool) -> Result<Written> {
     let (settings, before, path) = (&context.settings, files(context)?, folder.join(STORE));
     // Claims can be large enough to get pods evicted.
-    let reserve = match settings.backups.backup_claims {
+    let reserve = match with_claims {
         true => Reserve::configured(folder, settings)?,
         false => Reserve::minimal(folder, settings)?,
     };
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-    let (source, revision) = copy_store(context, &mut file, &reserve).await.context("copy the store")?;
-    let mut manifest = Manifest { time: copy_time(), master: settings.node_name(), revision, ..Manifest::default() };
+    let (source, revision) =
+        copy_store(context, &mut file, &reserve).await.map_err(|error| snapshot_error(settings, error))?;
+    let mut manifest = Manifest {
+        time: copy_time(),
+        master: settings.node_name(),
+        revision,
+        series: MANUAL.into(),
+        claims_pending: with_claims,
+        ..Manifest::default()
+    };
     file.sync_all()?;
     verify_checksum(&path)?;
     write_files(context, folder, &before)?;
     if matches!(source, Source::Api) {
         manifest.cluster = cluster_id(context).await.unwrap_or_default();
-        if settings.backups.backup_claims {
-            claims::export(context, folder, &reserve, claims::Share::All, &mut manifest).await?;
+        if with_claims {
+            let timeout = settings.backups.backup_claims_timeout.unwrap_or(CLAIMS_TIMEOUT);
+            match claims::export(context, folder, &reserve, &claims::Share::All, timeout, &mut manifest).await {
+                Ok(()) => manifest.claims_pending = false,
+                Err(error) => warn!(error = format!("{error:#}"), "cannot copy the claims"),
+            }
         }
-    } else if settings.backups.backup_claims {
-        warn!("--backup-claims has no effect while the API does not serve: the backup has no data of claims");
     }
     let manifest = manifest.write(folder)?;
     Ok(Written { source, manifest, bytes: catalog::size(folder) })
+}
+
+/// A full disk replaces all other advice.
+fn snapshot_error(settings: &Settings, error: anyhow::Error) -> anyhow::Error {
+    match space::full_store_advice(&settings.directories().store()) {
+        Some(advice) => anyhow::anyhow!("{}", error.root_cause()).context(format!("cannot copy the store: {advice}")),
+        None => error.context("copy the store"),
+    }
 }
 
 /// See [`Manifest::time`].
@@ -283,12 +319,13 @@ async fn download(context: &ProcessContext, file: &File, reserve: &Reserve) -> R
     let mut master = ClusterClient::new(context.channel_as(&Holder::Admin)?);
     let asked = tokio::time::timeout(CHUNK_TIMEOUT, master.snapshot(SnapshotRequest {})).await;
     let mut chunks = asked.context("the master did not answer in time")??.into_inner();
-    let (mut revision, mut remaining) = (0, 1);
+    let (mut revision, mut remaining, start) = (0, 1, std::time::Instant::now());
     while let Some(chunk) = tokio::time::timeout(CHUNK_TIMEOUT, chunks.message())
         .await
         .context("the master stopped sending the snapshot")??
     {
-        reserve.check(chunk.remaining_bytes)?;
+        ensure!(start.elapsed() < SNAPSHOT_TIMEOUT, "the master sends the snapshot too slowly");
+        reserve.check(chunk.remaining_bytes.saturating_add(chunk.piece.len() as u64))?;
         file.write_all(&chunk.piece).await?;
         (revision, remaining) = (chunk.revision, chunk.remaining_bytes);
     }
@@ -300,12 +337,12 @@ async fn download(context: &ProcessContext, file: &File, reserve: &Reserve) -> R
 
 /// Verifies the checksum at the end of a snapshot file. Returns the file's size.
 fn verify_checksum(path: &Path) -> Result<u64> {
-    let mut file = File::open(path).with_context(|| format!("read {}", path.display()))?;
+    let mut file = shared_directory::open(path).with_context(|| format!("read {}", path.display()))?;
     let bytes = file.metadata()?.len();
     let mut hasher = Sha256::new();
     io::copy(&mut (&mut file).take(bytes.saturating_sub(CHECKSUM_BYTES)), &mut hasher)?;
     let mut checksum = Vec::new();
-    file.read_to_end(&mut checksum)?;
+    file.take(CHECKSUM_BYTES + 1).read_to_end(&mut checksum)?;
     ensure!(checksum[..] == hasher.finalize()[..], "{} is damaged: its checksum does not match", path.display());
     Ok(bytes)
 }

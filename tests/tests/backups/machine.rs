@@ -65,6 +65,12 @@ impl Machine {
         assert_eq!(self.process.take().unwrap().terminate(), Some(0));
     }
 
+    /// Suspends the process, whose connections stay open.
+    pub fn freeze(&self) {
+        let pid = nix::unistd::Pid::from_raw(self.process.as_ref().unwrap().id().try_into().unwrap());
+        nix::sys::signal::kill(pid, nix::sys::signal::SIGSTOP).unwrap();
+    }
+
     /// Runs a command of `forestay`: its output, or its errors.
     pub fn run(&self, line: &str) -> Result<String, String> {
         let mut command = Command::new(binary("forestay"));

@@ -7,18 +7,27 @@ use jiff::Timestamp;
 use tracing::warn;
 
 use super::{
-    blocking,
+    blocking, copy_time,
     flags::{ListFlags, Location, S3Flags},
-    manifest::Manifest,
-    remote,
+    last_copies::Release,
+    manifest::{MANIFEST, Manifest},
+    remote::{self, Remote},
+    report,
     retention::Name,
     s3::Bucket,
+    shared_directory,
 };
+use crate::{certificates::Holder, role::ProcessContext, settings::Settings};
+
+/// The list shows the claims of this many backups in S3, at one request each.
+const COUNTED_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub name: Name,
     pub bytes: u64,
+    /// The number of copies of volumes, if the manifest was read.
+    pub claims: Option<usize>,
     pub location: Location,
 }
 
@@ -26,20 +35,61 @@ pub struct Entry {
 ///
 /// # Errors
 /// Where the folder or bucket cannot be read.
-pub async fn list(ListFlags { settings, from }: ListFlags) -> Result<String> {
+pub async fn list(ListFlags { settings, from, give_up_volume }: ListFlags) -> Result<String> {
     let place = from.unwrap_or_else(|| Location::Folder(settings.backups.folder(&settings.data_dir)));
+    if let Some(uid) = give_up_volume {
+        return give_up(settings, place, uid).await;
+    }
     let none = format!("No backups in {place}.\n");
-    let entries = blocking(move || entries(&place, &settings.backups.s3)).await?;
+    let entries = blocking(move || {
+        let mut entries = entries(&place, &settings.backups.s3)?;
+        // Listing S3 works without the key.
+        for entry in entries.iter_mut().rev().filter(|entry| entry.claims.is_none()).take(COUNTED_MAX) {
+            entry.claims = manifest(&entry.location, &settings.backups.s3).ok().map(|found| found.copies().len());
+        }
+        Ok(entries)
+    })
+    .await?;
     let Some(width) = entries.iter().map(|entry| entry.name.master.len().clamp(6, 64)).max() else { return Ok(none) };
-    let line = |time: &str, master: &str, cluster: &str, size: &str, backup: &str| {
-        format!("{time:20}   {master:width$}   {cluster:8}   {size:>10}   {backup}\n")
+    let has_claims = entries.iter().any(|entry| entry.claims > Some(0));
+    let line = |time: &str, master: &str, cluster: &str, size: &str, claims: &str, backup: &str| {
+        let claims = if has_claims { format!("{claims:>6}   ") } else { String::new() };
+        format!("{time:20}   {master:width$}   {cluster:8}   {size:>10}   {claims}{backup}\n")
     };
-    let mut table = line("TIME", "MASTER", "CLUSTER", "SIZE", "BACKUP");
-    for Entry { name, bytes, location } in entries {
+    let mut table = line("TIME", "MASTER", "CLUSTER", "SIZE", "CLAIMS", "BACKUP");
+    for Entry { name, bytes, claims, location } in entries {
+        let claims = claims.map_or("?".to_owned(), |count| count.to_string());
         let size = format!("{:.1}Mi", bytes as f64 / f64::from(1_u32 << 20));
-        table += &line(&name.time.to_string(), &name.master, &name.cluster, &size, &location.to_string());
+        table += &line(&name.time.to_string(), &name.master, &name.cluster, &size, &claims, &location.to_string());
     }
     Ok(table)
+}
+
+/// Tells all masters to stop keeping the last copy of a volume.
+async fn give_up(settings: Settings, place: Location, uid: String) -> Result<String> {
+    let (s3, wanted) = (settings.backups.s3.clone(), uid.clone());
+    let copy = blocking(move || {
+        let manifests = entries(&place, &s3)?.into_iter().rev().filter_map(|entry| manifest(&entry.location, &s3).ok());
+        let copy = manifests.flat_map(|manifest| manifest.last_copies).find(|copy| copy.volume.uid == wanted);
+        copy.with_context(|| {
+            format!("no backup in {place} keeps a last copy of volume {wanted}: `stay doctor` lists them")
+        })
+    })
+    .await?;
+    let release = Release { time: copy_time(), copy_time: copy_time(), restored_to: None };
+    report::release(&ProcessContext::new(settings).client_as(&Holder::Admin)?, &uid, &release).await?;
+    Ok(format!("Gave up volume {uid} of {}. Its copy is deleted when the existing backups expire.\n", copy.claim))
+}
+
+/// Blocks.
+pub fn manifest(backup: &Location, s3: &S3Flags) -> Result<Manifest> {
+    let read = || match backup {
+        Location::Folder(directory) => Manifest::read(directory)?.with_context(|| {
+            format!("it has no {MANIFEST}, and so no data of claims (in a directory of backups, --to-time chooses one)")
+        }),
+        Location::S3(object) => Remote::open(object, s3)?.manifest(object),
+    };
+    read().with_context(|| format!("read {backup}"))
 }
 
 /// The oldest first. Blocks.
@@ -65,13 +115,18 @@ fn in_folder(folder: &Path) -> Result<Vec<Entry>> {
         if text.starts_with('.') || !path.is_dir() {
             continue;
         }
+        if shared_directory::is_foreign(&path) {
+            warn!(directory = %path.display(), "ignoring a directory of another user");
+            continue;
+        }
         let manifest = Manifest::read(&path).unwrap_or_else(|error| {
             warn!(folder = %path.display(), error = format!("{error:#}"), "cannot read a backup");
             None
         });
+        let claims = manifest.as_ref().map(|manifest| manifest.copies().len());
         // A damaged one is listed too: `--to-time` must not pass over it in silence.
         if let Some(name) = manifest.map(|manifest| manifest.name("")).or_else(|| Name::parse(&text)) {
-            entries.push(Entry { name, bytes: size(&path), location: Location::Folder(path) });
+            entries.push(Entry { name, bytes: size(&path), claims, location: Location::Folder(path) });
         }
     }
     Ok(entries)
@@ -107,6 +162,7 @@ mod tests {
         let entries = ["100000Z_m1_old", "110000Z_m2_old", "120000Z_m1_new"].map(|short| Entry {
             name: Name::parse(&format!("2027-03-01T{short}_s")).unwrap(),
             bytes: 0,
+            claims: None,
             location: Location::Folder(short.into()),
         });
         let at = |time: &str| match choose(&entries, format!("2027-03-01T{time}Z").parse().unwrap()) {

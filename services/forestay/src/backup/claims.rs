@@ -1,141 +1,158 @@
-//! The data of built-in claims: from their nodes into a backup, and back, through the API server.
+//! The data of built-in claims: from their nodes into a backup, through the API server.
 
 use std::{
     collections::BTreeMap,
     io::{BufReader, Seek},
     path::Path,
-    sync::Arc,
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use api_client::Selection;
-use futures::{Stream, StreamExt, stream};
+use futures::{FutureExt, Stream, StreamExt, future::BoxFuture};
 use kubelet::file_tree::archive;
-use objects::{
-    meta::has_finalizer,
-    volume::{local, requested},
-};
-use proto::{
-    Kind,
-    forestay::node::v1::{
-        ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest, volumes_client::VolumesClient,
-    },
-    k8s::core::v1::{PersistentVolume, PersistentVolumeClaim},
-};
+use proto::forestay::node::v1::{ExportVolumeRequest, ExportVolumeResponse, volumes_client::VolumesClient};
 use sha2::{Digest, Sha256};
 use tokio::{
     fs::{self, File},
-    io::{AsyncReadExt, AsyncWriteExt},
-    sync::Notify,
-    time::timeout,
+    io::AsyncWriteExt,
+    time::{Instant, timeout, timeout_at},
 };
 use tonic::{Code, Status};
 
-use super::{CHUNK_TIMEOUT, blocking, manifest::Manifest, space::Reserve};
+use super::{
+    CHUNK_TIMEOUT, blocking,
+    inventory::{Inventory, Volume},
+    manifest::{Manifest, VolumeCopy},
+    shared_directory,
+    space::Reserve,
+};
 use crate::{certificates::Holder, role::ProcessContext};
 
-const CHUNK_BYTES: usize = 256 << 10;
-/// How long a node may take for a chunk of an import; after the last it syncs its disk and deletes the old files.
-const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
+pub const CHUNK_BYTES: usize = 256 << 10;
+/// A copy fails once it is [`CHUNK_TIMEOUT`] behind this rate.
+const BYTES_PER_SECOND_MIN: u64 = 16 << 10;
+/// Nodes choose their error messages, which end up in the manifest.
+const MESSAGE_CHARS_MAX: usize = 600;
 
-/// The built-in volume of a claim.
-pub struct Volume {
-    node: String,
-    folder: String,
-    /// False until a pod has used it.
-    has_folder: bool,
-    /// The claim's size, which nothing enforces.
-    requested_bytes: u64,
-}
-
-/// How much of the disk one claim may take.
-#[derive(Clone, Copy)]
+/// How much of the disk one namespace may take.
 pub enum Share {
     All,
-    /// Its size, and a tenth of the room: the copies that are kept of a runaway claim leave room for the others.
-    Fair,
+    /// In one backup, its requests and a tenth of the free space. In all backups together, three times what it leaves free.
+    Fair {
+        /// What earlier backups have of each namespace.
+        held_bytes: BTreeMap<String, u64>,
+    },
 }
 
 impl Share {
-    fn bytes_max(self, requested_bytes: u64, room: u64) -> u64 {
-        match self {
-            Self::All => u64::MAX,
-            Self::Fair => requested_bytes.saturating_add(room / 10),
-        }
+    /// `namespace` is `None` if no other one has claims.
+    fn bytes_max(&self, namespace: Option<&str>, requested_bytes: u64, room: u64) -> u64 {
+        let Self::Fair { held_bytes } = self else { return u64::MAX };
+        let per_backup = requested_bytes.saturating_add(room / 10);
+        let Some(namespace) = namespace else { return per_backup };
+        let held = held_bytes.get(namespace).copied().unwrap_or(0);
+        per_backup.min((held.saturating_add(room) / 4 * 3).saturating_sub(held))
     }
 }
 
-/// By `NAMESPACE/NAME` of their claims.
-pub async fn volumes(context: &ProcessContext) -> Result<BTreeMap<String, Volume>> {
-    let client = context.client_as(&Holder::Admin)?;
-    let lists = futures::future::try_join(
-        client.list::<PersistentVolumeClaim>("", Selection::default()),
-        client.list::<PersistentVolume>("", Selection::default()),
-    );
-    let lists = timeout(CHUNK_TIMEOUT, lists).await.context("the API does not answer")?;
-    let ((claims, _), (volumes, _)) = lists.context("list the claims, for which the API must serve")?;
-    // By the claim that a volume names: any claim can name any volume.
-    let claim_uid = |volume: &PersistentVolume| Some(volume.spec.as_ref()?.claim_ref.as_ref()?.uid.clone());
-    let volumes: BTreeMap<_, _> = volumes.iter().filter_map(|volume| Some((claim_uid(volume)?, volume))).collect();
-    let with_volume = |claim: &PersistentVolumeClaim| {
-        let volume = *volumes.get(&claim.meta().uid)?;
-        let found = Volume {
-            node: local::node(volume)?.to_owned(),
-            folder: local::folder(volume, Path::new(""))?.to_str()?.to_owned(),
-            has_folder: has_finalizer(volume.meta(), local::FOLDER),
-            requested_bytes: u64::try_from(requested(claim).value()).unwrap_or(0),
-        };
-        Some((format!("{}/{}", claim.meta().namespace, claim.meta().name), found))
-    };
-    Ok(claims.iter().filter_map(with_volume).collect())
+pub fn namespace(claim: &str) -> &str {
+    claim.split_once('/').map_or(claim, |(namespace, _)| namespace)
 }
 
-/// Copies all claims into a backup, the smallest first. One that fails is noted in the manifest, and stops no other.
+/// Copies all claims into a backup within `time_max`. One that fails is noted in the manifest.
 pub async fn export(
     context: &ProcessContext,
     folder: &Path,
     reserve: &Reserve,
-    share: Share,
+    share: &Share,
+    time_max: Duration,
     manifest: &mut Manifest,
 ) -> Result<()> {
-    let mut used: Vec<_> = volumes(context).await?.into_iter().filter(|(_, volume)| volume.has_folder).collect();
-    used.sort_by_key(|(_, volume)| volume.requested_bytes);
-    for (claim, volume) in used {
-        let bytes_max = share.bytes_max(volume.requested_bytes, reserve.room()?);
-        let file = format!("claim-{}.tar", manifest.claims.len() + 1);
-        let mut out = File::options()
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .open(folder.join(&file))
-            .await
-            .with_context(|| format!("create {file}"))?;
-        match export_one(context, &volume, &mut out, reserve, bytes_max).await {
-            Ok(checksum) => {
-                manifest.files.insert(file.clone(), checksum);
-                manifest.claims.insert(claim, file);
+    let inventory = Inventory::read(&context.client_as(&Holder::Admin)?).await?;
+    let nodes = VolumesClient::new(context.channel_as(&Holder::Admin)?);
+    let request = |request: ExportVolumeRequest| {
+        let mut nodes = nodes.clone();
+        async move { nodes.export(request).await.map(tonic::Response::into_inner) }.boxed()
+    };
+    export_from(request, inventory, folder, reserve, share, time_max, manifest).await
+}
+
+/// Each namespace gets an equal part of the remaining time, so the larger ones inherit what the smaller ones left. Claims
+/// that ran out of time are retried once, with the time that is left at the end.
+async fn export_from<S: Stream<Item = Result<ExportVolumeResponse, Status>> + Unpin>(
+    request: impl Fn(ExportVolumeRequest) -> BoxFuture<'static, Result<S, Status>>,
+    inventory: Inventory,
+    folder: &Path,
+    reserve: &Reserve,
+    share: &Share,
+    time_max: Duration,
+    manifest: &mut Manifest,
+) -> Result<()> {
+    let (start, mut namespaces) = (Instant::now(), largest_first(inventory));
+    let (is_alone, mut retry_bytes) = (namespaces.len() == 1, BTreeMap::new());
+    while let Some((namespace, claims)) = namespaces.pop() {
+        let is_retry = retry_bytes.contains_key(&namespace);
+        let waiting = if is_retry { namespaces.len() } else { namespaces.len() - retry_bytes.len() };
+        let time = time_max.saturating_sub(start.elapsed()) / u32::try_from(waiting + 1)?;
+        let first_bytes =
+            share.bytes_max((!is_alone).then_some(namespace.as_str()), requested(&claims), reserve.room()?);
+        let mut bytes_left = retry_bytes.get(&namespace).copied().unwrap_or(first_bytes);
+        let (namespace_start, mut unfinished) = (Instant::now(), Claims::new());
+        for (claim, volume) in claims {
+            let Volume { id, node, directory, .. } = volume.clone();
+            let file = format!("claim-{}.tar", manifest.claims.len() + 1);
+            let mut out = File::create_new(folder.join(&file)).await.with_context(|| format!("create {file}"))?;
+            let (time_left, late) = (
+                time.saturating_sub(namespace_start.elapsed()),
+                "its namespace has used up its share of --backup-claims-timeout",
+            );
+            let copy = async {
+                ensure!(!time_left.is_zero(), late);
+                let answer =
+                    timeout(CHUNK_TIMEOUT, request(ExportVolumeRequest { node: node.clone(), folder: directory }))
+                        .await;
+                receive(answer.context("no answer")?.map_err(refused)?, &mut out, reserve, bytes_left).await
+            };
+            manifest.volumes.insert(claim.clone(), id);
+            match timeout(time_left, copy).await.unwrap_or_else(|_| Err(anyhow!(late))) {
+                Ok(checksum) => {
+                    bytes_left = bytes_left.saturating_sub(out.metadata().await?.len());
+                    manifest.files.insert(file.clone(), checksum);
+                    manifest.missing_claims.remove(&claim);
+                    manifest.claims.insert(claim, file);
+                }
+                Err(error) => {
+                    fs::remove_file(folder.join(file)).await?;
+                    unfinished.extend((namespace_start.elapsed() >= time).then(|| (claim.clone(), volume)));
+                    manifest.missing_claims.insert(claim, format!("copy it from node {node}: {error:#}"));
+                }
             }
-            Err(error) => {
-                fs::remove_file(folder.join(file)).await?;
-                manifest.missing_claims.insert(claim, format!("copy it from node {}: {error:#}", volume.node));
-            }
+        }
+        if !is_retry && !unfinished.is_empty() {
+            retry_bytes.insert(namespace.clone(), bytes_left);
+            namespaces.insert(0, (namespace, unfinished));
         }
     }
     Ok(())
 }
 
-async fn export_one(
-    context: &ProcessContext,
-    volume: &Volume,
-    out: &mut File,
-    reserve: &Reserve,
-    bytes_max: u64,
-) -> Result<String> {
-    let mut nodes = VolumesClient::new(context.channel_as(&Holder::Admin)?);
-    let request = ExportVolumeRequest { node: volume.node.clone(), folder: volume.folder.clone() };
-    let answer = timeout(CHUNK_TIMEOUT, nodes.export(request)).await.context("no answer")?;
-    receive(answer.map_err(refused)?.into_inner(), out, reserve, bytes_max).await
+type Claims = Vec<(String, Volume)>;
+
+/// The namespaces by their requests. Within each, the smallest claim is first, and those of failed nodes are last.
+fn largest_first(Inventory { claims, ready_nodes, .. }: Inventory) -> Vec<(String, Claims)> {
+    let mut used: Claims = claims.into_iter().filter(|(_, volume)| volume.has_directory).collect();
+    used.sort_by_key(|(_, volume)| (!ready_nodes.contains(&volume.id.node_uid), volume.requested_bytes));
+    let mut namespaces = BTreeMap::<String, Claims>::new();
+    for (claim, volume) in used {
+        namespaces.entry(namespace(&claim).to_owned()).or_default().push((claim, volume));
+    }
+    let mut namespaces: Vec<_> = namespaces.into_iter().collect();
+    namespaces.sort_by_key(|(_, claims)| std::cmp::Reverse(requested(claims)));
+    namespaces
+}
+
+fn requested(claims: &[(String, Volume)]) -> u64 {
+    claims.iter().fold(0, |sum, (_, volume)| sum.saturating_add(volume.requested_bytes))
 }
 
 /// Returns the archive's checksum, once it has read the archive back as a restore would.
@@ -145,14 +162,16 @@ async fn receive(
     reserve: &Reserve,
     bytes_max: u64,
 ) -> Result<String> {
-    let (mut hasher, mut bytes) = (Sha256::new(), 0);
+    let (mut hasher, mut bytes, start) = (Sha256::new(), 0, Instant::now());
     loop {
-        let response = timeout(CHUNK_TIMEOUT, responses.next()).await.context("it stopped sending")?;
+        let due = Instant::now().min(start + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)) + CHUNK_TIMEOUT;
+        let response = timeout_at(due, responses.next()).await.ok().filter(|_| Instant::now() <= due);
+        let response = response.context("the node stopped sending, or sends too slowly")?;
         let response = response.context("the archive ended early")?.map_err(refused)?;
         bytes += response.chunk.len() as u64;
         ensure!(
             bytes <= bytes_max,
-            "it has over {} MiB, more than the claim's size and a tenth of the room for backups: delete files, or expand the claim",
+            "it has over {} MiB, which is all that is left of its namespace's share of the backup space: delete files, expand the claim, or free space in --backup-dir",
             bytes_max >> 20
         );
         reserve.check(response.chunk.len() as u64)?;
@@ -171,8 +190,8 @@ async fn receive(
 
 /// Reads the archives of a backup as their nodes would in a restore. Blocks.
 pub fn verify(folder: &Path, manifest: &Manifest) -> Result<()> {
-    for (claim, file) in &manifest.claims {
-        let opened = std::fs::File::open(folder.join(file)).with_context(|| format!("read {file}"))?;
+    for VolumeCopy { claim, file, .. } in &manifest.copies() {
+        let opened = shared_directory::open(&folder.join(file)).with_context(|| format!("read {file}"))?;
         verify_archive(opened).map_err(|error| {
             anyhow!("the claim {claim} cannot be restored from {file} ({error:#}): use another backup for it")
         })?;
@@ -185,78 +204,20 @@ fn verify_archive(mut file: std::fs::File) -> Result<()> {
     Ok(archive::verify(&mut BufReader::with_capacity(CHUNK_BYTES, file))?)
 }
 
-/// The claims that `--claims` names, with their files.
-pub fn chosen(manifest: &Manifest, names: &[String]) -> Result<BTreeMap<String, String>> {
-    let has_claims = !manifest.claims.is_empty() || !manifest.missing_claims.is_empty();
-    ensure!(has_claims, "it has no data of claims: only backups made with --backup-claims do");
-    if names == ["all"] {
-        return Ok(manifest.claims.clone());
-    }
-    let with_file = |name: &String| match (manifest.claims.get(name), manifest.missing_claims.get(name)) {
-        (Some(file), _) => Ok((name.clone(), file.clone())),
-        (None, Some(why)) => Err(anyhow!("it lacks the claim {name} ({why}): use an earlier backup")),
-        (None, None) => Err(anyhow!("it has no claim {name}, only {:?}", manifest.claims.keys())),
-    };
-    names.iter().map(with_file).collect()
-}
-
-/// Gives claims the data of a verified backup, each whole or not at all. Returns a line for each.
-pub async fn import(context: &ProcessContext, folder: &Path, names: &[String], overwrite: bool) -> Result<String> {
-    let manifest = Manifest::read(folder)?.unwrap_or_default();
-    let (chosen, volumes) = (chosen(&manifest, names)?, volumes(context).await?);
-    let (mut restored, mut failed) = (String::new(), String::new());
-    for claim in manifest.missing_claims.keys().filter(|_| names == ["all"]) {
-        failed += &format!("{claim}: the backup lacks it: use an earlier one\n");
-    }
-    for (claim, file) in chosen {
-        let (Some(volume), Some((namespace, name))) = (volumes.get(&claim), claim.split_once('/')) else {
-            failed += &format!("{claim}: no such claim has a built-in volume: create it, and let a pod use it once\n");
-            continue;
-        };
-        let first = ImportVolumeRequest {
-            node: volume.node.clone(),
-            folder: volume.folder.clone(),
-            claim_namespace: namespace.to_owned(),
-            claim_name: name.to_owned(),
-            overwrite,
-            sha256: hex::decode(&manifest.files[&file])?.into(),
-            ..ImportVolumeRequest::default()
-        };
-        match import_one(context, first, &folder.join(file)).await {
-            Ok(()) => restored += &format!("{claim}: restored on node {}\n", volume.node),
-            Err(error) => failed += &format!("{claim}: node {}: {error:#}\n", volume.node),
-        }
-    }
-    ensure!(failed.is_empty(), "not every claim was restored\n{restored}{}", failed.trim_end());
-    Ok(restored)
-}
-
-async fn import_one(context: &ProcessContext, first: ImportVolumeRequest, archive: &Path) -> Result<()> {
-    let progress = Arc::new(Notify::new());
-    let chunks = stream::unfold((File::open(archive).await?, progress.clone()), |(mut file, progress)| async move {
-        let mut chunk: Vec<u8> = Vec::with_capacity(CHUNK_BYTES);
-        // After an error the node finds the archive incomplete.
-        file.read_buf(&mut chunk).await.ok().filter(|count| *count > 0)?;
-        progress.notify_one();
-        Some((ImportVolumeRequest { chunk: chunk.into(), ..ImportVolumeRequest::default() }, (file, progress)))
-    });
-    let mut nodes = VolumesClient::new(context.channel_as(&Holder::Admin)?);
-    let stalled = async { while timeout(IMPORT_TIMEOUT, progress.notified()).await.is_ok() {} };
-    tokio::select! {
-        answer = nodes.import(stream::iter([first]).chain(chunks)) => answer.map(drop).map_err(refused),
-        () = stalled => Err(anyhow!("no answer")),
-    }
-}
-
-fn refused(status: Status) -> anyhow::Error {
+pub fn refused(status: Status) -> anyhow::Error {
     match status.code() {
         Code::Unimplemented => anyhow!("the node or the master runs an earlier version: upgrade it"),
-        _ => anyhow!("{}", status.message()),
+        _ => anyhow!(
+            "{}",
+            status.message().chars().filter(|it| !it.is_control()).take(MESSAGE_CHARS_MAX).collect::<String>()
+        ),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::stream;
+
     use super::*;
 
     #[tokio::test]
@@ -282,11 +243,53 @@ mod tests {
         let chunk = ExportVolumeResponse { chunk: vec![0; CHUNK_BYTES].into(), ..ExportVolumeResponse::default() };
         let chunks = || stream::repeat(chunk.clone()).map(Ok).take(100);
         let reserve = Reserve::minimal(folder.path(), &crate::settings::tests::settings(&[])).unwrap();
-        let refused = receive(chunks(), &mut out, &reserve, Share::Fair.bytes_max(1 << 20, 10 << 20)).await;
+        let refused = receive(chunks(), &mut out, &reserve, 2 << 20).await;
         assert!(refused.unwrap_err().to_string().starts_with("it has over 2 MiB"));
-        let refused = receive(chunks(), &mut out, &reserve.raised_by(u64::MAX), Share::All.bytes_max(0, 0)).await;
+        let refused = receive(chunks(), &mut out, &reserve.raised_by(u64::MAX), u64::MAX).await;
         assert!(refused.unwrap_err().to_string().starts_with("no room"));
         out.flush().await.unwrap();
         assert_eq!(out.metadata().await.unwrap().len(), 2 << 20);
+    }
+
+    #[test]
+    fn namespace_cannot_fill_the_disk_over_several_backups() {
+        let (mut held, mut room) = (0, 1000);
+        for _ in 0..20 {
+            let share = Share::Fair { held_bytes: [("large".into(), held)].into() };
+            assert!(share.bytes_max(Some("small"), 100, room) >= 125);
+            let taken = share.bytes_max(Some("large"), u64::MAX, room);
+            (held, room) = (held + taken, room - taken);
+        }
+        assert_eq!(held, 750);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_claims_use_only_the_time_of_their_namespace() {
+        let directory = tempfile::tempdir().unwrap();
+        let reserve = Reserve::minimal(directory.path(), &crate::settings::tests::settings(&[])).unwrap();
+        let mut whole = Vec::new();
+        archive::pack(directory.path(), &mut whole).unwrap();
+        let whole = ExportVolumeResponse { sha256: Sha256::digest(&whole).to_vec().into(), chunk: whole.into() };
+        let request = |request: ExportVolumeRequest| {
+            let response = if request.folder == "shop/db" { whole.clone() } else { ExportVolumeResponse::default() };
+            let delayed = |response| tokio::time::sleep(Duration::from_secs(45)).map(|()| Ok(response));
+            std::future::ready(Ok(stream::repeat(response).then(delayed).boxed())).boxed()
+        };
+        let claims = [("slow/a", 1), ("slow/b", 1), ("slow/c", 1), ("slow/d", 1), ("shop/db", 9)].map(
+            |(claim, requested_bytes)| {
+                (
+                    claim.into(),
+                    Volume { directory: claim.into(), has_directory: true, requested_bytes, ..Volume::default() },
+                )
+            },
+        );
+        let inventory = Inventory { claims: claims.into(), ..Inventory::default() };
+        let (mut manifest, start, time_max) = (Manifest::default(), Instant::now(), Duration::from_secs(200));
+        export_from(request, inventory, directory.path(), &reserve, &Share::All, time_max, &mut manifest)
+            .await
+            .unwrap();
+        assert!(start.elapsed().as_secs() == 200 && manifest.claims.contains_key("shop/db"), "{manifest:?}");
+        assert!(manifest.missing_claims["slow/a"].contains("too slowly"));
+        assert!(manifest.missing_claims["slow/d"].contains("--backup-claims-timeout"));
     }
 }

@@ -44,6 +44,11 @@ pub struct ScheduleFlags {
     #[arg(long)]
     pub backup_claims: bool,
 
+    /// Time limit for copying all claims into one backup, shared among namespaces [default: --backup-interval, but at
+    /// least 10m; 24h for `forestay backup`]
+    #[arg(long, value_name = "DURATION", value_parser = time_limit)]
+    pub backup_claims_timeout: Option<Duration>,
+
     /// Copy each scheduled backup to S3, encrypted: s3://BUCKET or s3://BUCKET/PREFIX
     #[arg(long, value_name = "URL")]
     pub backup_s3: Option<S3Path>,
@@ -97,6 +102,10 @@ pub struct ListFlags {
     /// A folder of backups, or s3://BUCKET/PREFIX [default: --backup-dir]
     #[arg(long, value_name = "FOLDER")]
     pub from: Option<Location>,
+
+    /// Instead of listing, stop keeping the last copy of this lost volume, so that retention deletes its files
+    #[arg(long, value_name = "UID")]
+    pub give_up_volume: Option<String>,
 }
 
 /// The flags of `forestay restore`.
@@ -130,6 +139,14 @@ pub struct RestoreFlags {
     /// With --claims: replace the files that a claim has now
     #[arg(long, requires = "claims")]
     pub overwrite: bool,
+
+    /// With --claims: move the claims of a lost node to this node
+    #[arg(long, value_name = "NODE", requires = "claims")]
+    pub to_node: Option<String>,
+
+    /// With one claim in --claims: use the copy of this volume, if the claim has had several
+    #[arg(long, value_name = "UID", requires = "claims")]
+    pub volume: Option<String>,
 }
 
 impl ScheduleFlags {
@@ -146,6 +163,9 @@ impl ScheduleFlags {
             "--backup-dir {} is in the data directory, where `forestay reset` would delete it: choose a folder outside, or leave the flag out",
             folder.display()
         );
+        if self.backup_claims_timeout.is_some() && !self.backup_claims {
+            tracing::warn!("--backup-claims-timeout has no effect without --backup-claims");
+        }
         ensure!(!folder.iter().any(|part| part == "s3:"), "--backup-dir takes a folder: give s3://... to --backup-s3");
         if let Some(key) = self.s3.backup_key_file.as_ref().filter(|key| key.starts_with(data_dir)) {
             bail!(
@@ -165,6 +185,7 @@ impl ScheduleFlags {
             ("backup-keep", Some(self.backup_keep.to_string())),
             ("backup-keep-daily", Some(self.backup_keep_daily.to_string())),
             ("backup-free-percent", self.backup_free_percent.map(|percent| percent.to_string())),
+            ("backup-claims-timeout", self.backup_claims_timeout.map(|time| format!("{}s", time.as_secs()))),
             ("backup-s3", self.backup_s3.as_ref().map(S3Path::to_string)),
             ("s3-endpoint", self.s3.s3_endpoint.clone()),
             ("s3-region", self.s3.s3_region.clone()),
@@ -178,14 +199,14 @@ impl ScheduleFlags {
 }
 
 /// Where a backup is, or several.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Location {
     Folder(PathBuf),
     S3(S3Path),
 }
 
 /// An object or a prefix in a bucket.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct S3Path {
     pub bucket: String,
     /// Without a slash at either end.
@@ -246,6 +267,10 @@ fn interval(text: &str) -> Result<Duration, String> {
     if length.subsec_nanos() == 0 { Ok(length) } else { Err("use whole seconds".to_owned()) }
 }
 
+fn time_limit(text: &str) -> Result<Duration, String> {
+    Some(interval(text)?).filter(|length| !length.is_zero()).ok_or_else(|| "use at least 1s".to_owned())
+}
+
 fn time(text: &str) -> Result<Timestamp, String> {
     match text {
         // An empty machine may not know the time yet.
@@ -263,7 +288,7 @@ mod tests {
     fn supervised_masters_get_every_flag_and_nodes_none() {
         let line = "--backup-interval=2h --backup-dir=/b --backup-keep=2 --backup-keep-daily=1 --backup-free-percent=3 \
                     --backup-claims --backup-s3=s3://b --s3-endpoint=http://127.0.0.1:1 --s3-region=r \
-                    --s3-credentials-file=/c --s3-ca-file=/a --backup-key-file=/k";
+                    --s3-credentials-file=/c --s3-ca-file=/a --backup-claims-timeout=5m --backup-key-file=/k";
         let given = settings(&line.split(' ').collect::<Vec<_>>());
         let flags = given.backups.to_flags(&given.data_dir);
         let passed = settings(&flags.iter().map(String::as_str).collect::<Vec<_>>());

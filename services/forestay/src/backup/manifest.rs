@@ -1,9 +1,9 @@
 //! `backup.json`: when and where a backup was made, and the checksums of its files. Backups up to version 0.2 have none.
 
 use std::{
-    collections::BTreeMap,
-    fs::{self, File},
-    io,
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    io::{self, Read},
     path::Path,
 };
 
@@ -13,11 +13,14 @@ use process_runtime::tls::write_private;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::retention::Name;
+use super::{retention::Name, shared_directory};
 
 pub const MANIFEST: &str = "backup.json";
+/// The series of `forestay backup`.
+pub const MANUAL: &str = "manual";
+const UNKNOWN_UID: &str = "unknown-";
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
     /// When the store was copied, rounded up to a second: the backup has no later write.
@@ -34,20 +37,67 @@ pub struct Manifest {
     pub claims: BTreeMap<String, String>,
     /// Why claims could not be copied.
     pub missing_claims: BTreeMap<String, String>,
+    /// See [`Name::series`]. Version 0.3 wrote neither this field nor the following ones.
+    #[serde(default)]
+    pub series: String,
+    /// True if claims were requested and copying them has not finished.
+    #[serde(default)]
+    pub claims_pending: bool,
+    /// The volume of each copied or missing claim.
+    #[serde(default)]
+    pub volumes: BTreeMap<String, VolumeId>,
+    /// Copies inherited from earlier backups.
+    #[serde(default)]
+    pub last_copies: Vec<VolumeCopy>,
+    /// The newest backup up to each of these times may have last copies that were not inherited.
+    #[serde(default)]
+    pub gaps: BTreeSet<Timestamp>,
+}
+
+/// The uids of a PersistentVolume and of its Node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct VolumeId {
+    pub uid: String,
+    pub node_uid: String,
+}
+
+impl VolumeId {
+    /// Stands in for the uid that version 0.3 did not record.
+    fn unknown(claim: &str) -> Self {
+        Self { uid: format!("{UNKNOWN_UID}{}", hex::encode(&Sha256::digest(claim)[..12])), ..Self::default() }
+    }
+
+    pub fn is_unknown(&self) -> bool {
+        self.uid.starts_with(UNKNOWN_UID)
+    }
+}
+
+/// The archive of a volume in a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct VolumeCopy {
+    pub claim: String,
+    pub volume: VolumeId,
+    /// The time of the backup that copied the volume from its node.
+    pub time: Timestamp,
+    pub file: String,
+    /// Whether a later attempt to copy the volume failed, or the volume was deleted while its node was down.
+    pub is_lost: bool,
 }
 
 impl Manifest {
     pub fn read(folder: &Path) -> Result<Option<Self>> {
-        match fs::read(folder.join(MANIFEST)) {
+        match shared_directory::read_text(&folder.join(MANIFEST)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            text => Self::parse(&text.with_context(|| format!("read {MANIFEST}"))?).map(Some),
+            text => Self::parse(text.with_context(|| format!("read {MANIFEST}"))?.as_bytes()).map(Some),
         }
     }
 
     pub fn parse(text: &[u8]) -> Result<Self> {
         let manifest: Self = serde_json::from_slice(text).with_context(|| format!("{MANIFEST} is damaged"))?;
         let is_sound = manifest.files.keys().all(|name| !name.contains('/'))
-            && manifest.claims.values().all(|name| manifest.files.contains_key(name));
+            && manifest.copies().iter().all(|copy| manifest.files.contains_key(&copy.file));
         ensure!(is_sound, "{MANIFEST} is damaged: it names a file that is no part of the backup");
         Ok(manifest)
     }
@@ -59,19 +109,38 @@ impl Manifest {
             let sum = self.files.remove(&name).map_or_else(|| checksum(folder, &name), Ok)?;
             self.files.insert(name, sum);
         }
+        self.files.remove(MANIFEST);
         write_private(&folder.join(MANIFEST), &serde_json::to_string_pretty(&self)?)?;
         super::sync(Some(folder))?;
         Ok(self)
     }
 
+    /// New copies first, then inherited ones.
+    pub fn copies(&self) -> Vec<VolumeCopy> {
+        let new = self.claims.iter().map(|(claim, file)| VolumeCopy {
+            claim: claim.clone(),
+            volume: self.volumes.get(claim).cloned().unwrap_or_else(|| VolumeId::unknown(claim)),
+            time: self.time,
+            file: file.clone(),
+            is_lost: false,
+        });
+        new.chain(self.last_copies.iter().cloned()).collect()
+    }
+
+    /// Whether this backup has inherited the last copies of lost volumes. Version 0.3 left them in older backups.
+    pub fn has_inherited(&self) -> bool {
+        !self.claims_pending && (self.missing_claims.is_empty() || !self.volumes.is_empty())
+    }
+
     /// The files that are not of claims.
     pub fn cluster_files(&self) -> Vec<String> {
-        self.files.keys().filter(|name| self.claims.values().all(|file| file != *name)).cloned().collect()
+        let archives: BTreeSet<_> = self.copies().into_iter().map(|copy| copy.file).collect();
+        self.files.keys().filter(|name| !archives.contains(*name)).cloned().collect()
     }
 
     /// With those of claims last, so that a restore of the cluster need not download them.
     pub fn all_files(&self) -> Vec<String> {
-        self.cluster_files().into_iter().chain(self.claims.values().cloned()).collect()
+        self.cluster_files().into_iter().chain(self.copies().into_iter().map(|copy| copy.file)).collect()
     }
 
     /// Blocks.
@@ -85,19 +154,29 @@ impl Manifest {
 
     pub fn name(&self, series: &str) -> Name {
         let (master, cluster, series) = (self.master.clone(), self.cluster.clone(), series.to_owned());
-        Name { time: self.time, master, cluster, series, is_complete: self.missing_claims.is_empty() }
+        Name { time: self.time, master, cluster, series, is_complete: self.check_complete().is_ok() }
+    }
+
+    /// Whether `name` is the name of this backup. Unlike the manifest, names in S3 are not authenticated.
+    pub fn has_name(&self, name: &Name) -> bool {
+        self.name(&name.series) == *name && name.series.starts_with(&self.series)
     }
 
     pub fn check_complete(&self) -> Result<()> {
+        ensure!(
+            !self.claims_pending,
+            "the backup has the cluster's objects, but no data of claims: --backup-claims needs a running API. Keep the volumes on the nodes, and back up again when the cluster runs"
+        );
         let Some((claim, why)) = self.missing_claims.first_key_value() else { return Ok(()) };
         let (missing, all) = (self.missing_claims.len(), self.missing_claims.len() + self.claims.len());
         anyhow::bail!("the backup was made, but lacks {missing} of {all} claims; {claim}: {why}")
     }
 }
 
-fn checksum(folder: &Path, name: &str) -> Result<String> {
+pub fn checksum(folder: &Path, name: &str) -> Result<String> {
     let mut hasher = Sha256::new();
-    let read = File::open(folder.join(name)).and_then(|mut file| io::copy(&mut file, &mut hasher));
+    let read = shared_directory::open(&folder.join(name))
+        .and_then(|file| io::copy(&mut (&file).take(file.metadata()?.len()), &mut hasher));
     read.with_context(|| format!("read {name}"))?;
     Ok(hex::encode(hasher.finalize()))
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use sha2::{Digest, Sha256};
 use tracing::{info, warn};
 
 use super::{
@@ -17,14 +18,13 @@ use super::{
     retention::Name,
     s3::Bucket,
     series::Series,
+    shared_directory::{self, TEXT_BYTES_MAX},
     space::Reserve,
 };
 
-const MANIFEST_BYTES_MAX: u64 = 64 << 20;
-
 pub fn list(bucket: &Bucket, prefix: &S3Path) -> Result<Vec<Entry>> {
     let entry = |(name, bytes): (String, u64)| {
-        Some(Entry { name: Name::parse(&name)?, bytes, location: Location::S3(prefix.join(&name)) })
+        Some(Entry { name: Name::parse(&name)?, bytes, claims: None, location: Location::S3(prefix.join(&name)) })
     };
     Ok(bucket.list(&prefix.join("").key)?.into_iter().filter_map(entry).collect())
 }
@@ -47,7 +47,7 @@ impl Remote {
     pub fn upload(&self, folder: &Path, manifest: &Manifest, name: &Name) -> Result<S3Path> {
         let object = self.path.join(&name.to_string());
         self.write(folder, manifest, &object)?;
-        let read = self.read_back(&object);
+        let read = self.read_back(&object, manifest);
         if read.is_err() && self.bucket.delete(&object.key).is_err() {
             warn!(%object, "a backup that could not be read back remains in S3");
         }
@@ -57,19 +57,36 @@ impl Remote {
     fn write(&self, folder: &Path, manifest: &Manifest, object: &S3Path) -> Result<()> {
         self.bucket.upload(&object.key, catalog::size(folder), |out| {
             let mut archive = tar::Builder::new(Encryptor::new(&self.key, out)?);
-            archive.sparse(false);
             for file in [MANIFEST.to_owned()].into_iter().chain(manifest.all_files()) {
-                archive.append_path_with_name(folder.join(&file), &file)?;
+                let (opened, mut header) = (shared_directory::open(&folder.join(&file))?, tar::Header::new_gnu());
+                let found = opened.metadata()?;
+                header.set_metadata(&found);
+                archive.append_data(&mut header, &file, opened.take(found.len()))?;
             }
             archive.into_inner()?.finish()?;
             Ok(())
         })
     }
 
-    fn read_back(&self, object: &S3Path) -> Result<()> {
-        let read = Decryptor::new(&self.key, self.bucket.download(&object.key))
-            .and_then(|mut plain| Ok(io::copy(&mut plain, &mut io::sink())?));
-        read.map(drop).with_context(|| format!("read {object} back"))
+    /// Checks that the object is intact, and is the backup with this manifest.
+    fn read_back(&self, object: &S3Path, manifest: &Manifest) -> Result<()> {
+        let read = || {
+            let mut archive = self.archive(object)?;
+            let mut entries = archive.entries()?;
+            ensure!(Manifest::parse(&manifest_text(&mut entries)?)? == *manifest, "it holds another backup");
+            for file in manifest.all_files() {
+                let mut hasher = Sha256::new();
+                io::copy(&mut entries.next().with_context(|| format!("it lacks {file}"))??, &mut hasher)?;
+                ensure!(manifest.files.get(&file) == Some(&hex::encode(hasher.finalize())), "{file} is damaged");
+            }
+            Ok(io::copy(&mut archive.into_inner(), &mut io::sink())?)
+        };
+        read().map(drop).with_context(|| format!("read {object} back"))
+    }
+
+    fn archive<'a>(&'a self, object: &'a S3Path) -> Result<tar::Archive<impl Read + 'a>> {
+        ensure!(!object.key.is_empty(), "it is a bucket: name a backup in it, or add --to-time");
+        Ok(tar::Archive::new(Decryptor::new(&self.key, self.bucket.download(&object.key))?))
     }
 
     /// Sees to it that a backup is there and whole, and deletes those that it makes surplus. `verified` is the last one that
@@ -84,24 +101,26 @@ impl Remote {
             info!(%object, "backup uploaded");
             names.push(name.clone());
         } else if verified.as_ref() != Some(&name)
-            && let Err(error) = self.read_back(&object)
+            && let Err(error) = self.read_back(&object, manifest)
         {
             // It is never deleted: it may be the only one, and the fault the network's.
             warn!(error = format!("{error:#}"), "uploading a backup again");
             self.write(&folder, manifest, &object)?;
-            self.read_back(&object)?;
+            self.read_back(&object, manifest)?;
         }
         *verified = Some(name);
-        for old in series.surplus(names, manifest, |name| self.manifest_of(name).ok()) {
+        let read = |name: &Name| {
+            let warn = |error: &anyhow::Error| warn!(%name, error = format!("{error:#}"), "an object in S3 does not count as a backup");
+            self.manifest(&self.path.join(&name.to_string())).inspect_err(warn).ok()
+        };
+        for old in series.surplus(names, manifest, read) {
             self.bucket.delete(&self.path.join(&old.to_string()).key).with_context(|| format!("delete {old}"))?;
         }
         Ok(())
     }
 
-    fn manifest_of(&self, name: &Name) -> Result<Manifest> {
-        let object = self.path.join(&name.to_string());
-        let mut archive = tar::Archive::new(Decryptor::new(&self.key, self.bucket.download(&object.key))?);
-        Manifest::parse(&manifest_text(&mut archive.entries()?)?)
+    pub fn manifest(&self, object: &S3Path) -> Result<Manifest> {
+        parse_manifest(object, &manifest_text(&mut self.archive(object)?.entries()?)?)
     }
 
     /// Downloads the manifest of this object into `folder`, and the files that `choose` names.
@@ -111,16 +130,10 @@ impl Remote {
         reserve: &Reserve,
         choose: impl Fn(&Manifest) -> Result<Vec<String>>,
     ) -> Result<()> {
-        ensure!(!self.path.key.is_empty(), "it is a bucket: name a backup in it, or add --to-time");
-        let mut archive = tar::Archive::new(Decryptor::new(&self.key, self.bucket.download(&self.path.key))?);
+        let mut archive = self.archive(&self.path)?;
         let mut entries = archive.entries()?;
         let text = manifest_text(&mut entries)?;
-        let manifest = Manifest::parse(&text)?;
-        // Backups are chosen by their names, which are not authenticated.
-        if let Some(name) = self.path.key.rsplit('/').next().and_then(Name::parse) {
-            let own = manifest.name(&name.series);
-            ensure!(own == name, "it holds another backup than its name says: {own}");
-        }
+        let manifest = parse_manifest(&self.path, &text)?;
         fs::write(folder.join(MANIFEST), text)?;
         let mut wanted = choose(&manifest)?;
         while let Some(missing) = wanted.first() {
@@ -136,8 +149,18 @@ impl Remote {
     }
 }
 
+/// Backups are chosen by their names, which are not authenticated.
+fn parse_manifest(object: &S3Path, text: &[u8]) -> Result<Manifest> {
+    let manifest = Manifest::parse(text)?;
+    if let Some(name) = object.key.rsplit('/').next().and_then(Name::parse) {
+        let own = manifest.name(&name.series);
+        ensure!(own == name, "it holds another backup than its name says: {own}");
+    }
+    Ok(manifest)
+}
+
 fn manifest_text(entries: &mut tar::Entries<'_, impl Read>) -> Result<Vec<u8>> {
     let mut text = Vec::new();
-    entries.next().context("it is empty")??.take(MANIFEST_BYTES_MAX).read_to_end(&mut text)?;
+    entries.next().context("it is empty")??.take(TEXT_BYTES_MAX).read_to_end(&mut text)?;
     Ok(text)
 }

@@ -13,10 +13,19 @@ use axum::{
 };
 use bytes::Bytes;
 use http::{Method, StatusCode, Uri};
-use jiff::Timestamp;
 use tempfile::TempDir;
 
-use super::{manifest::Manifest, remote::Remote, series::Series};
+use super::{
+    last_copies::{
+        self, Releases,
+        tests::{CLAIM, bound_to, copied, failed},
+    },
+    manifest::Manifest,
+    remote::Remote,
+    series::Series,
+    series_claims,
+    space::Reserve,
+};
 use crate::settings::{Settings, tests::settings};
 
 #[derive(Default)]
@@ -47,7 +56,6 @@ async fn answer(State(s3): State<Arc<Mutex<FakeS3>>>, method: Method, uri: Uri, 
     ([("etag", "1")], "<Result><UploadId>1</UploadId></Result>").into_response()
 }
 
-/// A series that keeps one backup.
 struct Fixture {
     s3: Arc<Mutex<FakeS3>>,
     remote: Remote,
@@ -57,6 +65,10 @@ struct Fixture {
 
 impl Fixture {
     async fn run(test: fn(&Self)) {
+        Self::keeping(1, test).await;
+    }
+
+    async fn keeping(backups: u16, test: fn(&Self)) {
         let (folder, s3) = (tempfile::tempdir().unwrap(), Arc::new(Mutex::new(FakeS3::default())));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let file = |flag: &str, text: &str| {
@@ -64,7 +76,7 @@ impl Fixture {
             format!("--{flag}={}", folder.path().join(flag).display())
         };
         let given = settings(&[
-            "--backup-keep=1",
+            &format!("--backup-keep={backups}"),
             "--backup-keep-daily=0",
             &format!("--s3-endpoint=http://{}", listener.local_addr().unwrap()),
             &file("s3-credentials-file", "[default]\naws_access_key_id=a\naws_secret_access_key=b"),
@@ -81,17 +93,18 @@ impl Fixture {
         self.s3.lock().unwrap()
     }
 
-    /// Makes a backup in the folder, and prunes there. It has the claim "db" unless that is `missing`.
-    fn backup(&self, second: i64, missing: &[&str]) -> Manifest {
-        let manifest = Manifest {
-            time: Timestamp::from_second(second).unwrap(),
-            claims: (!missing.contains(&"db")).then(|| ("db".to_owned(), "rows".to_owned())).into_iter().collect(),
-            missing_claims: missing.iter().map(|claim| ((*claim).to_owned(), String::new())).collect(),
-            ..Manifest::default()
-        };
+    /// Adds a backup to the directory, and prunes there.
+    fn backup(&self, mut manifest: Manifest) -> Manifest {
+        manifest.gaps = self.series.inheritance(manifest.time).unwrap().0;
+        let (earlier, inventory) = (self.series.finished().unwrap(), bound_to(&manifest.volumes[CLAIM].uid));
         let folder = self.series.path(&self.series.name(&manifest));
         fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join("rows"), "1").unwrap();
+        fs::write(folder.join("rows"), manifest.time.to_string()).unwrap();
+        if !manifest.claims_pending {
+            let planned = last_copies::plan(&earlier, &manifest, &inventory, &Releases::default());
+            let reserve = Reserve::minimal(&folder, &settings(&[])).unwrap();
+            series_claims::inherit(&self.series, planned, &folder, &reserve, &mut manifest);
+        }
         let manifest = manifest.write(&folder).unwrap();
         self.series.prune(&manifest).unwrap();
         manifest
@@ -102,23 +115,69 @@ impl Fixture {
         self.remote.mirror(&self.series, manifest, &mut None)
     }
 
+    fn upload(&self, manifest: Manifest) -> Manifest {
+        let manifest = self.backup(manifest);
+        self.mirror(&manifest).unwrap();
+        manifest
+    }
+
     fn has(&self, manifest: &Manifest) -> bool {
         self.s3().objects.contains_key(&self.series.name(manifest).to_string())
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_last_copy_of_a_claim_in_s3_stays_when_the_folder_has_a_later_one() {
+async fn lost_volumes_keep_their_archives_and_pin_no_backups() {
     Fixture::run(|fixture| {
-        let uploaded = fixture.backup(1, &["other"]);
-        fixture.mirror(&uploaded).unwrap();
-        // While S3 is away.
-        fixture.backup(2, &["other"]);
-        for second in 3..7 {
-            fixture.mirror(&fixture.backup(second, &["db", "other"])).unwrap();
+        for (second, uid) in [(10, "a"), (20, "b"), (30, "c")] {
+            fixture.upload(copied(second, uid));
+            // As after a crash while claims were copied.
+            fixture.upload(Manifest { claims_pending: true, ..failed(second + 1, uid) });
+            fixture.upload(failed(second + 2, uid));
         }
-        assert!(fixture.has(&uploaded));
-        assert_eq!(fixture.s3().objects.len(), 2);
+        let newest = fixture.series.name(&fixture.upload(copied(40, "d")));
+        assert_eq!((fixture.s3().objects.len(), fixture.series.finished().unwrap().len()), (1, 1));
+        let in_s3 = fixture.remote.manifest(&format!("s3://bucket/{newest}").parse().unwrap()).unwrap();
+        assert_eq!(in_s3.last_copies.iter().map(|copy| copy.time.as_second()).collect::<Vec<_>>(), [30, 20, 10]);
+        for copy in in_s3.last_copies {
+            assert_eq!(
+                fs::read_to_string(fixture.series.path(&newest).join(copy.file)).unwrap(),
+                copy.time.to_string()
+            );
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn last_copy_stays_in_s3_if_the_local_one_is_damaged_or_gone() {
+    Fixture::run(|fixture| {
+        for (second, file) in [(10, ""), (20, "rows"), (30, "backup.json")] {
+            let uid = second.to_string();
+            let last = fixture.upload(copied(second, &uid));
+            let path = fixture.series.path(&fixture.series.name(&last)).join(file);
+            if file.is_empty() { kubelet::file_tree::remove(&path) } else { fs::write(path, "damaged") }.unwrap();
+            fixture.upload(failed(second + 1, &uid));
+            let expired = fixture.upload(copied(second + 2, "old"));
+            fixture.upload(copied(second + 3, "old"));
+            assert!(fixture.has(&last) && !fixture.has(&expired), "{file}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn copies_under_other_names_neither_replace_nor_displace_backups() {
+    Fixture::keeping(3, |fixture| {
+        fixture.upload(copied(1, "a"));
+        let old = fixture.s3().objects.values().next().unwrap().clone();
+        for second in 2..20 {
+            fixture.s3().objects.insert(fixture.series.name(&copied(second, "a")).to_string(), old.clone());
+        }
+        let real = [5, 10, 15].map(|second| fixture.upload(copied(second, "a")));
+        assert_eq!(fixture.s3().uploads, 4);
+        assert!(real.iter().all(|backup| fixture.has(backup)));
+        assert!(!fixture.has(&copied(1, "a")) && !fixture.has(&copied(4, "a")));
     })
     .await;
 }
@@ -126,8 +185,8 @@ async fn the_last_copy_of_a_claim_in_s3_stays_when_the_folder_has_a_later_one() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn refused_deletions_cause_no_uploads_and_failed_reads_delete_no_good_backup() {
     Fixture::run(|fixture| {
-        fixture.mirror(&fixture.backup(1, &[])).unwrap();
-        let (newest, mut verified) = (fixture.backup(2, &[]), None);
+        fixture.mirror(&fixture.backup(copied(1, "a"))).unwrap();
+        let (newest, mut verified) = (fixture.backup(copied(2, "a")), None);
         fixture.s3().refused = Some(Method::DELETE);
         for _ in 0..3 {
             fixture.remote.mirror(&fixture.series, &newest, &mut verified).unwrap_err();
@@ -144,7 +203,7 @@ async fn refused_deletions_cause_no_uploads_and_failed_reads_delete_no_good_back
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_damaged_upload_of_an_earlier_process_is_replaced() {
     Fixture::run(|fixture| {
-        let only = fixture.backup(1, &[]);
+        let only = fixture.backup(copied(1, "a"));
         fixture.mirror(&only).unwrap();
         fixture.s3().objects.values_mut().for_each(|object| object.truncate(100));
         for _ in 0..2 {

@@ -8,10 +8,20 @@ use jiff::Timestamp;
 use prometheus::{IntCounterVec, IntGauge, Opts, Registry, TextEncoder, core::Collector};
 use proto::{Kind, k8s::core::v1::ConfigMap};
 
-use super::manifest::Manifest;
+use super::{
+    last_copies::{Release, Releases},
+    manifest::{MANUAL, Manifest},
+};
 
 /// Without a quorum the record cannot be written.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
+/// Followed by a volume's uid; the value is a [`Release`] in JSON.
+const RELEASED: &str = "released.";
+/// These limits keep the record below the size limit of a ConfigMap.
+const RELEASES_MAX: usize = 1000;
+const VOLUMES_MAX: usize = 10_000;
+const LOST_MAX: usize = 20;
+const UID_PREFIX_CHARS: usize = 8;
 
 pub type Record = BTreeMap<String, String>;
 
@@ -56,6 +66,55 @@ pub fn note_backup(record: &mut Record, manifest: &Manifest, location: &str) {
         ("revision", manifest.revision.to_string()),
     ];
     record.extend(values.map(|(key, value)| (key.to_owned(), value)));
+    if !manifest.claims_pending {
+        note_volumes(record, manifest);
+    }
+}
+
+/// For `stay doctor`: `volumes` and `volumes.MASTER` have uid prefixes of the saved volumes, and `lost.MASTER` has a line
+/// `UID CLAIM TIME` for each lost volume that is neither restored nor given up.
+fn note_volumes(record: &mut Record, manifest: &Manifest) {
+    let (copies, releases) = (manifest.copies(), releases_in(record));
+    let saved = copies.iter().take(VOLUMES_MAX).filter_map(|copy| copy.volume.uid.get(..UID_PREFIX_CHARS));
+    let saved = saved.collect::<Vec<_>>().join(" ");
+    if manifest.series == MANUAL {
+        record.extend((!saved.is_empty()).then(|| ("volumes".to_owned(), saved)));
+        return;
+    }
+    let lost = copies.iter().filter(|copy| copy.is_lost && releases.of(copy).is_none()).take(LOST_MAX);
+    let lost: Vec<_> = lost.map(|copy| format!("{} {} {}", copy.volume.uid, copy.claim, copy.time)).collect();
+    for (key, value) in [("volumes", saved), ("lost", lost.join("\n"))] {
+        let key = format!("{key}.{}", manifest.master);
+        record.remove(&key);
+        record.extend((!value.is_empty()).then_some((key, value)));
+    }
+}
+
+pub async fn releases(client: &Client) -> Result<Releases> {
+    Ok(releases_in(&edit(client, |_| {}).await.context("read the record of backups")?.data))
+}
+
+fn releases_in(record: &Record) -> Releases {
+    let parse = |(key, value): (&String, &String)| {
+        Some((key.strip_prefix(RELEASED)?.into(), serde_json::from_str(value).ok()?))
+    };
+    Releases(record.iter().filter_map(parse).collect())
+}
+
+/// Records the release of a volume, which each master applies in its next backup.
+pub async fn release(client: &Client, uid: &str, release: &Release) -> Result<()> {
+    let value = serde_json::to_string(release)?;
+    let change = |record: &mut Record| {
+        let Releases(all) = releases_in(record);
+        if let Some((oldest, _)) = all.iter().min_by_key(|(_, it)| it.time).filter(|_| all.len() >= RELEASES_MAX) {
+            record.remove(&format!("{RELEASED}{oldest}"));
+        }
+        record.insert(format!("{RELEASED}{uid}"), value.clone());
+        for (_, lost) in record.iter_mut().filter(|(key, _)| key.starts_with("lost.")) {
+            *lost = lost.lines().filter(|line| !line.starts_with(uid)).collect::<Vec<_>>().join("\n");
+        }
+    };
+    edit(client, change).await.map(drop).context("update the record of backups")
 }
 
 pub fn has_backup_since(record: &Record, time: Timestamp) -> bool {

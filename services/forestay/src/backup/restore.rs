@@ -35,12 +35,12 @@ use crate::{
     up,
 };
 
-/// Makes this machine the first master of a restored cluster, or restores claims. Returns the message to print.
+/// Makes this machine the first master of a restored cluster. Returns the message to print.
 ///
 /// # Errors
 /// Returns an error if this machine is a master and `--replace` is not given, or if the backup is damaged, incomplete or out of reach.
 pub async fn restore(flags: RestoreFlags) -> Result<String> {
-    if !flags.dry_run && flags.claims.is_empty() {
+    if !flags.dry_run {
         replaces_master(&flags.settings, flags.replace)?;
     }
     let own = flags.clone();
@@ -76,10 +76,7 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
     let (location, own, download) = (backup.clone(), flags.clone(), scratch.path().join("download"));
     let (folder, manifest) = blocking(move || fetch(&location, &own, download)).await?;
     let reserve = reserve(&flags)?;
-    let RestoreFlags { mut settings, dry_run, claims, overwrite, .. } = flags;
-    if !claims.is_empty() {
-        return claims::import(&ProcessContext::new(settings), &folder, &claims, overwrite).await;
-    }
+    let RestoreFlags { mut settings, dry_run, .. } = flags;
     let bytes = verify_checksum(&folder.join(STORE))?;
     reserve.check(bytes)?;
     // First into a folder of its own: what fails there has changed nothing.
@@ -89,7 +86,7 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
     let missing_files = describe_missing_files(&trial);
     if dry_run {
         let keys = start_and_read(trial).await.context("start the restored store")?;
-        let claims = manifest.claims.len();
+        let claims = manifest.copies().len();
         blocking(move || claims::verify(&folder, &manifest)).await?;
         return Ok(format!("It can be restored: {keys} keys, and the data of {claims} claims.\n{missing_files}"));
     }
@@ -127,15 +124,15 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
         "Restored as revision {revision}. Start this master as before (`forestay master` or `up`), then let the others join \
          it: `forestay token create --for master --print-join-command` says how.\n{missing_files}"
     );
-    if !manifest.claims.is_empty() {
+    if !manifest.copies().is_empty() {
         message += "Once the nodes run, `forestay restore --claims all --from` with this backup restores the data of claims.\n";
     }
     Ok(message)
 }
 
-/// A trial and the restore of claims run beside pods.
-fn reserve(RestoreFlags { settings, dry_run, claims, .. }: &RestoreFlags) -> Result<Reserve> {
-    match *dry_run || !claims.is_empty() {
+/// A trial runs beside pods.
+fn reserve(RestoreFlags { settings, dry_run, .. }: &RestoreFlags) -> Result<Reserve> {
+    match *dry_run {
         true => Reserve::configured(&settings.data_dir, settings),
         false => Reserve::minimal(&settings.data_dir, settings),
     }
@@ -145,10 +142,7 @@ fn reserve(RestoreFlags { settings, dry_run, claims, .. }: &RestoreFlags) -> Res
 fn fetch(backup: &Location, flags: &RestoreFlags, download: PathBuf) -> Result<(PathBuf, Manifest)> {
     let settings = &flags.settings;
     let needed = |manifest: &Manifest| -> Result<Vec<String>> {
-        if flags.claims.is_empty() {
-            return Ok(if flags.dry_run { manifest.all_files() } else { manifest.cluster_files() });
-        }
-        Ok(claims::chosen(manifest, &flags.claims)?.into_values().collect())
+        Ok(if flags.dry_run { manifest.all_files() } else { manifest.cluster_files() })
     };
     let folder = match backup {
         Location::Folder(folder) => {

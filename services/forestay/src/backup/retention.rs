@@ -67,37 +67,9 @@ impl Retention {
     }
 }
 
-/// For each claim that can no longer be copied, the newest backup that has it, and newer ones whose claims are unknown.
-pub fn last_copies(
-    mut names: Vec<Name>,
-    mut missing: Vec<String>,
-    claims_of: impl Fn(&Name) -> Option<Vec<String>>,
-) -> Vec<Name> {
-    names.sort_by_key(|name| Reverse(name.time));
-    names.retain(|name| {
-        let before = missing.len();
-        if before == 0 {
-            return false;
-        }
-        let Some(claims) = claims_of(name) else { return true };
-        missing.retain(|claim| !claims.contains(claim));
-        missing.len() < before
-    });
-    names
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_lost_claim_has_a_last_copy_even_if_no_backup_is_complete() {
-        let names = [1, 2, 3].map(|day| Name::parse(&format!("2027-03-0{day}T000000Z_m1_c_s{INCOMPLETE}")).unwrap());
-        let claims_of = |name: &Name| Some(if *name == names[2] { Vec::new() } else { vec!["shop/db".to_owned()] });
-        let missing = vec!["shop/db".to_owned(), "shop/never-copied".to_owned()];
-        assert_eq!(last_copies(names.to_vec(), missing.clone(), claims_of), names[1..2]);
-        assert_eq!(last_copies(names.to_vec(), missing, |_| None).len(), 3, "any of them may be the last");
-    }
 
     /// Of "DAYTHOUR SERIES", of which the first is the good one.
     fn surplus(newest: usize, days: usize, backups: &[&str]) -> Vec<String> {

@@ -4,7 +4,8 @@
 
 use std::{
     io::{self, Read, Write},
-    time::Duration,
+    sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -33,6 +34,13 @@ use super::flags::S3Flags;
 
 /// Objects go up and down in parts of this size, one at a time. No answer may be larger.
 const PART_BYTES: usize = 8 << 20;
+/// The first part of a download, which is usually enough for the manifest.
+const FIRST_PART_BYTES: usize = 128 << 10;
+/// All requests through one [`Bucket`] may take this long, plus the time for their data at [`BYTES_PER_SECOND_MIN`].
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(1800);
+const BYTES_PER_SECOND_MIN: u64 = PART_BYTES as u64 / REQUEST_TIMEOUT.as_secs();
+/// Of all keys in a listing.
+const LISTING_BYTES_MAX: usize = 32 << 20;
 /// S3 takes 10,000. Objects that would need more get larger parts.
 const PARTS_MAX: u64 = 9_000;
 /// Of a listing, with 1,000 objects each.
@@ -47,6 +55,8 @@ pub struct Bucket {
     urls: rusty_s3::Bucket,
     credentials: Credentials,
     tls: Option<TlsConnector>,
+    opened: Instant,
+    transferred_bytes: AtomicU64,
 }
 
 impl Bucket {
@@ -55,7 +65,13 @@ impl Bucket {
         let urls = flags.bucket(name)?;
         let tls = (urls.base_url().scheme() == "https").then(|| flags.tls()).transpose()?;
         ensure!(tls.is_some() || flags.s3_ca_file.is_none(), "--s3-ca-file needs an --s3-endpoint with https");
-        Ok(Self { urls, credentials: flags.credentials()?, tls })
+        Ok(Self {
+            urls,
+            credentials: flags.credentials()?,
+            tls,
+            opened: Instant::now(),
+            transferred_bytes: AtomicU64::new(0),
+        })
     }
 
     /// The objects directly below a prefix: the rest of their keys, and their sizes.
@@ -67,12 +83,16 @@ impl Bucket {
         if !prefix.is_empty() {
             action.with_prefix(prefix);
         }
-        let mut objects = Vec::new();
+        let mut objects: Vec<(String, u64)> = Vec::new();
         for _ in 0..PAGES_MAX {
             let answer = self.send(&signed(&action, Bytes::new())?)?;
             let page = listing(answer.body()).with_context(|| format!("read the listing from {}", self.server()))?;
             objects
                 .extend(page.contents.iter().filter_map(|it| Some((it.key.strip_prefix(prefix)?.to_owned(), it.size))));
+            if objects.iter().map(|(key, _)| key.len() + size_of::<(String, u64)>()).sum::<usize>() > LISTING_BYTES_MAX
+            {
+                break;
+            }
             match page.next_continuation_token {
                 Some(token) => action.with_continuation_token(token),
                 None => return Ok(objects),
@@ -112,6 +132,13 @@ impl Bucket {
     }
 
     fn send(&self, request: &Request<Bytes>) -> Result<Response<Bytes>> {
+        let bytes = self.transferred_bytes.fetch_add(request.body().len() as u64, Ordering::Relaxed);
+        let time_max = TOTAL_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
+        ensure!(
+            self.opened.elapsed() < time_max,
+            "S3 at {} is too slow: check the server and the network",
+            self.server()
+        );
         let attempt = || -> Result<Response<Bytes>> {
             Handle::current().block_on(timeout(REQUEST_TIMEOUT, self.connect_and_send(request.clone())))?
         };
@@ -252,7 +279,8 @@ struct Download<'a> {
 impl Download<'_> {
     fn fetch_part(&mut self) -> Result<()> {
         let mut request = signed(&self.bucket.urls.get_object(Some(&self.bucket.credentials), self.key), Bytes::new())?;
-        let range = format!("bytes={}-{}", self.position, self.position + PART_BYTES as u64 - 1);
+        let part_bytes = if self.position == 0 { FIRST_PART_BYTES } else { PART_BYTES };
+        let range = format!("bytes={}-{}", self.position, self.position + part_bytes as u64 - 1);
         request.headers_mut().insert(RANGE, range.parse()?);
         let (head, part) = self.bucket.send(&request)?.into_parts();
         self.position += part.len() as u64;
@@ -271,6 +299,7 @@ impl Read for Download<'_> {
         }
         let bytes = self.part.split_to(buffer.len().min(self.part.len()));
         buffer[..bytes.len()].copy_from_slice(&bytes);
+        self.bucket.transferred_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Ok(bytes.len())
     }
 }

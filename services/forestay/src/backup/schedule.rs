@@ -12,13 +12,15 @@ use proto::k8s::core::v1::ConfigMap;
 use tracing::{error, warn};
 
 use super::{
-    blocking, changes, claims,
+    blocking, changes,
+    inventory::Inventory,
     manifest::Manifest,
     origin,
     remote::Remote,
     report::{self, Outcome},
     retention::Name,
     series::Series,
+    series_claims,
 };
 use crate::{certificates::Holder, role::ProcessContext};
 
@@ -133,17 +135,23 @@ impl Run {
         // Before the snapshot: a write between the two causes one backup too many, not one too few.
         let fingerprint = changes::fingerprint(context, store).await?;
         // The store does not show changes of their data.
-        let has_claims = flags.backup_claims && !claims::volumes(context).await?.is_empty();
+        let client = context.client_as(&Holder::Admin)?;
+        let has_claims =
+            flags.backup_claims && !Inventory::read(&client).await.is_ok_and(|found| found.claims.is_empty());
         let age = |last: &Manifest| Duration::try_from(Timestamp::now().duration_since(last.time)).unwrap_or_default();
-        let manifest = match last.filter(|last| last.missing_claims.is_empty()) {
+        let mut claims_added = Ok(());
+        let manifest = match last.filter(|last| last.check_complete().is_ok()) {
             Some(last) if age(&last) < age_min => {
                 self.waited = age(&last);
                 last
             }
-            Some(last) if last.fingerprint == fingerprint && !has_claims => last,
+            Some(last) if last.fingerprint == fingerprint && !has_claims && last.last_copies.is_empty() => last,
             _ => {
-                let made = series.add(context, fingerprint).await?;
+                let mut made = series.add(context, fingerprint, has_claims).await?;
                 self.is_new = true;
+                if made.claims_pending {
+                    claims_added = series_claims::add(context, &series, made.clone()).await.map(|whole| made = whole);
+                }
                 made
             }
         };
@@ -161,7 +169,7 @@ impl Run {
         })
         .await?;
         self.in_s3 = in_s3;
-        ended
+        claims_added.context("the store was backed up, but its claims were not").and(ended)
     }
 }
 

@@ -1,6 +1,8 @@
 //! The scheduled backups of one data directory, in a folder that others may share.
 
 use std::{
+    cmp::Reverse,
+    collections::BTreeSet,
     env, fs, io,
     path::{Path, PathBuf},
     process::Stdio,
@@ -14,11 +16,13 @@ use tokio::{process::Command, time::timeout};
 use tracing::{info, warn};
 
 use super::{
-    STORE, blocking, claims, cluster_id, copy_time, download, files,
+    STORE, blocking, cluster_id, copy_time, download, files,
     manifest::Manifest,
-    retention::{Name, Retention, last_copies},
+    pruning,
+    retention::{Name, Retention},
     sandbox,
     scratch::Scratch,
+    shared_directory, snapshot_error,
     space::Reserve,
     sync, write_files,
 };
@@ -74,10 +78,50 @@ impl Series {
             entries => entries.with_context(|| format!("read --backup-dir {}", self.folder.display()))?,
         };
         let names = entries.flatten().filter_map(|entry| Name::parse(entry.file_name().to_str()?));
-        Ok(names.filter(|name| name.series == self.id).collect())
+        Ok(names.filter(|name| name.series == self.id && !shared_directory::is_foreign(&self.path(name))).collect())
     }
 
-    fn scratch(&self) -> Result<Scratch> {
+    fn manifest(&self, name: &Name) -> Option<Manifest> {
+        Manifest::read(&self.path(name)).ok().flatten()
+    }
+
+    /// The backups whose claims are not pending, newest first. Those from a clock that was ahead come last. Blocks.
+    pub fn finished(&self) -> Result<Vec<Manifest>> {
+        let mut finished = Vec::new();
+        for name in self.names()? {
+            let Some(manifest) = self.manifest(&name).filter(|manifest| !manifest.claims_pending) else { continue };
+            let complete = Name { is_complete: true, ..name.clone() };
+            if !name.is_complete && manifest.has_name(&complete) {
+                // A crash came between completing the manifest and renaming the directory.
+                fs::rename(self.path(&name), self.path(&complete)).with_context(|| format!("rename {name}"))?;
+            } else if !manifest.has_name(&name) {
+                continue;
+            }
+            finished.push(manifest);
+        }
+        let now = Timestamp::now();
+        finished.sort_by_key(|manifest| (manifest.time.duration_since(now) >= AHEAD_MAX, Reverse(manifest.time)));
+        Ok(finished)
+    }
+
+    /// The gaps of a new backup, and whether the previous one has copies of volumes. Blocks.
+    pub fn inheritance(&self, time: Timestamp) -> Result<(BTreeSet<Timestamp>, bool)> {
+        // If the directory was lost, S3 may still have earlier backups.
+        let Some(previous) = self.finished()?.into_iter().next() else {
+            return Ok(([time - SignedDuration::from_secs(1)].into(), false));
+        };
+        let has_copies = !previous.copies().is_empty() || !previous.has_inherited();
+        let unreadable =
+            self.names()?.into_iter().filter(|name| name.time > previous.time && self.manifest(name).is_none());
+        Ok((unreadable.map(|name| name.time).chain(previous.gaps.iter().copied()).collect(), has_copies))
+    }
+
+    pub fn reserve_for_claims(&self, settings: &Settings, backup: &Path) -> Result<Reserve> {
+        let snapshots = fs::metadata(backup.join(STORE))?.len().saturating_mul(SNAPSHOTS_RESERVED);
+        Ok(Reserve::configured(&self.folder, settings)?.raised_by(snapshots).raised_by(TRIAL_BYTES))
+    }
+
+    pub fn scratch(&self) -> Result<Scratch> {
         Scratch::create(&self.folder.join(format!(".unfinished-{}", self.id)))
     }
 
@@ -99,25 +143,14 @@ impl Series {
         Ok(manifest)
     }
 
-    /// Which of these backups, here or in S3, to delete now that `good` is verified. `fetch` reads a manifest that the folder
-    /// lacks. Blocks.
-    pub fn surplus(
-        &self,
-        mut names: Vec<Name>,
-        good: &Manifest,
-        fetch: impl Fn(&Name) -> Option<Manifest>,
-    ) -> Vec<Name> {
-        names.retain(|name| name.series == self.id && name.cluster == good.cluster);
-        let last = last_copies(names.clone(), good.missing_claims.keys().cloned().collect(), |name| {
-            let manifest = Manifest::read(&self.path(name)).ok().flatten().or_else(|| fetch(name))?;
-            Some(manifest.claims.into_keys().collect())
-        });
-        self.retention.surplus(names, &self.name(good)).into_iter().filter(|name| !last.contains(name)).collect()
+    /// Which of these backups, here or in S3, to delete now that `good` is verified. `read` reads a manifest from there.
+    pub fn surplus(&self, names: Vec<Name>, good: &Manifest, read: impl Fn(&Name) -> Option<Manifest>) -> Vec<Name> {
+        pruning::surplus(self.retention, names, (&self.name(good), good), read)
     }
 
     /// Blocks.
     pub fn prune(&self, good: &Manifest) -> Result<()> {
-        for old in self.surplus(self.names()?, good, |_| None) {
+        for old in self.surplus(self.names()?, good, |name| self.manifest(name)) {
             // Moved first, so that a crash leaves no half backup.
             let (scratch, path) = (self.scratch()?, self.path(&old));
             fs::rename(&path, scratch.path().join("old")).with_context(|| format!("delete {}", path.display()))?;
@@ -125,8 +158,8 @@ impl Series {
         Ok(())
     }
 
-    /// Makes a backup. It gets its name once a trial restore has succeeded.
-    pub async fn add(&self, context: &ProcessContext, fingerprint: String) -> Result<Manifest> {
+    /// Backs up the store, and publishes the backup once a trial restore has succeeded. Its claims may be pending.
+    pub async fn add(&self, context: &ProcessContext, fingerprint: String, has_claims: bool) -> Result<Manifest> {
         let (settings, own) = (&context.settings, self.clone());
         let scratch = blocking(move || own.scratch()).await?;
         let unfinished = scratch.path().join("backup");
@@ -137,20 +170,26 @@ impl Series {
         let (master, cluster) = (settings.node_name(), cluster_id(context).await?);
         let (before, snapshot) = (files(context)?, unfinished.join(STORE));
         let revision = download(context, &fs::File::create_new(&snapshot)?, &reserve).await;
-        let revision = revision.context("copy the store")?;
-        let mut manifest =
-            Manifest { time: copy_time(), master, cluster, revision, fingerprint, ..Manifest::default() };
+        let revision = revision.map_err(|error| snapshot_error(settings, error))?;
+        let mut manifest = Manifest {
+            time: copy_time(),
+            master,
+            cluster,
+            revision,
+            fingerprint,
+            series: self.id.clone(),
+            ..Manifest::default()
+        };
         let (own, to) = (context.clone(), unfinished.clone());
         blocking(move || write_files(&own, &to, &before)).await?;
         let snapshot_bytes = fs::metadata(snapshot)?.len();
         reserve.check(snapshot_bytes + TRIAL_BYTES)?;
         try_restore(&unfinished, &scratch.path().join("trial")).await.context("the trial restore failed")?;
-        if settings.backups.backup_claims {
-            let reserve = reserve.raised_by(SNAPSHOTS_RESERVED * snapshot_bytes + TRIAL_BYTES);
-            claims::export(context, &unfinished, &reserve, claims::Share::Fair, &mut manifest).await?;
-        }
-        let folder = self.path(&self.name(&manifest));
+        let own = self.clone();
         blocking(move || {
+            let (gaps, has_copies) = own.inheritance(manifest.time)?;
+            (manifest.gaps, manifest.claims_pending) = (gaps, has_claims || has_copies);
+            let folder = own.path(&own.name(&manifest));
             let manifest = manifest.write(&unfinished)?;
             manifest.verify(&unfinished, &manifest.all_files())?;
             fs::rename(&unfinished, &folder).with_context(|| format!("create {}", folder.display()))?;

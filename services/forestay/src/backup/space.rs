@@ -15,6 +15,20 @@ use crate::settings::Settings;
 /// Twice the space below which the store refuses writes.
 const STORE_BYTES_MIN: u64 = 256 << 20;
 
+/// The advice for a failed snapshot, if the store's own disk is nearly full.
+pub fn full_store_advice(store: &Path) -> Option<String> {
+    let disk = statvfs(store).ok()?;
+    let free = disk.blocks_available().saturating_mul(disk.fragment_size());
+    (free < STORE_BYTES_MIN / 2).then(|| {
+        format!(
+            "the disk of {} has only {} MiB free, and a backup needs space there even if it goes to another disk. Free {} MiB and try again. Do not stop a running master: it cannot start on a full disk",
+            store.display(),
+            free >> 20,
+            STORE_BYTES_MIN >> 20
+        )
+    })
+}
+
 /// What must stay free on the disk of a folder.
 pub struct Reserve {
     folder: PathBuf,

@@ -24,7 +24,7 @@ const AS_PATH: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
 /// A regular file, held by an `O_PATH` descriptor so that it cannot be swapped after the check.
 ///
 /// Constructors fail with `InvalidInput` for every other file type. Access fails with `WouldBlock` while the file has a lease.
-pub(crate) struct UntrustedFile(OwnedFd);
+pub struct UntrustedFile(OwnedFd);
 
 impl UntrustedFile {
     /// A file in a trusted directory. It must not be a symbolic link.

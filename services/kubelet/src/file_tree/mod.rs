@@ -22,7 +22,8 @@ use rustix::{
     io::Errno,
 };
 
-pub(crate) use file::{UntrustedFile, open_beneath, read_config};
+pub use file::UntrustedFile;
+pub(crate) use file::{open_beneath, read_config};
 pub(crate) use walk::{Found, MEMORY_BYTES_MAX, walk};
 
 /// A folder that is not empty after so many walks is being filled by somebody.

@@ -106,8 +106,12 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         "keys" => vec![names("data-dir bind-address api-port")],
         "rotate-authorities" => vec![names(AUTHORITY_FLAGS)],
         "token" => vec![client, names("advertise-address")],
-        "backup" => vec![client, names("backup-claims backup-free-percent"), flags_of(S3Flags::augment_args)],
-        "backups" => vec![names("data-dir backup-dir s3-endpoint s3-region s3-credentials-file s3-ca-file")],
+        "backup" => vec![
+            client,
+            names("backup-claims backup-claims-timeout backup-free-percent"),
+            flags_of(S3Flags::augment_args),
+        ],
+        "backups" => vec![client, names("backup-dir"), flags_of(S3Flags::augment_args)],
         "restore" => vec![
             machine,
             client,

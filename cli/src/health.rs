@@ -99,6 +99,7 @@ pub struct Cluster {
     pub last_backup: Option<Timestamp>,
     /// By master: "ok", or why its last scheduled backup failed.
     pub backup_schedules: BTreeMap<String, String>,
+    pub saved_volumes: backups::SavedVolumes,
     /// Between the nodes, if they were tried.
     pub paths: Vec<NodePath>,
     /// The URL of each master that answered.
@@ -137,6 +138,7 @@ impl Cluster {
                 servers.extend(endpoints.iter().flat_map(addresses));
                 cluster.nodes = nodes;
                 cluster.backup_schedules = backup.as_ref().map(backups::schedules).unwrap_or_default();
+                cluster.saved_volumes = backup.as_ref().map(backups::SavedVolumes::of).unwrap_or_default();
                 cluster.last_backup = backup.and_then(|note| note.data.get("finished")?.parse().ok());
             }
             Ok(Err(error)) => {

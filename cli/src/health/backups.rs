@@ -1,13 +1,52 @@
-//! Whether there is a recent backup, and whether scheduled ones fail.
+//! Whether there is a recent backup, whether scheduled ones fail, and which volumes are in no backup or only in one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
-use proto::k8s::core::v1::ConfigMap;
+use objects::{meta::has_finalizer, volume::local};
+use proto::{
+    Kind,
+    k8s::core::v1::{ConfigMap, PersistentVolume},
+};
 
 use super::{Cluster, Problem, warning};
 
 const BACKUP_AGE_MAX: SignedDuration = SignedDuration::from_hours(7 * 24);
+const NAMES_MAX: usize = 5;
+/// The length of the uid prefixes in the record.
+const UID_PREFIX_CHARS: usize = 8;
+
+/// What the record of backups says about volumes.
+#[derive(Clone, Debug, Default)]
+pub struct SavedVolumes {
+    uid_prefixes: BTreeSet<String>,
+    /// By uid.
+    lost: BTreeMap<String, LostVolume>,
+}
+
+#[derive(Clone, Debug)]
+struct LostVolume {
+    master: String,
+    claim: String,
+    copied: String,
+}
+
+impl SavedVolumes {
+    pub fn of(record: &ConfigMap) -> Self {
+        let mut saved = Self::default();
+        for (key, value) in &record.data {
+            match key.split_once('.').unwrap_or((key, "")) {
+                ("volumes", _) => saved.uid_prefixes.extend(value.split(' ').map(str::to_owned)),
+                ("lost", master) => saved.lost.extend(value.lines().filter_map(|line| {
+                    let [uid, claim, copied] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+                    Some((uid.into(), LostVolume { master: master.into(), claim: claim.into(), copied: copied.into() }))
+                })),
+                _ => {}
+            }
+        }
+        saved
+    }
+}
 
 /// What each master has noted of its schedule in the record of backups.
 pub fn schedules(record: &ConfigMap) -> BTreeMap<String, String> {
@@ -44,6 +83,47 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         }
         Some(_) => {}
     }
+    problems.extend(check_volumes(cluster, now));
+    problems
+}
+
+fn check_volumes(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
+    let (saved, found) = (&cluster.saved_volumes, &cluster.examined.volumes);
+    let claim_uids: BTreeSet<_> = found.claims.iter().map(|claim| &claim.meta().uid).collect();
+    let with_claim = |volume: &PersistentVolume| {
+        let claim = volume.spec.as_ref()?.claim_ref.as_ref().filter(|claim| claim_uids.contains(&claim.uid))?;
+        let has_files = has_finalizer(volume.meta(), local::FOLDER);
+        has_files.then(|| (volume.meta().uid.clone(), format!("{}/{}", claim.namespace, claim.name)))
+    };
+    let bound: BTreeMap<_, _> = found.volumes.iter().filter_map(with_claim).collect();
+    let is_saved = |uid: &str| saved.uid_prefixes.contains(uid.get(..UID_PREFIX_CHARS).unwrap_or(uid));
+    let unsaved: BTreeSet<_> =
+        bound.iter().filter(|(uid, _)| !is_saved(uid)).map(|(_, claim)| claim.as_str()).collect();
+    let mut problems = Vec::new();
+    if !unsaved.is_empty() {
+        let mut names = unsaved.iter().copied().take(NAMES_MAX).collect::<Vec<_>>().join(", ");
+        if unsaved.len() > NAMES_MAX {
+            names += &format!(" and {} more claims", unsaved.len() - NAMES_MAX);
+        }
+        let master = cluster.answering().next().map_or("a master", |master| &master.name);
+        problems.push(warning(
+            format!("the files of {names} are in no backup"),
+            format!(
+                "on {master}: `forestay backup --backup-claims --to /var/lib/forestay-backup-{}`; for scheduled backups, start a master with --backup-claims",
+                now.strftime("%Y%m%d-%H%M%S")
+            ),
+        ));
+    }
+    // A lost volume that still has its claim is reported by the check of volumes.
+    let replaced = saved.lost.iter().filter(|(uid, _)| cluster.examined.is_done && !bound.contains_key(*uid));
+    problems.extend(replaced.map(|(uid, LostVolume { master, claim, copied })| {
+        warning(
+            format!("backups keep the last copy of a lost volume of {claim}, from {copied}"),
+            format!(
+                "on {master}: `forestay restore --to-time now --claims {claim} --volume {uid}`; or, to delete its files for good, `forestay backups --give-up-volume {uid}`"
+            ),
+        )
+    }));
     problems
 }
 

@@ -1,10 +1,8 @@
 //! The gRPC service `forestay.cluster.v1.Configuration` of one master.
 
-use std::sync::Arc;
-
-use apiserver::{api::RequestContext, auth::revocation::NODE_USER};
+use apiserver::auth::revocation::NODE_USER;
 use futures::{StreamExt, stream::BoxStream};
-use process_runtime::grpc::{ConnectInfo, SYSTEM_MASTERS};
+use process_runtime::grpc::ConnectInfo;
 use proto::forestay::cluster::v1::{
     self as wire,
     configuration_server::{Configuration, ConfigurationServer},
@@ -14,6 +12,7 @@ use tracing::info;
 
 use super::{CHANGED, Changed, MASTER_REPORTS, Machine, NODE_REPORTS, RESTARTING, Report, values};
 use crate::{
+    callers::administrator,
     manifests,
     role::ProcessContext,
     settings::Settings,
@@ -43,14 +42,6 @@ impl ConfigurationService {
         let running = self.0.current.borrow().clone();
         values::applied(&running, &changed.values).map_err(invalid)
     }
-}
-
-/// Returns the user's name. No role gives this right: who sets the authentication can become anybody.
-fn administrator<T>(request: &Request<T>) -> Result<String, Status> {
-    let user = request.extensions().get::<Arc<RequestContext>>();
-    let user = user.filter(|user| user.groups.iter().any(|group| group == SYSTEM_MASTERS));
-    let refusal = || Status::permission_denied(format!("only the group {SYSTEM_MASTERS} may do this"));
-    user.map(|user| user.user.clone()).ok_or_else(refusal)
 }
 
 /// Returns the name of the node whose certificate the connection has.

@@ -10,18 +10,14 @@ use std::{
 };
 
 use api_client::{Client, Selection};
-use apiserver::{api::RequestContext, auth::revocation::NODE_USER};
+use apiserver::auth::revocation::NODE_USER;
 use futures::{
     StreamExt, TryStreamExt,
     future::BoxFuture,
     stream::{self, BoxStream},
 };
 use jiff::Timestamp;
-use process_runtime::{
-    grpc::{ConnectInfo, SYSTEM_MASTERS},
-    shutdown::Shutdown,
-    tls,
-};
+use process_runtime::{shutdown::Shutdown, tls};
 use proto::{
     Kind,
     forestay::cluster::v1::{
@@ -44,6 +40,7 @@ use super::{
     relay, transfer,
 };
 use crate::{
+    callers::{administrator, certified},
     certificates::{Holder, NODES},
     role::ProcessContext,
 };
@@ -166,22 +163,6 @@ impl UpgradesService {
         };
         Ok(Response::new(stream.take_until(ended).boxed()))
     }
-}
-
-/// The user, if that is the one of the connection's certificate, and both are in `group`.
-fn certified<T>(request: &Request<T>, group: &str) -> Option<String> {
-    let peer = request.extensions().get::<ConnectInfo>()?.peer.as_ref()?;
-    let user = request.extensions().get::<Arc<RequestContext>>()?;
-    let is_in = |groups: &[String]| groups.iter().any(|name| name == group);
-    (peer.common_name == user.user && is_in(&peer.organizations) && is_in(&user.groups)).then(|| user.user.clone())
-}
-
-fn administrator<T>(request: &Request<T>) -> Result<String, Status> {
-    certified(request, SYSTEM_MASTERS).ok_or_else(|| {
-        Status::permission_denied(format!(
-            "upgrades need a client certificate of the group {SYSTEM_MASTERS}, as in admin.kubeconfig"
-        ))
-    })
 }
 
 fn require_machine<T>(request: &Request<T>, machine: &str) -> Result<(), Status> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use apiserver::storage::{Store as _, keys};
+use apiserver::storage::{Store, keys};
 use futures::{StreamExt, stream::BoxStream};
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchResponse,
@@ -37,22 +37,12 @@ impl Records {
 
     /// A record, and the revision of its last change.
     pub async fn get<T: DeserializeOwned + Default>(&self, key: &str) -> Result<(T, i64), Status> {
-        let request = RangeRequest { key: format!("{ROOT}{key}").into(), ..RangeRequest::default() };
-        match self.0.range(request).await?.kvs.pop() {
-            Some(pair) => Ok((decode(key, &pair.value)?, pair.mod_revision)),
-            None => Ok((T::default(), 0)),
-        }
+        get(&InProcessStore(self.0.clone()), key).await
     }
 
     /// The records below a prefix, by the rest of their keys.
     pub async fn list<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<String, T>, Status> {
-        let key = format!("{ROOT}{prefix}");
-        let (range_end, length) = (keys::prefix_end(key.as_bytes()), key.len());
-        let mut records = BTreeMap::new();
-        for pair in self.0.range(RangeRequest { key: key.into(), range_end, ..RangeRequest::default() }).await?.kvs {
-            records.insert(String::from_utf8_lossy(&pair.key[length..]).into_owned(), decode(prefix, &pair.value)?);
-        }
-        Ok(records)
+        list(&InProcessStore(self.0.clone()), prefix).await
     }
 
     /// Writes a record unless it has changed since `revision`. Returns whether it was written.
@@ -60,22 +50,7 @@ impl Records {
     where
         T: Serialize + Default + PartialEq,
     {
-        let is_unchanged = Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Mod.into(),
-            key: format!("{ROOT}{key}").into(),
-            target_union: Some(TargetUnion::ModRevision(revision)),
-            ..Compare::default()
-        };
-        let key = is_unchanged.key.clone();
-        let change = if *record == T::default() {
-            Request::RequestDeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() })
-        } else {
-            let value = serde_json::to_vec(record).map_err(|error| Status::internal(error.to_string()))?.into();
-            Request::RequestPut(PutRequest { key, value, ..PutRequest::default() })
-        };
-        let success = vec![RequestOp { request: Some(change) }];
-        Ok(self.0.txn(TxnRequest { compare: vec![is_unchanged], success, failure: Vec::new() }).await?.succeeded)
+        replace(&InProcessStore(self.0.clone()), key, revision, record).await
     }
 
     /// Writes a record if the stored one differs.
@@ -109,6 +84,49 @@ impl Changes {
         let response = self.0.next().await.transpose()?.filter(|response| !response.canceled);
         response.map(drop).ok_or_else(|| Status::unavailable("the store has ended the watch"))
     }
+}
+
+/// Like [`Records::get`], for any store.
+pub async fn get<T: DeserializeOwned + Default>(store: &dyn Store, key: &str) -> Result<(T, i64), Status> {
+    let request = RangeRequest { key: format!("{ROOT}{key}").into(), ..RangeRequest::default() };
+    match store.range(request).await?.kvs.pop() {
+        Some(pair) => Ok((decode(key, &pair.value)?, pair.mod_revision)),
+        None => Ok((T::default(), 0)),
+    }
+}
+
+/// Like [`Records::list`], for any store.
+pub async fn list<T: DeserializeOwned>(store: &dyn Store, prefix: &str) -> Result<BTreeMap<String, T>, Status> {
+    let key = format!("{ROOT}{prefix}");
+    let (range_end, length) = (keys::prefix_end(key.as_bytes()), key.len());
+    let mut records = BTreeMap::new();
+    for pair in store.range(RangeRequest { key: key.into(), range_end, ..RangeRequest::default() }).await?.kvs {
+        records.insert(String::from_utf8_lossy(&pair.key[length..]).into_owned(), decode(prefix, &pair.value)?);
+    }
+    Ok(records)
+}
+
+/// Like [`Records::replace`], for any store.
+pub async fn replace<T>(store: &dyn Store, key: &str, revision: i64, record: &T) -> Result<bool, Status>
+where
+    T: Serialize + Default + PartialEq,
+{
+    let is_unchanged = Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key: format!("{ROOT}{key}").into(),
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..Compare::default()
+    };
+    let key = is_unchanged.key.clone();
+    let change = if *record == T::default() {
+        Request::RequestDeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() })
+    } else {
+        let value = serde_json::to_vec(record).map_err(|error| Status::internal(error.to_string()))?.into();
+        Request::RequestPut(PutRequest { key, value, ..PutRequest::default() })
+    };
+    let success = vec![RequestOp { request: Some(change) }];
+    Ok(store.txn(TxnRequest { compare: vec![is_unchanged], success, failure: Vec::new() }).await?.succeeded)
 }
 
 fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, Status> {

@@ -5,26 +5,32 @@ use std::{convert::Infallible, time::Duration};
 use anyhow::{Context, Result, anyhow, ensure};
 use api_client::Error;
 use jiff::Timestamp;
-use process_runtime::tls::{Identity, fingerprints};
+use process_runtime::{
+    ports_and_paths::API,
+    tls::{self, Identity, fingerprints},
+};
 use proto::{forestay::cluster::v1::cluster_client::ClusterClient, k8s::core::v1::Node};
 use tonic::{Code, Request, Status, metadata::MetadataValue};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::{
-    WITHOUT_KUBELET,
-    request::{JOIN_TIMEOUT, request_certificates, request_of, status_text, token_message},
+    WITHOUT_KUBELET, rejoin,
+    request::{IfNodeIsReady, JOIN_TIMEOUT, master_url, request_certificates, request_of, status_text, token_message},
     token::Token,
 };
 use crate::{
     certificate_rotation,
     certificates::{Holder, NODES},
     command_flags::JoinFlags,
+    restart,
     role::ProcessContext,
+    server_chain::ServerChain,
     settings::RuntimeChoice,
 };
 
 /// Between two attempts to reach a master after the start.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const CA_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Renews the certificates of this node whenever they need it.
 pub async fn keep_certificates(context: &ProcessContext, joining: &JoinFlags) -> Infallible {
@@ -45,7 +51,13 @@ async fn keep_for_present_address(context: &ProcessContext, joining: &JoinFlags)
         let groups = own.certificate().ok().and_then(|own| own.subject()).unwrap_or_default().organizations;
         own.is_valid_for(&address) && (!has_kubelet(context) || groups.iter().any(|group| group == NODES))
     };
-    let is_refused = is_refused(context, &holder).await;
+    let is_refused = tokio::select! {
+        is_refused = is_refused(context, &holder) => is_refused,
+        never = watch_for_other_ca(context, target) => match never {},
+    };
+    if let Some(Err(error)) = target.map(|(_, token)| rejoin::mark_used(&context.settings, token)) {
+        warn!(error = format!("{error:#}"), "cannot record the join token as used");
+    }
     // Masters of version 0.2 put `localhost` into it, and do not bind the proxy's certificate to the node. A machine with the
     // CA key has issued its own.
     let is_of_0_2 = |own: &Identity| own.is_valid_for("localhost") && certificates.cluster_key().is_err();
@@ -77,6 +89,40 @@ async fn is_refused(context: &ProcessContext, holder: &Holder) -> bool {
     }
 }
 
+/// Runs while no master answers. A master that does not trust the node's CA fails the TLS handshake, which looks like an outage.
+async fn watch_for_other_ca(context: &ProcessContext, target: Option<(&str, &Token)>) -> Infallible {
+    let mut is_logged = false;
+    loop {
+        tokio::time::sleep(CA_CHECK_INTERVAL).await;
+        if let Some((address, token)) = target
+            && rejoin::is_needed(&context.settings, &master_url(address, API.default), token).await
+        {
+            restart::request("the masters use another CA, so the node joins again with its token");
+        } else if !is_logged && let Some(master) = master_with_other_ca(context, target).await {
+            error!(
+                master,
+                "the master does not trust the CA of this node's certificate: run `forestay token create --print-join-command` on a master, and restart this node with the printed command"
+            );
+            is_logged = true;
+        }
+    }
+}
+
+async fn master_with_other_ca(context: &ProcessContext, target: Option<(&str, &Token)>) -> Option<String> {
+    let own = context.certificates().identity(&Holder::Node(context.settings.node_name())).ok()?;
+    let known = context.servers.as_ref()?.all();
+    let mut urls: Vec<String> =
+        known.iter().map(|(host, port)| format!("https://{}", tls::authority(host, *port))).collect();
+    // The old masters may have removed the restored one from the node's list.
+    urls.extend(target.map(|(address, _)| master_url(address, API.default)));
+    for url in urls {
+        if ServerChain::fetch(&url).await.is_some_and(|master| !master.trusts(&own.cert_pem)) {
+            return Some(url);
+        }
+    }
+    None
+}
+
 /// The token is used only here, at the start and at a new address: a node that is deleted while it runs stays away.
 async fn renew_or_join(context: &ProcessContext, target: Option<(&str, &Token)>) -> Result<()> {
     let Err(refusal) = ask(context, None).await? else {
@@ -86,7 +132,7 @@ async fn renew_or_join(context: &ProcessContext, target: Option<(&str, &Token)>)
     match (refusal.code(), target) {
         // The present certificate would be refused before the token is looked at.
         (Code::Unauthenticated, Some((address, token))) => {
-            let joined = request_certificates(&context.settings, address, token).await;
+            let joined = request_certificates(&context.settings, address, token, IfNodeIsReady::Fail).await;
             let (issued, keys) = joined.with_context(|| status_text(&refusal))?;
             let certificates = [issued.kubelet_certificate, issued.proxy_certificate];
             keys.save(&context.certificates(), &context.settings.node_name(), certificates)?;

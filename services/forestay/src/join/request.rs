@@ -15,7 +15,7 @@ use raft_store::state_machine::EtcdError;
 use tonic::{Code, Status, transport::Channel};
 use tracing::info;
 
-use super::{MASTER, token::Token};
+use super::{MASTER, rejoin, token::Token};
 use crate::{
     certificates::{Certificates, Holder},
     command_flags::JoinFlags,
@@ -28,7 +28,15 @@ pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// Delay between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
-/// Joins the cluster as a node. Does nothing if this machine has joined already.
+/// What to do when a master rejects a join because a ready Node has the name.
+#[derive(Clone, Copy)]
+pub(super) enum IfNodeIsReady {
+    Fail,
+    /// The Node is probably this machine's own, which stays ready for a grace period after its last heartbeat.
+    Wait,
+}
+
+/// Joins the cluster as a node. Does nothing if this machine has joined already and its CA is still trusted.
 ///
 /// # Errors
 /// Where no master answers, or it rejects the request; says what to do.
@@ -36,12 +44,15 @@ pub async fn as_node(settings: &mut Settings, flags: &JoinFlags) -> Result<()> {
     let certificates = Certificates::of(&settings.directories());
     let holder = Holder::Node(settings.node_name());
     if let Some((address, token)) = flags.target()?
-        && !has_joined(&certificates, &holder, token)?
+        && (rejoin::is_needed(settings, &master_url(address, API.default), token).await
+            || !has_joined(&certificates, &holder, token)?)
     {
-        let (answer, keys) = request_certificates(settings, address, token).await?;
+        let if_ready = if certificates.identity(&holder).is_ok() { IfNodeIsReady::Wait } else { IfNodeIsReady::Fail };
+        let (answer, keys) = request_certificates(settings, address, token, if_ready).await?;
         let terms = verified_terms(answer.terms, token)?;
         save_terms(settings, &terms)?;
         keys.save(&certificates, &settings.node_name(), [answer.kubelet_certificate, answer.proxy_certificate])?;
+        rejoin::mark_used(settings, token)?;
         info!(node = settings.node_name(), masters = ?terms.masters, "joined the cluster");
     } else if certificates.identity(&holder).is_ok() {
         super::ignored::on_node(flags);
@@ -54,11 +65,19 @@ pub(super) async fn request_certificates(
     settings: &Settings,
     address: &str,
     token: &Token,
+    if_ready: IfNodeIsReady,
 ) -> Result<(JoinNodeResponse, NodeKeys)> {
     let (request, keys) = request_of(settings, Some(token_message(token)))?;
     let ask = |mut client: ClusterClient<Channel>| {
         let request = request.clone();
-        async move { client.join_node(request).await }
+        async move {
+            client.join_node(request).await.map_err(|status| match (status.code(), if_ready) {
+                (Code::AlreadyExists, IfNodeIsReady::Wait) => {
+                    Status::unavailable("waiting for the Node of this name to become NotReady")
+                }
+                _ => status,
+            })
+        }
     };
     Ok((call_master(address, token, ask).await?, keys))
 }
@@ -105,7 +124,7 @@ fn has_joined(certificates: &Certificates, holder: &Holder, token: &Token) -> Re
     }
     ensure!(
         certificates.has_trusted(&token.authority)?,
-        "this machine belongs to another cluster than the token: `forestay reset` takes it out of that one; if it has only missed a rotation of the authorities, delete pki/ca.crt in its data directory instead"
+        "this machine belongs to another cluster than the token: `forestay reset` takes it out of that one; if it is the same cluster after a CA rotation or a restore, delete pki/ca.crt in the data directory instead"
     );
     let has_expired =
         |identity: process_runtime::tls::Identity| identity.validity().is_ok_and(|time| time.has_expired());

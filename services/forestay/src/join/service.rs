@@ -8,17 +8,15 @@ use std::{
 use api_client::{Client, Error};
 use apiserver::{
     Api,
-    auth::{
-        authentication,
-        authorization::Attributes,
-        revocation::{Certificate, NODE_USER},
-        tokens::signing_keys::SigningKeys,
-    },
+    auth::{authentication, authorization::Attributes, revocation::NODE_USER, tokens::signing_keys::SigningKeys},
 };
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use jiff::Timestamp;
 use objects::condition;
-use process_runtime::{grpc::ConnectInfo, tls::PeerCertificate};
+use process_runtime::{
+    grpc::ConnectInfo,
+    tls::{PeerCertificate, fingerprints},
+};
 use proto::{
     forestay::cluster::v1::{
         self as api, JoinMasterRequest, JoinMasterResponse, JoinNodeRequest, JoinNodeResponse, SigningKeysRequest,
@@ -32,12 +30,13 @@ use tracing::info;
 
 use super::{
     WITHOUT_KUBELET,
+    joined_nodes::{Credential, JoinedNodes},
     token::{self, MachineKind, TokenError, TokenRecord},
     token_hmac::HmacKey,
 };
 use crate::{
     addresses::problems,
-    certificates::{Holder, node_subjects},
+    certificates::{Holder, NODES, node_subjects},
     node,
     revocations::grpc_status,
     role::ProcessContext,
@@ -69,6 +68,10 @@ impl ClusterService {
         Ok(self.admin_client.get_or_init(|| client).clone())
     }
 
+    fn joined_nodes(&self) -> JoinedNodes<'_> {
+        JoinedNodes { store: self.api.objects.store().as_ref(), revocations: self.api.revocations() }
+    }
+
     async fn check_token(&self, client: &Client, token: &api::Token, kind: MachineKind) -> Result<(), Status> {
         let rejected = |error: TokenError| Status::unauthenticated(error.to_string());
         let kept = match client.get::<Secret>(token::NAMESPACE, &token::object_name(&token.id)).await {
@@ -78,6 +81,11 @@ impl ClusterService {
         };
         let (record, secret) = kept.ok_or_else(|| rejected(TokenError::Unknown(kind)))?;
         record.validate(&token.secret, kind, Timestamp::now()).map_err(rejected)?;
+        let trusted =
+            self.context.certificates().cluster_ca().and_then(|pem| Ok(fingerprints(&pem)?)).map_err(internal)?;
+        if record.ca.is_some_and(|ca| !trusted.contains(&ca)) {
+            return Err(rejected(TokenError::RotatedCa(token.id.clone(), kind)));
+        }
         if kind != MachineKind::Node {
             let key = self.context.certificates().cluster_key().map_err(internal)?;
             if !HmacKey::of(&key).has_signed(&secret) {
@@ -87,8 +95,8 @@ impl ClusterService {
         Ok(())
     }
 
-    /// Checks that a node may have new certificates for its present ones. Returns whether it has a Node object, which only a
-    /// node without a kubelet may lack.
+    /// Checks that a node may have new certificates for its present ones. Returns whether they get the group of kubelets,
+    /// which requires a Node object. A renewal never adds that group.
     async fn check_renewal(
         &self,
         client: &Client,
@@ -107,7 +115,10 @@ impl ClusterService {
         };
         self.api.authorize_attributes(&user, &attributes).await.map_err(grpc_status)?;
         match client.get::<Node>("", name).await {
-            Ok(_) => Ok(true),
+            Ok(_) if has_kubelet && !is_kubelet(info) => Err(Status::permission_denied(format!(
+                "the certificate of node {name} is for a machine without a kubelet: to add one, {JOIN_AGAIN}"
+            ))),
+            Ok(_) => Ok(is_kubelet(info)),
             Err(Error::NotFound(_)) if !has_kubelet => Ok(false),
             Err(Error::NotFound(_)) => Err(Status::permission_denied(format!(
                 "the cluster has no node {name} to renew certificates for: {JOIN_AGAIN}"
@@ -175,6 +186,10 @@ impl ClusterService {
             "{address} is the address {owner}, and this machine connects from {source}: pass its own address with --advertise-address"
         )))
     }
+}
+
+fn is_kubelet(info: &ConnectInfo) -> bool {
+    info.peer.as_ref().is_some_and(|peer| peer.organizations.iter().any(|group| group == NODES))
 }
 
 /// Whether a node shows that `address` is its own, by connecting from it. Another address, of a machine behind NAT or with
@@ -262,18 +277,18 @@ impl Cluster for ClusterService {
         let address = address.to_canonical();
         let client = self.admin_client()?;
         let is_itself = info.peer.as_ref().is_some_and(|peer| peer.common_name == format!("{NODE_USER}{name}"));
-        let (renewed, is_registered) = match &token {
-            Some(token) => {
+        let (credential, is_registered) = match (&token, &info.certificate) {
+            (Some(token), _) => {
                 self.check_token(&client, token, MachineKind::Node).await?;
-                if !is_itself {
+                if !(is_itself && is_kubelet(&info)) {
                     check_name_is_free(&client, &name).await?;
                 }
-                (None, true)
+                (Credential::Token { id: &token.id }, true)
             }
-            None if is_itself => {
-                (info.certificate.as_ref(), self.check_renewal(&client, &info, &name, has_kubelet).await?)
+            (None, Some(present)) if is_itself => {
+                (Credential::Certificate(present), self.check_renewal(&client, &info, &name, has_kubelet).await?)
             }
-            None => {
+            (None, _) => {
                 return Err(Status::unauthenticated(format!(
                     "only the node {name} itself can renew its certificates; a new node needs a --token"
                 )));
@@ -283,13 +298,13 @@ impl Cluster for ClusterService {
         if !behind_nat {
             self.check_is_not_of_api(address, source)?;
         }
-        if !behind_nat && !is_own_address(address, source, renewed)? {
+        if !behind_nat && !is_own_address(address, source, credential.certificate())? {
             self.check_address(&client, &name, address, source).await?;
         }
         let authority = self.context.certificates().cluster_authority().map_err(internal)?;
         let authority =
             authority.ok_or_else(|| Status::unimplemented("this API server has no CA key: ask a master"))?;
-        let (lifetime, renewed) = (self.context.settings.certificate_lifetime(), renewed.map(Certificate::of));
+        let lifetime = self.context.settings.certificate_lifetime();
         // Other machines, masters too, may have the address of a node behind NAT.
         let host = if behind_nat { apiserver::tunnels::SERVER_NAME.to_owned() } else { address.to_string() };
         let [kubelet, proxy] = node_subjects(&name, &host, is_registered);
@@ -297,10 +312,7 @@ impl Cluster for ClusterService {
         let kubelet_certificate = authority.certify(&kubelet_request, &kubelet, lifetime).map_err(invalid)?;
         let proxy_certificate = authority.certify(&proxy_request, &proxy, lifetime).map_err(invalid)?;
         // After signing: a revocation is either seen here, or dated no earlier than the new certificates.
-        for issued in [&kubelet_certificate, &proxy_certificate] {
-            let issued = Certificate::of(&PeerCertificate::from_pem(issued).map_err(invalid)?);
-            self.api.revocations().admit(&issued, renewed.as_ref()).await.map_err(grpc_status)?;
-        }
+        self.joined_nodes().register(&name, source, &credential, [&kubelet_certificate, &proxy_certificate]).await?;
         info!(node = name, %address, by_token = token.is_some(), "issued a node's certificates");
         let terms = Some(self.cluster_terms(&client).await?);
         Ok(Response::new(JoinNodeResponse { terms, kubelet_certificate, proxy_certificate }))
@@ -311,7 +323,9 @@ impl Cluster for ClusterService {
         request: Request<api::ListJoinedNodesRequest>,
     ) -> Result<Response<api::ListJoinedNodesResponse>, Status> {
         require_administrator(&request)?;
-        Err(Status::unimplemented("this master does not record joined nodes"))
+        let trusted = self.context.certificates().cluster_ca().map_err(internal)?;
+        let nodes = self.joined_nodes().list(&trusted, Timestamp::now().as_second()).await?;
+        Ok(Response::new(api::ListJoinedNodesResponse { nodes }))
     }
 
     async fn join_master(&self, request: Request<JoinMasterRequest>) -> Result<Response<JoinMasterResponse>, Status> {

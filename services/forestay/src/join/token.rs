@@ -105,6 +105,8 @@ pub struct TokenRecord {
     /// `None`: never expires.
     pub expires: Option<Timestamp>,
     pub description: String,
+    /// The token is valid only while this CA is trusted. Versions before 0.4 did not store it.
+    pub ca: Option<Fingerprint>,
 }
 
 /// Why a token was rejected.
@@ -120,6 +122,10 @@ pub enum TokenError {
         "the token {0} was changed, or not created by a master of version 0.3 or later with the present authority: `forestay token create --for {1}` on such a master creates one"
     )]
     Unsealed(String, MachineKind),
+    #[error(
+        "the token {0} was created before a CA rotation: create a new one with `forestay token create --for {1}` on a master"
+    )]
+    RotatedCa(String, MachineKind),
 }
 
 fn flag(kind: &MachineKind) -> String {
@@ -128,7 +134,14 @@ fn flag(kind: &MachineKind) -> String {
 
 impl TokenRecord {
     pub fn of(token: &Token, kind: MachineKind, expires: Option<Timestamp>, description: String) -> Self {
-        Self { id: token.id.clone(), secret_hash: hash(&token.secret), kind, expires, description }
+        Self {
+            id: token.id.clone(),
+            secret_hash: hash(&token.secret),
+            kind,
+            expires,
+            description,
+            ca: Some(token.authority),
+        }
     }
 
     /// Checks the secret, the kind of machine and the expiry.
@@ -163,6 +176,7 @@ impl TokenRecord {
         if let Some(expires) = self.expires {
             data.insert("expiration", expires.round(Unit::Second).unwrap_or(expires).to_string());
         }
+        data.extend(self.ca.map(|ca| ("ca-sha256", hex::encode(ca))));
         let metadata =
             ObjectMeta { name: object_name(&self.id), namespace: NAMESPACE.to_owned(), ..ObjectMeta::default() };
         Secret {
@@ -189,6 +203,7 @@ impl TokenRecord {
             kind: MachineKind::from_str(&text("for")?, false).ok()?,
             expires,
             description: text("description").unwrap_or_default(),
+            ca: text("ca-sha256").map(Fingerprint::from_hex).transpose().ok()?,
         })
     }
 }

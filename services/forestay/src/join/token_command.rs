@@ -3,9 +3,9 @@
 use std::fmt::Write;
 
 use anyhow::{Context, Result, ensure};
-use api_client::{Client, Selection};
+use api_client::{Client, Error, Selection};
 use jiff::{SignedDuration, Timestamp};
-use process_runtime::tls::fingerprint;
+use process_runtime::tls::{fingerprint, fingerprints};
 use proto::k8s::{core::v1::Secret, meta::v1::DeleteOptions};
 
 use super::{
@@ -112,6 +112,18 @@ pub async fn join_commands(context: &ProcessContext) -> Result<String> {
     Ok(text)
 }
 
+/// Deletes the tokens that do not name one of the trusted CAs, including those that name none.
+pub(crate) async fn delete_untrusted_tokens(client: &Client, trusted_pem: &str) -> Result<()> {
+    let trusted = fingerprints(trusted_pem)?;
+    for record in list(client).await?.iter().filter(|record| record.ca.is_none_or(|ca| !trusted.contains(&ca))) {
+        match remove(client, &record.id).await {
+            Ok(()) | Err(Error::NotFound(_)) => {}
+            Err(error) => return Err(error).with_context(|| format!("delete the join token {}", record.id)),
+        }
+    }
+    Ok(())
+}
+
 fn join_command(settings: &Settings, kind: MachineKind, token: &Token) -> String {
     let master = process_runtime::tls::authority(&settings.advertise_address().to_string(), settings.ports.api_port);
     format!("forestay {kind} --join {master} --token {token}\n")
@@ -127,7 +139,7 @@ async fn list(client: &Client) -> Result<Vec<TokenRecord>> {
     Ok(secrets.iter().filter_map(TokenRecord::read).collect())
 }
 
-async fn remove(client: &Client, id: &str) -> Result<()> {
+async fn remove(client: &Client, id: &str) -> Result<(), Error> {
     client.delete::<Secret>(token::NAMESPACE, &token::object_name(id), DeleteOptions::default()).await?;
     Ok(())
 }

@@ -130,7 +130,10 @@ async fn copy(source: &EncryptedStore, target: &Member, pki: &Path) -> Result<us
         let mut puts = Vec::new();
         for stored in page {
             let key = String::from_utf8_lossy(&stored.key);
-            if let Some(revoked) = key.strip_prefix(keys::REVOCATIONS) {
+            if let Some(revoked) = key.strip_prefix(keys::REVOCATIONS)
+                && !serde_json::from_slice::<apiserver::auth::revocation::Revocation>(&stored.value)
+                    .is_ok_and(|revocation| revocation.reason == crate::join::FIRST_JOIN)
+            {
                 warn!(
                     revoked,
                     "Kubernetes knows no revocations, and accepts this certificate again: `forestay keys rotate-authorities` before the export ends it"

@@ -18,7 +18,7 @@ use forestay::{
     keys::{self, KeysFlags},
     local_cluster, master, membership,
     migration::{self, ExportFlags, ImportFlags},
-    node, recovery,
+    node, one_shot, recovery,
     reset::reset,
     restart,
     revocations::{self, RevocationsFlags},
@@ -156,10 +156,30 @@ async fn run() -> Result<()> {
     if let Some((purpose, data_dir)) = purpose(&arguments.command).zip(launcher::data_dir(&line.matches)) {
         launcher::launch(purpose, data_dir, &shutdown).await?;
     }
+    if !is_server(&arguments.command) {
+        return one_shot::run(&shutdown, Box::pin(run_command(arguments.command, &line, shutdown.clone()))).await;
+    }
     restart::run(&shutdown, |shutdown| {
         Box::pin(run_command(arguments.command, &line, shutdown).inspect(shared_settings::end_trial))
     })
     .await
+}
+
+/// Servers shut down gracefully at a signal. All other commands are interrupted.
+fn is_server(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Up(_)
+            | Command::Master(_)
+            | Command::Node(_)
+            | Command::Witness(_)
+            | Command::RaftStore(_)
+            | Command::Apiserver(_)
+            | Command::Controllers(_)
+            | Command::Scheduler(_)
+            | Command::Kubelet(_)
+            | Command::Proxy(_)
+    )
 }
 
 /// The parent process of `up --masters` has none: each of its children picks its own build.

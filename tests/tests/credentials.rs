@@ -28,7 +28,7 @@ use proto::{
 };
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use tests::{
-    cluster::{Cluster, FAKE_NODE, Process, arguments, settings_on, spaced_free_ports},
+    cluster::{Cluster, FAKE_NODE, Process, admin_client, arguments, settings_on, spaced_free_ports},
     eventually,
     masters::Master,
 };
@@ -299,7 +299,7 @@ async fn no_written_secret_is_a_token_for_masters() {
     let create = |kind| master.run(&["token", "create", "--for", kind]).parse::<Token>().unwrap();
     let refused = Err(Code::Unauthenticated);
 
-    let made_up = Token::create([0; 32]);
+    let made_up = Token::create(create("node").authority);
     admin.create(&TokenRecord::of(&made_up, MachineKind::Master, None, String::new()).to_secret()).await.unwrap();
     assert_eq!(gets_keys(&made_up).await, refused);
 
@@ -316,4 +316,106 @@ async fn no_written_secret_is_a_token_for_masters() {
     copy.meta_mut().resource_version.clear();
     admin.create(&copy).await.unwrap();
     assert_eq!(gets_keys(&real).await, refused);
+}
+
+/// Requests the certificates of node w7, with a token or as a renewal. Returns the kubelet's and the proxy's.
+async fn request_w7(
+    settings: &Settings,
+    token: Option<&Token>,
+    present: Option<&Identity>,
+    has_kubelet: bool,
+) -> Result<[Identity; 2], Code> {
+    let [kubelet, proxy] = [(); 2].map(|()| Request::create().unwrap());
+    let mut request = tonic::Request::new(cluster::JoinNodeRequest {
+        token: token.map(|token| cluster::Token { id: token.id.clone(), secret: token.secret.clone() }),
+        name: "w7".into(),
+        address: "127.0.0.1".into(),
+        kubelet_request: kubelet.request_pem,
+        proxy_request: proxy.request_pem,
+        behind_nat: false,
+    });
+    if !has_kubelet {
+        request.metadata_mut().insert("forestay-without-kubelet", "true".parse().unwrap());
+    }
+    let response = ClusterClient::new(connect(settings, settings.ports.api_port, present)).join_node(request).await;
+    let issued = response.map_err(|status| status.code())?.into_inner();
+    Ok([
+        Identity::new(issued.kubelet_certificate, kubelet.key_pem),
+        Identity::new(issued.proxy_certificate, proxy.key_pem),
+    ])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn earlier_holder_of_a_node_name_is_listed_gains_no_group_and_is_revoked_by_a_join() {
+    let directory = tempfile::tempdir().unwrap();
+    let master = Master::create_cluster(directory.path(), "a", &[]).await;
+    let (settings, admin) = (&master.settings, admin_client(&master.settings).await);
+    let token: Token = master.run(&["token", "create"]).parse().unwrap();
+    let [joined, _] = request_w7(settings, Some(&token), None, true).await.unwrap();
+    let [earlier, proxy] = request_w7(settings, None, Some(&joined), false).await.unwrap();
+    let listed = master.run(&["keys", "nodes"]);
+    assert!(listed.contains(&token.id) && listed.contains("no Node object"), "{listed}");
+    assert!(master.stay(&["doctor"]).0.contains("holds the certificates of node w7"));
+
+    let mut node = Node::default();
+    node.meta_mut().name = "w7".to_owned();
+    admin.create(&node).await.unwrap();
+    assert_eq!(request_w7(settings, None, Some(&earlier), true).await.err(), Some(Code::PermissionDenied));
+    let [renewed, _] = request_w7(settings, None, Some(&earlier), false).await.unwrap();
+    assert_eq!(renewed.certificate().unwrap().subject().unwrap().organizations, ["forestay:nodes-without-kubelet"]);
+
+    let [later, _] = request_w7(settings, Some(&token), None, true).await.unwrap();
+    for identity in [&joined, &earlier, &proxy, &renewed] {
+        until_refused(settings, identity).await;
+    }
+    assert_eq!(request_w7(settings, None, Some(&renewed), false).await.err(), Some(Code::Unauthenticated));
+    request_w7(settings, None, Some(&later), true).await.unwrap();
+    admin.delete::<Node>("", "w7", DeleteOptions::default()).await.unwrap();
+    until_refused(settings, &later).await;
+    assert!(!master.run(&["keys", "nodes"]).contains("w7"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ca_rotation_invalidates_join_tokens_on_the_server() {
+    let directory = tempfile::tempdir().unwrap();
+    let master = Master::create_cluster(directory.path(), "a", &[]).await;
+    let (settings, admin) = (&master.settings, admin_client(&master.settings).await);
+    let create = || master.run(&["token", "create"]).parse::<Token>().unwrap();
+    let rejection = async |token: &Token| request_w7(settings, Some(token), None, true).await.err();
+    let record = |token: &Token| TokenRecord::of(token, MachineKind::Node, None, String::new());
+    let old = create();
+    let of_0_3 = Token::create(old.authority);
+    admin.create(&TokenRecord { ca: None, ..record(&of_0_3) }.to_secret()).await.unwrap();
+    assert_eq!(rejection(&of_0_3).await, None);
+
+    master.run(&["keys", "rotate-authorities", "--keep-old"]);
+    let new = create();
+    master.run(&["keys", "rotate-authorities"]);
+    let listed = master.run(&["token", "list"]);
+    assert!(listed.lines().count() == 2 && listed.contains(&new.id), "{listed}");
+    // As if its deletion were undone.
+    admin_client(settings).await.create(&record(&old).to_secret()).await.unwrap();
+    assert_eq!(rejection(&old).await, Some(Code::Unauthenticated));
+    assert_eq!(rejection(&of_0_3).await, Some(Code::Unauthenticated));
+    assert_eq!(rejection(&new).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_admin_role_cannot_change_settings_by_impersonation() {
+    let directory = tempfile::tempdir().unwrap();
+    let master = Master::create_cluster(directory.path(), "a", &[]).await;
+    let (settings, admin) = (&master.settings, admin_client(&master.settings).await);
+    let (output, code) =
+        master.stay(&["create", "clusterrolebinding", "ann", "--clusterrole=cluster-admin", "--user=ann"]);
+    assert_eq!(code, Some(0), "{output}");
+    let key = KeyPair::generate().unwrap();
+    let signed = certificate(&admin, &key, ("ann", "developers"), "kube-apiserver-client").await;
+    let ann = connect(settings, settings.ports.api_port, Some(&Identity::new(signed, key.serialize_pem())));
+    let values = [("eviction-seconds".to_owned(), "301".to_owned())].into();
+    let mut request = tonic::Request::new(cluster::ChangeSettingsRequest { values });
+    request.metadata_mut().insert("impersonate-user", "somebody".parse().unwrap());
+    request.metadata_mut().insert("impersonate-group", "system:masters".parse().unwrap());
+    let status =
+        cluster::configuration_client::ConfigurationClient::new(ann).change_settings(request).await.unwrap_err();
+    assert!(status.code() == Code::PermissionDenied && status.message().contains("client certificate"), "{status}");
 }

@@ -10,6 +10,7 @@ use proto::k8s::core::v1::ConfigMap;
 
 use super::{
     dependents::{self, Pending},
+    node_list,
     progress::{NAME, NAMESPACE, Progress},
     rotation::{self, Ending, Goal, Masters},
 };
@@ -31,6 +32,11 @@ pub struct KeysFlags {
 enum KeysAction {
     /// Show the authorities, the key of Secrets, and what an unfinished rotation waits for
     Status {
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// List the machines that hold node certificates, including those without a Node object
+    Nodes {
         #[command(flatten)]
         settings: Settings,
     },
@@ -72,6 +78,7 @@ struct Rotating {
 pub async fn run(flags: KeysFlags) -> Result<String> {
     let (Rotating { settings, timeout }, goal) = match flags.action {
         KeysAction::Status { settings } => return status(&ProcessContext::new(settings)).await,
+        KeysAction::Nodes { settings } => return node_list::run(&ProcessContext::new(settings)).await,
         KeysAction::RotateEncryption { rotating } => (rotating, Goal::NewKey),
         KeysAction::RotateAuthorities { rotating, keep_old, force } => {
             let ending = match (keep_old, force) {
@@ -95,6 +102,9 @@ pub async fn run(flags: KeysFlags) -> Result<String> {
     );
     Masters::ask(&context).await?;
     rotation::run(&context, &goal, timeout, &|line: &str| eprintln!("{line}")).await?;
+    if matches!(goal, Goal::NewAuthorities { ending: Ending::Drop | Ending::Force, .. }) {
+        eprintln!("Earlier backups would restore the old CAs. Create a new one: `forestay backup --to DIRECTORY`.");
+    }
     status(&context).await
 }
 
@@ -123,7 +133,7 @@ async fn pending(context: &ProcessContext, keyring: &Keyring) -> Result<Vec<Pend
     if keyring.stage.rotation() == Some(Rotation::Authorities) {
         pending.extend(masters.pending_witness());
         pending.extend(dependents::pending(&client, keyring).await?);
-        pending.extend(dependents::old_pods(&client, keyring).await?);
+        pending.extend(dependents::old_pods(&client, keyring).await);
     }
     Ok(pending)
 }

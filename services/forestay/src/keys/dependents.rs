@@ -1,7 +1,10 @@
 //! What depends on the authorities besides the masters: nodes, pods, and the copies of `ca.crt` in the API.
 
+use std::{collections::BTreeMap, future::ready, time::Duration};
+
 use anyhow::{Context, Result};
 use api_client::{Client, PatchKind, Selection};
+use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use objects::{condition, label, meta::controller_of, pod, secret_type};
 use proto::{
@@ -11,12 +14,16 @@ use proto::{
         core::v1::{ConfigMap, Namespace, Node, Pod, Secret},
     },
 };
+use tokio::time::timeout;
 
 use super::{
     node::{AUTHORITIES, annotation_patch, digest},
     progress::NAMESPACE,
 };
-use crate::keyring::{Keyring, Stage};
+use crate::{
+    join,
+    keyring::{Keyring, Stage},
+};
 
 const ROOT_CA: &str = "kube-root-ca.crt";
 const CA: &str = "ca.crt";
@@ -24,6 +31,9 @@ const CA: &str = "ca.crt";
 const HOLLOW: &str = "forestay.dev/hollow";
 /// Aggregated API servers watch their authorities, but do not report which ones they have.
 const AGGREGATED_SECONDS: i64 = 10;
+/// Limit for one pass over the Secrets, ConfigMaps or pods of all namespaces.
+pub const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
+const UPDATES_MAX: usize = 16;
 
 /// Something that the next stage waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,17 +41,36 @@ pub struct Pending {
     /// "node w1"
     pub name: String,
     pub reason: String,
-    /// Whether `--force` may go on without it.
-    pub is_optional: bool,
+    pub importance: Importance,
+}
+
+/// What happens when something does not follow a stage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Importance {
+    /// It can never follow, so the rotation only warns.
+    Immutable,
+    /// A namespace's users control it, so the rotation continues after the timeout.
+    BestEffort,
+    /// The rotation continues after the timeout only with `--force`.
+    Optional,
+    Required,
 }
 
 impl Pending {
+    pub fn new(importance: Importance, name: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self { name: name.into(), reason: reason.into(), importance }
+    }
+
     pub fn required(name: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self { name: name.into(), reason: reason.into(), is_optional: false }
+        Self::new(Importance::Required, name, reason)
     }
 
     pub fn optional(name: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self { is_optional: true, ..Self::required(name, reason) }
+        Self::new(Importance::Optional, name, reason)
+    }
+
+    fn immutable(name: String) -> Self {
+        Self::new(Importance::Immutable, name, format!("is immutable and keeps its {CA}: delete and recreate it"))
     }
 }
 
@@ -53,7 +82,7 @@ fn name_of(object: &impl Kind) -> String {
     format!("{}/{}", object.meta().namespace, object.meta().name)
 }
 
-/// Tells nodes to renew, and updates the Secrets with tokens. Returns those that cannot be written.
+/// Tells nodes to renew, deletes old join tokens, and updates the Secrets with tokens. Returns those that cannot be written.
 pub async fn announce(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>> {
     let trusted = keyring.cluster.trusted_pem();
     // Nodes skip the first stage: cross-signing makes them accept the masters' new certificates.
@@ -62,18 +91,60 @@ pub async fn announce(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>
         let announced = client.patch::<Namespace>("", NAMESPACE, "", PatchKind::Merge, patch.as_bytes()).await;
         announced.context("announce the authorities to the nodes")?;
     }
-    let mut pending = Vec::new();
-    let tokens = with_field(format!("type={}", secret_type::SERVICE_ACCOUNT_TOKEN));
-    for mut secret in client.list::<Secret>("", tokens).await?.0 {
-        if secret.data.get(CA).is_some_and(|present| present != trusted.as_bytes()) {
-            secret.data.insert(CA.to_owned(), trusted.clone().into_bytes());
-            if let Err(error) = client.update(&secret).await {
-                let reason = format!("cannot get the new {CA}: {error}");
-                pending.push(Pending::optional(format!("Secret {}", name_of(&secret)), reason));
-            }
-        }
+    if keyring.stage == Stage::OldDropped {
+        join::delete_untrusted_tokens(client, &trusted).await?;
     }
-    Ok(pending)
+    Ok(bounded(Importance::BestEffort, "token Secrets", update_token_secrets(client, &trusted)).await)
+}
+
+/// Limits work whose size the users of namespaces control. A failure counts as one pending item.
+async fn bounded(importance: Importance, name: &str, work: impl Future<Output = Result<Vec<Pending>>>) -> Vec<Pending> {
+    let result = timeout(SCAN_TIMEOUT, work).await.context("timed out").and_then(|result| result);
+    result.unwrap_or_else(|error| vec![Pending::new(importance, name, format!("were not all processed: {error:#}"))])
+}
+
+async fn update_token_secrets(client: &Client, trusted: &str) -> Result<Vec<Pending>> {
+    let tokens = with_field(format!("type={}", secret_type::SERVICE_ACCOUNT_TOKEN));
+    let (mut secrets, _) = client.list::<Secret>("", tokens).await?;
+    secrets.retain(|secret| secret.data.get(CA).is_some_and(|present| present != trusted.as_bytes()));
+    // Namespaces take turns, so that one with many Secrets cannot use up the time of the others.
+    let (mut counts, mut turns) = (BTreeMap::<String, usize>::new(), BTreeMap::<usize, Vec<Secret>>::new());
+    for secret in secrets {
+        let count = counts.entry(secret.meta().namespace.clone()).or_default();
+        turns.entry(*count).or_default().push(secret);
+        *count += 1;
+    }
+    let secrets: Vec<Secret> = turns.into_values().flatten().collect();
+    let updates = stream::iter(secrets).map(|secret| update_token_secret(client, secret, trusted));
+    Ok(updates.buffer_unordered(UPDATES_MAX).filter_map(ready).collect().await)
+}
+
+async fn update_token_secret(client: &Client, mut secret: Secret, trusted: &str) -> Option<Pending> {
+    let name = format!("Secret {}", name_of(&secret));
+    if secret.immutable == Some(true) {
+        return Some(Pending::immutable(name));
+    }
+    secret.data.insert(CA.to_owned(), trusted.as_bytes().to_vec());
+    let error = client.update(&secret).await.err().filter(|error| !error.is_not_found())?;
+    Some(Pending::new(Importance::BestEffort, name, format!("cannot get the new {CA}: {error}")))
+}
+
+async fn outdated_config_maps(client: &Client, trusted: &str) -> Result<Vec<Pending>> {
+    let (maps, _) = client.list::<ConfigMap>("", with_field(format!("metadata.name={ROOT_CA}"))).await?;
+    Ok(maps.iter().filter_map(|map| of_config_map(map, trusted)).collect())
+}
+
+fn of_config_map(map: &ConfigMap, trusted: &str) -> Option<Pending> {
+    if map.data.get(CA).is_some_and(|present| present == trusted) || map.meta().deletion_timestamp.is_some() {
+        return None;
+    }
+    let name = format!("ConfigMap {}", name_of(map));
+    if map.immutable == Some(true) {
+        return Some(Pending::immutable(name));
+    }
+    // The one in kube-system shows whether the controllers work at all.
+    let importance = if map.meta().namespace == NAMESPACE { Importance::Optional } else { Importance::BestEffort };
+    Some(Pending::new(importance, name, "is not updated by the controllers yet"))
 }
 
 /// What has not followed the present stage yet.
@@ -82,14 +153,7 @@ pub async fn pending(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>>
     let (nodes, _) = client.list::<Node>("", Selection::default()).await?;
     let wanted = digest(&trusted);
     let mut pending: Vec<Pending> = nodes.iter().filter_map(|node| of_node(node, keyring.stage, &wanted)).collect();
-    for map in client.list::<ConfigMap>("", with_field(format!("metadata.name={ROOT_CA}"))).await?.0 {
-        if map.data.get(CA) != Some(&trusted) && map.meta().deletion_timestamp.is_none() {
-            pending.push(Pending::optional(
-                format!("ConfigMap {}", name_of(&map)),
-                "is not updated by the controllers yet",
-            ));
-        }
-    }
+    pending.extend(bounded(Importance::Optional, "ConfigMaps", outdated_config_maps(client, &trusted)).await);
     if keyring.stage == Stage::BothTrusted {
         let (services, _) = client.list::<ApiService>("", Selection::default()).await?;
         let seconds = Timestamp::now().as_second().saturating_sub(keyring.since);
@@ -128,14 +192,18 @@ fn of_node(node: &Node, stage: Stage, wanted: &str) -> Option<Pending> {
 }
 
 /// Pods that may know only an old authority which cannot vouch for the new one.
-pub async fn old_pods(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>> {
+pub async fn old_pods(client: &Client, keyring: &Keyring) -> Vec<Pending> {
     if keyring.old_api_authority().is_none() {
-        return Ok(Vec::new());
+        return Vec::new();
     }
+    bounded(Importance::Optional, "pods", pods_started_before(client, keyring.since)).await
+}
+
+async fn pods_started_before(client: &Client, seconds: i64) -> Result<Vec<Pending>> {
     let (pods, _) = client.list::<Pod>("", Selection::default()).await?;
     let reason =
         |pod: &Pod| format!("may have read only the old authority, which cannot cross-sign: {}", how_to_replace(pod));
-    let old = pods.iter().filter(|pod| has_read_before(pod, keyring.since));
+    let old = pods.iter().filter(|pod| has_read_before(pod, seconds));
     Ok(old.map(|pod| Pending::optional(format!("pod {}", name_of(pod)), reason(pod))).collect())
 }
 

@@ -9,7 +9,9 @@ mod dependents;
 mod fuzz_tests;
 pub(crate) mod master;
 pub(crate) mod node;
+mod node_list;
 mod progress;
 mod rotation;
+mod skipping;
 
 pub use command::{KeysFlags, run};

@@ -3,7 +3,7 @@
 use proto::{Kind, k8s::core::v1::ConfigMap};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::keyring::Keyring;
+use crate::keyring::{Keyring, Stage};
 
 pub const NAMESPACE: &str = "kube-system";
 pub const NAME: &str = "key-rotation";
@@ -11,6 +11,8 @@ const PROPOSAL: &str = "proposal";
 /// For `stay doctor`: the command that finishes the rotation, and the stage.
 const UNFINISHED: &str = "unfinished";
 const STAGE: &str = "stage";
+/// For `stay doctor`: when the last CA was dropped, as Unix time. Earlier backups would restore it.
+const CA_DROPPED: &str = "ca-dropped";
 
 pub struct Progress(pub ConfigMap);
 
@@ -73,6 +75,9 @@ impl Progress {
         let data = &mut self.0.data;
         data.insert(PROPOSAL.to_owned(), serde_json::to_string(&proposal)?);
         data.insert(STAGE.to_owned(), next.stage.describe().to_owned());
+        if next.stage == Stage::OldDropped {
+            data.insert(CA_DROPPED.to_owned(), next.since.to_string());
+        }
         data.remove(UNFINISHED);
         data.extend(next.stage.rotation().map(|rotation| (UNFINISHED.to_owned(), rotation.command().to_owned())));
         Ok(self.0)

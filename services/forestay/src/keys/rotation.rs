@@ -1,8 +1,8 @@
 //! Drives a rotation from the stage that it is in. It keeps nothing itself, so any master can continue it.
 
-use std::{collections::BTreeSet, fs::File, time::Duration};
+use std::{fs::File, time::Duration};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use api_client::{Client, Config, Error};
 use jiff::Timestamp;
 use nix::fcntl::{Flock, FlockArg};
@@ -14,8 +14,9 @@ use proto::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    dependents::{self, Pending},
+    dependents::{self, Importance, Pending},
     progress::{NAME, NAMESPACE, Progress},
+    skipping::Skipping,
 };
 use crate::{
     certificates::Holder,
@@ -31,6 +32,8 @@ const POLL_MAX: Duration = Duration::from_secs(3);
 /// After this the user is told what is waited for.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
+/// Longer than the three scans of a step together, so that those cannot make it fail.
+const STEP_TIMEOUT: Duration = dependents::SCAN_TIMEOUT.saturating_mul(4);
 const LISTED_MAX: usize = 20;
 
 pub enum Goal {
@@ -138,7 +141,7 @@ pub async fn run(context: &ProcessContext, goal: &Goal, patience: Duration, log:
     let certificates = context.certificates();
     let client = context.client_as(&Holder::Admin)?;
     let _lock = lock(context)?;
-    let mut driver = Driver { context, client, skipped: BTreeSet::new() };
+    let mut driver = Driver { context, client, skipping: Skipping::new(), log };
     let mut is_begun = false;
     loop {
         let present = certificates.keyring()?;
@@ -147,9 +150,11 @@ pub async fn run(context: &ProcessContext, goal: &Goal, patience: Duration, log:
             is_begun = true;
             log(present.stage.describe());
         }
-        let (began, mut has_told) = (Instant::now(), false);
+        let (mut began, mut has_told) = (Instant::now(), false);
+        driver.skipping.begin_stage();
         loop {
-            let pending = match Box::pin(driver.step(&present, next.as_ref())).await {
+            let step = timeout(STEP_TIMEOUT, Box::pin(driver.step(&present, next.as_ref()))).await;
+            let pending = match step.context("timed out").and_then(|result| result) {
                 Ok(pending) if pending.is_empty() && next.is_none() => return Ok(()),
                 Ok(pending) => pending,
                 Err(error) => vec![Pending::required("the API", format!("fails: {error:#}"))],
@@ -163,7 +168,9 @@ pub async fn run(context: &ProcessContext, goal: &Goal, patience: Duration, log:
                 continue;
             }
             if waited > patience {
-                driver.give_up(goal, pending, log)?;
+                driver.on_timeout(goal, &pending)?;
+                // The masters need time to adopt the next stage.
+                began = Instant::now();
             } else if waited > SILENCE_MAX && !has_told {
                 log(&format!("waiting:\n{}", listed(&pending)));
                 has_told = true;
@@ -190,13 +197,13 @@ fn lock(context: &ProcessContext) -> Result<Flock<File>> {
 struct Driver<'a> {
     context: &'a ProcessContext,
     client: Client,
-    /// The names of what `--force` has given up on.
-    skipped: BTreeSet<String>,
+    skipping: Skipping,
+    log: &'a (dyn Fn(&str) + Sync),
 }
 
 impl Driver<'_> {
     /// Proposes `next` if all have followed `present`. Otherwise returns who has not.
-    async fn step(&self, present: &Keyring, next: Option<&Keyring>) -> Result<Vec<Pending>> {
+    async fn step(&mut self, present: &Keyring, next: Option<&Keyring>) -> Result<Vec<Pending>> {
         let progress = match self.client.get::<ConfigMap>(NAMESPACE, NAME).await {
             Err(Error::NotFound(_)) => Progress(self.client.create(&Progress::empty().0).await?),
             found => Progress(found?),
@@ -209,10 +216,13 @@ impl Driver<'_> {
             pending.extend(masters.pending_witness());
             pending.extend(self.outdated_kubeconfig(present));
             if next.is_some() {
-                pending.extend(dependents::old_pods(&self.client, present).await?);
+                pending.extend(dependents::old_pods(&self.client, present).await);
             }
         }
-        pending.retain(|one| !self.skipped.contains(&one.name));
+        let (pending, skipped) = self.skipping.split(pending);
+        if !skipped.is_empty() {
+            (self.log)(&format!("continuing although:\n{}", listed(&skipped)));
+        }
         let Some(next) = next.filter(|_| pending.is_empty()) else { return Ok(pending) };
         if let Some(proposal) = progress.proposal_after(present) {
             // Otherwise it is lost, with its file or its master, and nobody has adopted it.
@@ -240,19 +250,15 @@ impl Driver<'_> {
         (!is_current).then(|| Pending::optional(path.display().to_string(), "is not rewritten yet"))
     }
 
-    fn give_up(&mut self, goal: &Goal, pending: Vec<Pending>, log: &(dyn Fn(&str) + Sync)) -> Result<()> {
-        let are_optional = pending.iter().all(|one| one.is_optional);
-        if !are_optional || !goal.ends_with(Ending::Force) {
-            let force =
-                if are_optional { "; with --force it goes on without these, which may lock them out" } else { "" };
-            bail!(
-                "the rotation cannot go on yet:\n{}\n`{}` continues it{force}",
-                listed(&pending),
-                goal.rotation().command()
-            );
-        }
-        log(&format!("going on although:\n{}", listed(&pending)));
-        self.skipped.extend(pending.into_iter().map(|one| one.name));
+    fn on_timeout(&mut self, goal: &Goal, pending: &[Pending]) -> Result<()> {
+        let are_optional = pending.iter().all(|one| one.importance < Importance::Required);
+        let force = if are_optional { "; --force skips these, which may lock them out" } else { "" };
+        ensure!(
+            self.skipping.on_timeout(pending, goal.ends_with(Ending::Force)),
+            "the rotation timed out:\n{}\n`{}` continues it{force}",
+            listed(pending),
+            goal.rotation().command()
+        );
         Ok(())
     }
 }

@@ -248,6 +248,16 @@ async fn long_proof_a_machine_goes_back_from_a_build_under_which_a_pod_restarts(
     until_done(&["set", "image", "pod/web", "web=web:2"]).await;
     upgrade(settings, &["--resume"], 1, "not healthy within 20s: pod default/web has restarted");
     assert_eq!(build_of(machine.process.id()), None);
+
+    until_done(&["run", "other", "--image=web:1"]).await;
+    eventually("the pod runs", || async {
+        client.get::<Pod>("default", "other").await.ok().filter(objects::pod::is_ready)
+    })
+    .await;
+    machine.begin_trial_with(&Build::sound("two"), "--min-ready=19s", "--ignore-pods").await;
+    until_done(&["logs", "other"]).await;
+    until_done(&["set", "image", "pod/other", "other=web:2"]).await;
+    upgrade(settings, &["--resume"], 0, "succeeded\n");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -49,6 +49,10 @@ pub struct Upgrade {
     #[arg(long, conflicts_with_all = ["resume", "abort"])]
     #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     skip_witness: bool,
+    /// Do not roll back when pods restart or become unready
+    #[arg(long, conflicts_with_all = ["resume", "abort"])]
+    #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    ignore_pods: bool,
     /// How long a machine may take to become healthy with the new build
     #[arg(long, value_name = "SPAN", default_value = "3m", value_parser = seconds, conflicts_with_all = ["resume", "abort"])]
     timeout: u32,
@@ -104,6 +108,7 @@ impl Upgrade {
             timeout_seconds: self.timeout,
             min_ready_seconds: self.min_ready,
             dry_run: self.dry_run,
+            ignore_pods: self.ignore_pods,
             skip: self.skip_node.iter().map(|name| format!("node/{name}")).collect(),
             ..self.trust.verify(&self.builds)?
         };
@@ -118,7 +123,14 @@ impl Upgrade {
                 build.source = upload(masters, path, build.clone()).await?;
             }
         }
-        Ok(masters.start(spec).await.map_err(refused)?.into_inner())
+        let upgrade = masters.start(spec).await.map_err(refused)?.into_inner();
+        if self.ignore_pods && !upgrade.spec.as_ref().is_some_and(|spec| spec.ignore_pods) {
+            writeln!(
+                streams.err,
+                "warning: --ignore-pods has no effect, because the master is older than version 0.4"
+            )?;
+        }
+        Ok(upgrade)
     }
 }
 

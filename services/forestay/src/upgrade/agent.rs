@@ -225,7 +225,10 @@ impl Agent {
         }))
     }
 
-    async fn continue_trial(&self, action: Action, spec: &UpgradeSpec, trial: Trial) -> Result<Option<State>> {
+    async fn continue_trial(&self, action: Action, spec: &UpgradeSpec, mut trial: Trial) -> Result<Option<State>> {
+        if spec.ignore_pods {
+            trial.pods.clear();
+        }
         match (trial.stage, action) {
             (_, Action::Wait | Action::Check | Action::Stage) => Ok(None),
             (Stage::Failed, _) => Err(anyhow!(trial.problem)),
@@ -304,7 +307,8 @@ impl Agent {
         if let (Link::Api(channel), true) = (&self.link, self.has_kubelet) {
             let pods =
                 health::pods_on(&Client::from_channel(channel.clone()), &self.context.settings.node_name()).await;
-            trial.pods = health::stable(&pods.context("list the node's pods")?, Timestamp::now());
+            let (pods, now) = (pods.context("list the node's pods")?, Timestamp::now());
+            (trial.pods, trial.long_ready_pods) = (health::stable(&pods, now), Some(health::long_ready(&pods, now)));
         }
         self.builds.change(|selection| {
             (selection.installed, selection.current, selection.trial) =
@@ -359,7 +363,9 @@ impl Agent {
             health::pods_on(&client, &settings.node_name()).await.context("ask its API server")?;
         }
         if self.has_kubelet {
-            health::of_kubelet(&client, &settings.node_name(), self.started, &trial.pods).await?;
+            health::of_kubelet(&client, &settings.node_name(), self.started).await?;
+            let pods = health::pods_on(&client, &settings.node_name()).await?;
+            health::of_pods(&pods, &trial.pods, trial.long_ready_pods.as_ref(), self.started)?;
         }
         if self.has_proxy { health::of_proxy(settings).await } else { Ok(()) }
     }

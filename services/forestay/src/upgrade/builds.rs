@@ -4,6 +4,7 @@
 //! It reads `state.json` as later builds write it, so that format only ever gains fields.
 
 use std::{
+    collections::BTreeSet,
     env,
     fs::{self, File},
     io,
@@ -59,6 +60,8 @@ pub struct Trial {
     /// Why it has failed, or is not healthy yet.
     pub problem: String,
     pub pods: Restarts,
+    /// The uids of those pods that must also stay ready. Version 0.3 does not record them.
+    pub long_ready_pods: Option<BTreeSet<String>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

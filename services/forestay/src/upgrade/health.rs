@@ -15,6 +15,7 @@ use proto::{
     k8s::{
         coordination::v1::Lease,
         core::v1::{Node, Pod},
+        meta::v1::Time,
     },
 };
 use tokio::{
@@ -27,7 +28,7 @@ use super::plan::{MASTER, NODE};
 use crate::{role::ProcessContext, settings::Settings, status};
 
 pub const TIMEOUT: Duration = Duration::from_secs(10);
-/// A pod that has restarted more recently may do so again, whatever the build.
+/// A pod that restarted or became unready more recently may do so again, whatever the build.
 const STABLE_AFTER_SECONDS: i64 = 600;
 
 /// The restart counts of pods, by uid.
@@ -65,22 +66,42 @@ fn is_ready(node: &Node) -> bool {
     node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY))
 }
 
-/// The kubelet has sent a heartbeat since `started`, its node is ready, and the pods of `before` run on.
+/// The kubelet has sent a heartbeat since `started`, and its node is ready.
 ///
 /// # Errors
 /// What is wrong.
-pub async fn of_kubelet(client: &Client, node: &str, started: Timestamp, before: &Restarts) -> Result<()> {
+pub async fn of_kubelet(client: &Client, node: &str, started: Timestamp) -> Result<()> {
     let renewed = client.get::<Lease>("kube-node-lease", node).await?.spec.and_then(|spec| spec.renew_time);
     ensure!(renewed.is_some_and(|time| time.seconds >= started.as_second()), "the kubelet sends no heartbeat");
     ensure!(is_ready(&client.get::<Node>("", node).await?), "the node is not ready");
-    of_pods(&pods_on(client, node).await?, before)
+    Ok(())
 }
 
-fn of_pods(pods: &[Pod], before: &Restarts) -> Result<()> {
+/// Checks that the pods in `before` have not restarted, and that those in `long_ready` are still ready. Version 0.3 does not
+/// record `long_ready`, so the age of a pod when the new build `started` decides instead.
+///
+/// # Errors
+/// Names the first pod that fails.
+pub fn of_pods(
+    pods: &[Pod],
+    before: &Restarts,
+    long_ready: Option<&BTreeSet<String>>,
+    started: Timestamp,
+) -> Result<()> {
+    const HINT: &str = "if the build is not the cause, upgrade with --ignore-pods";
     for pod in pods.iter().filter(|pod| pod::is_live(pod)) {
         let (meta, Some(count)) = (pod.meta(), before.get(&pod.meta().uid)) else { continue };
-        ensure!(restarts(pod) <= *count, "pod {}/{} has restarted", meta.namespace, meta.name);
-        ensure!(pod::is_ready(pod), "pod {}/{} is no longer ready", meta.namespace, meta.name);
+        ensure!(restarts(pod) <= *count, "pod {}/{} has restarted ({HINT})", meta.namespace, meta.name);
+        let must_be_ready = match long_ready {
+            Some(uids) => uids.contains(&meta.uid),
+            None => is_long_ago(pod::status(pod).start_time.as_ref(), started),
+        };
+        ensure!(
+            !must_be_ready || pod::is_ready(pod),
+            "pod {}/{} is no longer ready ({HINT})",
+            meta.namespace,
+            meta.name
+        );
     }
     Ok(())
 }
@@ -94,13 +115,22 @@ pub async fn pods_on(client: &Client, node: &str) -> Result<Vec<Pod>> {
 
 /// The pods that are ready, and have not restarted lately.
 pub fn stable(pods: &[Pod], now: Timestamp) -> Restarts {
-    let is_stable = |pod: &&Pod| {
-        let ready = condition::find(&pod::status(pod).conditions, condition::READY);
-        let since = ready.and_then(|ready| ready.last_transition_time.as_ref());
-        let is_long_ready = since.is_some_and(|since| since.seconds < now.as_second() - STABLE_AFTER_SECONDS);
-        pod::is_ready(pod) && (restarts(pod) == 0 || is_long_ready)
-    };
+    let is_stable = |pod: &&Pod| (pod::is_ready(pod) && restarts(pod) == 0) || is_long_ready(pod, now);
     pods.iter().filter(is_stable).map(|pod| (pod.meta().uid.clone(), restarts(pod))).collect()
+}
+
+/// The uids of the pods that have been ready for long enough to rule out a flapping probe.
+pub fn long_ready(pods: &[Pod], now: Timestamp) -> BTreeSet<String> {
+    pods.iter().filter(|pod| is_long_ready(pod, now)).map(|pod| pod.meta().uid.clone()).collect()
+}
+
+fn is_long_ready(pod: &Pod, now: Timestamp) -> bool {
+    let ready = condition::find(&pod::status(pod).conditions, condition::READY);
+    pod::is_ready(pod) && is_long_ago(ready.and_then(|ready| ready.last_transition_time.as_ref()), now)
+}
+
+fn is_long_ago(time: Option<&Time>, now: Timestamp) -> bool {
+    time.is_some_and(|time| time.seconds < now.as_second() - STABLE_AFTER_SECONDS)
 }
 
 fn restarts(pod: &Pod) -> i64 {
@@ -132,19 +162,40 @@ mod tests {
 
     fn pods(ready: &str, restart_count: i32) -> [Pod; 1] {
         let status = PodStatus {
-            conditions: vec![PodCondition { r#type: "Ready".into(), status: ready.into(), ..PodCondition::default() }],
+            conditions: vec![PodCondition {
+                r#type: "Ready".into(),
+                status: ready.into(),
+                last_transition_time: Some(Time::default()),
+                ..PodCondition::default()
+            }],
             container_statuses: vec![ContainerStatus { restart_count, ..ContainerStatus::default() }],
+            start_time: Some(Time::default()),
             ..PodStatus::default()
         };
         [Pod { status: Some(status), ..Pod::default() }]
     }
 
+    fn passes(ready_seconds: i64, before: &[Pod], after: &[Pod]) -> bool {
+        let now = Timestamp::from_second(ready_seconds).unwrap();
+        of_pods(after, &stable(before, now), Some(&long_ready(before, now)), now).is_ok()
+    }
+
     #[test]
     fn only_pods_that_were_stable_count_against_a_build() {
-        let passes = |before: &[Pod], after: &[Pod]| of_pods(after, &stable(before, Timestamp::UNIX_EPOCH)).is_ok();
         let sound = pods("True", 0);
-        assert!(passes(&sound, &sound) && passes(&sound, &[]));
-        assert!(!passes(&sound, &pods("True", 1)) && !passes(&sound, &pods("False", 0)));
-        assert!(passes(&pods("True", 5), &pods("False", 6)) && passes(&pods("False", 0), &pods("False", 1)));
+        assert!(passes(0, &sound, &sound) && passes(0, &sound, &[]));
+        assert!(!passes(0, &sound, &pods("True", 1)) && !passes(601, &sound, &pods("False", 0)));
+        assert!(passes(0, &pods("True", 5), &pods("False", 6)) && passes(601, &pods("False", 0), &pods("False", 1)));
+    }
+
+    #[test]
+    fn flapping_readiness_does_not_roll_back_an_upgrade() {
+        let (ready, unready) = (pods("True", 0), pods("False", 0));
+        assert!(passes(9, &ready, &unready));
+        let passes_from_0_3 = |age_seconds| {
+            let now = Timestamp::from_second(age_seconds).unwrap();
+            of_pods(&unready, &stable(&ready, now), None, now).is_ok()
+        };
+        assert!(passes_from_0_3(9) && !passes_from_0_3(601));
     }
 }

@@ -19,6 +19,7 @@ mod pod_network;
 mod quorum;
 pub mod reachability;
 mod remote_nodes;
+mod second_cluster;
 mod store;
 mod unchecked;
 mod upgrades;
@@ -347,6 +348,11 @@ impl Cluster {
     pub fn problems(&self, now: Timestamp) -> Vec<Problem> {
         if self.has_only_replaced_masters() {
             return self.of_old_masters();
+        }
+        let second_cluster = second_cluster::problems(self);
+        if !second_cluster.is_empty() {
+            // The other checks would mistake its masters, its nodes and the shared virtual address for separate faults.
+            return second_cluster;
         }
         if self.answering().next().is_none() && !self.address_problems.is_empty() {
             // The masters only have to find each other, and must not be recovered.

@@ -1,5 +1,7 @@
 //! Encryption of Secrets with the cluster's own keys, rotation of the authorities, and an operator's own ones.
 
+mod disrupted_rotation;
+
 use std::{
     fs,
     path::Path,

@@ -29,6 +29,9 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
             format!("check the server's address; {COPY}"),
         ),
         (None, Some(own)) => error(format!("the certificate of this kubeconfig ended at {}", own.ends), COPY),
+        (None, None) if reason.contains("UnknownCA") => {
+            error("the API server does not trust the CA of this kubeconfig's certificate, as after a CA rotation", COPY)
+        }
         (None, None) if cluster.is_refused => error(
             format!("the cluster refuses the credentials of this kubeconfig: {reason}"),
             "doctor needs those of an administrator: use the admin.kubeconfig of a master",

@@ -36,7 +36,7 @@ pub struct Examination {
     pub deployments: Vec<Deployment>,
     pub volumes: Inventory,
     pub lost_probes: Vec<LostProbe>,
-    pub rotation: keys::Unfinished,
+    pub keys: keys::Keys,
     pub configuration: configuration::Configuration,
     /// The checks of `/readyz` that fail.
     pub unready: Vec<String>,
@@ -73,8 +73,8 @@ impl Cluster {
         Box::pin(cluster.examine_volumes(session)).await;
         cluster.examined.upgrade = super::upgrades::observe(session).await;
         cluster.examined.unready = unready(session).await;
-        let rotation = keys::observe(&session.client()?).await;
-        cluster.examined.rotation = cluster.examined.or_unchecked("the rotation of keys", rotation);
+        let keys = keys::observe(session).await;
+        cluster.examined.keys = cluster.examined.or_unchecked("the rotation of keys", keys);
         let configuration = configuration::observe(&config).await;
         cluster.examined.configuration = cluster.examined.or_unchecked("settings and manifests", configuration);
         while !components::leaderless(&cluster).is_empty() && !disks::is_any_full(&cluster) {

@@ -1,5 +1,7 @@
 //! Nodes that are not ready, are short of something, or whose kernel lacks a feature.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use objects::node::{has_stock_kubelet, kubelet_port};
 use proto::{Kind as _, k8s::core::v1::Node};
@@ -23,7 +25,32 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         };
         error(format!("the kubelet of {name} is not reached at port {port}, so logs and exec fail: {why}"), remedy)
     };
-    unreachable(cluster).map(of_kubelet).chain(cluster.nodes.iter().flat_map(of_node)).collect()
+    let locked_out = with_untrusted_ca(cluster);
+    let of_ca = |name: &&str| {
+        error(
+            format!(
+                "node {name} has a certificate of a CA that the masters do not trust: it missed a CA rotation, or a backup from before one was restored"
+            ),
+            format!(
+                "run `forestay token create --print-join-command` on a master, and restart the node on {name} with the printed command"
+            ),
+        )
+    };
+    let unreached = unreachable(cluster).filter(|(name, ..)| !locked_out.contains(name)).map(of_kubelet);
+    let others = cluster.nodes.iter().filter(|node| !locked_out.contains(node.meta().name.as_str())).flat_map(of_node);
+    locked_out.iter().map(of_ca).chain(unreached).chain(others).collect()
+}
+
+/// Nodes that must join again, according to the masters' records or to the TLS handshake with the kubelet.
+fn with_untrusted_ca(cluster: &Cluster) -> BTreeSet<&str> {
+    let recorded = cluster.examined.keys.joined_nodes.iter().filter(|node| node.has_untrusted_ca);
+    // The error names of rustls.
+    let rejected =
+        unreachable(cluster).filter(|(_, _, why)| why.contains("UnknownIssuer") || why.contains("UnknownCA"));
+    let names: BTreeSet<&str> =
+        recorded.map(|node| node.name.as_str()).chain(rejected.map(|(name, ..)| name)).collect();
+    let own = cluster.nodes.iter().filter(|node| !has_stock_kubelet(node));
+    own.map(|node| node.meta().name.as_str()).filter(|name| names.contains(name)).collect()
 }
 
 /// Kubelets that the API server does not reach though they seem to run: node, port and reason.

@@ -31,7 +31,11 @@ pub async fn master_status(context: &ProcessContext) -> Result<StatusResponse, S
         let revision = store.status().await.ok()?.header?.revision;
         Some(replaced::old_masters(&context.settings, store, revision, peering).await)
     };
-    let (store, old_masters, witness) = tokio::join!(store, old_masters, Box::pin(witness::on_master::status(context)));
+    let foreign_masters = OptionFuture::from(
+        context.store.as_ref().map(|store| Box::pin(replaced::foreign_masters(&context.settings, store))),
+    );
+    let (store, old_masters, foreign_masters, witness) =
+        tokio::join!(store, old_masters, foreign_masters, Box::pin(witness::on_master::status(context)));
     Ok(StatusResponse {
         name: context.settings.node_name(),
         version: build(),
@@ -39,6 +43,7 @@ pub async fn master_status(context: &ProcessContext) -> Result<StatusResponse, S
         store: store.transpose()?.map(|store| Store { witness, ..store }),
         certificates: certificate_status(&context.certificates()),
         old_masters: old_masters.unwrap_or_default(),
+        foreign_masters: foreign_masters.unwrap_or_default(),
         ..StatusResponse::default()
     })
 }

@@ -58,6 +58,12 @@ pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<
     );
     let own = StoredMember::read(&store)?;
     let (name, stores) = membership::other_stores(settings, &own)?;
+    for url in stores.iter().filter(|_| !force) {
+        ensure!(
+            !replaced::has_foreign_ca(settings, url).await,
+            "the master at {url} is running with other CAs, so a recovery would leave two clusters: stop that master first, or reset this one with `forestay reset --master-only --force`; --force recovers anyway"
+        );
+    }
     let others = Others::ask(settings, &own, &stores).await?;
     if !force && let Some(objection) = others.objection() {
         bail!("{objection}");

@@ -2,7 +2,7 @@
 //! asks the other members whether the cluster continues elsewhere. One that learns so closes its store for good and
 //! keeps its data. From then on it only tells administrators and the other old masters why.
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeMap, fs, time::Duration};
 
 use anyhow::{Context, Result};
 use axum::{
@@ -32,7 +32,13 @@ use tonic::{Code, Status, service::Routes, transport::Server};
 use tracing::error;
 
 use super::{control::ControlSocket, revisions};
-use crate::{certificates::Holder, membership, role::ProcessContext, settings::Settings};
+use crate::{
+    certificates::{Certificates, Holder},
+    membership,
+    role::ProcessContext,
+    server_chain::ServerChain,
+    settings::Settings,
+};
 
 /// File of a replaced master: its member id, and its successor's revision, name and peer URL.
 const REPLACED: &str = "replaced";
@@ -136,6 +142,33 @@ pub async fn old_masters(settings: &Settings, store: &Member, revision: i64, pee
     join_all(asked).await.into_iter().flatten().collect()
 }
 
+/// Masters at the addresses of current or former members whose CA this master does not trust, as after restoring a backup from
+/// before a CA rotation. They are only reported: neither side can authenticate the other, so neither may stop it.
+pub async fn foreign_masters(settings: &Settings, store: &Member) -> Vec<OtherMaster> {
+    let text = fs::read_to_string(settings.data_dir.join(OLD_MASTERS)).unwrap_or_default();
+    let mut names: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once(' ')).collect();
+    let members = store.members().unwrap_or_default();
+    for member in members.iter().filter(|member| member.id != store.member_id()) {
+        names.extend(member.peer_ur_ls.iter().map(|url| (url.as_str(), member.name.as_str())));
+    }
+    let mut asked = Vec::new();
+    for (url, name) in names {
+        let master = OtherMaster { name: name.to_owned(), url: url.to_owned(), serves: true };
+        asked.push(async move { has_foreign_ca(settings, &master.url).await.then_some(master) });
+    }
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// Whether the store at `url` uses an earlier or later CA of this cluster that this master does not trust. An unrelated
+/// cluster that reuses the address does not count.
+pub async fn has_foreign_ca(settings: &Settings, url: &str) -> bool {
+    let Some(chain) = ServerChain::fetch(url).await else { return false };
+    Certificates::of(&settings.directories()).keyring().is_ok_and(|keyring| {
+        let trusted = keyring.store.trusted_pem();
+        !chain.is_issued_by(&trusted) && chain.descends_from(&(trusted + &keyring.store.dropped.concat()))
+    })
+}
+
 /// Runs a replaced master until `shutdown`, or until `forestay recover` asks for a restart.
 ///
 /// # Errors
@@ -143,7 +176,7 @@ pub async fn old_masters(settings: &Settings, store: &Member, revision: i64, pee
 pub async fn serve(context: &ProcessContext, successor: Successor, shutdown: &Shutdown) -> Result<()> {
     let settings = &context.settings;
     let text = format!(
-        "{} is an old master and does not serve: the cluster was recovered or restored, and continues on {} ({}); stop this one, run `forestay reset`, and join it again",
+        "{} is an old master and does not serve: the cluster was recovered or restored, and continues on {} ({}); stop this one, run `forestay reset --master-only`, and join it again",
         settings.node_name(),
         successor.name,
         successor.peer_url

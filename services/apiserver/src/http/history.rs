@@ -102,6 +102,8 @@ fn change(change: &Change) -> Value {
         "before": before,
         "after": after,
         "withheldKeys": change.withheld_keys,
+        "withheldAnnotations": change.withheld_annotations,
+        "terminating": change.terminating,
         "tooLarge": change.too_large,
     })
 }

@@ -1,6 +1,7 @@
 //! The keys of the history: one for each change, outside of what the watch cache follows. See docs/design/0045.
 //!
-//! A key has all that searches and pruning need: `<namespace>/<group>/<plural>/<name>/<time>-<bytes>-<command>-<random>`.
+//! A key has all that searches and pruning need: `<namespace>/<group>/<plural>/<name>/<time>-<bytes>-<command>-<random>`, followed by
+//! `-state` if software changed its own running state.
 
 use apiserver_request::status_error::Result;
 use bytes::Bytes;
@@ -15,6 +16,9 @@ use crate::{
 pub(crate) const CHANGES: &str = "/forestay/history/changes/";
 /// The time from which the history has all changes.
 const START: &str = "/forestay/history/start";
+/// Followed by `<namespace>/<time>`: a later start for a namespace that exceeded its share of the history.
+const NAMESPACE_STARTS: &str = "/forestay/history/namespace-starts/";
+const STATE_SUFFIX: &str = "-state";
 /// Keys that are read at a time.
 const PAGE: i64 = 5000;
 /// In one transaction; etcd takes 128.
@@ -69,8 +73,26 @@ impl ObjectKey {
     }
 
     /// The key of a new record of this size.
-    pub fn new_row(&self, time: i64, bytes: usize, command: u64) -> String {
-        format!("{}{time}-{bytes}-{command:x}-{:x}", self.prefix(), rand::random::<u32>())
+    pub fn new_row(&self, time: i64, bytes: usize, command: u64, is_state: bool) -> String {
+        let suffix = if is_state { STATE_SUFFIX } else { "" };
+        format!("{}{time}-{bytes}-{command:x}-{:x}{suffix}", self.prefix(), rand::random::<u32>())
+    }
+}
+
+/// The time from which the history of one namespace is complete.
+pub struct NamespaceStart {
+    pub namespace: String,
+    pub time: i64,
+}
+
+impl NamespaceStart {
+    pub fn key(&self) -> String {
+        format!("{NAMESPACE_STARTS}{}/{}", self.namespace, self.time)
+    }
+
+    fn parse(key: &[u8]) -> Option<Self> {
+        let (namespace, time) = str::from_utf8(key).ok()?.strip_prefix(NAMESPACE_STARTS)?.split_once('/')?;
+        Some(Self { namespace: namespace.to_owned(), time: time.parse().ok()? })
     }
 }
 
@@ -86,6 +108,8 @@ pub struct Row {
     pub bytes: u64,
     /// Equal for the changes of one run of a program; 0 if that is unknown.
     pub command: u64,
+    /// Software changed its running state, such as a lock. Never set in records of version 0.3.
+    pub is_state: bool,
 }
 
 impl Row {
@@ -101,6 +125,7 @@ impl Row {
             time,
             bytes: u64::from(bytes) + key.len() as u64,
             command: u64::from_str_radix(numbers.next()?, 16).ok()?,
+            is_state: rest.ends_with(STATE_SUFFIX),
         })
     }
 }
@@ -135,6 +160,37 @@ impl Rows<'_> {
     }
 }
 
+/// Reads the records of some rows in order, holding only one batch in memory.
+pub struct Records<'a> {
+    objects: &'a Objects,
+    rows: &'a [Row],
+    batch: std::vec::IntoIter<Bytes>,
+}
+
+impl<'a> Records<'a> {
+    /// A record is empty if it was pruned meanwhile, or cannot be decrypted.
+    pub async fn next(&mut self) -> Result<Option<(&'a Row, Bytes)>> {
+        let Some((row, rest)) = self.rows.split_first() else { return Ok(None) };
+        if self.batch.as_slice().is_empty() {
+            let mut bytes = 0;
+            let fit = self.rows.iter().take(OPERATIONS_MAX).take_while(|row| {
+                bytes += row.bytes;
+                bytes <= READ_BYTES_MAX
+            });
+            let success = self.rows[..fit.count().max(1)].iter().map(|row| get(&row.key, false)).collect();
+            let answer =
+                self.objects.store().txn(TxnRequest { success, ..Default::default() }).await.map_err(store_error)?;
+            let records = answer.responses.into_iter().map(|op| match op.response {
+                Some(Response::ResponseRange(mut range)) => range.kvs.pop().map(|pair| pair.value).unwrap_or_default(),
+                _ => Bytes::new(),
+            });
+            self.batch = Vec::from_iter(records).into_iter();
+        }
+        self.rows = rest;
+        Ok(Some((row, self.batch.next().unwrap_or_default())))
+    }
+}
+
 impl Objects {
     /// `revision` 0 is the newest.
     pub fn history_rows(&self, prefix: &str, revision: i64) -> Rows<'_> {
@@ -143,25 +199,32 @@ impl Objects {
         Rows { objects: self, request: Some(request) }
     }
 
-    /// One for each row. It is empty if it was pruned meanwhile, or cannot be decrypted.
-    pub async fn history_records(&self, mut rows: &[Row]) -> Result<Vec<Bytes>> {
-        let mut records = Vec::new();
-        while !rows.is_empty() {
-            let mut bytes = 0;
-            let fit = rows.iter().take(OPERATIONS_MAX).take_while(|row| {
-                bytes += row.bytes;
-                bytes <= READ_BYTES_MAX
-            });
-            let (some, rest) = rows.split_at(fit.count().max(1));
-            let success = some.iter().map(|row| get(&row.key, false)).collect();
-            let answer = self.store().txn(TxnRequest { success, ..Default::default() }).await.map_err(store_error)?;
-            records.extend(answer.responses.into_iter().map(|op| match op.response {
-                Some(Response::ResponseRange(mut range)) => range.kvs.pop().map(|pair| pair.value).unwrap_or_default(),
-                _ => Bytes::new(),
-            }));
-            rows = rest;
+    pub fn history_records<'a>(&'a self, rows: &'a [Row]) -> Records<'a> {
+        Records { objects: self, rows, batch: Vec::new().into_iter() }
+    }
+
+    /// The revision that created the namespace which has this name at `revision`.
+    pub async fn namespace_creation(&self, name: &str, revision: i64) -> Result<Option<i64>> {
+        let key = format!("{}namespaces/{name}", keys::ROOT).into();
+        let request = RangeRequest { key, revision, keys_only: true, ..Default::default() };
+        Ok(self.store().range(request).await.map_err(store_error)?.kvs.pop().map(|pair| pair.create_revision))
+    }
+
+    /// The starts of one namespace, or of all. Cluster-scoped objects have the namespace "".
+    pub async fn namespace_starts(&self, namespace: Option<&str>) -> Result<Vec<NamespaceStart>> {
+        let prefix = namespace.map_or_else(|| NAMESPACE_STARTS.to_owned(), |name| format!("{NAMESPACE_STARTS}{name}/"));
+        let range_end = keys::prefix_end(prefix.as_bytes());
+        let request = RangeRequest { key: prefix.into(), range_end, keys_only: true, ..Default::default() };
+        let pairs = self.store().range(request).await.map_err(store_error)?.kvs;
+        Ok(pairs.iter().filter_map(|pair| NamespaceStart::parse(&pair.key)).collect())
+    }
+
+    pub async fn add_namespace_starts(&self, starts: &[NamespaceStart]) -> Result<()> {
+        for some in starts.chunks(OPERATIONS_MAX) {
+            let transaction = seen_by_caches(some.iter().map(|start| put(&start.key(), Bytes::new(), 0)));
+            self.write_or_delete(transaction, vec![delete(START)]).await?;
         }
-        Ok(records)
+        Ok(())
     }
 
     /// The time from which the history has all changes; `None` while none is kept.
@@ -223,9 +286,12 @@ mod tests {
     #[test]
     fn a_key_says_what_it_was_made_of() {
         let object = ObjectKey::new("", "", "namespaces", "shop");
-        let key = object.new_row(1500, 20, 0xab);
+        let key = object.new_row(1500, 20, 0xab, true);
         let (bytes, prefix) = (20 + key.len() as u64, ObjectKey::new("shop", "", "", "").selection_prefix());
         assert!(key.starts_with(&prefix));
-        assert_eq!(Row::parse(&key, 7), Some(Row { key, object, revision: 7, time: 1500, bytes, command: 0xab }));
+        assert_eq!(
+            Row::parse(&key, 7),
+            Some(Row { key, object, revision: 7, time: 1500, bytes, command: 0xab, is_state: true })
+        );
     }
 }

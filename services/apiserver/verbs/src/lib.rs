@@ -10,6 +10,7 @@ pub mod controllers;
 pub mod handlers;
 mod heartbeats;
 pub mod history;
+mod history_growth;
 pub mod metrics;
 mod options;
 mod service_addresses;

@@ -196,6 +196,7 @@ impl Api {
 
             // 6. Validating admission: built-in rules.
             attempt.admit(rules::VALIDATING, &mut *object).await?;
+            self.authorize_volume_takeover(attempt.state, &*object, None).await?;
 
             // 7. Allocation, validating policies and webhooks, quota, and the transaction. A conflict repeats these.
             let new = NewObject { object, has_generated_name, has_version, namespace_revision };

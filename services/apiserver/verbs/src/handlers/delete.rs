@@ -58,6 +58,7 @@ impl Api {
             let decision = self.authorize(state, Verb::Delete, &target).await?;
             check_options(options, &state.notes)?;
             warn_of_orphans(registered.info, options, &state.notes);
+            self.warn_of_lost_secrets(state, &target).await?;
             let caller = Caller { state, target, options: RequestOptions::Delete(options) };
             let deleted =
                 self.delete_one(caller, registered, target.namespace, target.name, options, &decision).await?;
@@ -167,6 +168,7 @@ impl Api {
             self.authorize_selection(state, Verb::DeleteCollection, &target, &page.selection).await?;
             check_options(options, &state.notes)?;
             warn_of_orphans(registered.info, options, &state.notes);
+            self.warn_of_lost_secrets(state, &target).await?;
             // As in Kubernetes, webhooks learn the names from the objects.
             let caller = Caller { state, target, options: RequestOptions::Delete(options) };
             let limit = usize::try_from(page.limit).ok().filter(|limit| *limit > 0);

@@ -209,6 +209,7 @@ impl Api {
             self.authentication.fill_token_secret(&mut *new).await?;
             attempt.admit(rules::VALIDATING, &mut *new).await?;
         }
+        self.authorize_volume_takeover(state, &*new, Some(&*old)).await?;
 
         // 6. Allocation, then validating policies and webhooks.
         self.allocate(registered, &mut *new, Some(&*old), allocation)?;
@@ -255,11 +256,11 @@ impl Api {
         }
         let versions =
             (Some(Version { meta: old.meta(), raw: &entry.raw }), Some(Version { meta: new.meta(), raw: &raw }));
+        // A write to a status can also change labels and annotations.
+        let is_declared = request.scope == UpdateScope::Spec
+            || (&old.meta().labels, &old.meta().annotations) != (&new.meta().labels, &new.meta().annotations);
         let write = Write {
-            history: match request.scope {
-                UpdateScope::Spec => self.record_change(state, registered, versions, value.as_ref())?,
-                UpdateScope::Status | UpdateScope::Internal => None,
-            },
+            history: if is_declared { self.record_change(state, registered, versions, value.as_ref())? } else { None },
             key: entry.key.clone(),
             expected_revision: entry.revision,
             value,

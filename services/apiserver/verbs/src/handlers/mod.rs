@@ -64,7 +64,7 @@ use process_runtime::{clock::Clock, shutdown::Shutdown};
 use proto::codec::ResourceInfo;
 use tokio_util::task::TaskTracker;
 
-use crate::{ApiOptions, aggregation::Aggregation, metrics::ApiMetrics};
+use crate::{ApiOptions, aggregation::Aggregation, history_growth::Growth, metrics::ApiMetrics};
 
 /// The API on top of one store.
 pub struct Api {
@@ -74,6 +74,7 @@ pub struct Api {
     pub(crate) authorizer: Arc<Authorizer>,
     pub admission: Admission,
     ttl_leases: TtlLeases,
+    pub(crate) history_growth: Growth,
     pub connections: Connections,
     pub aggregation: Aggregation,
     pub metrics: ApiMetrics,
@@ -125,6 +126,7 @@ impl Api {
             authorizer,
             admission,
             ttl_leases: TtlLeases::default(),
+            history_growth: Growth::default(),
             aggregation: Aggregation::new(service_clients.clone()),
             connections: Connections {
                 backends,

@@ -145,6 +145,15 @@ pub fn merge_patch(before: &Value, after: &Value) -> Value {
     removed.chain(set).collect::<Map<_, _>>().into()
 }
 
+pub fn remove_annotations(object: &mut Value, names: &[&str]) {
+    let Some(meta) = object.get_mut("metadata").and_then(Value::as_object_mut) else { return };
+    let Some(annotations) = meta.get_mut("annotations").and_then(Value::as_object_mut) else { return };
+    annotations.retain(|name, _| !names.contains(&name.as_str()));
+    if annotations.is_empty() {
+        meta.shift_remove("annotations");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use rand::{Rng, SeedableRng, rngs::StdRng};

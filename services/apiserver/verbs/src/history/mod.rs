@@ -2,17 +2,25 @@
 //!
 //! A record has the fields that its write changed, before and after. The past is the present with later records reverted.
 
+mod claims;
+mod dependents;
 mod difference;
+mod lineage;
 mod past;
 pub(crate) mod prune;
 mod read;
 mod record;
 mod recreate;
+mod rollback;
+mod secrets;
+mod trail;
 mod undo;
+mod writer;
+mod writes;
 
 pub use apiserver_storage::history::ObjectKey;
 
-pub use self::undo::Undone;
+pub use self::trail::Undone;
 
 /// As which requests for the history are authorized and audited.
 pub const GROUP: &str = apiserver_auth::revocation::GROUP;

@@ -13,6 +13,8 @@ pub struct Past {
     pub object: Option<Value>,
     /// Keys of a Secret whose values at that time are not known. `object` has later ones, or empty ones.
     pub lost_keys: BTreeSet<String>,
+    /// The values of some annotations of a Secret at that time are not known.
+    pub has_lost_annotations: bool,
     /// Why `object` may be wrong.
     pub gap: Option<&'static str>,
     /// Fields that did not have the value that a change left.
@@ -40,14 +42,23 @@ impl Past {
             (Operation::Update, Some(before), Some(after)) if self.object.is_some() => {
                 self.revert_update(change, before, after)
             }
+            _ if change.terminating && self.object.is_none() => return,
             (Operation::Update, Some(_), Some(_)) => self.gap = Some("it was deleted since"),
             (Operation::Erase, ..) => self.gap = Some("its history was erased"),
             _ if change.too_large => self.gap = Some("a change was too large to be kept"),
             _ => self.gap = Some("a change cannot be decrypted or read"),
         }
+        self.has_lost_annotations |= change.withheld_annotations;
     }
 
     fn revert_update(&mut self, change: &Change, mut before: Value, mut after: Value) {
+        if change.withheld_annotations {
+            for meta in
+                [&mut before, &mut after].into_iter().filter_map(|part| part.get_mut("metadata")?.as_object_mut())
+            {
+                meta.shift_remove("annotations");
+            }
+        }
         for key in &change.withheld_keys {
             let present =
                 self.object.as_ref().and_then(|object| object["data"].get(key)).cloned().unwrap_or_else(|| "".into());
@@ -73,7 +84,8 @@ impl Past {
 
     /// What a reader has to know.
     pub fn warning(&self) -> Option<String> {
-        let keys = Vec::from_iter(self.lost_keys.iter().map(String::as_str)).join(", ");
+        let annotations = self.has_lost_annotations.then_some("its annotations");
+        let keys = Vec::from_iter(self.lost_keys.iter().map(String::as_str).chain(annotations)).join(", ");
         self.gap
             .map(str::to_owned)
             .or_else(|| (!keys.is_empty()).then(|| format!("the values of Secrets are not kept: {keys}")))

@@ -21,15 +21,16 @@ use prost::Message;
 use proto::{
     codec::{ResourceInfo, value_to_proto},
     envelope,
-    forestay::api::v1::{Change, ListChangesResponse, change::Operation},
+    forestay::api::v1::{ListChangesResponse, change::Operation},
 };
 use serde_json::Value;
 
 use super::{
     GROUP, RESOURCE,
+    lineage::Visibility,
     past::Past,
     prune::CHANGES_PER_OBJECT_MAX,
-    record::{declared, is_made_by_machine, is_never_recorded, target_of, unpack},
+    record::{change_by, declared, is_made_by_machine, is_never_recorded, target_of, unpack},
 };
 use crate::Api;
 
@@ -57,9 +58,10 @@ pub(super) fn check_size(bytes: usize) -> Result<()> {
     Err(StatusError::new(413, "RequestEntityTooLarge", message))
 }
 
-/// Whether pruning may have removed changes after `time` from the rows of one object.
-pub(super) fn is_cut_after(rows: &[Row], time: i64) -> bool {
-    rows.len() >= CHANGES_PER_OBJECT_MAX && rows.iter().all(|row| row.time > time)
+/// Whether pruning may have removed changes after `time` from the rows of one object: changes of running state, or declarations.
+pub(super) fn is_cut_after(rows: &[Row], time: i64, of_state: bool) -> bool {
+    let counted = || rows.iter().filter(|row| row.is_state == of_state);
+    counted().count() >= CHANGES_PER_OBJECT_MAX && counted().all(|row| row.time > time)
 }
 
 /// By object, oldest first.
@@ -114,10 +116,15 @@ impl Api {
         }
     }
 
+    pub(super) async fn may_read_history(&self, user: &RequestContext, object: &ObjectKey) -> bool {
+        self.authorize_history(user, Verb::List, object).await.is_ok()
+            && self.authorize_reading(user, object).await.is_ok()
+    }
+
     /// # Errors
-    /// 410 if the history does not reach back to `time`.
-    pub(super) async fn check_history_reaches(&self, time: i64) -> Result<()> {
-        let start = self.history_start().await?;
+    /// 410 if the history of `scope` does not reach back to `time`.
+    pub(super) async fn check_history_reaches(&self, scope: &ObjectKey, time: i64) -> Result<()> {
+        let start = self.history_start(scope).await?;
         if time >= start {
             return Ok(());
         }
@@ -125,14 +132,19 @@ impl Api {
         Err(StatusError::expired(format!("the history begins at {shown}: name a later time")))
     }
 
-    pub(super) async fn history_start(&self) -> Result<i64> {
-        let start = self.objects.history_start().await?;
-        start.ok_or_else(|| {
+    async fn history_start(&self, scope: &ObjectKey) -> Result<i64> {
+        let is_cluster_scoped = !scope.is("", "namespaces")
+            && self.find(&scope.group, &scope.plural).is_some_and(|info| !info.resource.namespaced);
+        let namespace = (is_cluster_scoped || !scope.namespace.is_empty()).then_some(scope.namespace.as_str());
+        let later = self.objects.namespace_starts(namespace).await?;
+        let start = self.objects.history_start().await?.ok_or_else(|| {
             StatusError::expired("this cluster keeps no history: give its masters a --history-retention")
-        })
+        })?;
+        Ok(later.iter().map(|start| start.time).fold(start, i64::max))
     }
 
-    /// The newest changes of `scope` from the time `since` on, and before a revision unless that is 0.
+    /// The newest changes of `scope` from the time `since` on, and before a revision unless that is 0. Unless `scope` names an object,
+    /// only the last change of each object's running state is listed.
     ///
     /// # Errors
     /// 400, 403, 410 if no history is kept.
@@ -149,15 +161,25 @@ impl Api {
             self.authorize_reading(user, scope).await?;
         }
         let limit = if limit == 0 { PAGE_DEFAULT } else { limit.min(PAGE_MAX) };
-        let mut answer = ListChangesResponse { start: self.history_start().await?, ..Default::default() };
+        let (start, revision) = (self.history_start(scope).await?, self.objects.revision().await?);
+        let mut answer =
+            ListChangesResponse { start, keeps_secret_values: self.keeps_secret_values(), ..Default::default() };
         let (mut rows, mut newest, mut has_more) =
-            (self.objects.history_rows(&scope.selection_prefix(), 0), Vec::new(), false);
-        let mut rights = BTreeMap::new();
+            (self.objects.history_rows(&scope.selection_prefix(), revision), Vec::new(), false);
+        let (mut rights, mut visibility) = (BTreeMap::new(), Visibility::new(self, user, revision));
         let is_wanted = |row: &Row| {
             scope.selects(&row.object) && row.time >= since && (before == 0 || row.revision.unsigned_abs() < before)
         };
-        while let Some(page) = rows.next().await? {
-            for row in page.into_iter().filter(is_wanted) {
+        let mut last_state = None;
+        loop {
+            let mut page = match rows.next().await? {
+                Some(page) if scope.name.is_empty() => without_superseded_state(page, &mut last_state),
+                Some(page) => page,
+                None if last_state.is_some() => Vec::from_iter(last_state.take()),
+                None => break,
+            };
+            page.retain(is_wanted);
+            for row in visibility.filter(page).await? {
                 let name = if row.object.is("", "namespaces") { row.object.name.clone() } else { String::new() };
                 let resource = ObjectKey { name, ..row.object.clone() };
                 if scope.plural.is_empty() && !rights.contains_key(&resource) {
@@ -170,8 +192,8 @@ impl Api {
             has_more |= newest.last().is_some_and(|row| row.revision < last);
             newest.retain(|row| row.revision >= last);
         }
-        let mut bytes = 0;
-        for (row, record) in newest.iter().zip(self.objects.history_records(&newest).await?) {
+        let (mut records, mut bytes) = (self.objects.history_records(&newest), 0);
+        while let Some((row, record)) = records.next().await? {
             if bytes > PAGE_BYTES
                 && answer.changes.last().is_some_and(|last| last.revision != row.revision.unsigned_abs())
             {
@@ -198,6 +220,8 @@ impl Api {
         time: i64,
     ) -> Result<(Vec<StoredObject>, Vec<String>)> {
         let named = &target.resource.resource;
+        // A RoleBinding must not authorize reading a cluster-scoped resource.
+        let target = Target { namespace: if named.namespaced { target.namespace } else { "" }, ..target };
         let scope = ObjectKey::new(target.namespace, &named.group, &named.plural, target.name);
         self.authorize_history(user, Verb::List, &scope).await?;
         self.authorize_reading(user, &scope).await?;
@@ -206,9 +230,9 @@ impl Api {
             .ok_or_else(|| StatusError::bad_request(format!("{} have no history", qualified(target.resource))))?;
         let (info, revision) = (registered.info, self.objects.revision().await?);
         let is_selected = |row: &Row| scope.selects(&row.object);
-        let mut changed =
-            by_object(self.objects.history_rows(&scope.selection_prefix(), revision).filter(is_selected).await?);
-        self.check_history_reaches(time).await?;
+        let rows = self.objects.history_rows(&scope.selection_prefix(), revision).filter(is_selected).await?;
+        let mut changed = by_object(Visibility::new(self, user, revision).filter(rows).await?);
+        self.check_history_reaches(&scope, time).await?;
         let (mut present, machine_made) = self.declared_entries(registered, &target, revision).await?;
         let mut warnings = Vec::from_iter((!machine_made.is_empty()).then(|| {
             format!(
@@ -221,9 +245,14 @@ impl Api {
         let (mut objects, mut bytes) = (Vec::new(), 0);
         for object in changed.keys().chain(present.keys()).cloned().collect::<BTreeSet<_>>() {
             let rows = changed.remove(&object).unwrap_or_default();
-            let mut past = Past::of(self.declared_of(registered, present.remove(&object)).await?);
-            let later = after(&rows, time);
-            for (row, record) in later.iter().zip(self.objects.history_records(later).await?).rev() {
+            let mut entry = present.remove(&object);
+            if entry.take_if(|entry| envelope::metadata(&entry.raw).is_ok_and(|meta| is_deleting(&meta))).is_some() {
+                warnings.push(format!("{} counts as deleted, but is still terminating and in effect", shown(&object)));
+            }
+            let mut past = Past::of(self.declared_of(registered, entry).await?);
+            let later = Vec::from_iter(after(&rows, time).iter().rev().cloned());
+            let mut records = self.objects.history_records(&later);
+            while let Some((row, record)) = records.next().await? {
                 let change = unpack(row, &record);
                 past.revert(&change);
                 if has_webhook(registered)
@@ -233,7 +262,7 @@ impl Api {
                     past.gap.get_or_insert("it was changed in another version: ask for that one");
                 }
             }
-            if past.object.is_some() && is_cut_after(&rows, time) {
+            if past.object.is_some() && (is_cut_after(&rows, time, false) || is_cut_after(&rows, time, true)) {
                 past.gap.get_or_insert("it has changed too often since");
             }
             if !past.conflicts.is_empty() {
@@ -253,7 +282,7 @@ impl Api {
         Ok((objects, warnings))
     }
 
-    /// The objects that are not terminating, and apart from them those that machines make.
+    /// The declared objects, and apart from them those that machines make.
     async fn declared_entries(
         &self,
         registered: &RegisteredResource,
@@ -262,7 +291,7 @@ impl Api {
     ) -> Result<(BTreeMap<ObjectKey, Entry>, BTreeSet<ObjectKey>)> {
         let (info, mut entries, mut machine_made, mut bytes) = (registered.info, BTreeMap::new(), BTreeSet::new(), 0);
         let mut add = |entry: &Entry| {
-            let Some(meta) = envelope::metadata(&entry.raw).ok().filter(|meta| !is_deleting(meta)) else { return };
+            let Ok(meta) = envelope::metadata(&entry.raw) else { return };
             let object = ObjectKey::new(&meta.namespace, &info.resource.group, &info.resource.plural, &meta.name);
             if is_made_by_machine(info, &meta) {
                 machine_made.insert(object);
@@ -303,16 +332,31 @@ impl Api {
         }
         self.authorize_reading(state, object).await?;
         state.notes.annotate(format!("{GROUP}/erased"), shown(object));
-        let rows = self.objects.history_rows(&object.prefix(), 0).filter(|_| true).await?;
+        let revision = self.objects.revision().await?;
+        let rows = self.rows_of(object, revision).await?;
+        let rows = Visibility::new(self, state, revision).filter(rows).await?;
         if rows.is_empty() {
             return Ok(0);
         }
-        let erasure = Change { operation: Operation::Erase.into(), ..Change::default() };
-        let (key, record) = self.new_record(state, object, erasure, 0);
+        let (key, record) = self.new_record(state, object, change_by(state, Operation::Erase), false, 0);
         self.objects.add_to_history(&key, record).await?;
         let keys: Vec<String> = rows.into_iter().map(|row| row.key).collect();
         self.objects.remove_from_history(&keys).await.map(|()| keys.len() as u64)
     }
+}
+
+/// Drops all but the last change of each object's running state. `last` carries that of the page's final object to the next page.
+fn without_superseded_state(page: Vec<Row>, last: &mut Option<Row>) -> Vec<Row> {
+    let mut kept = Vec::new();
+    for row in page {
+        kept.extend(last.take_if(|last| last.object != row.object));
+        if !row.is_state {
+            kept.push(row);
+        } else if last.as_ref().is_none_or(|last| last.revision < row.revision) {
+            *last = Some(row);
+        }
+    }
+    kept
 }
 
 pub(super) fn encoded(info: &'static ResourceInfo, object: &Value) -> Result<StoredObject> {

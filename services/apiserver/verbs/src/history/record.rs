@@ -24,7 +24,11 @@ use proto::{
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::difference::difference;
+use super::{
+    difference::{difference, remove_annotations},
+    secrets::withhold,
+    writer::{SERVER, is_controller, is_person, is_state},
+};
 use crate::{Api, version::Version};
 
 const NEVER_RECORDED: [(&str, &str); 2] = [("", "events"), ("coordination.k8s.io", "leases")];
@@ -39,9 +43,15 @@ const MADE_BY_MACHINES: [(&str, &str); 8] = [
     ("storage.k8s.io", "csistoragecapacities"),
     ("storage.k8s.io", "volumeattachments"),
 ];
-/// Beginnings of the names of users that are no people.
-const MACHINES: [&str; 4] = [SERVER, "system:kube-", "system:node:", "system:serviceaccount:"];
-const SERVER: &str = "system:apiserver";
+/// The cluster's controllers derive these from their owners.
+const DERIVED: [(&str, &str); 6] = [
+    ("", "pods"),
+    ("apps", "controllerrevisions"),
+    ("apps", "replicasets"),
+    ("batch", "jobs"),
+    ("discovery.k8s.io", "endpointslices"),
+    ("resource.k8s.io", "resourceclaims"),
+];
 /// Metadata that the server and controllers keep.
 const UNDECLARED: [&str; 4] = ["deletionGracePeriodSeconds", "deletionTimestamp", "finalizers", "generation"];
 const MANAGED_FIELDS: &[u32] = &[1, 17];
@@ -53,15 +63,11 @@ const ZSTD: u8 = 1;
 const PLAIN_BYTES_MAX: usize = 4 << 10;
 const UNPACKED_BYTES_MAX: usize = 8 << 20;
 
-pub fn is_person(user: &str) -> bool {
-    !MACHINES.iter().any(|prefix| user.starts_with(prefix))
-}
-
-/// Of such an object only the changes by people are recorded, so its past is not known.
+/// The changes that nodes and the cluster's controllers make to such an object are not recorded, so its past is not known.
 pub fn is_made_by_machine(info: &ResourceInfo, meta: &ObjectMeta) -> bool {
     let resource = (info.resource.group.as_str(), info.resource.plural.as_str());
-    // A StatefulSet or an operator would make its claims again, but empty.
-    controller_of(meta).is_some_and(|owner| resource != ("", "persistentvolumeclaims") || owner.kind == "Pod")
+    let is_claim = resource == ("", "persistentvolumeclaims");
+    controller_of(meta).is_some_and(|owner| DERIVED.contains(&resource) || (is_claim && owner.kind == "Pod"))
         || MADE_BY_MACHINES.contains(&resource)
         || (resource == ("", "endpoints") && meta.labels.contains_key(label::ENDPOINTS_MANAGED_BY))
         || (resource == ("", "configmaps") && meta.name == "kube-root-ca.crt")
@@ -71,13 +77,16 @@ pub fn is_never_recorded(info: &ResourceInfo) -> bool {
     NEVER_RECORDED.contains(&(info.resource.group.as_str(), info.resource.plural.as_str()))
 }
 
-/// An object that is terminating counts as deleted.
 fn is_recorded(info: &ResourceInfo, meta: &ObjectMeta, user: &str) -> bool {
-    let is_pod = info.resource.group.is_empty() && info.resource.plural == "pods";
-    !is_never_recorded(info)
-        && !is_deleting(meta)
-        && user != SERVER
-        && (!is_made_by_machine(info, meta) || (is_person(user) && !is_pod))
+    if is_never_recorded(info) || user == SERVER {
+        return false;
+    }
+    match (info.resource.group.as_str(), info.resource.plural.as_str()) {
+        _ if !is_made_by_machine(info, meta) => true,
+        ("", "pods") => false,
+        resource if MADE_BY_MACHINES.contains(&resource) => is_person(user),
+        _ => !is_controller(user),
+    }
 }
 
 /// What people declare of an encoded object without resourceVersion. It lacks apiVersion and kind.
@@ -90,33 +99,22 @@ pub fn declared(info: &ResourceInfo, raw: &[u8]) -> Result<Value> {
     if let Some(meta) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         meta.retain(|name, _| !UNDECLARED.contains(&name.as_str()));
     }
-    remove_annotations(&mut object, &[annotation::REVISION]);
+    remove_annotations(&mut object, &[annotation::REVISION, annotation::RESTORED_FROM]);
     Ok(object)
 }
 
-pub fn remove_annotations(object: &mut Value, names: &[&str]) {
-    let Some(meta) = object.get_mut("metadata").and_then(Value::as_object_mut) else { return };
-    let Some(annotations) = meta.get_mut("annotations").and_then(Value::as_object_mut) else { return };
-    annotations.retain(|name, _| !names.contains(&name.as_str()));
-    if annotations.is_empty() {
-        meta.shift_remove("annotations");
-    }
+/// The fields before and after a change; null where the record has none.
+pub fn parts_of(change: &Change) -> [Value; 2] {
+    [&change.before, &change.after].map(|text| serde_json::from_str(text).unwrap_or_default())
 }
 
-/// Empties the values of a Secret, and returns their keys.
-fn withhold(parts: [&mut Value; 2]) -> Vec<String> {
-    let mut keys = Vec::new();
-    for part in parts {
-        // It repeats them.
-        remove_annotations(part, &[annotation::LAST_APPLIED]);
-        for (key, value) in part.get_mut("data").and_then(Value::as_object_mut).into_iter().flatten() {
-            *value = "".into();
-            keys.push(key.clone());
-        }
-    }
-    keys.sort();
-    keys.dedup();
-    keys
+fn set_parts(change: &mut Change, parts: [Value; 2]) {
+    [change.before, change.after] = parts.map(|part| if part.is_null() { String::new() } else { part.to_string() });
+}
+
+/// The last state of the object, if the change is a deletion.
+pub fn deleted_object(change: &Change) -> Option<Value> {
+    (change.operation() == Operation::Delete).then(|| serde_json::from_str(&change.before).ok()).flatten()
 }
 
 pub fn target_of(object: &ObjectKey) -> Target {
@@ -151,7 +149,14 @@ pub fn unpack(row: &Row, record: &[u8]) -> Change {
         _ => None,
     };
     let (revision, target) = (row.revision.unsigned_abs(), Some(target_of(&row.object)));
-    Change { revision, time: row.time, target, ..stored.unwrap_or_default() }
+    let mut change = Change { revision, time: row.time, target, ..stored.unwrap_or_default() };
+    // Version 0.3 stored the annotations of Secrets whose values it withheld.
+    if !change.withheld_keys.is_empty() && !change.withheld_annotations {
+        let mut parts = parts_of(&change);
+        withhold(&mut change, &mut parts);
+        set_parts(&mut change, parts);
+    }
+    change
 }
 
 impl Api {
@@ -166,13 +171,21 @@ impl Api {
         let info = registered.info;
         let is_wanted =
             |one: &Version<'_>| !self.options.history.retention.is_zero() && is_recorded(info, one.meta, &state.user);
-        let Some(Version { meta, .. }) = old.or(new).filter(is_wanted) else { return Ok(None) };
+        let Some(Version { meta, .. }) = old.into_iter().chain(new).find(is_wanted) else { return Ok(None) };
+        // The deletion of a terminating object was recorded when it began.
+        let terminating = is_deleting(meta);
+        if terminating && new.is_none() {
+            return Ok(None);
+        }
         let object = ObjectKey::new(&meta.namespace, &info.resource.group, &info.resource.plural, &meta.name);
-        let (operation, (mut before, mut after)) = match (old, new) {
+        let (operation, (before, after)) = match (old, new) {
             (Some(old), Some(new)) => {
                 (Operation::Update, difference(&declared(info, old.raw)?, &declared(info, new.raw)?))
             }
             (Some(old), None) => (Operation::Delete, (declared(info, old.raw)?, Value::Null)),
+            (None, Some(new)) if !is_person(&state.user) => {
+                (Operation::Create, (Value::Null, declared(info, new.raw)?))
+            }
             (None, _) => (Operation::Create, (Value::Null, Value::Null)),
         };
         if operation == Operation::Update && before == after {
@@ -184,51 +197,61 @@ impl Api {
                 "--history-secret-values has no effect until Secrets are encrypted: forestay keys rotate-encryption",
             );
         }
-        let withheld_keys = if is_withheld { withhold([&mut before, &mut after]) } else { Vec::new() };
-        let [before, after] = [before, after].map(|part| if part.is_null() { String::new() } else { part.to_string() });
         let GroupVersionKind { api_version, kind, .. } = GroupVersionKind::of(info);
         let (api_version, kind) = (api_version.to_owned(), kind.to_owned());
-        let change = Change {
-            operation: operation.into(),
-            api_version,
-            kind,
-            before,
-            after,
-            withheld_keys,
-            ..Change::default()
-        };
+        let restored_uid = (old.is_none() && object.is("", "namespaces")).then(|| self.restored_uid(state, meta));
+        let mut change = Change { api_version, kind, terminating, restored_uid, ..change_by(state, operation) };
+        let is_state = is_state(&object, &change, [&before, &after], controller_of(meta).is_some());
+        if operation != Operation::Create {
+            let mut parts = [before, after];
+            if is_withheld {
+                withhold(&mut change, &mut parts);
+            }
+            set_parts(&mut change, parts);
+        }
         // Object and record must fit into one request to the store.
-        Ok(Some(self.new_record(
-            state,
-            &object,
-            change,
-            OBJECT_BYTES_MAX.saturating_sub(written.map_or(0, Bytes::len)),
-        )))
+        let bytes_max = OBJECT_BYTES_MAX.saturating_sub(written.map_or(0, Bytes::len));
+        Ok(Some(self.new_record(state, &object, change, is_state, bytes_max)))
     }
 
-    /// Adds who has made the change. Its fields are left out if it would be larger than `bytes_max`.
+    /// The fields of the change are left out if its record would be larger than `bytes_max`.
     pub(super) fn new_record(
         &self,
         state: &RequestState,
         object: &ObjectKey,
         change: Change,
+        is_state: bool,
         bytes_max: usize,
     ) -> (String, Bytes) {
-        let author = &state.author;
-        let impersonator = author.impersonator.as_ref().map(|login| login.user.clone()).unwrap_or_default();
-        let change = Change { user: state.user.clone(), impersonator, program: author.program().to_owned(), ..change };
         let record =
             pack(&change).filter(|record| record.len() <= bytes_max.max(PLAIN_BYTES_MAX)).unwrap_or_else(|| {
                 let (before, after, withheld_keys) = Default::default();
                 pack(&Change { before, after, withheld_keys, too_large: true, ..change }).unwrap_or_default()
             });
         // With the user, so that nobody adds changes to the command of another.
-        let digest = author.session().map(|session| Sha256::digest(format!("{}\n{session}", state.user)));
+        let digest = state.author.session().map(|session| Sha256::digest(format!("{}\n{session}", state.user)));
         let command = digest.and_then(|digest| digest.first_chunk().copied()).map_or(0, u64::from_be_bytes);
-        (object.new_row(self.clock.now().as_millisecond(), record.len(), command), record.into())
+        let key = object.new_row(self.clock.now().as_millisecond(), record.len(), command, is_state);
+        self.history_growth.add(key.len() + record.len(), self.options.history);
+        (key, record.into())
     }
 
-    pub(super) fn keeps_secret_values(&self) -> bool {
-        self.options.history.keeps_secret_values && self.objects.store().encrypts("", "secrets")
+    pub(super) async fn change_of(&self, row: &Row) -> Result<Change> {
+        let record = self.objects.history_records(std::slice::from_ref(row)).next().await?;
+        Ok(unpack(row, &record.map(|(_, record)| record).unwrap_or_default()))
     }
+
+    /// The rows of one object, oldest first.
+    pub(super) async fn rows_of(&self, object: &ObjectKey, revision: i64) -> Result<Vec<Row>> {
+        let mut rows = self.objects.history_rows(&object.prefix(), revision).filter(|_| true).await?;
+        rows.sort_unstable_by_key(|row| row.revision);
+        Ok(rows)
+    }
+}
+
+/// A change by the sender of a request.
+pub fn change_by(state: &RequestState, operation: Operation) -> Change {
+    let impersonator = state.author.impersonator.as_ref().map(|login| login.user.clone()).unwrap_or_default();
+    let (user, program) = (state.user.clone(), state.author.program().to_owned());
+    Change { operation: operation.into(), user, impersonator, program, ..Change::default() }
 }

@@ -4,7 +4,7 @@ use apiserver_storage::history::ObjectKey;
 use objects::{annotation, label};
 use serde_json::Value;
 
-use super::record::remove_annotations;
+use super::difference::remove_annotations;
 
 /// Most of their spec can never change, so one that exists again is left alone.
 pub fn is_immutable(object: &ObjectKey) -> bool {
@@ -24,6 +24,9 @@ pub fn as_new(key: &ObjectKey, object: &mut Value) -> Vec<String> {
     let owners = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
     let owners =
         owners.filter_map(|owner| Some(format!("{} {}", owner["kind"].as_str()?, owner["name"].as_str()?))).collect();
+    if key.is("", "namespaces") {
+        object["metadata"]["annotations"][annotation::RESTORED_FROM] = object["metadata"]["uid"].clone();
+    }
     remove(object, "/metadata", &["uid", "creationTimestamp", "ownerReferences"]);
     if key.is("", "pods") {
         remove(object, "/spec", &["nodeName", "ephemeralContainers"]);

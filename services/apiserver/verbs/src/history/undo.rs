@@ -12,64 +12,34 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
-use apiserver_storage::{
-    Entry,
-    history::{ObjectKey, Row},
-    keys,
+use apiserver_storage::{Entry, history::ObjectKey, keys};
+use objects::{
+    annotation::RESTORE_VOLUME,
+    meta::{controller_of, is_deleting},
 };
-use bytes::Bytes;
-use objects::{meta::is_deleting, volume::local};
 use prost::Message;
 use proto::{
-    Object, envelope,
-    forestay::api::v1::{
-        Change, CreateRequest, DeleteRequest, PatchRequest, Target, UndoPlan, UndoStep, Write, change::Operation,
-        patch_request, write::Request,
-    },
-    k8s::{
-        core::v1::PersistentVolume,
-        meta::v1::{DeleteOptions, Preconditions},
-    },
+    envelope,
+    forestay::api::v1::{BlockedClaim, UndoPlan, UndoStep},
 };
 use serde_json::Value;
 
 use super::{
-    difference::{difference, merge_patch},
-    past::Past,
-    read::{after, by_object, check_size, encoded, is_cut_after, shown},
-    record::{is_made_by_machine, is_person, target_of, unpack},
+    dependents::Dependents,
+    lineage::Visibility,
+    read::{check_size, encoded, shown},
+    record::{is_made_by_machine, target_of, unpack},
     recreate::{self, Volume},
+    rollback::Rollback,
+    secrets::NOT_KEPT,
+    trail::{Named, Trail, Undone, is_definition},
+    writer::holds_data,
+    writes::{creation, deletion, update},
 };
 use crate::{Api, handlers::transaction::rank};
 
-/// Which changes are reverted.
-#[derive(Clone, Copy)]
-pub enum Undone {
-    Revision(u64),
-    /// Those of the command that made this revision.
-    Command(u64),
-    /// Those after this time, in milliseconds since 1970.
-    After(i64),
-}
-
-/// The changes of one object from the first that is reverted on, oldest first.
-struct Trail {
-    object: ObjectKey,
-    rows: Vec<Row>,
-    records: Vec<Bytes>,
-    reverted: BTreeSet<i64>,
-    /// The user has not named the change: it has come with a namespace or a time.
-    is_implied: bool,
-}
-
-impl Trail {
-    fn changes(&self) -> impl DoubleEndedIterator<Item = (bool, Change)> {
-        self.rows
-            .iter()
-            .zip(&self.records)
-            .map(|(row, record)| (self.reverted.contains(&row.revision), unpack(row, record)))
-    }
-}
+/// Dependents that are named for one deleted object.
+const DEPENDENTS_SHOWN_MAX: usize = 50;
 
 impl Api {
     /// # Errors
@@ -82,228 +52,208 @@ impl Api {
         is_forced: bool,
     ) -> Result<UndoPlan> {
         self.authorize_history(user, Verb::List, scope).await?;
-        let (revision, mut plan, mut bytes) = (self.objects.revision().await?, UndoPlan::default(), 0);
+        let revision = self.objects.revision().await?;
+        let mut visibility = Visibility::new(self, user, revision);
         let trails = match undone {
-            Undone::After(time) => self.trails_after(scope, time, revision).await?,
-            Undone::Revision(wanted) => self.trails_of(scope, wanted, false, revision).await?,
-            Undone::Command(wanted) => self.trails_of(scope, wanted, true, revision).await?,
+            Undone::After(time) => self.trails_after(&mut visibility, scope, time, revision).await?,
+            Undone::Revision(wanted) => self.trails_of(&mut visibility, scope, wanted, false, revision).await?,
+            Undone::Command(wanted) => self.trails_of(&mut visibility, scope, wanted, true, revision).await?,
         };
-        let (mut unreadable, mut holders) = (0, BTreeMap::new());
-        for mut trail in trails {
-            let rights = async {
-                self.authorize_history(user, Verb::List, &trail.object).await?;
-                self.authorize_reading(user, &trail.object).await
-            };
-            if rights.await.is_err() {
+        let mut planner = Planner { api: self, user, revision, dependents: BTreeMap::new(), plan: UndoPlan::default() };
+        let (mut unreadable, mut bytes, mut reused_names) = (0, 0, BTreeSet::new());
+        for trail in &trails {
+            if !self.may_read_history(user, &trail.object).await {
                 unreadable += 1;
                 continue;
             }
-            trail.records = self.objects.history_records(&trail.rows).await?;
-            let namespace = &trail.object.namespace;
-            if !holders.contains_key(namespace) {
-                holders.insert(namespace.clone(), self.owners_of_claims(namespace, revision).await?);
+            let lineage = visibility.lineage(&trail.object.namespace).await?;
+            if trail.rows.iter().any(|row| trail.reverted.contains(&row.revision) && lineage.is_foreign(row)) {
+                reused_names.insert(&trail.object.namespace);
             }
-            let (known, holders) = (plan.conflicts.len(), &holders[namespace]);
-            let step = self.undo_step(&trail, revision, holders, &mut plan).await?;
+            let known = planner.plan.conflicts.len();
+            let step = planner.step(trail).await?;
             bytes += step.as_ref().map_or(0, Message::encoded_len);
-            bytes += plan.conflicts[known..].iter().map(String::len).sum::<usize>();
+            bytes += planner.plan.conflicts[known..].iter().map(String::len).sum::<usize>();
             check_size(bytes)?;
-            plan.steps.extend(step);
+            planner.plan.steps.extend(step);
         }
-        plan.warnings.extend(
+        let mut plan = planner.plan;
+        plan.omissions.extend(
             (unreadable > 0).then(|| format!("left out {unreadable} objects: you may not read them, or their history")),
         );
+        plan.warnings.extend(plan.left_alone.iter().chain(&plan.omissions).cloned());
+        // A workload that is restored without its claim would start on an empty volume.
+        if plan.blocked_claims.iter().any(|claim| !claim.replaced) {
+            plan.steps.clear();
+        }
         plan.steps.sort_by_key(|step| {
             step.change.as_ref().and_then(|change| change.target.as_ref()).map(|of| rank(&of.group, &of.resource))
         });
         if is_forced {
             plan.conflicts.iter_mut().for_each(|conflict| conflict.push_str(", and is overwritten"));
-        } else if !plan.conflicts.is_empty() {
+        }
+        plan.conflicts.extend(reused_names.iter().map(|name| {
+            format!(
+                "these changes belong to an earlier namespace named {name}, which had another uid. Undoing them gives its objects to the users of the present namespace, and its RoleBindings apply there. Delete the present namespace first, unless both have the same users"
+            )
+        }));
+        if !is_forced && !plan.conflicts.is_empty() {
             plan.steps.iter_mut().for_each(|step| step.write = None);
         }
         Ok(plan)
     }
 
-    async fn trails_after(&self, scope: &ObjectKey, time: i64, revision: i64) -> Result<Vec<Trail>> {
-        if scope.namespace.is_empty() && scope.name.is_empty() {
-            return Err(StatusError::bad_request(
-                "going back to a time needs a namespace or an object: restore a backup for the whole cluster",
-            ));
-        }
-        let rows = self
-            .objects
-            .history_rows(&scope.selection_prefix(), revision)
-            .filter(|row| scope.selects(&row.object))
-            .await?;
-        self.check_history_reaches(time).await?;
-        let mut trails = Vec::new();
-        for (object, rows) in by_object(rows) {
-            if is_cut_after(&rows, time) {
-                return Err(StatusError::expired(
-                    "an object has changed too often since then: name a later time, or the other objects",
-                ));
-            }
-            let (rows, is_implied) = (after(&rows, time).to_vec(), scope.name.is_empty());
-            let reverted: BTreeSet<i64> = rows.iter().map(|row| row.revision).collect();
-            trails.extend((!rows.is_empty()).then(|| Trail {
-                object,
-                rows,
-                records: Vec::new(),
-                reverted,
-                is_implied,
-            }));
-        }
-        Ok(trails)
-    }
-
-    async fn trails_of(
-        &self,
-        scope: &ObjectKey,
-        wanted: u64,
-        is_whole_command: bool,
-        revision: i64,
-    ) -> Result<Vec<Trail>> {
-        let all = || self.objects.history_rows(&ObjectKey::default().selection_prefix(), revision);
-        let is_named =
-            |row: &Row| row.revision.unsigned_abs() == wanted && (scope.name.is_empty() || scope.selects(&row.object));
-        let mut named = all().filter(is_named).await?;
-        let missing = || {
-            StatusError::new(404, "NotFound", format!("the history has no change {wanted}: `stay history` lists them"))
-        };
-        let command = named.first().ok_or_else(missing)?.command;
-        if is_whole_command && command == 0 {
-            let message = format!(
-                "the program that made change {wanted} does not tell its runs apart: go back to the time before it"
-            );
-            return Err(StatusError::bad_request(message));
-        }
-        if is_whole_command {
-            named = all().filter(|row| row.command == command).await?;
-        }
-        let mut implied = Vec::new();
-        for row in named.iter().filter(|row| row.object.is("", "namespaces")) {
-            implied.extend(self.deleted_with(row, revision).await?);
-        }
-        let own: BTreeSet<ObjectKey> = named.iter().map(|row| row.object.clone()).collect();
-        let reverted = by_object([named, implied].concat());
-        let is_later = |row: &Row| reverted.get(&row.object).is_some_and(|first| first[0].revision <= row.revision);
-        let trails = by_object(all().filter(is_later).await?).into_iter().map(|(object, rows)| {
-            let reverted = reverted.get(&object).into_iter().flatten().map(|row| row.revision).collect();
-            Trail { is_implied: !own.contains(&object), object, rows, records: Vec::new(), reverted }
-        });
-        Ok(trails.collect())
-    }
-
-    /// If this change has deleted a Namespace: the changes in it until it was created again.
-    async fn deleted_with(&self, change: &Row, revision: i64) -> Result<Vec<Row>> {
-        let record = self.objects.history_records(std::slice::from_ref(change)).await?.concat();
-        if unpack(change, &record).operation() != Operation::Delete {
-            return Ok(Vec::new());
-        }
-        let prefix = ObjectKey::new(&change.object.name, "", "", "").selection_prefix();
-        let mut later =
-            self.objects.history_rows(&prefix, revision).filter(|row| row.revision > change.revision).await?;
-        let again = later.iter().filter(|row| row.object == change.object).map(|row| row.revision).min();
-        later.retain(|row| again.is_none_or(|again| row.revision < again));
-        Ok(later)
-    }
-
     /// In the version of the changes, since a webhook may give other versions other fields.
-    fn resource_of_trail(&self, trail: &Trail) -> Option<Arc<RegisteredResource>> {
+    async fn resource_of_trail(&self, trail: &Trail) -> Result<Option<Arc<RegisteredResource>>> {
         let ObjectKey { group, plural, .. } = &trail.object;
-        let newest = self.catalog.find(group, plural)?;
-        if !has_webhook(&newest) {
-            return Some(newest);
+        let newest = self.catalog.find(group, plural);
+        if !newest.as_deref().is_some_and(has_webhook) {
+            return Ok(newest);
         }
-        let mut versions =
-            trail.changes().filter(|(is_reverted, _)| *is_reverted).map(|(_, change)| change.api_version);
-        let first = versions.next().filter(|first| versions.all(|other| other == *first))?;
-        self.catalog.of(self.resource(group, first.rsplit('/').next()?, plural)?)
+        let (mut records, mut versions) = (self.objects.history_records(&trail.rows), BTreeSet::new());
+        while let Some((row, record)) = records.next().await? {
+            versions.extend(trail.reverted.contains(&row.revision).then(|| unpack(row, &record).api_version));
+        }
+        let only = versions.first().filter(|_| versions.len() == 1);
+        Ok(only.and_then(|only| self.catalog.of(self.resource(group, only.rsplit('/').next()?, plural)?)))
     }
 
-    async fn undo_step(
-        &self,
-        trail: &Trail,
-        revision: i64,
-        holders: &BTreeSet<String>,
-        plan: &mut UndoPlan,
+    async fn roll_back(&self, trail: &Trail, present: Option<Value>) -> Result<Rollback> {
+        let (mut rollback, mut records) = (Rollback::of(present), self.objects.history_records(&trail.rows));
+        while let Some((row, record)) = records.next().await? {
+            if rollback.take(trail, row, &unpack(row, &record)).is_break() {
+                break;
+            }
+        }
+        Ok(rollback.finish())
+    }
+}
+
+fn is_claim(object: &ObjectKey) -> bool {
+    object.is("", "persistentvolumeclaims")
+}
+
+fn is_storage(object: &ObjectKey) -> bool {
+    is_claim(object) || object.is("", "persistentvolumes")
+}
+
+/// Whether a claim lacks the files of an earlier claim of its name.
+fn has_other_files(present: &Value, earlier: &Value) -> bool {
+    let volumes = [&present["spec"]["volumeName"], &present["metadata"]["annotations"][RESTORE_VOLUME]];
+    earlier["spec"].get("volumeName").is_some_and(|volume| !volumes.contains(&volume))
+}
+
+/// Collects the plan of one undo.
+struct Planner<'a> {
+    api: &'a Api,
+    user: &'a RequestContext,
+    revision: i64,
+    /// By namespace, read when the first object in it is deleted.
+    dependents: BTreeMap<String, Dependents>,
+    plan: UndoPlan,
+}
+
+impl Planner<'_> {
+    fn warn(&mut self, object: &ObjectKey, text: &str) {
+        self.plan.warnings.push(format!("{} {text}", shown(object)));
+    }
+
+    /// Leaves an object out on purpose.
+    fn skip(&mut self, object: &ObjectKey, text: &str) -> Option<UndoStep> {
+        self.warn(object, text);
+        None
+    }
+
+    /// Reports what should be reverted but cannot be, which makes the undo partial.
+    fn omit(&mut self, object: &ObjectKey, text: &str) -> Option<UndoStep> {
+        self.plan.omissions.push(format!("{} {text}", shown(object)));
+        None
+    }
+
+    /// Reports a deleted claim whose name is taken: by itself while it terminates, or by a claim that `replaced` it.
+    async fn block_claim(
+        &mut self,
+        key: &ObjectKey,
+        deleted: &Value,
+        revision: u64,
+        replaced: bool,
     ) -> Result<Option<UndoStep>> {
-        let (key, name, target) = (&trail.object, shown(&trail.object), target_of(&trail.object));
-        let mut warn = |text: &str| plan.warnings.push(format!("{name} {text}"));
-        let Some(registered) = self.resource_of_trail(trail) else {
-            warn(
-                "is left out: its resource is not served in the version of its changes. Undo the deletion of its definition first",
-            );
-            return Ok(None);
+        let volume = self.api.volume_of_deleted_claim(deleted, self.revision).await?;
+        let text = match (replaced, matches!(volume, Some(Volume::Abandoned | Volume::Lost))) {
+            (true, true) => {
+                return Ok(self.omit(key, "was replaced by another claim, and its files cannot be restored"));
+            }
+            (true, false) => "was replaced by a claim with another volume: stop its workload, delete the new claim",
+            (false, true) => {
+                "is still being deleted, and its files will be lost: set the reclaim policy of its volume to Retain first, stop its workload"
+            }
+            (false, false) => {
+                "is still being deleted, and a replacement pod would not get its files: stop its workload, wait until the claim is gone"
+            }
         };
-        let entry = self.objects.get_at(&keys::object(registered.info, &target.namespace, &key.name), revision).await?;
+        self.plan.blocked_claims.push(BlockedClaim { target: Some(target_of(key)), revision, replaced });
+        Ok(self.omit(key, &format!("{text}, then undo change {revision}")))
+    }
+
+    async fn step(&mut self, trail: &Trail) -> Result<Option<UndoStep>> {
+        let (api, key, target) = (self.api, &trail.object, target_of(&trail.object));
+        let Some(registered) = api.resource_of_trail(trail).await? else {
+            return Ok(
+                self.omit(key, "is left out until its CustomResourceDefinition serves the version of its changes")
+            );
+        };
+        let entry =
+            api.objects.get_at(&keys::object(registered.info, &target.namespace, &key.name), self.revision).await?;
         let meta =
             entry.as_ref().map(|entry| envelope::metadata(&entry.raw)).transpose().map_err(StatusError::internal)?;
-        let is_terminating = meta.as_ref().is_some_and(is_deleting);
-        let present = self.declared_of(&registered, entry.clone().filter(|_| !is_terminating)).await?;
-        let Some((past, conflicts)) = go_back(trail, present.as_ref()) else { return Ok(None) };
-        if let Some(gap) = past.gap {
-            warn(&format!("is left out: {gap}"));
-            return Ok(None);
+        // A terminating object counts as deleted, unless only changes after its deletion are reverted.
+        let is_terminating = match trail.rows.last().filter(|_| meta.as_ref().is_some_and(is_deleting)) {
+            Some(oldest) => !api.change_of(oldest).await?.terminating,
+            None => false,
+        };
+        let present = api.declared_of(&registered, entry.clone().filter(|_| !is_terminating)).await?;
+        let Rollback { past, conflicts, maintainer, deletion, .. } = api.roll_back(trail, present.clone()).await?;
+        if let Some(user) = maintainer.filter(|_| !is_storage(key)) {
+            self.plan.left_alone.push(format!(
+                "{}: the changes by {user} are left alone, because they look like the running state of software. To revert one, undo it by its number",
+                shown(key)
+            ));
+        }
+        if let Some(gap) = past.gap.or(trail.is_cut.then_some("it has changed too often since then")) {
+            return Ok(self.omit(key, &format!("is left out: {gap}")));
         }
         // Nothing could bring back the values that this write would replace.
         let is_final =
-            key.is("", "secrets") && present.is_some() && present != past.object && !self.keeps_secret_values();
-        if is_final || !past.lost_keys.is_empty() {
+            key.is("", "secrets") && present.is_some() && present != past.object && !api.keeps_secret_values();
+        if is_final || !past.lost_keys.is_empty() || past.has_lost_annotations {
             let fate = if present.is_some() { "is left as it is" } else { "cannot come back" };
-            warn(&format!("{fate}, since the values of Secrets are not kept"));
-            return Ok(None);
+            let why =
+                if api.keeps_secret_values() { "the values of Secrets were not kept at that time" } else { NOT_KEPT };
+            return Ok(self.omit(key, &format!("{fate}, since {why}")));
         }
-        let is_storage = key.is("", "persistentvolumeclaims") || key.is("", "persistentvolumes");
         let step = match (present, past.object, entry) {
+            (None, Some(deleted), _) if is_terminating && is_claim(key) => {
+                self.block_claim(key, &deleted, deletion, false).await?
+            }
             (None, Some(_), _) if is_terminating => {
-                return Err(StatusError::new(
-                    409,
-                    "Conflict",
-                    format!("{name} is still being deleted: undo that once it is gone"),
-                ));
+                let message = format!("{} is still being deleted: undo that once it is gone", shown(key));
+                return Err(StatusError::new(409, "Conflict", message));
             }
-            (None, Some(mut object), _) => {
-                if is_made_by_machine(registered.info, &encoded(registered.info, &object)?.metadata()?) {
-                    warn("is left to the controller or node that makes it");
-                    return Ok(None);
-                }
-                if key.is("batch", "jobs") && trail.is_implied {
-                    warn("is left out, since it would run again: undo its deletion by itself for that");
-                    return Ok(None);
-                }
-                recreate::as_new(key, &mut object)
-                    .iter()
-                    .for_each(|owner| warn(&format!("comes back without its owner {owner}")));
-                if let Some(volume) =
-                    object["spec"]["volumeName"].as_str().filter(|_| key.is("", "persistentvolumeclaims"))
-                {
-                    let volume = self.volume_of_deleted_claim(volume, revision).await?;
-                    warn(&recreate::unbind(&mut object, &volume));
-                }
-                Some(creation(&registered, target, &object)?)
+            (None, None, _) if is_terminating && meta.is_some_and(|meta| !meta.finalizers.is_empty()) => {
+                self.omit(key, "was deleted, but stays in effect until its finalizers are removed")
             }
-            (Some(present), None, Some(entry)) => {
-                let owns_claims = meta.is_some_and(|meta| holders.contains(&meta.uid));
-                if is_storage
-                    || owns_claims
-                    || key.is("", "namespaces")
-                    || key.is("apiextensions.k8s.io", "customresourcedefinitions")
-                {
-                    warn(
-                        "did not exist before. It is left, since all that it holds would go with it: delete it yourself",
-                    );
-                    return Ok(None);
-                }
-                Some(deletion(&registered, target, &present, &entry))
+            (None, Some(object), _) => self.restore(trail, &registered, object).await?,
+            (Some(present), None, Some(entry)) => self.delete(key, &registered, &present, &entry).await?,
+            (Some(present), Some(earlier), _)
+                if past.is_earlier_object && is_claim(key) && has_other_files(&present, &earlier) =>
+            {
+                self.block_claim(key, &earlier, deletion, true).await?
             }
             (Some(_), Some(_), _) if past.is_earlier_object && recreate::is_immutable(key) => {
-                warn("exists again, and is left as it is");
-                return Ok(None);
+                self.skip(key, "exists again, and is left as it is")
             }
-            (Some(present), Some(earlier), _) if is_storage && present["spec"] != earlier["spec"] => {
-                warn("is left as it is: an undo does not unbind or shrink storage, or change its policy");
-                return Ok(None);
+            (Some(present), Some(earlier), _) if is_storage(key) && present["spec"] != earlier["spec"] => {
+                self.skip(key, "is left as it is: an undo does not unbind or shrink storage, or change its policy")
             }
             (Some(present), Some(mut earlier), Some(entry)) => {
                 if past.is_earlier_object {
@@ -313,134 +263,81 @@ impl Api {
             }
             _ => None,
         };
-        plan.conflicts.extend(conflicts.iter().filter(|_| step.is_some()).map(|what| format!("{name}: {what}")));
+        self.plan
+            .conflicts
+            .extend(conflicts.iter().filter(|_| step.is_some()).map(|what| format!("{}: {what}", shown(key))));
         Ok(step)
     }
 
-    /// The uids of those whose deletion would delete a claim: its owners, and those of a StatefulSet that is one.
-    async fn owners_of_claims(&self, namespace: &str, revision: i64) -> Result<BTreeSet<String>> {
-        let mut owners = BTreeSet::new();
-        for (group, plural) in [("", "persistentvolumeclaims"), ("apps", "statefulsets")] {
-            let info = self.find(group, plural).ok_or_else(StatusError::unknown_resource)?;
-            let add = |entry: &Entry| {
-                let meta =
-                    envelope::metadata(&entry.raw).ok().filter(|meta| group.is_empty() || owners.contains(&meta.uid));
-                // The claim of an ephemeral volume is meant to go with its pod.
-                let own = meta.into_iter().flat_map(|meta| meta.owner_references).filter(|owner| owner.kind != "Pod");
-                owners.extend(own.map(|owner| owner.uid));
-            };
-            self.objects.for_each(&keys::prefix(info, namespace), revision, add).await?;
+    async fn restore(
+        &mut self,
+        trail: &Trail,
+        registered: &RegisteredResource,
+        mut object: Value,
+    ) -> Result<Option<UndoStep>> {
+        let (key, meta) = (&trail.object, encoded(registered.info, &object)?.metadata()?);
+        let is_implied = trail.named == Named::Nothing;
+        // A lock that lasts as long as its pod would never be released without its owner.
+        let is_of_pod = is_implied && meta.owner_references.iter().any(|owner| owner.kind == "Pod");
+        if is_made_by_machine(registered.info, &meta)
+            || (!holds_data(key) && (is_of_pod || controller_of(&meta).is_some()))
+        {
+            return Ok(self.skip(key, "is left to the controller or node that makes it"));
         }
-        Ok(owners)
-    }
-
-    async fn volume_of_deleted_claim(&self, name: &str, revision: i64) -> Result<Volume> {
-        let present = self.objects.read::<PersistentVolume>("", name).await?;
-        let exists = present.is_some();
-        let Some(volume) = (if exists { present } else { self.deleted_volume(name, revision).await? }) else {
-            return Ok(Volume::Lost);
-        };
-        let is_retained = volume.spec.as_ref().is_some_and(|spec| spec.persistent_volume_reclaim_policy != "Delete");
-        Ok(match (is_retained, local::node(&volume)) {
-            (true, _) if exists => Volume::Retained,
-            (true, _) => Volume::Abandoned,
-            (false, Some(node)) => Volume::Folder { node: node.to_owned() },
-            (false, None) => Volume::Lost,
-        })
-    }
-
-    async fn deleted_volume(&self, name: &str, revision: i64) -> Result<Option<PersistentVolume>> {
-        let key = ObjectKey::new("", "", "persistentvolumes", name);
-        let rows = self.objects.history_rows(&key.prefix(), revision).filter(|row| row.object == key).await?;
-        let Some(last) = rows.into_iter().max_by_key(|row| row.revision) else { return Ok(None) };
-        let change = unpack(&last, &self.objects.history_records(std::slice::from_ref(&last)).await?.concat());
-        let info = self.find("", &key.plural).ok_or_else(StatusError::unknown_resource)?;
-        let Ok(object) = serde_json::from_str(&change.before) else { return Ok(None) };
-        Ok(PersistentVolume::decode(encoded(info, &object)?.raw).ok())
-    }
-}
-
-/// The object without the reverted changes, and what others have changed of it since. `None` if there is nothing to do.
-fn go_back(trail: &Trail, present: Option<&Value>) -> Option<(Past, Vec<String>)> {
-    let (mut past, mut conflicts, mut later_user) = (Past::of(present.cloned()), Vec::new(), None);
-    for (is_reverted, change) in trail.changes().rev() {
-        if !is_reverted {
-            // Service accounts too, such as those of pipelines; but not Kubernetes' own controllers.
-            let is_declared = is_person(&change.user)
-                || (change.user.starts_with("system:serviceaccount:")
-                    && !change.user.starts_with("system:serviceaccount:kube-system:"));
-            later_user = later_user.or(is_declared.then_some(change.user));
-            continue;
+        if key.is("batch", "jobs") && is_implied {
+            return Ok(self.skip(key, "is left out, since it would run again: undo its deletion by itself for that"));
         }
-        match (change.operation(), later_user.as_ref().filter(|_| past.object.is_some())) {
-            // An earlier run of the same undo may have brought it back.
-            (Operation::Delete, Some(_)) if trail.is_implied || trail.object.is("", "namespaces") => return None,
-            (Operation::Delete, Some(user)) => conflicts.push(format!("{user} has created it again since")),
-            (Operation::Create, Some(user)) => conflicts.push(format!("{user} has changed it since")),
-            _ => {}
+        if is_claim(key)
+            && let Some(volume) = self.api.volume_of_deleted_claim(&object, self.revision).await?
+        {
+            let outcome = recreate::unbind(&mut object, &volume);
+            if matches!(volume, Volume::Abandoned | Volume::Lost) {
+                self.omit(key, &outcome);
+            } else {
+                self.warn(key, &outcome);
+            }
         }
-        past.revert(&change);
+        for owner in recreate::as_new(key, &mut object) {
+            self.warn(key, &format!("comes back without its owner {owner}"));
+        }
+        creation(registered, target_of(key), &object).map(Some)
     }
-    let by = later_user.map(|user| format!(" (its last change is by {user})")).unwrap_or_default();
-    let is_shown = |path: &&String| !path.ends_with(objects::annotation::LAST_APPLIED);
-    conflicts.extend(past.conflicts.iter().filter(is_shown).map(|path| format!("{path} was changed since{by}")));
-    Some((past, conflicts))
-}
 
-fn step(
-    registered: &RegisteredResource,
-    target: Target,
-    operation: Operation,
-    parts: [Option<&Value>; 2],
-    request: impl FnOnce(Option<Target>) -> Request,
-) -> UndoStep {
-    let (info, [before, after]) = (registered.info, parts.map(|part| part.map(Value::to_string).unwrap_or_default()));
-    let target = Some(Target { version: info.resource.version.clone(), ..target });
-    let (api_version, kind) = (info.api_version(), info.resource.kind.clone());
-    let change = Change {
-        operation: operation.into(),
-        target: target.clone(),
-        api_version,
-        kind,
-        before,
-        after,
-        ..Change::default()
-    };
-    UndoStep { change: Some(change), write: Some(Write { request: Some(request(target)) }) }
-}
-
-fn creation(registered: &RegisteredResource, target: Target, object: &Value) -> Result<UndoStep> {
-    let stored = encoded(registered.info, object)?;
-    let sent = Some(Object::from_raw(stored.gvk.api_version, stored.gvk.kind, stored.gvk.arm, stored.raw));
-    let request = |target| Request::Create(CreateRequest { target, object: sent, options: None });
-    Ok(step(registered, target, Operation::Create, [None, Some(object)], request))
-}
-
-fn deletion(registered: &RegisteredResource, target: Target, present: &Value, entry: &Entry) -> UndoStep {
-    let preconditions = Some(Preconditions { resource_version: Some(entry.revision.to_string()), uid: None });
-    let options =
-        Some(DeleteOptions { preconditions, propagation_policy: Some("Background".to_owned()), ..Default::default() });
-    step(registered, target, Operation::Delete, [Some(present), None], |target| {
-        Request::Delete(DeleteRequest { target, options })
-    })
-}
-
-fn update(
-    registered: &RegisteredResource,
-    target: Target,
-    present: &Value,
-    earlier: &Value,
-    entry: &Entry,
-) -> UndoStep {
-    let (mut before, mut after) = difference(present, earlier);
-    let shown = [before.clone(), after.clone()];
-    // `declared` hides annotations, which must stay if all others go.
-    if before["metadata"].get("annotations").is_some() && after["metadata"].get("annotations").is_none() {
-        after["metadata"]["annotations"] = Value::Object(serde_json::Map::new());
+    async fn delete(
+        &mut self,
+        key: &ObjectKey,
+        registered: &RegisteredResource,
+        present: &Value,
+        entry: &Entry,
+    ) -> Result<Option<UndoStep>> {
+        if !self.dependents.contains_key(&key.namespace) {
+            self.dependents.insert(key.namespace.clone(), self.api.dependents_in(&key.namespace, self.revision).await?);
+        }
+        let dependents = self.dependents[&key.namespace].of(present["metadata"]["uid"].as_str().unwrap_or_default());
+        if dependents
+            .iter()
+            .chain([key])
+            .any(|object| is_storage(object) || object.is("", "namespaces") || is_definition(object))
+        {
+            return Ok(
+                self.skip(key, "did not exist before, but is not deleted, since all that it holds would go with it")
+            );
+        }
+        let mut names = Vec::new();
+        for dependent in dependents.iter().take(DEPENDENTS_SHOWN_MAX) {
+            if self.api.authorize_reading(self.user, dependent).await.is_ok() {
+                names.push(shown(dependent));
+            }
+        }
+        if names.len() < dependents.len() {
+            names.push(format!("{} unlisted objects", dependents.len() - names.len()));
+        }
+        if !names.is_empty() {
+            self.warn(key, &format!("owns objects that are deleted with it: {}", names.join(", ")));
+        }
+        if dependents.iter().any(|object| object.is("", "secrets")) && !self.api.keeps_secret_values() {
+            self.warn(key, &format!("owns Secrets that cannot be restored afterwards: {NOT_KEPT}"));
+        }
+        Ok(Some(deletion(registered, target_of(key), present, entry)))
     }
-    before["metadata"]["resourceVersion"] = "".into();
-    after["metadata"]["resourceVersion"] = entry.revision.to_string().into();
-    let (r#type, patch) = (patch_request::Type::Merge.into(), merge_patch(&before, &after).to_string().into());
-    let request = |target| Request::Patch(PatchRequest { target, r#type, patch, ..Default::default() });
-    step(registered, target, Operation::Update, [Some(&shown[0]), Some(&shown[1])], request)
 }

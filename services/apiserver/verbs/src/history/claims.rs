@@ -1,0 +1,100 @@
+//! Finds the volume of a deleted claim, and decides who may take over its kept files.
+
+use apiserver_kinds::AnyObject;
+use apiserver_request::{
+    RequestContext,
+    status_error::{Result, StatusError},
+};
+use apiserver_storage::history::ObjectKey;
+use objects::{annotation::RESTORE_VOLUME, volume::local};
+use prost::Message;
+use proto::k8s::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use serde_json::Value;
+
+use super::{
+    lineage::Visibility,
+    read::encoded,
+    record::{deleted_object, unpack},
+    recreate::Volume,
+};
+use crate::Api;
+
+/// Users choose a claim's `volumeName`, so only the volume's own reference proves the binding.
+fn was_bound(volume: &PersistentVolume, claim: &Value) -> bool {
+    let reference = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
+    reference.is_some_and(|reference| claim["metadata"]["uid"] == reference.uid)
+}
+
+impl Api {
+    /// Checks that a claim asks only for the files of a claim that was deleted in the same namespace, by uid.
+    ///
+    /// # Errors
+    /// 403, unless the user may read the history of claims in all namespaces.
+    pub(crate) async fn authorize_volume_takeover(
+        &self,
+        user: &RequestContext,
+        new: &dyn AnyObject,
+        old: Option<&dyn AnyObject>,
+    ) -> Result<()> {
+        let meta = new.meta();
+        let Some(name) = new.as_kind::<PersistentVolumeClaim>().and(meta.annotations.get(RESTORE_VOLUME)) else {
+            return Ok(());
+        };
+        if old.and_then(|old| old.meta().annotations.get(RESTORE_VOLUME)) == Some(name) {
+            return Ok(());
+        }
+        let claim = ObjectKey::new(&meta.namespace, "", "persistentvolumeclaims", &meta.name);
+        let revision = self.objects.revision().await?;
+        let mut visibility = Visibility::new(self, user, revision);
+        if visibility.is_cluster_wide(&claim).await {
+            return Ok(());
+        }
+        if let Some((volume, _)) = self.last_state_of_volume(name, revision).await? {
+            let rows = visibility.filter(self.rows_of(&claim, revision).await?).await?;
+            let mut records = self.objects.history_records(&rows);
+            while let Some((row, record)) = records.next().await? {
+                if deleted_object(&unpack(row, &record)).is_some_and(|deleted| was_bound(&volume, &deleted)) {
+                    return Ok(());
+                }
+            }
+        }
+        let why = format!(
+            "the history of this namespace has no deleted claim of this name that was bound to volume {name:?}: remove the annotation {RESTORE_VOLUME}, or ask a cluster administrator to set it"
+        );
+        Err(StatusError::forbidden(
+            self.find("", &claim.plural).ok_or_else(StatusError::unknown_resource)?,
+            &meta.name,
+            &why,
+        ))
+    }
+
+    /// `None` if the claim named no volume.
+    pub(super) async fn volume_of_deleted_claim(&self, claim: &Value, revision: i64) -> Result<Option<Volume>> {
+        let Some(name) = claim["spec"]["volumeName"].as_str() else { return Ok(None) };
+        let Some((volume, exists)) = self.last_state_of_volume(name, revision).await? else {
+            return Ok(Some(Volume::Lost));
+        };
+        let is_retained = volume.spec.as_ref().is_some_and(|spec| spec.persistent_volume_reclaim_policy != "Delete");
+        Ok(Some(match (is_retained, local::node(&volume)) {
+            (true, _) if exists => Volume::Retained,
+            (true, _) => Volume::Abandoned,
+            (false, Some(node)) if was_bound(&volume, claim) => Volume::Folder { node: node.to_owned() },
+            (false, _) => Volume::Lost,
+        }))
+    }
+
+    /// The volume, and whether it still exists.
+    async fn last_state_of_volume(&self, name: &str, revision: i64) -> Result<Option<(PersistentVolume, bool)>> {
+        if let Some(present) = self.objects.read::<PersistentVolume>("", name).await? {
+            return Ok(Some((present, true)));
+        }
+        let key = ObjectKey::new("", "", "persistentvolumes", name);
+        let info = self.find("", &key.plural).ok_or_else(StatusError::unknown_resource)?;
+        for row in self.rows_of(&key, revision).await?.iter().rev() {
+            if let Some(deleted) = deleted_object(&self.change_of(row).await?) {
+                return Ok(PersistentVolume::decode(encoded(info, &deleted)?.raw).ok().map(|volume| (volume, false)));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,173 @@
+//! Selects the changes that an undo reverts, including the deletions that a deletion caused.
+
+use std::collections::BTreeSet;
+
+use apiserver_request::status_error::{Result, StatusError};
+use apiserver_storage::history::{ObjectKey, Row};
+use proto::forestay::api::v1::change::Operation;
+
+use super::{
+    lineage::Visibility,
+    read::{after, by_object, is_cut_after},
+    record::{deleted_object, unpack},
+    writer::holds_data,
+};
+use crate::Api;
+
+/// Which changes are reverted.
+#[derive(Clone, Copy)]
+pub enum Undone {
+    Revision(u64),
+    /// Those of the command that made this revision.
+    Command(u64),
+    /// Those after this time, in milliseconds since 1970.
+    After(i64),
+}
+
+/// What the user has named.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Named {
+    Change,
+    /// The object, and a time.
+    Object,
+    /// The object is included with its namespace, owner or definition.
+    Nothing,
+}
+
+/// The changes of one object back to the first that is reverted, newest first.
+pub struct Trail {
+    pub object: ObjectKey,
+    pub rows: Vec<Row>,
+    pub reverted: BTreeSet<i64>,
+    pub named: Named,
+    /// Pruning may have removed changes that should be reverted.
+    pub is_cut: bool,
+}
+
+pub fn is_definition(object: &ObjectKey) -> bool {
+    object.is("apiextensions.k8s.io", "customresourcedefinitions")
+}
+
+impl Api {
+    pub(super) async fn trails_after(
+        &self,
+        visibility: &mut Visibility<'_>,
+        scope: &ObjectKey,
+        time: i64,
+        revision: i64,
+    ) -> Result<Vec<Trail>> {
+        if scope.namespace.is_empty() && scope.name.is_empty() {
+            return Err(StatusError::bad_request(
+                "going back to a time needs a namespace or an object: restore a backup for the whole cluster",
+            ));
+        }
+        let rows = self
+            .objects
+            .history_rows(&scope.selection_prefix(), revision)
+            .filter(|row| scope.selects(&row.object))
+            .await?;
+        self.check_history_reaches(scope, time).await?;
+        let named = if scope.name.is_empty() { Named::Nothing } else { Named::Object };
+        let trails = by_object(visibility.filter(rows).await?).into_iter().map(|(object, rows)| {
+            let is_cut =
+                is_cut_after(&rows, time, false) || (named == Named::Object && is_cut_after(&rows, time, true));
+            let rows = Vec::from_iter(after(&rows, time).iter().rev().cloned());
+            Trail { object, reverted: rows.iter().map(|row| row.revision).collect(), rows, named, is_cut }
+        });
+        Ok(trails.filter(|trail| !trail.rows.is_empty()).collect())
+    }
+
+    pub(super) async fn trails_of(
+        &self,
+        visibility: &mut Visibility<'_>,
+        scope: &ObjectKey,
+        wanted: u64,
+        is_whole_command: bool,
+        revision: i64,
+    ) -> Result<Vec<Trail>> {
+        let all = || self.objects.history_rows(&ObjectKey::default().selection_prefix(), revision);
+        let is_named =
+            |row: &Row| row.revision.unsigned_abs() == wanted && (scope.name.is_empty() || scope.selects(&row.object));
+        let mut named = visibility.filter(all().filter(is_named).await?).await?;
+        let missing = || {
+            StatusError::new(404, "NotFound", format!("the history has no change {wanted}: `stay history` lists them"))
+        };
+        let command = named.first().ok_or_else(missing)?.command;
+        if is_whole_command && command == 0 {
+            let message = format!(
+                "the program that made change {wanted} does not tell its runs apart: go back to the time before it"
+            );
+            return Err(StatusError::bad_request(message));
+        }
+        if is_whole_command {
+            named = all().filter(|row| row.command == command).await?;
+        }
+        let (mut implied, mut owners, mut deletions) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let mut records = self.objects.history_records(&named);
+        while let Some((row, record)) = records.next().await? {
+            let Some(deleted) = deleted_object(&unpack(row, &record)) else { continue };
+            if row.object.is("", "namespaces") || is_definition(&row.object) {
+                implied.extend(self.deleted_contents(row, revision).await?);
+            } else {
+                owners.extend(deleted["metadata"]["uid"].as_str().map(str::to_owned));
+                deletions.push(row);
+            }
+        }
+        if let Some(first) = deletions.iter().map(|row| row.revision).min() {
+            let namespaces: BTreeSet<&str> = deletions.iter().map(|row| row.object.namespace.as_str()).collect();
+            let may_depend = |row: &Row| {
+                row.revision > first
+                    && !row.is_state
+                    && (namespaces.contains("") || namespaces.contains(row.object.namespace.as_str()))
+            };
+            implied.extend(self.deleted_data_of(owners, all().filter(may_depend).await?).await?);
+        }
+        let own: BTreeSet<ObjectKey> = named.iter().map(|row| row.object.clone()).collect();
+        let reverted = by_object(visibility.filter([named, implied].concat()).await?);
+        let is_later = |row: &Row| reverted.get(&row.object).is_some_and(|first| first[0].revision <= row.revision);
+        let later = visibility.filter(all().filter(is_later).await?).await?;
+        let trails = by_object(later).into_iter().map(|(object, mut rows)| {
+            rows.reverse();
+            let reverted = reverted.get(&object).into_iter().flatten().map(|row| row.revision).collect();
+            let named = if own.contains(&object) { Named::Change } else { Named::Nothing };
+            Trail { object, rows, reverted, named, is_cut: false }
+        });
+        Ok(trails.collect())
+    }
+
+    /// The changes to the objects of a deleted Namespace or CustomResourceDefinition, until it was created again.
+    async fn deleted_contents(&self, deletion: &Row, revision: i64) -> Result<Vec<Row>> {
+        let mut own = self.rows_of(&deletion.object, revision).await?;
+        own.retain(|row| row.revision > deletion.revision);
+        let (mut records, mut end) = (self.objects.history_records(&own), i64::MAX);
+        while let Some((row, record)) = records.next().await? {
+            if !matches!(unpack(row, &record).operation(), Operation::Update | Operation::Erase) {
+                end = row.revision;
+                break;
+            }
+        }
+        let contents = match deletion.object.name.split_once('.').filter(|_| is_definition(&deletion.object)) {
+            Some((plural, group)) => ObjectKey::new("", group, plural, ""),
+            None => ObjectKey::new(&deletion.object.name, "", "", ""),
+        };
+        let is_caused =
+            |row: &Row| contents.selects(&row.object) && (deletion.revision + 1..end).contains(&row.revision);
+        self.objects.history_rows(&contents.selection_prefix(), revision).filter(is_caused).await
+    }
+
+    /// The deletions among `rows` of Secrets and claims that these uids owned, directly or not. Controllers recreate other dependents.
+    async fn deleted_data_of(&self, mut owners: BTreeSet<String>, mut rows: Vec<Row>) -> Result<Vec<Row>> {
+        rows.sort_unstable_by_key(|row| row.revision);
+        rows.truncate(rows.iter().rposition(|row| holds_data(&row.object)).map_or(0, |last| last + 1));
+        let (mut records, mut found) = (self.objects.history_records(&rows), Vec::new());
+        while let Some((row, record)) = records.next().await? {
+            let Some(deleted) = deleted_object(&unpack(row, &record)) else { continue };
+            let mut references = deleted["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+            if references.any(|owner| owner["uid"].as_str().is_some_and(|uid| owners.contains(uid))) {
+                owners.extend(deleted["metadata"]["uid"].as_str().map(str::to_owned));
+                found.extend(holds_data(&row.object).then(|| row.clone()));
+            }
+        }
+        Ok(found)
+    }
+}

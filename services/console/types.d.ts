@@ -356,6 +356,7 @@ declare namespace Past {
     steps: Change[];
     conflicts: string[];
     warnings: string[];
+    omissions: string[];
   }
 }
 

@@ -76,6 +76,8 @@ impl Diff {
             let (mut before, mut after) = (before, Some(apply.result(session, manifest, streams).await?.0.value()?));
             if manifest.info.resource.kind == "Secret" && !self.show_secrets {
                 mask(before.as_mut(), after.as_mut());
+                // Deployment tools copy the values of a Secret into its annotations.
+                mask_at("/metadata/annotations", before.as_mut(), after.as_mut());
             }
             for (folder, value) in [(&live, before), (&merged, after)] {
                 if let Some(value) = value {
@@ -166,10 +168,15 @@ fn without_last_applied(value: &mut Value) {
 
 /// Hides the values of a Secret, and shows which of them differ.
 fn mask(before: Option<&mut Value>, after: Option<&mut Value>) {
-    let data = |value: &Option<&mut Value>| value.as_ref().and_then(|value| value["data"].as_object().cloned());
+    mask_at("/data", before, after);
+}
+
+fn mask_at(pointer: &str, before: Option<&mut Value>, after: Option<&mut Value>) {
+    let data =
+        |value: &Option<&mut Value>| value.as_ref().and_then(|value| value.pointer(pointer)?.as_object().cloned());
     let (old, new) = (data(&before), data(&after));
     let mask_one = |value: Option<&mut Value>, others: &Option<serde_json::Map<String, Value>>, suffix: &str| {
-        let data = value.and_then(|value| value["data"].as_object_mut());
+        let data = value.and_then(|value| value.pointer_mut(pointer)?.as_object_mut());
         for (key, value) in data.into_iter().flatten() {
             let other = others.as_ref().and_then(|others| others.get(key));
             let is_changed = other.is_some_and(|other| other != value);

@@ -1,18 +1,30 @@
 //! `stay undo`: reverts changes of the history.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, bail};
-use diagnosis::{history::is_controller, undo};
-use proto::forestay::api::v1::{PlanUndoRequest, plan_undo_request::Changes};
+use diagnosis::{
+    history::is_controller,
+    undo::{self, ShownPlan},
+};
+use proto::{
+    Kind,
+    forestay::api::v1::{PlanUndoRequest, plan_undo_request::Changes},
+    k8s::apiextensions::v1::CustomResourceDefinition,
+};
 
 use crate::{output::Streams, past, session::Session};
 
 /// Changes of controllers that are passed over for the last one of somebody else.
 const SEARCHED_MAX: usize = 100;
+/// How often, and at what interval, the undo is planned again until a restored CustomResourceDefinition is served.
+const DEFINITION_ATTEMPTS: usize = 20;
+const DEFINITION_DELAY: Duration = Duration::from_millis(250);
 
 /// Revert changes, deletions too: `stay undo 4711`, `stay undo configmap/settings`, `stay undo -n shop --to 09:30`
 #[derive(Debug, clap::Args)]
 pub struct Undo {
-    /// The number of a change in `stay history`; or TYPE/NAME, for its last change
+    /// The number of a change in `stay history`; or TYPE/NAME, for its last change; or both, for that object's part of the change
     #[arg(value_name = "CHANGE | TYPE/NAME", required_unless_present = "to")]
     pub words: Vec<String>,
     /// Revert all changes after this time, of the namespace or of what is named: 09:30, 10m
@@ -35,20 +47,61 @@ pub struct Undo {
 impl Undo {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let (request, client) = (self.request(session).await?, session.client()?);
-        let plan = undo::plan(&client, &request).await?;
+        let mut plan = undo::plan(&client, &request).await?;
+        let Some(mut revisions) = self.confirm_and_store(session, &request, &plan, streams).await? else {
+            return Ok(());
+        };
+        // Custom objects cannot be in the same transaction as their definition.
+        let has_definition =
+            plan.steps.iter().any(|step| step.object.kind == CustomResourceDefinition::KIND && step.verb == "created");
+        if has_definition && !plan.omissions.is_empty() {
+            for _ in 0..DEFINITION_ATTEMPTS {
+                tokio::time::sleep(DEFINITION_DELAY).await;
+                let rest = undo::plan(&client, &request).await?;
+                if !rest.steps.is_empty() && rest.conflicts.is_empty() {
+                    let stored = self.confirm_and_store(session, &request, &rest, streams).await;
+                    revisions.extend(
+                        stored.context("the definition was restored, but not its objects")?.unwrap_or_default(),
+                    );
+                    plan = rest;
+                    break;
+                }
+            }
+        }
+        let changes = Vec::from_iter(revisions.iter().map(u64::to_string)).join(", ");
+        let stored = if revisions.is_empty() { String::new() } else { format!(", as change {changes}") };
+        if !plan.omissions.is_empty() {
+            bail!("only partly undone{stored}:\n{}", plan.omissions.join("\n"));
+        }
+        Ok(writeln!(
+            streams.out,
+            "{}{stored}.",
+            if revisions.is_empty() { "Nothing had to be changed" } else { "Undone" }
+        )?)
+    }
+
+    /// Shows the plan, asks, and returns the stored revisions; `None` for a dry run or an empty plan.
+    async fn confirm_and_store(
+        &self,
+        session: &Session,
+        request: &PlanUndoRequest,
+        plan: &ShownPlan,
+        streams: &mut Streams<'_>,
+    ) -> anyhow::Result<Option<Vec<u64>>> {
         write!(streams.out, "{plan}")?;
         if !plan.conflicts.is_empty() && !self.force {
-            bail!("nothing was undone: undo the later changes first, or overwrite them with --force");
+            bail!("nothing was undone: resolve the conflicts first, or override them with --force");
         }
-        if plan.steps.is_empty() && !plan.warnings.is_empty() {
-            bail!("nothing can be undone");
+        if plan.steps.is_empty() && plan.warnings.len() > plan.left_alone.len() {
+            bail!("nothing can be undone now: see the warnings above");
         }
         if plan.steps.is_empty() || self.dry_run {
-            return Ok(writeln!(
+            writeln!(
                 streams.out,
                 "{}",
                 if plan.steps.is_empty() { "Nothing to undo." } else { "Nothing was changed (dry run)." }
-            )?);
+            )?;
+            return Ok(None);
         }
         if !self.yes {
             write!(streams.out, "Do you want to continue? (y/N): ")?;
@@ -59,27 +112,20 @@ impl Undo {
                 bail!("nothing was undone: answer y, or give --yes");
             }
         }
-        let revisions: Vec<String> =
-            undo::carry_out(&client, &request, &plan, "stay undo").await?.iter().map(u64::to_string).collect();
-        let done = if revisions.is_empty() {
-            "Nothing had to be changed".to_owned()
-        } else {
-            format!("Undone, as change {}", revisions.join(", "))
-        };
-        Ok(writeln!(streams.out, "{done}.")?)
+        Ok(Some(undo::carry_out(&session.client()?, request, plan, "stay undo").await?))
     }
 
     async fn request(&self, session: &Session) -> anyhow::Result<PlanUndoRequest> {
-        let number = match &self.words[..] {
-            [word] => word.parse().ok(),
-            _ => None,
-        };
-        let words = if number.is_some() { &[] } else { &self.words[..] };
+        let number = self.words.first().and_then(|word| word.parse().ok());
+        let words = &self.words[usize::from(number.is_some())..];
         let [scope] = &past::scopes(session, words, false).await?[..] else {
             bail!("name one object, or go back to a time with --to")
         };
         let changes = match (number, self.to) {
             (Some(_), Some(_)) => bail!("give a change or --to, not both"),
+            (Some(_), None) if !words.is_empty() && scope.name.is_empty() => {
+                bail!("name one object after the change, as in {}/NAME", scope.resource)
+            }
             (Some(revision), None) => Changes::Revision(revision),
             (None, Some(time)) => Changes::Time(time),
             (None, None) if scope.name.is_empty() => {
@@ -88,7 +134,7 @@ impl Undo {
             (None, None) => {
                 let (changes, ..) = past::changes(session, scope, 0, SEARCHED_MAX).await?;
                 // What a controller has deleted went with a namespace or an owner.
-                let last = changes.iter().find(|change| {
+                let last = changes.iter().filter(|change| !change.terminating).find(|change| {
                     !is_controller(&change.user) || change.after.is_empty() && !change.before.is_empty()
                 });
                 Changes::Revision(

@@ -20,6 +20,7 @@ use proto::{
 };
 
 use crate::{
+    claim_recovery,
     remedies::argument,
     report::ObjectRef,
     snapshot::{Found, Snapshot},
@@ -82,8 +83,22 @@ fn claim_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> C
     };
     let user = ObjectRef::of(&**user);
     steps.problem(user.clone(), "uses it");
-    Cause::new(format!("{object} is still there because {user} uses it."))
-        .run("Delete the pod, or scale its workload down", format!("stay delete {}", argument(&user)))
+    let cause = Cause::new(format!("{object} is still there because {user} uses it."));
+    let claim = snapshot.get::<PersistentVolumeClaim>(&object.namespace, &object.name).present();
+    let name =
+        claim.and_then(|claim| claim.spec.as_ref()).map(|spec| &spec.volume_name).filter(|name| !name.is_empty());
+    let cause = match (name, claim_recovery::command(snapshot, object, None)) {
+        (None, _) => cause,
+        (_, Some(command)) => {
+            cause.run("To keep its data, stop the workload, restore the claim and start again", command)
+        }
+        (_, None) => cause.advise(
+            "To keep its data, copy the files out of the pod, or have the volume's reclaim policy set to Retain",
+        ),
+    };
+    cause.advise(format!(
+        "Only if its data is no longer needed, remove {user}: a replacement pod does not get the files"
+    ))
 }
 
 fn volume_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> Cause {

@@ -2,16 +2,18 @@
 
 use std::{fmt, sync::LazyLock, time::Duration};
 
-use api_client::Target;
+use api_client::{Client, Error, Target};
 use jiff::{Timestamp, tz::TimeZone};
 use objects::annotation::LAST_APPLIED;
-use proto::forestay::api::v1::{Change, change::Operation};
+use proto::forestay::api::v1::{Change, ListChangesRequest, change::Operation};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
 
 use crate::object_ref::ObjectRef;
 
+pub const SECRETS_NOT_KEPT: &str =
+    "the values of Secrets are not kept unless the masters run with --secrets-encryption --history-secret-values";
 /// Lines that are shown beside those that have changed.
 const CONTEXT: usize = 4;
 /// A diff of two long texts that takes longer is only less short.
@@ -39,9 +41,8 @@ pub struct ShownChange {
 impl ShownChange {
     pub fn of(change: &Change, shows_secrets: bool) -> Self {
         let Target { resource, namespace, name, .. } = change.target.clone().unwrap_or_default();
-        let is_masked = change.api_version == "v1"
-            && change.kind == "Secret"
-            && !(shows_secrets && change.withheld_keys.is_empty());
+        let is_withheld = !change.withheld_keys.is_empty() || change.withheld_annotations;
+        let is_masked = change.api_version == "v1" && change.kind == "Secret" && (is_withheld || !shows_secrets);
         let [before, after] = [(&change.before, "*** (before)"), (&change.after, "*** (after)")]
             .map(|(json, mask)| yaml(json, is_masked.then_some(mask)));
         let verb = match change.operation() {
@@ -54,7 +55,8 @@ impl ShownChange {
         let note = match change.operation() {
             Operation::Unknown => "this record cannot be decrypted",
             _ if change.too_large => "the change was too large to be kept",
-            _ if !change.withheld_keys.is_empty() => "the values of Secrets are not kept",
+            _ if is_withheld => "the values of Secrets are not kept",
+            _ if change.terminating => "the object was already deleted, but still terminating",
             _ => "",
         };
         let kind = if change.kind.is_empty() { resource } else { change.kind.clone() };
@@ -123,8 +125,11 @@ fn yaml(json: &str, mask: Option<&str>) -> String {
         };
         fields.retain(|name, value| !names.contains(&name.as_str()) && !is_emptied(name, value));
     }
-    if let (Some(mask), Some(data)) = (mask, object.get_mut("data").and_then(Value::as_object_mut)) {
-        data.values_mut().for_each(|value| *value = mask.into());
+    // Deployment tools copy the values of a Secret into its annotations.
+    for pointer in ["/data", "/metadata/annotations"] {
+        if let (Some(mask), Some(fields)) = (mask, object.pointer_mut(pointer).and_then(Value::as_object_mut)) {
+            fields.values_mut().for_each(|value| *value = mask.into());
+        }
     }
     object.sort_all_objects();
     let text = objects::yaml::to_string(&object);
@@ -149,6 +154,16 @@ fn diff(before: &str, after: &str) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Whether an undo can restore Secrets that are changed or deleted now.
+///
+/// # Errors
+/// Returns an error if the cluster keeps no history, or the user may not read it in this namespace.
+pub async fn keeps_secret_values(client: &Client, namespace: &str) -> Result<bool, Error> {
+    let target = Some(Target { namespace: namespace.to_owned(), ..Target::default() });
+    let request = ListChangesRequest { target, since: i64::MAX, limit: 1, ..Default::default() };
+    Ok(client.history().list(request).await?.into_inner().keeps_secret_values)
 }
 
 /// One of the cluster's own.

@@ -15,6 +15,7 @@
 mod autoscaler;
 mod budget;
 mod claim;
+mod claim_recovery;
 mod configuration;
 mod container;
 mod deletion;

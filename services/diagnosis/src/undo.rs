@@ -4,10 +4,13 @@ use std::fmt;
 
 use api_client::{Client, Error, error::failure};
 use prost::Message;
-use proto::forestay::api::v1::{CommitRequest, PlanUndoRequest, UndoPlan, UndoStep};
+use proto::{
+    forestay::api::v1::{CommitRequest, PlanUndoRequest, UndoPlan, UndoStep},
+    k8s::core::v1::PersistentVolumeClaim,
+};
 use serde::{Deserialize, Serialize};
 
-use crate::ShownChange;
+use crate::{ShownChange, claim_recovery, read, report::ObjectRef, snapshot::Snapshot};
 
 /// Of one transaction. The server takes twice the bytes, for the history.
 const WRITES_MAX: usize = 256;
@@ -16,18 +19,28 @@ const BYTES_MAX: usize = 900 << 10;
 const ATTEMPTS: usize = 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub struct ShownPlan {
     pub steps: Vec<ShownChange>,
     pub conflicts: Vec<String>,
     pub warnings: Vec<String>,
+    /// The warnings that make the undo partial.
+    pub omissions: Vec<String>,
+    /// The warnings about the running state of software.
+    pub left_alone: Vec<String>,
 }
 
 impl ShownPlan {
     fn of(plan: &UndoPlan) -> Self {
         let steps =
             plan.steps.iter().filter_map(|step| step.change.as_ref()).map(|change| ShownChange::of(change, false));
-        Self { steps: steps.collect(), conflicts: plan.conflicts.clone(), warnings: plan.warnings.clone() }
+        Self {
+            steps: steps.collect(),
+            conflicts: plan.conflicts.clone(),
+            warnings: plan.warnings.clone(),
+            omissions: plan.omissions.clone(),
+            left_alone: plan.left_alone.clone(),
+        }
     }
 }
 
@@ -51,7 +64,17 @@ impl fmt::Display for ShownPlan {
 /// # Errors
 /// The server's.
 pub async fn plan(client: &Client, request: &PlanUndoRequest) -> Result<ShownPlan, Error> {
-    Ok(ShownPlan::of(client.history().plan_undo(request.clone()).await?.get_ref()))
+    let plan = client.history().plan_undo(request.clone()).await?.into_inner();
+    let (mut shown, mut snapshot) = (ShownPlan::of(&plan), Snapshot::unread(read::now()));
+    for blocked in plan.blocked_claims {
+        let target = blocked.target.unwrap_or_default();
+        let claim = ObjectRef::named::<PersistentVolumeClaim>(&target.namespace, &target.name);
+        let decide = |snapshot: &Snapshot| claim_recovery::command(snapshot, &claim, Some(blocked.revision));
+        let command = read::complete(&client.into(), &mut snapshot, decide).await?;
+        let cost = if blocked.replaced { " and discard those of the new claim" } else { "" };
+        shown.warnings.extend(command.map(|command| format!("to restore the files of {claim}{cost}, run: {command}")));
+    }
+    Ok(shown)
 }
 
 /// Stores the plan, if it still is as it was shown. Returns the revisions: more than one if it is too large for a transaction.

@@ -9,11 +9,14 @@ mod trial;
 mod users;
 
 use api_client::{Error, Target};
+use proto::k8s::core::v1::Secret;
 
 pub use report::{Impact, Replacement};
 
 use crate::{
+    history::{SECRETS_NOT_KEPT, keeps_secret_values},
     read::{self, Source},
+    report::{ObjectRef, Step},
     snapshot::Snapshot,
 };
 use trial::Trial;
@@ -34,7 +37,20 @@ pub enum Disruption {
 /// An answer of the server cannot be decoded. What cannot be read is in [`Impact::unreadable`].
 pub async fn impact(source: impl Into<Source>, disruption: &Disruption) -> Result<Impact, Error> {
     let mut snapshot = Snapshot::unread(read::now());
-    let found = read::complete(&source.into(), &mut snapshot, |snapshot| of_snapshot(snapshot, disruption)).await?;
+    let source = source.into();
+    let mut found = read::complete(&source, &mut snapshot, |snapshot| of_snapshot(snapshot, disruption)).await?;
+    let is_secret = |object: &&ObjectRef| **object == ObjectRef::named::<Secret>(&object.namespace, &object.name);
+    let secrets: Vec<ObjectRef> = found.deleted.iter().filter(is_secret).cloned().collect();
+    if let Some(first) = secrets.first()
+        && matches!(keeps_secret_values(&source.client, &first.namespace).await, Ok(false))
+    {
+        let finding = format!("`stay undo` cannot restore it: {SECRETS_NOT_KEPT}");
+        found.findings.extend(secrets.into_iter().map(|object| Step {
+            object,
+            finding: finding.clone(),
+            ..Step::default()
+        }));
+    }
     Ok(Impact { unreadable: snapshot.unreadable(), ..found })
 }
 

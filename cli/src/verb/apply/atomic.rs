@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use api_client::{Error, Target};
-use diagnosis::undo;
+use diagnosis::{
+    history::{SECRETS_NOT_KEPT, keeps_secret_values},
+    undo,
+};
 use model::patch;
 use proto::{
     codec::ResourceInfo,
@@ -39,6 +42,21 @@ struct Planned {
     done: &'static str,
 }
 
+impl Planned {
+    fn is_secret(&self) -> bool {
+        self.object.target.group.is_empty() && self.object.target.resource == "secrets"
+    }
+
+    /// Whether a rollback might not restore the object's data after its deletion.
+    fn holds_data(&self) -> bool {
+        matches!(
+            (self.object.target.group.as_str(), self.object.target.resource.as_str()),
+            ("", "namespaces" | "persistentvolumeclaims" | "persistentvolumes")
+                | ("apiextensions.k8s.io", "customresourcedefinitions")
+        )
+    }
+}
+
 impl Apply {
     pub(super) async fn run_atomic(
         &self,
@@ -47,8 +65,7 @@ impl Apply {
         (pruned, mut visited): (&[&'static ResourceInfo], Visited),
         streams: &mut Streams<'_>,
     ) -> anyhow::Result<()> {
-        let (client, dry_run, mut planned) =
-            (session.client()?, self.write_flags.dry_run == DryRun::Server, Vec::new());
+        let (dry_run, mut planned) = (self.write_flags.dry_run == DryRun::Server, Vec::new());
         let waits = self.deletion_flags.wait && !dry_run;
         for manifest in manifests {
             if session.is_aggregated(&manifest.target()) {
@@ -85,10 +102,32 @@ impl Apply {
             namespace: visited.namespaces.iter().find(|name| !name.is_empty()).cloned().unwrap_or_default(),
             ..Target::default()
         };
-        if waits {
-            let readable = crate::past::changes(session, &scope, i64::MAX, 1).await;
-            readable.context("--wait undoes a release by the history, so nothing was applied")?;
+        if !waits {
+            return self.commit(session, &planned, streams).await.map(drop);
         }
+        let keeps_secrets = keeps_secret_values(&session.client()?, &scope.namespace).await;
+        let keeps_secrets = keeps_secrets.context("--wait undoes a release by the history, so nothing was applied")?;
+        let is_irreversible = |one: &Planned| one.holds_data() || (one.is_secret() && !keeps_secrets);
+        let (deferred, planned): (Vec<_>, Vec<_>) =
+            planned.into_iter().partition(|one| one.done == "pruned" && is_irreversible(one));
+        if !keeps_secrets && planned.iter().any(|one| one.is_secret() && one.done != "created") {
+            session.warn(format!("a rollback cannot revert the Secrets of this release: {SECRETS_NOT_KEPT}"));
+        }
+        delete_all(session, &deferred, true).await.context("nothing was applied")?;
+        let revision = self.commit(session, &planned, streams).await?;
+        self.wait_or_undo(session, &planned, scope, revision, streams).await?;
+        delete_all(session, &deferred, false)
+            .await
+            .context("the release is ready, but pruning failed: apply it again")?;
+        for one in deferred.iter().filter(|_| self.print_flags.output.is_none()) {
+            writeln!(streams.out, "{} {}", one.object.line_name(), one.done)?;
+        }
+        Ok(())
+    }
+
+    /// Stores the release, prints the results, and returns its revision.
+    async fn commit(&self, session: &Session, planned: &[Planned], streams: &mut Streams<'_>) -> anyhow::Result<u64> {
+        let (client, dry_run) = (session.client()?, self.write_flags.dry_run == DryRun::Server);
         let writes = planned.iter().map(|one| Write { request: Some(one.request.clone()) }).collect();
         let sent = client.transactions().commit(CommitRequest { writes, dry_run }).await.map_err(Error::from);
         let response = match sent {
@@ -97,12 +136,7 @@ impl Apply {
             }
             sent => sent.context("nothing was applied")?,
         };
-        response
-            .metadata()
-            .get_all("warning")
-            .iter()
-            .filter_map(|text| text.to_str().ok())
-            .for_each(|text| session.warn(text.to_owned()));
+        show_warnings(session, &response);
         let (answer, mut failures, mut printed) = (response.into_inner(), Failures::default(), Vec::new());
         for (one, result) in planned.iter().zip(answer.results) {
             result.warnings.into_iter().for_each(|warning| session.warn(warning));
@@ -131,7 +165,7 @@ impl Apply {
             None => {}
         }
         streams.out.flush()?;
-        if waits { self.wait_or_undo(session, &planned, scope, answer.revision, streams).await } else { Ok(()) }
+        Ok(answer.revision)
     }
 
     async fn plan_write(
@@ -216,6 +250,24 @@ impl Apply {
             undo::carry_out(&client, &request, &plan, "stay apply --wait").await.map(|_| plan.warnings.is_empty())
         };
         let is_whole = undone.await.with_context(|| format!("{why}, and `stay undo {revision}` has failed"))?;
-        bail!("{why}, so change {revision} was undone{}", if is_whole { "" } else { ", but for what the warnings say" })
+        bail!("{why}, so change {revision} was undone{}", if is_whole { "" } else { " only in part: see the warnings" })
     }
+}
+
+/// Sends the deletions that wait for the release to be ready, in one transaction.
+async fn delete_all(session: &Session, pruned: &[Planned], dry_run: bool) -> anyhow::Result<()> {
+    if pruned.is_empty() {
+        return Ok(());
+    }
+    let writes = pruned.iter().map(|one| Write { request: Some(one.request.clone()) }).collect();
+    let response =
+        session.client()?.transactions().commit(CommitRequest { writes, dry_run }).await.map_err(Error::from)?;
+    show_warnings(session, &response);
+    let failure = response.into_inner().results.into_iter().find_map(|result| result.failure);
+    failure.map_or(Ok(()), |status| Err(Error::from_status(status).into()))
+}
+
+fn show_warnings<T>(session: &Session, response: &tonic::Response<T>) {
+    let warnings = response.metadata().get_all("warning").iter().filter_map(|text| text.to_str().ok());
+    warnings.for_each(|text| session.warn(text.to_owned()));
 }

@@ -1,5 +1,7 @@
 //! History, undo and atomic apply, as docs/history.md and docs/atomic-apply.md say.
 
+mod undo;
+
 use std::collections::BTreeSet;
 
 use api_client::{Client, Selection};
@@ -12,6 +14,9 @@ use serde_json::{Value, json};
 use tests::masters::{LocalCluster, kill};
 
 use crate::shell::{Shell, run};
+
+/// The flags of a cluster whose history lacks the values of Secrets.
+const WITHOUT_SECRET_VALUES: &[&str] = &["--no-history-secret-values"];
 
 impl Shell {
     /// The number of the last change of an object.
@@ -98,7 +103,7 @@ async fn what_kubectl_changes_is_shown_as_it_was_and_undone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_namespace_comes_back_with_what_was_declared_in_it() {
-    let Some(shell) = Shell::start(&[]).await else { return };
+    let Some(shell) = Shell::start(WITHOUT_SECRET_VALUES).await else { return };
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
     let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "widgets.example.com"},
         "spec": {"group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
@@ -119,8 +124,16 @@ async fn a_deleted_namespace_comes_back_with_what_was_declared_in_it() {
     shell.says(more, &[]).await;
     let state = "stay get svc/web sa/default widget/w -n shop -o 'jsonpath={..clusterIP} {..nodePort} {..own} {.items[2].spec.size}'";
     let before = shell.says(state, &[" yes 4"]).await;
-    shell.says("kubectl delete ns shop", &[]).await;
-    let warnings = ["secrets shop/login cannot come back", "jobs.batch shop/once is left out", "Undone"];
+    let flags = "--secrets-encryption --history-secret-values";
+    shell.says("stay plan delete namespace/shop", &["secret/login", flags]).await;
+    shell.says("kubectl delete ns shop", &[flags]).await;
+    let warnings = [
+        "secrets shop/login cannot come back",
+        "jobs.batch shop/once is left out",
+        flags,
+        "only partly undone",
+        "[exit 1]",
+    ];
     shell.says("stay undo namespace/shop --yes", &warnings).await;
     assert_eq!(shell.says(state, &[]).await, before);
     shell.says("stay rollout status deploy/web -n shop && stay undo job/once -n shop --yes", &["Undone"]).await;
@@ -154,7 +167,7 @@ async fn an_undo_neither_deletes_nor_unbinds_a_claim_and_brings_back_that_of_a_s
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_history_needs_its_own_right_and_that_to_read_and_an_undo_that_to_write() {
-    let Some(shell) = Shell::start(&[]).await else { return };
+    let Some(shell) = Shell::start(WITHOUT_SECRET_VALUES).await else { return };
     let secret = |word: &str| json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login"}, "stringData": {"word": word}});
     for word in ["first", "second"] {
         shell.with(&list(&[secret(word), map("settings", &json!({"color": word}))]), "kubectl apply -f -", &[]).await;
@@ -200,7 +213,7 @@ async fn the_history_needs_its_own_right_and_that_to_read_and_an_undo_that_to_wr
         )
         .await;
     shell.says("stay create rolebinding bob-history --clusterrole history-reader --user bob", &[]).await;
-    shell.until(&format!("stay annotate pvc/data {restore}=old --as bob"), "annotated").await;
+    shell.until(&format!("stay annotate pvc/data {restore}=old --as bob"), "has no deleted claim").await;
     assert!(!shell.says("stay history --as ann", &["configmap/settings"]).await.contains("secret"));
     let of_secret = shell.last("secret/login").await;
     shell.says(&format!("stay undo {of_secret} --as ann --yes"), &["you may not read them", "[exit 1]"]).await;

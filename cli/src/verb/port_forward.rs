@@ -6,6 +6,7 @@ use anyhow::{Context as _, bail};
 use api_client::{Client, Error, Selection};
 use futures::{StreamExt as _, stream::SelectAll};
 use objects::pod::{self, phase};
+use process_runtime::drain::{self, DrainOnDrop};
 use proto::{
     forestay::node::v1::{Container, PortForwardRequest, node_client::NodeClient},
     k8s::core::v1::{Pod, Service},
@@ -210,29 +211,28 @@ async fn forward(
     let (requests, queue) = mpsc::channel(QUEUED_MAX);
     let first = PortForwardRequest { target: Some(target), port: port.into(), ..Default::default() };
     requests.send(first).await?;
-    let mut answers = client.port_forward(ReceiverStream::new(queue)).await.map_err(Error::from)?.into_inner();
-    let upload = async {
+    let answers = client.port_forward(ReceiverStream::new(queue)).await.map_err(Error::from)?.into_inner();
+    let mut answers = DrainOnDrop::new(answers, drain::TIMEOUT, |answer| answer.payload.len());
+    // A separate task, so that data from the local client is delivered even after a write to that client has failed.
+    tokio::spawn(async move {
         let mut buffer = vec![0; 16 << 10];
         loop {
             // A connection that breaks is closed too.
-            let read = reader.read(&mut buffer).await.unwrap_or(0);
+            let read = tokio::select! {
+                read = reader.read(&mut buffer) => read.unwrap_or(0),
+                () = requests.closed() => return,
+            };
             let payload = buffer[..read].to_vec().into();
             let request = PortForwardRequest { payload, close: read == 0, ..Default::default() };
             if requests.send(request).await.is_err() || read == 0 {
-                return std::future::pending::<()>().await;
+                return;
             }
         }
-    };
-    let download = async {
-        while let Some(answer) = answers.message().await.map_err(Error::from)? {
-            writer.write_all(&answer.payload).await?;
-        }
-        anyhow::Ok(writer.shutdown().await?)
-    };
-    tokio::select! {
-        ended = download => ended,
-        () = upload => Ok(()),
+    });
+    while let Some(answer) = answers.next().await {
+        writer.write_all(&answer.map_err(Error::from)?.payload).await?;
     }
+    Ok(writer.shutdown().await?)
 }
 
 #[cfg(test)]

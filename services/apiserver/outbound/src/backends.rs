@@ -10,6 +10,7 @@ use apiserver_request::status_error::{Result, StatusError};
 use apiserver_storage::{Entry, Objects, keys};
 use futures::StreamExt;
 use objects::{label, node::has_stock_kubelet};
+use process_runtime::drain::{self, DrainOnDrop};
 use prost::Message as _;
 use proto::{
     Kind, Resource,
@@ -185,7 +186,8 @@ async fn connect_to_pod(through: ThroughKubelet, port: u16) -> anyhow::Result<Du
     let (sender, requests) = mpsc::channel(REQUEST_QUEUE);
     let requests = futures::stream::once(async { first }).chain(ReceiverStream::new(requests));
     let responses = kubelet.port_forward(requests).await;
-    let mut responses = responses.map_err(|status| anyhow!("{}", status.message()))?.into_inner();
+    let responses = responses.map_err(|status| anyhow!("{}", status.message()))?.into_inner();
+    let mut responses = DrainOnDrop::new(responses, drain::TIMEOUT, |response| response.payload.len());
     let (near, far) = tokio::io::duplex(BUFFER_BYTES);
     let (mut from_client, mut to_client) = tokio::io::split(far);
     let send = async move {
@@ -198,16 +200,17 @@ async fn connect_to_pod(through: ThroughKubelet, port: u16) -> anyhow::Result<Du
         }
     };
     let receive = async move {
-        while let Ok(Some(response)) = responses.message().await {
+        while let Some(Ok(response)) = responses.next().await {
             if to_client.write_all(&response.payload).await.is_err() {
                 return;
             }
         }
+        let _ = to_client.shutdown().await;
     };
-    // HTTP clients close both directions at once.
+    // HTTP clients close both directions at once. Their buffered data is sent even if receiving fails first.
     tokio::spawn(async move {
         tokio::select! {
-            () = send => {}
+            _ = tokio::spawn(send) => {}
             () = receive => {}
         }
     });

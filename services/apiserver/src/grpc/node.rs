@@ -13,7 +13,11 @@ use apiserver_verbs::{
     handlers::connect::{ContainerConnection, Session},
 };
 use futures::{Stream, StreamExt, stream::BoxStream};
-use process_runtime::shutdown::Shutdown;
+use process_runtime::{
+    drain::{self, DrainOnDrop},
+    shutdown::Shutdown,
+};
+use prost::Message;
 use proto::forestay::node::{v1 as wire, v1::node_client::NodeClient};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
@@ -79,15 +83,13 @@ impl wire::node_server::Node for NodeService {
     type ExecStream = RpcStream<wire::StreamResponse>;
 
     async fn exec(&self, request: Request<Streaming<wire::StreamRequest>>) -> RpcResult<Self::ExecStream> {
-        let (mut found, requests) = self.start_stream(request, true).await?;
-        Ok(Response::new(found.client.exec(requests).await?.into_inner().boxed()))
+        self.run_command(request, true).await
     }
 
     type AttachStream = RpcStream<wire::StreamResponse>;
 
     async fn attach(&self, request: Request<Streaming<wire::StreamRequest>>) -> RpcResult<Self::AttachStream> {
-        let (mut found, requests) = self.start_stream(request, false).await?;
-        Ok(Response::new(found.client.attach(requests).await?.into_inner().boxed()))
+        self.run_command(request, false).await
     }
 
     type PortForwardStream = RpcStream<wire::PortForwardResponse>;
@@ -104,7 +106,8 @@ impl wire::node_server::Node for NodeService {
             self.connect(&state, first.target.take(), Session::PortForward(&ports)).await.map_err(status)?;
         first.target = Some(found.target.clone());
         let requests = futures::stream::iter([first]).chain(until_end(requests, self.api.shutdown.clone()));
-        Ok(Response::new(found.client.port_forward(requests).await?.into_inner().boxed()))
+        let responses = found.client.port_forward(requests).await?.into_inner();
+        Ok(Response::new(DrainOnDrop::new(responses, drain::TIMEOUT, Message::encoded_len).boxed()))
     }
 
     async fn stats(&self, request: Request<wire::StatsRequest>) -> RpcResult<wire::StatsResponse> {
@@ -124,12 +127,11 @@ impl wire::node_server::Node for NodeService {
 
 impl NodeService {
     /// Reads the first message of exec or attach, and connects to its container.
-    async fn start_stream(
+    async fn run_command(
         &self,
         request: Request<Streaming<wire::StreamRequest>>,
         is_exec: bool,
-    ) -> std::result::Result<(ContainerConnection, impl Stream<Item = wire::StreamRequest> + Send + 'static), Status>
-    {
+    ) -> RpcResult<RpcStream<wire::StreamResponse>> {
         use wire::stream_request::Input;
         let state = RequestState::of_extensions(request.extensions());
         let mut requests = request.into_inner();
@@ -138,10 +140,13 @@ impl NodeService {
         };
         let container = start.target.take();
         let session = if is_exec { Session::Exec(&start) } else { Session::Attach(&start) };
-        let found = self.connect(&state, container, session).await.map_err(status)?;
+        let mut found = self.connect(&state, container, session).await.map_err(status)?;
         start.target = Some(found.target.clone());
+        let drain_timeout = drain::command_timeout(start.stdin, start.tty);
         let first = wire::StreamRequest { input: Some(Input::Start(start)) };
-        Ok((found, futures::stream::iter([first]).chain(until_end(requests, self.api.shutdown.clone()))))
+        let requests = futures::stream::iter([first]).chain(until_end(requests, self.api.shutdown.clone()));
+        let responses = if is_exec { found.client.exec(requests).await } else { found.client.attach(requests).await };
+        Ok(Response::new(DrainOnDrop::new(responses?.into_inner(), drain_timeout, Message::encoded_len).boxed()))
     }
 }
 

@@ -13,9 +13,14 @@ use apiserver_verbs::{
 };
 use axum::response::Response;
 use bytes::Bytes;
-use futures::{FutureExt, Stream, StreamExt, future::BoxFuture};
+use futures::{Stream, StreamExt, future::BoxFuture, stream};
 use http::request::Parts;
-use process_runtime::{long_running::until_shutdown, shutdown::Shutdown};
+use process_runtime::{
+    drain::{self, DrainOnDrop},
+    long_running::until_shutdown,
+    shutdown::Shutdown,
+};
+use prost::Message;
 use proto::{
     forestay::node::v1::{
         StreamRequest, StreamResponse, StreamStart, TerminalSize, stream_request::Input,
@@ -48,8 +53,6 @@ const SPDY: [&str; 4] = ["v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k
 const IS_READ: [bool; 5] = [true, false, false, false, true];
 /// How long a client may take to open the streams that it announced.
 const STREAMS_TIMEOUT: Duration = Duration::from_secs(30);
-/// Input messages buffered for the kubelet.
-const INPUT_QUEUE: usize = 4;
 /// Largest JSON text of a terminal's size.
 const SIZE_BYTES_MAX: usize = 256;
 
@@ -135,11 +138,11 @@ fn start(query: &Query) -> StreamStart {
 }
 
 impl Streams {
-    /// The channels of a WebSocket. `None` if the client has disconnected.
+    /// The channels of a WebSocket. `None` unless there are five.
     async fn of_websocket(channels: Vec<Channel>, protocol: &str) -> Option<Self> {
         let [stdin, stdout, stderr, result, sizes] = <[Channel; 5]>::try_from(channels).ok()?;
-        // An empty message tells the client that the connection stands.
-        stdout.output.send(Bytes::new()).await.ok()?;
+        // An empty message tells the client that the connection stands. One that has disconnected may have left input.
+        let _ = stdout.output.send(Bytes::new()).await;
         Some(Self {
             stdin: Some(stdin.input),
             sizes: Some(sizes.input),
@@ -204,57 +207,41 @@ impl Session {
     /// Copies data in both directions until the command ends or the client disconnects.
     async fn run(self, mut streams: Streams) {
         let ContainerConnection { mut client, target, node } = self.container;
-        let (to_kubelet, input) = mpsc::channel(INPUT_QUEUE);
+        let drain_timeout = drain::command_timeout(self.start.stdin, self.start.tty);
         let start = Input::Start(StreamStart { target: Some(target), ..self.start });
-        let start = futures::stream::once(async { StreamRequest { input: Some(start) } });
-        let requests = start.chain(ReceiverStream::new(input));
+        let requests = requests(start, streams.stdin.take(), streams.sizes.take());
         let response = if self.is_exec { client.exec(requests).await } else { client.attach(requests).await };
         let output = match response {
             Ok(response) => {
                 response.into_inner().map(move |part| part.map_err(|status| kubelet_error(&node, status))).boxed()
             }
-            Err(status) => futures::stream::iter([Err(kubelet_error(&node, status))]).boxed(),
+            Err(status) => stream::iter([Err(kubelet_error(&node, status))]).boxed(),
         };
         let stopping = || Err(StatusError::unavailable("this server is stopping: the command's streams end here"));
-        let output = Box::pin(until_shutdown(output, self.shutdown, stopping));
-        let input = forward_input(streams.stdin.take(), streams.sizes.take(), to_kubelet);
+        let output = until_shutdown(output, self.shutdown, stopping);
+        let output = DrainOnDrop::new(output, drain_timeout, StreamResponse::encoded_len);
         let status = tokio::select! {
-            // Dropping the output ends the kubelet's session.
             () = streams.result.closed() => return,
             status = copy_output(output, &streams) => status,
-            // The command may run on without input.
-            never = input.then(|()| std::future::pending::<Status>()) => never,
         };
         streams.finish(&status).await;
     }
 }
 
-/// Forwards input and terminal sizes to the kubelet, until the client has ended both.
-async fn forward_input(
+/// The requests for the kubelet. The gRPC call owns them, so queued input outlives the client's connection.
+fn requests(
+    start: Input,
     stdin: Option<mpsc::Receiver<Bytes>>,
     sizes: Option<mpsc::Receiver<Bytes>>,
-    to_kubelet: mpsc::Sender<StreamRequest>,
-) {
-    let send = async |input| to_kubelet.send(StreamRequest { input: Some(input) }).await;
-    let stdin = async {
-        let Some(mut stdin) = stdin else { return };
-        while let Some(bytes) = stdin.recv().await {
-            // This fails if the command has ended; its output may still arrive.
-            let _ = send(Input::Stdin(bytes)).await;
-        }
-        let _ = send(Input::CloseStdin(true)).await;
-    };
-    let sizes = async {
-        let Some(mut sizes) = sizes else { return };
-        let mut received = Vec::new();
-        while let Some(bytes) = sizes.recv().await {
-            received.extend_from_slice(&bytes);
-            if let Some(size) = newest_size(&mut received) {
-                let _ = send(Input::Resize(size)).await;
-            }
-        }
-    };
-    tokio::join!(stdin, sizes);
+) -> impl Stream<Item = StreamRequest> + Send + 'static {
+    let stdin = stream::iter(stdin)
+        .flat_map(|stdin| ReceiverStream::new(stdin).map(Input::Stdin).chain(stream::iter([Input::CloseStdin(true)])));
+    let mut received = Vec::new();
+    let sizes = stream::iter(sizes).flat_map(ReceiverStream::new).filter_map(move |bytes| {
+        received.extend_from_slice(&bytes);
+        std::future::ready(newest_size(&mut received).map(Input::Resize))
+    });
+    stream::iter([start]).chain(stream::select(stdin, sizes)).map(|input| StreamRequest { input: Some(input) })
 }
 
 /// Takes the complete sizes from what has been received, and returns the newest.

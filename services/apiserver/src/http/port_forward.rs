@@ -15,9 +15,13 @@ use apiserver_verbs::{
 };
 use axum::response::Response;
 use bytes::Bytes;
-use futures::{StreamExt, future::BoxFuture};
+use futures::{StreamExt, future::BoxFuture, stream};
 use http::request::Parts;
-use process_runtime::{long_running::stopping, shutdown::Shutdown};
+use process_runtime::{
+    drain::{self, DrainOnDrop},
+    long_running::stopping,
+    shutdown::Shutdown,
+};
 use proto::forestay::node::v1::{Container, PortForwardRequest, node_client::NodeClient};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -43,8 +47,6 @@ const TUNNEL: &str = "SPDY/3.1+portforward.k8s.io";
 const WEBSOCKET: [&str; 4] = [TUNNEL, "v4.channel.k8s.io", "v4.base64.channel.k8s.io", "portforward.k8s.io"];
 /// Ports of a WebSocket: each has two channels, whose number is a byte.
 const PORTS_MAX: usize = 100;
-/// Messages buffered for the kubelet, per connection.
-const REQUEST_QUEUE: usize = 4;
 
 /// Forwards connections to one pod.
 #[derive(Clone)]
@@ -124,7 +126,7 @@ impl Forwarder {
                     Some(_) = connections.join_next() => continue,
                     () = self.shutdown.triggered() => return,
                 };
-                let Some(spdy::Stream { id, headers, channel }) = stream else { return };
+                let Some(spdy::Stream { id, headers, channel }) = stream else { break };
                 let Some((request, is_data)) = request_of(&headers, id) else {
                     channel.output.end().await;
                     continue;
@@ -138,6 +140,8 @@ impl Forwarder {
                 let port = headers.get("port").parse().unwrap_or_default();
                 connections.spawn(self.clone().forward(port, data, errors.output));
             }
+            // Connections that are still being opened have input to deliver.
+            while connections.join_next().await.is_some() {}
         };
         tokio::join!(connection, session);
     }
@@ -149,9 +153,8 @@ impl Forwarder {
             let (Some(data), Some(errors)) = (channels.next(), channels.next()) else { return };
             // The first message of each channel is its port.
             for output in [&data.output, &errors.output] {
-                if output.send(port.to_le_bytes().to_vec()).await.is_err() {
-                    return;
-                }
+                // A client that has disconnected may have left input.
+                let _ = output.send(port.to_le_bytes().to_vec()).await;
             }
             connections.spawn(self.clone().forward(port, data, errors.output));
         }
@@ -163,9 +166,12 @@ impl Forwarder {
         let Container { pod, uid, .. } = self.pod.clone();
         let Channel { input, output } = data;
         let stopped = self.shutdown.clone();
+        let abandoned = async {
+            output.closed().await;
+            tokio::time::sleep(drain::TIMEOUT).await;
+        };
         let forwarded = tokio::select! {
-            // The client has closed its side: it waits for the end of the errors.
-            () = output.closed() => Ok(()),
+            () = abandoned => Ok(()),
             () = stopped.triggered() => Err(stopping()),
             forwarded = self.copy(port, input, &output) => forwarded,
         };
@@ -178,36 +184,28 @@ impl Forwarder {
         errors.end().await;
     }
 
-    /// Copies data in both directions until the pod closes the connection.
+    /// Copies data in both directions until the pod or the client closes the connection.
     async fn copy(
         mut self,
         port: u16,
-        mut input: mpsc::Receiver<Bytes>,
+        input: mpsc::Receiver<Bytes>,
         output: &Output,
     ) -> std::result::Result<(), Status> {
-        let (sender, requests) = mpsc::channel(REQUEST_QUEUE);
         let first = PortForwardRequest { target: Some(self.pod), port: port.into(), ..Default::default() };
-        let requests = futures::stream::once(async { first }).chain(ReceiverStream::new(requests));
-        let mut responses = self.kubelet.port_forward(requests).await?.into_inner();
-        let send = async move {
-            while let Some(payload) = input.recv().await {
-                // This fails if the pod has closed the connection; its data may still arrive.
-                let _ = sender.send(PortForwardRequest { payload, ..Default::default() }).await;
+        let data = ReceiverStream::new(input).map(|payload| PortForwardRequest { payload, ..Default::default() });
+        let last = PortForwardRequest { close: true, ..Default::default() };
+        let requests = stream::iter([first]).chain(data).chain(stream::iter([last]));
+        let responses = self.kubelet.port_forward(requests).await?.into_inner();
+        let mut responses = DrainOnDrop::new(responses, drain::TIMEOUT, |response| response.payload.len());
+        loop {
+            let response = tokio::select! {
+                () = output.closed() => None,
+                response = responses.next() => response,
+            };
+            let Some(response) = response else { return Ok(()) };
+            if output.send(response?.payload).await.is_err() {
+                return Ok(());
             }
-            let _ = sender.send(PortForwardRequest { close: true, ..Default::default() }).await;
-        };
-        let receive = async {
-            while let Some(response) = responses.message().await? {
-                if output.send(response.payload).await.is_err() {
-                    break;
-                }
-            }
-            Ok(())
-        };
-        tokio::pin!(send, receive);
-        tokio::select! {
-            () = &mut send => receive.await,
-            received = &mut receive => received,
         }
     }
 }

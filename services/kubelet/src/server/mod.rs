@@ -292,7 +292,7 @@ impl Node for NodeService {
         let container = self.running(&start.target.clone().unwrap_or_default()).await?;
         let session = self.runtime.exec(&container.id, &start.command, &streaming::streams(&start)).await;
         let session = session.map_err(|error| to_status(&error))?;
-        Ok(Response::new(streaming::run(session, input)))
+        Ok(Response::new(streaming::run(session, &start, input)))
     }
 
     async fn attach(&self, request: Request<Streaming<StreamRequest>>) -> Result<Response<Self::AttachStream>, Status> {
@@ -301,7 +301,7 @@ impl Node for NodeService {
         let container = self.running(&start.target.clone().unwrap_or_default()).await?;
         let session = self.runtime.attach(&container.id, &streaming::streams(&start)).await;
         let session = session.map_err(|error| to_status(&error))?;
-        Ok(Response::new(streaming::run(session, input)))
+        Ok(Response::new(streaming::run(session, &start, input)))
     }
 
     async fn port_forward(

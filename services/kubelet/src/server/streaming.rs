@@ -6,7 +6,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, stream::BoxStream};
+use process_runtime::drain::{self, DrainOnDrop};
+use prost::Message;
 use proto::forestay::node::v1::{
     PortForwardRequest, PortForwardResponse, StreamRequest, StreamResponse, StreamStart, TerminalSize,
     stream_request::Input, stream_response::Output as StreamOutput,
@@ -21,7 +23,7 @@ use tonic::{Status, Streaming};
 
 use super::{ResponseStream, to_status};
 use crate::{
-    runtime::{Output, Session, SessionControl, Streams, namespace::NetworkNamespace},
+    runtime::{Error, Output, Session, SessionControl, Streams, namespace::NetworkNamespace},
     tasks,
 };
 
@@ -42,30 +44,42 @@ pub fn streams(start: &StreamStart) -> Streams {
 }
 
 /// Forwards input and output until the command ends. The last message has its exit code.
-pub fn run(session: Session, input: Streaming<StreamRequest>) -> ResponseStream<StreamResponse> {
+pub fn run(session: Session, start: &StreamStart, input: Streaming<StreamRequest>) -> ResponseStream<StreamResponse> {
     let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES_MAX);
-    let Session { mut output, input: stdin, control } = session;
+    let Session { output, input: stdin, control } = session;
     let input_task = tasks::spawn(forward_input(control.clone(), stdin, input));
     tasks::spawn(async move {
-        let answer = |chunk| Ok(StreamResponse { output: Some(chunk) });
-        while let Some(chunk) = output.next().await {
-            let message = match chunk {
-                Ok(Output::Stdout(bytes)) => answer(StreamOutput::Stdout(bytes)),
-                Ok(Output::Stderr(bytes)) => answer(StreamOutput::Stderr(bytes)),
-                Err(error) => Err(to_status(&error)),
-            };
-            if sender.send(message).await.is_err() {
-                break;
-            }
+        tokio::select! {
+            () = forward_output(output, &*control, &sender) => {}
+            () = sender.closed() => {}
         }
+        // Not at the end of the output: a command that has closed its output may still read input.
         input_task.abort();
-        let code = control.exit_code().await;
-        // Fails if the client is gone.
-        let _ = sender
-            .send(code.map_err(|error| to_status(&error)).and_then(|code| answer(StreamOutput::ExitCode(code))))
-            .await;
     });
-    Box::pin(ReceiverStream::new(receiver))
+    let drain_timeout = drain::command_timeout(start.stdin, start.tty);
+    Box::pin(DrainOnDrop::new(ReceiverStream::new(receiver), drain_timeout, Message::encoded_len))
+}
+
+async fn forward_output(
+    mut output: BoxStream<'static, Result<Output, Error>>,
+    control: &dyn SessionControl,
+    sender: &mpsc::Sender<Result<StreamResponse, Status>>,
+) {
+    let response = |part: Result<StreamOutput, Error>| {
+        part.map(|part| StreamResponse { output: Some(part) }).map_err(|error| to_status(&error))
+    };
+    while let Some(chunk) = output.next().await {
+        let part = chunk.map(|chunk| match chunk {
+            Output::Stdout(bytes) => StreamOutput::Stdout(bytes),
+            Output::Stderr(bytes) => StreamOutput::Stderr(bytes),
+        });
+        if sender.send(response(part)).await.is_err() {
+            return;
+        }
+    }
+    let exit_code = control.exit_code().await.map(StreamOutput::ExitCode);
+    // Fails if the client is gone.
+    let _ = sender.send(response(exit_code)).await;
 }
 
 async fn forward_input(
@@ -131,7 +145,7 @@ pub fn forward(
     const CHUNK_BYTES: usize = 32 * 1024;
     let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES_MAX);
     let (mut from, mut to) = connection.into_split();
-    tasks::spawn(async move {
+    let input_task = tasks::spawn(async move {
         let mut request = Some(first);
         while let Some(PortForwardRequest { payload, close, .. }) = request {
             if to.write_all(&payload).await.is_err() || close {
@@ -149,14 +163,15 @@ pub fn forward(
             let read = tokio::select! {
                 read = from.read(&mut buffer) => read,
                 // The client is gone, and the pod has nothing to say that would show it.
-                () = sender.closed() => return,
+                () = sender.closed() => break,
             };
             let Ok(read @ 1..) = read else { return };
             let payload = Bytes::copy_from_slice(&buffer[..read]);
             if sender.send(Ok(PortForwardResponse { payload })).await.is_err() {
-                return;
+                break;
             }
         }
+        input_task.abort();
     });
-    Box::pin(ReceiverStream::new(receiver))
+    Box::pin(DrainOnDrop::new(ReceiverStream::new(receiver), drain::TIMEOUT, Message::encoded_len))
 }

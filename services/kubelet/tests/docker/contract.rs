@@ -6,7 +6,10 @@ use futures::{StreamExt, stream};
 use kubelet::runtime::{Error, Output, Session, Streams};
 use proto::{
     Kind,
-    forestay::node::v1::{Container as Target, LogsRequest, PortForwardRequest, StatsRequest},
+    forestay::node::v1::{
+        Container as Target, LogsRequest, PortForwardRequest, StatsRequest, StreamRequest, StreamStart,
+        stream_request::Input,
+    },
     k8s::{
         core::v1::{
             Capabilities, ContainerPort, EnvVar, EnvVarSource, ImageVolumeSource, ObjectFieldSelector, Pod,
@@ -139,6 +142,22 @@ async fn finish(mut session: Session) -> (Vec<u8>, Vec<u8>, i32) {
     (stdout, stderr, session.control.exit_code().await.unwrap())
 }
 
+async fn input_is_delivered_without_a_reader_of_the_output(testbed: &Testbed) {
+    // The input is one message that is larger than a pipe. Once its first line is read, the kubelet has all of it.
+    let exec = async |script: &str, stdout| {
+        let command = ["/bin/sh", "-c", script].map(str::to_owned).into();
+        let start = StreamStart { target: target("web"), command, stdin: true, stdout, ..Default::default() };
+        let inputs = [Input::Start(start), Input::Stdin(vec![b'\n'; 300_000].into())];
+        let requests = stream::iter(inputs.map(|input| StreamRequest { input: Some(input) }));
+        testbed.node().await.exec(requests).await.unwrap().into_inner().message().await.unwrap();
+    };
+    // The client disconnects at the first output. `true` keeps the shell's stdout open: containerd ends the input with it.
+    exec("read line; busybox head -c 3000000 /dev/zero; busybox wc -c >/noisy; true", true).await;
+    testbed.until_shell_prints("web", "a", "cat /noisy", "299999").await;
+    exec("busybox wc -c >/silent; true", false).await;
+    testbed.until_shell_prints("web", "a", "cat /silent", "300000").await;
+}
+
 async fn commands_have_input_a_terminal_and_an_exit_code(testbed: &Testbed) {
     let mut web = pod(
         "web",
@@ -164,6 +183,8 @@ async fn commands_have_input_a_terminal_and_an_exit_code(testbed: &Testbed) {
     session.output.next().await.unwrap().unwrap();
     session.control.resize(100, 30).await.unwrap();
     assert!(finish(session).await.0.ends_with(b"sized\r\n"));
+
+    input_is_delivered_without_a_reader_of_the_output(testbed).await;
 
     let late = runtime.exec_wait(&id, &shell("sleep 777; true"), std::time::Duration::from_secs(1)).await;
     assert!(matches!(late, Err(Error::Timeout { .. })), "{late:?}");

@@ -21,6 +21,7 @@ use hyper::{body::Body as _, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use process_runtime::{
+    drain,
     grpc::ConnectInfo,
     long_running::{stopping, until_shutdown},
     shutdown::Shutdown,
@@ -197,10 +198,17 @@ fn upgrade(api: &Api, client: OnUpgrade, mut answer: Response) -> Response {
         let Ok((client, backend)) = futures::future::try_join(client, backend).await else { return };
         let (mut from_client, mut to_client) = tokio::io::split(TokioIo::new(client));
         let (mut from_backend, mut to_backend) = tokio::io::split(TokioIo::new(backend));
+        let download = async {
+            if tokio::io::copy(&mut from_backend, &mut to_client).await.is_err() {
+                // The client has disconnected, but what it sent may still be unread.
+                let mut discarded = tokio::io::sink();
+                let _ = tokio::time::timeout(drain::TIMEOUT, tokio::io::copy(&mut from_backend, &mut discarded)).await;
+            }
+        };
         // When one side ends, the connection is over.
         tokio::select! {
             _ = tokio::io::copy(&mut from_client, &mut to_backend) => {}
-            _ = tokio::io::copy(&mut from_backend, &mut to_client) => {}
+            () = download => {}
             () = shutdown.triggered() => {}
         }
         // These fail if the other side has closed its connection.

@@ -5,6 +5,8 @@
 //! connection.
 
 pub mod body;
+#[cfg(test)]
+mod drain_tests;
 pub mod spdy;
 #[cfg(test)]
 mod tests;
@@ -79,7 +81,7 @@ impl Output {
     }
 }
 
-/// Receives from a client that has been sent everything, until it closes the connection.
+/// Receives the rest of a client's input once nothing more is sent to it. Input can still be unread after a write has failed.
 async fn wait_for_close(receive: impl Future<Output = ()>, shutdown: &Shutdown) {
     let stopped = async {
         shutdown.triggered().await;

@@ -117,7 +117,7 @@ fn connect(cluster: &Cluster) -> DuplexStream {
     near
 }
 
-async fn websocket(cluster: &Cluster, path: &str, protocol: &str) -> WebSocketStream<DuplexStream> {
+pub(super) async fn websocket(cluster: &Cluster, path: &str, protocol: &str) -> WebSocketStream<DuplexStream> {
     let uri = format!("ws://api/api/v1/namespaces/default/{path}").parse().unwrap();
     let mut request = ClientRequestBuilder::new(uri);
     if !protocol.is_empty() {
@@ -140,7 +140,7 @@ async fn messages(mut socket: WebSocketStream<DuplexStream>) -> String {
     shown
 }
 
-async fn spdy(cluster: &Cluster, path: &str, protocol: &str) -> SpdyClient<TokioIo<Upgraded>> {
+pub(super) async fn spdy(cluster: &Cluster, path: &str, protocol: &str) -> SpdyClient<TokioIo<Upgraded>> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(connect(cluster))).await.unwrap();
     tokio::spawn(connection.with_upgrades());
     let request = http::Request::post(format!("/api/v1/namespaces/default/{path}"))

@@ -21,7 +21,7 @@ pub fn tunnel(socket: WebSocket, shutdown: Shutdown) -> (DuplexStream, impl Futu
 
 async fn transfer(socket: WebSocket, stream: DuplexStream, shutdown: Shutdown) {
     let (mut to_client, mut from_client) = socket.split();
-    let (from_server, mut to_server) = tokio::io::split(stream);
+    let (mut from_server, mut to_server) = tokio::io::split(stream);
     let mut receive = pin!(async {
         while let Some(Ok(message)) = from_client.next().await {
             match message {
@@ -36,7 +36,7 @@ async fn transfer(socket: WebSocket, stream: DuplexStream, shutdown: Shutdown) {
         }
     });
     let send = async {
-        let mut chunks = ReaderStream::with_capacity(from_server, BUFFER_BYTES);
+        let mut chunks = ReaderStream::with_capacity(&mut from_server, BUFFER_BYTES);
         while let Some(Ok(bytes)) = chunks.next().await {
             to_client.send(Message::Binary(bytes)).await?;
         }
@@ -44,7 +44,15 @@ async fn transfer(socket: WebSocket, stream: DuplexStream, shutdown: Shutdown) {
     };
     tokio::select! {
         () = &mut receive => return,
-        sent = send => if sent.is_err() { return },
+        _ = send => {}
     }
-    wait_for_close(receive, &shutdown).await;
+    // After a failed write, unread output would block the session that takes the remaining input.
+    let discard = async {
+        let _ = tokio::io::copy(&mut from_server, &mut tokio::io::sink()).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        () = wait_for_close(receive, &shutdown) => {}
+        () = discard => {}
+    }
 }

@@ -112,10 +112,10 @@ async fn transfer(
     closed: CancellationToken,
     shutdown: Shutdown,
 ) {
-    let _closed = closed.drop_guard();
+    let _closed = closed.clone().drop_guard();
     let (mut to_client, from_client) = socket.split();
     let mut receive = pin!(receive(from_client, format, inputs));
-    let send = async {
+    let send = async move {
         while let Some(message) = outgoing.recv().await {
             let Message::Data { channel, bytes } = message else { continue };
             to_client.send(format.encode(channel, &bytes)).await?;
@@ -124,7 +124,7 @@ async fn transfer(
     };
     tokio::select! {
         () = &mut receive => return,
-        sent = send => if sent.is_err() { return },
+        sent = send => if sent.is_err() { closed.cancel() },
     }
     wait_for_close(receive, &shutdown).await;
 }

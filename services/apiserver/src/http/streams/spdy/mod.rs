@@ -70,12 +70,13 @@ pub fn serve(
         let open = OpenStreams::default();
         let (replies, outgoing_replies) = mpsc::channel(REPLIES);
         let (from_client, to_client) = tokio::io::split(connection);
-        let receiver = Receiver { open: open.clone(), opened, messages: weak, replies, closed, last: 0 };
+        let receiver =
+            Receiver { open: open.clone(), opened, messages: weak, replies, closed: closed.clone(), last: 0 };
         let frames = FramedRead::with_capacity(from_client, FrameDecoder::default(), READ_BYTES);
         let mut receive = pin!(receiver.run(frames));
         tokio::select! {
             () = &mut receive => return,
-            sent = send(to_client, &open, outgoing_replies, outgoing) => if sent.is_err() { return },
+            sent = send(to_client, &open, outgoing_replies, outgoing) => if sent.is_err() { closed.cancel() },
         }
         wait_for_close(receive, &shutdown).await;
     };

@@ -15,6 +15,7 @@ pub mod audit;
 mod audit_hints;
 mod flow_control;
 mod grpc;
+mod history_reads;
 mod http;
 mod metrics;
 mod middleware;

@@ -25,15 +25,19 @@ use tracing::{Instrument, Span, error, error_span};
 use crate::{
     Options,
     audit::AuditLog,
+    audit_hints::Caller,
     flow_control::{Classification, FlowControl, Rejected, Seat},
-    grpc, http as rest,
+    grpc, history_reads, http as rest,
     metrics::{Metrics, RequestLabels},
     query::Query,
-    request_info::RequestInfo,
+    request_info::{DRY_RUN, RequestInfo},
 };
 
 /// Of each field of a request's span.
 const LOGGED_BYTES_MAX: usize = 512;
+const OVERLOADED: &str = "Too many requests, please try again later.";
+const OVER_AUDIT_BUDGET: &str = "Too many requests: this user or namespace has exceeded its share of the audit log. Try again \
+                                 later, or ask an administrator to raise --audit-tenant-budget.";
 const SCHEMA_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
 const LEVEL_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
 
@@ -100,7 +104,7 @@ pub(crate) async fn serve(
     };
     let (infos, unreadable) = read(api, &mut request, is_grpc, Some(&*user).filter(|_| refusal.is_none())).await;
     let audit = middleware.audit.as_ref();
-    let record = audit.and_then(|audit| audit.begin(&mut request, &infos, &user, &api.clock, is_grpc));
+    let mut record = audit.and_then(|audit| audit.begin(&mut request, &infos, &user, &api.clock, is_grpc));
     let query = request.uri().query().and_then(|_| Query::of(request.uri()).ok()).unwrap_or_default();
     let timeout = state::timeout(query.get("timeout").filter(|_| !infos.iter().any(RequestInfo::is_long_running)));
     let fencing_token = state::fencing_token(request.headers());
@@ -108,18 +112,25 @@ pub(crate) async fn serve(
     if let Some(error) = refusal.or(unreadable).or_else(invalid) {
         let response = refuse(error, request, is_grpc).await;
         return match record {
-            Some(record) => record.without_objects().answered(response, false).await,
+            Some(record) => record.answered(response, false).await,
             None => response,
         };
     }
-    // Fairness and metrics count a watch of several sets, or a call with several bindings, as its first.
-    let info = Arc::new(infos.into_iter().next().unwrap_or_default());
+    // Metrics count a request with several parts as its first.
+    let info = Arc::new(infos.first().cloned().unwrap_or_default());
     request.extensions_mut().insert(info.clone());
     let labels = RequestLabels::of(&info, &api.catalog);
-    let is_dry_run = query.get("dryRun") == Some("All");
+    let is_dry_run = if is_grpc { info.query == DRY_RUN } else { query.get("dryRun") == Some("All") };
 
     let (classification, seat) =
-        if arrival.is_seated { (None, Ok(None)) } else { admit(api, middleware, &user, &info).await };
+        if arrival.is_seated { (None, Ok(None)) } else { admit(api, middleware, &user, &infos).await };
+    drop(infos);
+    let seat = seat.map_err(|rejected| (OVERLOADED, rejected.retry_after_seconds)).and_then(|seat| {
+        let dispatched = record.as_mut().map_or(Ok(()), |record| record.dispatch());
+        dispatched
+            .map(|()| seat)
+            .map_err(|wait| (OVER_AUDIT_BUDGET, u32::try_from(wait.as_secs() + 1).unwrap_or(u32::MAX)))
+    });
     let waited = arrived.elapsed();
     let running = middleware.metrics.running(&info, labels);
     let deadline = (!info.is_long_running()).then(|| arrived + timeout.unwrap_or_default());
@@ -127,7 +138,7 @@ pub(crate) async fn serve(
     state.fencing_token = fencing_token.unwrap_or_default();
     state.is_in_process = request.extensions().get::<state::InProcess>().is_some();
     if info.is_mutating() {
-        let impersonator = request.extensions().get().map(|Impersonator(login)| login.clone());
+        let impersonator = Caller::of(request.extensions()).impersonator.map(|Impersonator(login)| login);
         state.author = Author::of(request.headers(), impersonator);
     }
     let state = Arc::new(state);
@@ -142,7 +153,7 @@ pub(crate) async fn serve(
             drop(state.take_seat());
             response
         }
-        Err(rejected) => reject(rejected, request, is_grpc).await,
+        Err((message, seconds)) => reject(message, seconds, request, is_grpc).await,
     };
     if let Some(classification) = classification {
         set_headers(&mut response, &classification);
@@ -176,7 +187,10 @@ async fn read(
     user: Option<&RequestContext>,
 ) -> (Vec<RequestInfo>, Option<StatusError>) {
     if !is_grpc {
-        return (vec![RequestInfo::of_rest(request.method(), request.uri())], None);
+        let info = RequestInfo::of_rest(request.method(), request.uri());
+        let query = if info.is_history() && info.verb == "list" { Query::of(request.uri()).ok() } else { None };
+        let read = query.and_then(|query| history_reads::of_scope(api, &rest::history::scope(&info, &query)));
+        return ([info].into_iter().chain(read).collect(), None);
     }
     let read = match user {
         Some(user) => grpc::read(api, request, user).await,
@@ -231,20 +245,21 @@ async fn admit(
     api: &Api,
     middleware: &Middleware,
     user: &RequestContext,
-    info: &RequestInfo,
-) -> (Option<Classification>, Result<Option<Seat>, Rejected>) {
-    if info.is_long_running() && !info.is_watch() {
+    infos: &[RequestInfo],
+) -> (Option<Classification>, Result<Option<Vec<Seat>>, Rejected>) {
+    if infos.iter().all(|info| info.is_long_running() && !info.is_watch()) {
         return (None, Ok(None));
     }
-    let stored = if info.verb == "list" { api.metrics.stored_objects(&info.group, &info.resource) } else { 0 };
-    let (classification, seat) = middleware.flow_control.admit(user, info, stored).await;
+    let stored = |info: &RequestInfo| {
+        if info.verb == "list" { api.metrics.stored_objects(&info.group, &info.resource) } else { 0 }
+    };
+    let (classification, seat) = middleware.flow_control.admit(user, infos, stored).await;
     (Some(classification), seat.map(Some))
 }
 
-async fn reject(rejected: Rejected, request: Request<Body>, is_grpc: bool) -> Response<Body> {
-    let seconds = rejected.retry_after_seconds;
+async fn reject(message: &str, seconds: u32, request: Request<Body>, is_grpc: bool) -> Response<Body> {
     let retry_after = i32::try_from(seconds).unwrap_or(i32::MAX);
-    let error = StatusError::too_many_requests("Too many requests, please try again later.", retry_after);
+    let error = StatusError::too_many_requests(message, retry_after);
     let mut response = refuse(error, request, is_grpc).await;
     response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));
     response

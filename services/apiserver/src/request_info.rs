@@ -2,8 +2,13 @@
 //!
 //! Paths are read by their form alone, whether the resource exists or not. `grpc::request` reads the same from messages.
 
-use apiserver_request::{percent::percent_decoded, verbs::CONNECTIONS};
+use apiserver_request::{
+    percent::percent_decoded,
+    verbs::{CONNECTIONS, Verb},
+};
+use apiserver_verbs::history;
 use http::{Method, Uri};
+use proto::forestay::api::v1 as wire;
 
 use crate::query::Query;
 
@@ -13,6 +18,8 @@ const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];
 const SEGMENTS_MAX: usize = 9;
 /// The subresource of a node as which its tunnels are audited.
 pub const TUNNEL: &str = "tunnel";
+/// The [`RequestInfo::query`] of a dry run.
+pub const DRY_RUN: &str = "dryRun=All";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestInfo {
@@ -34,6 +41,10 @@ pub struct RequestInfo {
     pub limit: u64,
     /// What follows the subresource in the path, as it was sent.
     pub remainder: String,
+    /// Of a gRPC request: the audited query parameters of the same request in REST.
+    pub query: String,
+    /// The gRPC method cannot open a connection, whatever subresource its target names.
+    pub is_object_call: bool,
 }
 
 impl RequestInfo {
@@ -45,6 +56,33 @@ impl RequestInfo {
     /// A request that is about no resource.
     pub fn of_path(verb: &str, path: &str) -> Self {
         Self { verb: verb.to_owned(), path: path.to_owned(), ..Self::default() }
+    }
+
+    /// With the path of the same request in REST.
+    pub fn of_target(verb: Verb, target: wire::Target) -> Self {
+        let wire::Target { group, version, resource, mut namespace, name, subresource } = target;
+        let mut path = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
+        let scope = if namespace.is_empty() { "" } else { "namespaces" };
+        for part in [scope, &namespace, &resource, &name, &subresource].into_iter().filter(|part| !part.is_empty()) {
+            path.push('/');
+            path.push_str(part);
+        }
+        if group.is_empty() && resource == "namespaces" {
+            namespace.clone_from(&name);
+        }
+        let verb = verb.as_str().to_owned();
+        Self {
+            verb,
+            path,
+            is_resource: true,
+            group,
+            version,
+            resource,
+            subresource,
+            namespace,
+            name,
+            ..Default::default()
+        }
     }
 
     fn of_resource(method: &Method, uri: &Uri) -> Option<Self> {
@@ -108,7 +146,15 @@ impl RequestInfo {
     /// Whether the request may last: it has no place among those that are limited in number.
     pub fn is_long_running(&self) -> bool {
         let is_tunnel = self.group.is_empty() && self.resource == "nodes" && self.subresource == TUNNEL;
-        self.is_watch() || is_tunnel || (self.is_resource && CONNECTIONS.contains(&self.subresource.as_str()))
+        let is_connection = is_tunnel || (self.is_resource && CONNECTIONS.contains(&self.subresource.as_str()));
+        self.is_watch() || (is_connection && !self.is_object_call)
+    }
+
+    pub fn is_history(&self) -> bool {
+        self.group == history::GROUP
+            && self.version == "v1"
+            && self.resource == history::RESOURCE
+            && self.name.is_empty()
     }
 
     pub fn is_watch(&self) -> bool {

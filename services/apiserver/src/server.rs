@@ -45,7 +45,9 @@ use tracing::{debug, info, warn};
 
 use self::anonymous::{AnonymousConnections, AnonymousPermit};
 use crate::{
-    Options, flow_control, grpc, http as rest,
+    Options,
+    audit_hints::Caller,
+    flow_control, grpc, http as rest,
     middleware::{self, Middleware},
 };
 
@@ -207,20 +209,20 @@ impl Server {
 
     /// An in-process gRPC channel to the API, as the user `context`.
     pub fn channel_as(&self, context: RequestContext) -> Channel {
-        self.channel(context, false)
+        self.channel(context, None)
     }
 
     /// As [`Server::channel_as`], for a route of [`Server::with_routes`] while it serves a request of that user. The calls
-    /// take no seats: the request holds one, and would wait for itself.
-    pub fn channel_within_request(&self, context: RequestContext) -> Channel {
-        self.channel(context, true)
+    /// take no seats: the request holds one, and would wait for itself. They are audited with its impersonator and address.
+    pub fn channel_within_request(&self, context: RequestContext, request: &http::Extensions) -> Channel {
+        self.channel(context, Some(Caller::of(request)))
     }
 
-    fn channel(&self, context: RequestContext, is_seated: bool) -> Channel {
+    fn channel(&self, context: RequestContext, caller: Option<Caller>) -> Channel {
         let server = self.clone();
         let connector = tower::service_fn(move |_: http::Uri| {
-            let (server, context) = (server.clone(), context.clone());
-            async move { Ok::<_, Infallible>(TokioIo::new(server.connect(context, is_seated).await)) }
+            let (server, context, caller) = (server.clone(), context.clone(), caller.clone());
+            async move { Ok::<_, Infallible>(TokioIo::new(server.connect(context, caller).await)) }
         });
         Endpoint::from_static("http://apiserver.in-process").connect_with_connector_lazy(connector)
     }
@@ -228,13 +230,13 @@ impl Server {
     /// An in-process connection, as the user `context`.
     #[cfg(test)]
     pub(crate) async fn connect_as(&self, context: RequestContext) -> DuplexStream {
-        self.connect(context, false).await
+        self.connect(context, None).await
     }
 
-    async fn connect(&self, context: RequestContext, is_seated: bool) -> DuplexStream {
+    async fn connect(&self, context: RequestContext, caller: Option<Caller>) -> DuplexStream {
         self.start().await;
         let (near, far) = tokio::io::duplex(DUPLEX_BYTES);
-        self.serve_connection(far, context, Origin::InProcess { is_seated });
+        self.serve_connection(far, context, Origin::InProcess { caller });
         near
     }
 
@@ -243,7 +245,7 @@ impl Server {
     /// # Panics
     /// Before [`Server::start`] has returned.
     pub async fn answer_as(&self, context: RequestContext, request: Request<Body>) -> Response<Body> {
-        let service = self.service(context, None, AnonymousPermit::default(), false).expect("the server has started");
+        let service = self.service(context, None, AnonymousPermit::default(), None).expect("the server has started");
         let Ok(response) = hyper::service::Service::call(&service, request).await;
         response
     }
@@ -254,7 +256,7 @@ impl Server {
         context: RequestContext,
         info: Option<ConnectInfo>,
         permit: AnonymousPermit,
-        is_seated: bool,
+        caller: Option<Caller>,
     ) -> Option<ConnectionService> {
         let (rest, grpc) = self.routers.get().cloned()?;
         let certificate = CertificateCheck::new(self.api.revocations(), info.as_ref(), self.api.clock.now());
@@ -269,7 +271,7 @@ impl Server {
             certificate,
             expiry,
             permit,
-            is_seated,
+            caller,
         };
         Some(service)
     }
@@ -280,13 +282,11 @@ impl Server {
         context: RequestContext,
         origin: Origin<'_>,
     ) {
-        let (info, open, permit, is_seated) = match origin {
-            Origin::Socket(info, open, permit) => (Some(info), open.clone(), permit, false),
-            Origin::InProcess { is_seated } => {
-                (None, OpenConnections::default(), AnonymousPermit::default(), is_seated)
-            }
+        let (info, open, permit, caller) = match origin {
+            Origin::Socket(info, open, permit) => (Some(info), open.clone(), permit, None),
+            Origin::InProcess { caller } => (None, OpenConnections::default(), AnonymousPermit::default(), caller),
         };
-        let Some(service) = self.service(context, info, permit, is_seated) else { return };
+        let Some(service) = self.service(context, info, permit, caller) else { return };
         let (connection, expiry) = (service.certificate.guard(connection), service.expiry);
         // Hyper detects the HTTP version without a timeout: it waits for the HTTP/2 preface or something else.
         let (waiting, detected) = oneshot::channel::<()>();
@@ -341,7 +341,7 @@ impl AsRef<Api> for Server {
 /// Where a connection comes from.
 enum Origin<'a> {
     Socket(ConnectInfo, &'a OpenConnections, AnonymousPermit),
-    InProcess { is_seated: bool },
+    InProcess { caller: Option<Caller> },
 }
 
 /// See [`Server::downgrade`].
@@ -419,8 +419,8 @@ struct ConnectionService {
     /// When the client's certificate expires.
     expiry: Option<Timestamp>,
     permit: AnonymousPermit,
-    /// Its requests are part of another one, which holds the seat.
-    is_seated: bool,
+    /// Set if its requests are part of another one, which holds the seat.
+    caller: Option<Caller>,
 }
 
 impl<B> hyper::service::Service<Request<B>> for ConnectionService
@@ -436,6 +436,9 @@ where
         if let Some(info) = &self.info {
             request.extensions_mut().insert(info.clone());
         }
+        if let Some(caller) = &self.caller {
+            request.extensions_mut().insert(caller.clone());
+        }
         let is_grpc = request
             .headers()
             .get(header::CONTENT_TYPE)
@@ -443,7 +446,7 @@ where
         let router = if is_grpc { self.grpc.clone() } else { self.rest.clone() };
         let (api, connected, permit) = (self.api.clone(), self.context.clone(), self.permit.clone());
         let middleware = self.middleware.clone();
-        let arrival = middleware::Arrival { is_grpc, is_seated: self.is_seated };
+        let arrival = middleware::Arrival { is_grpc, is_seated: self.caller.is_some() };
         let has_expired = self.expiry.is_some_and(|expiry| later(expiry, EXPIRY_GRACE) < api.clock.now());
         let checked =
             if has_expired { Err(StatusError::unauthorized()) } else { self.certificate.check(request.uri().path()) };
@@ -482,7 +485,7 @@ mod tests {
         server.start().await;
         let connect = || {
             let (near, far) = tokio::io::duplex(DUPLEX_BYTES);
-            server.serve_connection(far, RequestContext::apiserver(), Origin::InProcess { is_seated: false });
+            server.serve_connection(far, RequestContext::apiserver(), Origin::InProcess { caller: None });
             near
         };
         for sent in ["", "PRI *"] {

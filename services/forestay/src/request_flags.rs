@@ -6,7 +6,7 @@ use std::{path::PathBuf, time::Duration};
 use anyhow::{Result, ensure};
 use apiserver::{
     HistoryOptions,
-    audit::{AuditLog, AuditWebhookOptions, LogOptions, SinkOptions},
+    audit::{AuditLog, AuditWebhookOptions, LogOptions, SinkOptions, TENANT_MIB_PER_HOUR},
 };
 use clap::Args;
 
@@ -49,13 +49,18 @@ pub struct RequestFlags {
     #[arg(long, value_name = "DAYS", default_value_t = 0)]
     pub audit_log_maxage: u32,
 
-    /// Number of rotated audit logs to keep; 0: all
+    /// Number of rotated audit logs to keep; 0: all, until their disk is 80% full
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub audit_log_maxbackup: u32,
 
     /// Size in MiB at which the audit log is rotated
     #[arg(long, value_name = "MIB", default_value_t = 100)]
     pub audit_log_maxsize: u64,
+
+    /// MiB of audit events per hour for each user, and for the service accounts of each namespace. Further requests are rejected
+    /// with 429; 0: no limit
+    #[arg(long, value_name = "MIB", default_value_t = TENANT_MIB_PER_HOUR)]
+    pub audit_tenant_budget: u32,
 
     /// File in kubeconfig format with a webhook that gets the audit events, many at once
     #[arg(long, value_name = "PATH", value_parser = absolute())]
@@ -111,6 +116,12 @@ impl RequestFlags {
                 || self.audit_webhook_config_file.is_some(),
             "--audit-policy-file has no effect without --audit-log-path or --audit-webhook-config-file"
         );
+        ensure!(
+            self.audit_tenant_budget == TENANT_MIB_PER_HOUR
+                || self.audit_log_path.is_some()
+                || self.audit_webhook_config_file.is_some(),
+            "--audit-tenant-budget has no effect without --audit-log-path or --audit-webhook-config-file"
+        );
         Ok(())
     }
 
@@ -136,6 +147,9 @@ impl RequestFlags {
         ];
         flags.extend(self.history_secret_values.then(|| "--history-secret-values".to_owned()));
         flags.extend(self.enable_admission_plugins.iter().map(|name| format!("--enable-admission-plugins={name}")));
+        if self.audit_tenant_budget != TENANT_MIB_PER_HOUR {
+            flags.push(format!("--audit-tenant-budget={}", self.audit_tenant_budget));
+        }
         if self.audit_webhook_config_file.is_some() {
             flags.extend([
                 format!("--audit-webhook-initial-backoff={}ms", self.audit_webhook_initial_backoff.as_millis()),
@@ -178,7 +192,7 @@ impl RequestFlags {
                 batch_max_wait: self.audit_webhook_batch_max_wait,
             })
         });
-        let sinks = SinkOptions { log, webhook: webhook.transpose()? };
+        let sinks = SinkOptions { log, webhook: webhook.transpose()?, tenant_mib_per_hour: self.audit_tenant_budget };
         if sinks.log.is_none() && sinks.webhook.is_none() {
             return Ok(None);
         }
@@ -192,7 +206,7 @@ impl RequestFlags {
             webhook_file::read("--audit-webhook-config-file", path)?;
         }
         if self.audit_log_path.is_some() || self.audit_webhook_config_file.is_some() {
-            AuditLog::open(self.audit_policy_file.as_deref(), SinkOptions { log: None, webhook: None })?;
+            AuditLog::open(self.audit_policy_file.as_deref(), SinkOptions::default())?;
         }
         Ok(())
     }

@@ -11,13 +11,15 @@ use proto::{
     Object,
     codec::{proto_to_value, schema},
     envelope,
-    forestay::api::v1::CreateRequest,
     k8s::meta::v1::Status,
 };
 use serde_json::{Map, Value, json};
 
 use super::policy::Level;
-use crate::{grpc::PREFIX_BYTES, request_info::RequestInfo};
+use crate::{
+    grpc::{PREFIX_BYTES, Payload},
+    request_info::RequestInfo,
+};
 
 /// Largest body that is recorded: objects are smaller.
 pub(super) const BODY_BYTES_MAX: usize = 4 << 20;
@@ -67,9 +69,9 @@ pub(super) fn received(request: &Received<'_>) -> Map<String, Value> {
     event
 }
 
-/// Makes an event one about another part of the same gRPC request.
-pub(super) fn about(event: &mut Map<String, Value>, id: &str, level: Level, info: &RequestInfo) {
-    let fields = [("auditID", id), ("level", level.as_str()), ("requestURI", &info.path)];
+/// Makes an event one about another part of the same request.
+pub(super) fn about(event: &mut Map<String, Value>, id: &str, level: Level, uri: &str, info: &RequestInfo) {
+    let fields = [("auditID", id), ("level", level.as_str()), ("requestURI", uri), ("verb", &info.verb)];
     event.extend(fields.map(|(name, value)| (name.to_owned(), json!(value))));
     event.insert("objectRef".to_owned(), object_reference(info));
 }
@@ -108,9 +110,11 @@ fn object_reference(info: &RequestInfo) -> Value {
     set.map(|(name, value)| (name.to_owned(), json!(value))).collect::<Map<_, _>>().into()
 }
 
-/// The status of a request whose client disconnected before it was answered.
+/// The code of a request whose client disconnected before it was answered.
+pub(super) const ABORTED: u16 = 499;
+
 pub(super) fn aborted() -> Value {
-    json!({ "metadata": {}, "status": "Failure", "message": "the client disconnected before the answer", "code": 499 })
+    json!({ "kind": "Status", "status": "Failure", "message": "the client disconnected before the answer" })
 }
 
 /// `responseStatus`. Of an error's Status it has reason and message.
@@ -139,8 +143,11 @@ pub(super) fn object_of_rest(headers: &HeaderMap, body: &Bytes) -> Option<Value>
         return Some(value);
     }
     let is_yaml = headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().ends_with(b"yaml"));
-    let text = std::str::from_utf8(&body).ok().filter(|_| is_yaml)?;
-    Some(objects::yaml::parse(text, "body").ok()?.pop()?.value)
+    if is_yaml { of_yaml(&body) } else { None }
+}
+
+fn of_yaml(body: &[u8]) -> Option<Value> {
+    Some(objects::yaml::parse(std::str::from_utf8(body).ok()?, "body").ok()?.pop()?.value)
 }
 
 fn decompressed(body: &Bytes) -> Option<Bytes> {
@@ -149,13 +156,26 @@ fn decompressed(body: &Bytes) -> Option<Bytes> {
     (text.len() <= BODY_BYTES_MAX).then(|| text.into())
 }
 
-/// The object that a gRPC message carries: the sent one of a request in its second field, or a returned one.
-pub(super) fn object_of_grpc(frame: &[u8], is_request: bool) -> Option<Value> {
-    let message = frame.get(PREFIX_BYTES..)?;
-    // An UpdateRequest has the same fields.
-    let object =
-        if is_request { CreateRequest::decode(message).ok()?.object? } else { Object::decode(message).ok()? };
-    of_object(&object)
+/// The object in a gRPC response.
+pub(super) fn object_of_grpc(frame: &[u8]) -> Option<Value> {
+    of_object(&Object::decode(frame.get(PREFIX_BYTES..)?).ok()?)
+}
+
+pub(super) fn of_payload(payload: &Payload) -> Option<Value> {
+    match payload {
+        Payload::Object(object) => of_object(object),
+        Payload::Patch(patch) => serde_json::from_slice(patch).ok().or_else(|| of_yaml(patch)),
+        Payload::Deletion(options) => {
+            let message = schema().message("k8s.api.meta.v1.DeleteOptions")?;
+            proto_to_value(message, &options.encode_to_vec(), Some(("v1", "DeleteOptions"))).ok()
+        }
+        Payload::Binding(binding) => Some(json!({
+            "kind": "Binding",
+            "apiVersion": "v1",
+            "metadata": { "name": binding.name, "namespace": binding.namespace, "uid": binding.uid },
+            "target": { "kind": "Node", "name": binding.node },
+        })),
+    }
 }
 
 pub(super) fn of_object(object: &Object) -> Option<Value> {
@@ -185,9 +205,11 @@ pub(super) fn without_managed_fields(object: &mut Value) {
 }
 
 /// The URI of a request; for gRPC that of the same request in REST.
-pub(super) fn uri<'a>(request: &'a http::Uri, info: &'a RequestInfo, is_grpc: bool) -> &'a str {
-    if is_grpc {
-        return &info.path;
-    }
-    request.path_and_query().map_or("/", |path| path.as_str())
+pub(super) fn uri(request: &http::Uri, info: &RequestInfo, is_grpc: bool) -> String {
+    if is_grpc { rest_uri(info) } else { request.path_and_query().map_or("/", |path| path.as_str()).to_owned() }
+}
+
+/// The URI of the direct request in REST.
+pub(super) fn rest_uri(info: &RequestInfo) -> String {
+    if info.query.is_empty() { info.path.clone() } else { format!("{}?{}", info.path, info.query) }
 }

@@ -26,7 +26,7 @@ use tracing::warn;
 const QUEUED_BYTES_MAX: usize = 32 << 20;
 const QUEUED_EVENTS_MAX: usize = 65_536;
 /// Interval of warnings while events are lost.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The end of a rotated file's name, before its extension.
 const BACKUP_TIME: &str = "%Y-%m-%dT%H-%M-%S%.3f";
 
@@ -39,6 +39,52 @@ pub struct LogOptions {
     pub backups_max: u32,
     /// 100 if it is 0.
     pub size_mib_max: u64,
+}
+
+impl LogOptions {
+    fn file_bytes_max(&self) -> u64 {
+        if self.size_mib_max == 0 { 100 << 20 } else { self.size_mib_max.saturating_mul(1 << 20) }
+    }
+
+    /// The total size of all files, if their number is limited.
+    pub(super) fn capacity_bytes(&self) -> Option<u64> {
+        (self.backups_max > 0).then(|| self.file_bytes_max().saturating_mul(u64::from(self.backups_max) + 1))
+    }
+}
+
+/// The file system of a log whose number of files is not limited.
+#[derive(Clone, Copy)]
+struct Disk {
+    total_bytes: u64,
+    free_bytes: u64,
+}
+
+impl Disk {
+    fn of(file: &File) -> Option<Self> {
+        // A device or a pipe takes no space.
+        file.metadata().ok().filter(fs::Metadata::is_file)?;
+        let stats = nix::sys::statvfs::fstatvfs(file).ok().filter(|stats| stats.blocks() > 0)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
+        Some(Self { total_bytes: bytes(stats.blocks()), free_bytes: bytes(stats.blocks_available()) })
+    }
+
+    /// Free space is checked at each rotation, so one file must be much smaller than the reserve.
+    fn file_bytes_max(self) -> u64 {
+        self.total_bytes / 20
+    }
+
+    /// How many of the rotated files with these sizes, oldest first, to delete so that a fifth of the disk is free.
+    ///
+    /// A tenth of the disk is always kept: otherwise anyone who can fill the disk could erase the log.
+    fn surplus(self, sizes: &[u64]) -> usize {
+        let (mut free, mut kept) = (self.free_bytes, sizes.iter().sum::<u64>());
+        let is_deleted = |size: &&u64| {
+            let is_low = free < self.total_bytes / 5;
+            (free, kept) = (free + **size, kept - **size);
+            is_low && kept >= self.total_bytes / 10
+        };
+        sizes.iter().take_while(is_deleted).count()
+    }
 }
 
 /// A handle to the writing thread, which ends when the last one is dropped.
@@ -85,6 +131,11 @@ impl Log {
         }
     }
 
+    /// Whether the queue is more than half full.
+    pub fn is_congested(&self) -> bool {
+        self.queued_bytes.load(Ordering::Relaxed) > QUEUED_BYTES_MAX / 2
+    }
+
     /// Events that were lost since the last call.
     pub fn take_lost(&self) -> usize {
         self.lost.swap(0, Ordering::Relaxed)
@@ -97,11 +148,13 @@ struct Writer {
     /// `None` after an error: the next event opens it again.
     file: Option<BufWriter<File>>,
     size: u64,
+    /// As of when the file was opened.
+    disk: Option<Disk>,
 }
 
 impl Writer {
     fn open(options: LogOptions, clock: Arc<dyn Clock>) -> Result<Self> {
-        let mut writer = Self { options, clock, file: None, size: 0 };
+        let mut writer = Self { options, clock, file: None, size: 0, disk: None };
         if !writer.is_standard_output() {
             let path = writer.options.path.display().to_string();
             writer.open_file().with_context(|| format!("open the audit log {path}"))?;
@@ -121,6 +174,7 @@ impl Writer {
         // What users do is nobody else's business.
         let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path)?;
         self.size = file.metadata()?.len();
+        self.disk = Disk::of(&file).filter(|_| self.options.backups_max == 0);
         self.file = Some(BufWriter::new(file));
         Ok(())
     }
@@ -143,13 +197,10 @@ impl Writer {
     }
 
     fn write_line(&mut self, line: &[u8]) -> io::Result<()> {
-        let size_max = match self.options.size_mib_max {
-            0 => 100 << 20,
-            mib => mib << 20,
-        };
         if self.file.is_none() {
             self.open_file()?;
         }
+        let size_max = self.options.file_bytes_max().min(self.disk.map_or(u64::MAX, Disk::file_bytes_max));
         if self.size > 0 && self.size + line.len() as u64 > size_max {
             self.rotate()?;
         }
@@ -170,7 +221,18 @@ impl Writer {
         let folder =
             self.options.path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let names = fs::read_dir(folder)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-        let backups = names.filter_map(|name| Some((backup_time(&name, &beginning, &end)?, name))).collect();
+        let mut backups: Vec<_> =
+            names.filter_map(|name| Some((backup_time(&name, &beginning, &end)?, name))).collect();
+        backups.sort();
+        let size = |(_, name): &(Timestamp, String)| fs::metadata(folder.join(name)).map_or(0, |file| file.len());
+        let surplus = self.disk.map_or(0, |disk| disk.surplus(&backups.iter().map(size).collect::<Vec<_>>()));
+        for (_, name) in backups.drain(..surplus) {
+            warn!(
+                file = name,
+                "deleting the oldest audit log because its disk is over 80% full; free space or set --audit-log-maxbackup"
+            );
+            fs::remove_file(folder.join(name))?;
+        }
         for name in outdated(backups, now, &self.options) {
             fs::remove_file(folder.join(name))?;
         }
@@ -243,6 +305,12 @@ mod tests {
             outdated(backups(), day(6), &options).join(" ")
         };
         assert_eq!([deleted(0, 0), deleted(3, 0), deleted(0, 2), deleted(3, 2)], ["", "2 1", "3 2 1", "3 2 1"]);
+    }
+
+    #[test]
+    fn low_disk_space_deletes_old_files_but_keeps_a_tenth_of_the_disk() {
+        let surplus = |free_bytes, files| Disk { total_bytes: 1000, free_bytes }.surplus(&vec![10; files]);
+        assert_eq!([surplus(200, 70), surplus(175, 70), surplus(0, 14), surplus(0, 5)], [0, 3, 4, 0]);
     }
 
     #[test]

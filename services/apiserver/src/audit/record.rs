@@ -1,59 +1,83 @@
 //! The record of one request: its events, from its arrival to the end of its answer.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use apiserver_auth::authentication::Impersonator;
-use apiserver_request::{RequestContext, notes::Annotation};
+use apiserver_request::{RequestContext, notes::Annotation, user::is_anonymous};
 use axum::body::Body;
-use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use http::{Extensions, HeaderMap, HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt;
-use parking_lot::Mutex;
-use process_runtime::{clock::Clock, grpc::ConnectInfo};
+use process_runtime::clock::Clock;
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use super::{
-    AuditLog, Sinks,
-    event::{self, BODY_BYTES_MAX, Received},
+    AuditLog,
+    body::{Copied, collected},
+    budget::{Class, Tenant},
+    event::{self, ABORTED, Received},
     policy::{Level, Recording, Stage},
 };
 use crate::{
-    audit_hints::{Outcomes, Streamed, WrittenObjects},
+    audit_hints::{Caller, Disclosed, Outcomes, PastObjects, Streamed, WrittenObjects},
     grpc,
     request_info::RequestInfo,
 };
 
 /// Names the event in requests and answers.
 const AUDIT_ID: &str = "audit-id";
+/// Rejected parts of one request that get an event. They cost a client two bytes each, and need no permission.
+const REJECTED_PARTS_MAX: usize = 16;
+/// Annotation with the number of parts that got no event.
+const OMITTED: &str = "forestay.dev/omitted-events";
 
 /// The record of one request. Its last events are written when it is dropped, at the latest.
 pub(crate) struct Record {
-    sinks: Sinks,
+    audit: AuditLog,
+    login: RequestContext,
+    tenant: Option<Tenant>,
     /// What the events of all parts and stages have.
     event: Map<String, Value>,
+    /// The parts that the policy records.
     parts: Vec<Part>,
+    /// The number of all parts.
+    part_count: usize,
     id: String,
-    /// `None` unless the request is about one resource, and its objects are recorded.
+    uri: Uri,
+    /// `None` unless objects are recorded.
     request_body: Option<(Copied, HeaderMap)>,
     clock: Arc<dyn Clock>,
     is_grpc: bool,
-    /// The status of the last events; `None` once those are written.
-    ends_with: Option<Value>,
+    is_history: bool,
+    progress: Progress,
 }
 
-/// One of the things that a request asks for: a set of a watch, a binding. Most requests have one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// The request has not reached its route, so it has had no effect.
+    Waiting,
+    Dispatched,
+    /// A long-running response has begun with this code.
+    Streaming(u16),
+    Complete,
+}
+
+/// One of the things that a request asks for: a set of a watch, a binding, a write. Most requests have one.
 struct Part {
     /// Its place in the request.
     index: usize,
     recording: Recording,
-    /// `None` for the first, which the record's event is about.
-    info: Option<RequestInfo>,
+    info: RequestInfo,
     annotations: Map<String, Value>,
+    /// Whether its stage RequestReceived has passed.
+    is_announced: bool,
 }
 
+/// An HTTP code, with the returned object or Status.
+type Outcome = (u16, Option<Value>);
+
 impl AuditLog {
-    /// Begins the record of a request, with an event for each of `infos` that the policy wants; `None` if it wants none.
+    /// Begins the record of a request, with a part for each of `infos` that the policy wants; `None` if it wants none.
     pub(crate) fn begin(
         &self,
         request: &mut Request<Body>,
@@ -62,50 +86,74 @@ impl AuditLog {
         clock: &Arc<dyn Clock>,
         is_grpc: bool,
     ) -> Option<Record> {
-        let impersonator = request.extensions().get::<Impersonator>().cloned();
+        let Caller { impersonator, address } = Caller::of(request.extensions());
         let login = impersonator.as_ref().map_or(user, |Impersonator(login)| &**login);
-        let recordings = infos.iter().map(|info| self.policy.recording(login, info)).enumerate();
-        let recordings = recordings.filter(|(_, recording)| recording.level != Level::None);
-        let part = |(index, recording): (usize, Recording)| Part {
-            index,
-            recording,
-            info: (index > 0).then(|| infos[index].clone()),
-            annotations: Map::new(),
-        };
-        let parts: Vec<Part> = recordings.map(part).collect();
-        let (level, info) = (parts.first()?.recording.level, infos.first()?);
+        let (info, parts) = (infos.first()?, self.parts(login, infos, 0));
+        // Only its response tells which objects the history discloses.
+        if parts.is_empty() && !info.is_history() {
+            return None;
+        }
         let id = request.headers().get(AUDIT_ID).and_then(|id| id.to_str().ok()).filter(|id| !id.is_empty());
         let id = id.map_or_else(|| Uuid::new_v4().to_string(), |id| event::shortened(id).to_owned());
         let event = event::received(&Received {
             id: &id,
-            level: level.as_str(),
-            uri: event::uri(request.uri(), info, is_grpc),
+            level: parts.first().map_or(Level::None, |part| part.recording.level).as_str(),
+            uri: &event::uri(request.uri(), info, is_grpc),
             info,
             user: login,
             impersonated: impersonator.is_some().then_some(user),
-            source: request.extensions().get::<ConnectInfo>().map(|client| client.address.ip().to_string()),
+            source: address.map(|address| address.to_string()),
             headers: request.headers(),
             at: clock.now(),
         });
-        let has_objects = infos.len() == 1 && info.is_resource && level >= Level::Request;
+        let has_objects = info.is_resource && parts.iter().any(|part| part.recording.level >= Level::Request);
         let request_body = has_objects.then(|| {
             let copy = Copied::default();
             let body = std::mem::take(request.body_mut());
             *request.body_mut() = copy.of(body);
             (copy, request.headers().clone())
         });
-        let (sinks, clock, ends_with) = (self.sinks.clone(), clock.clone(), Some(event::aborted()));
-        let record = Record { sinks, event, parts, id, request_body, clock, is_grpc, ends_with };
-        record.parts.iter().for_each(|part| record.write(part, Stage::RequestReceived, []));
-        Some(record)
+        Some(Record {
+            audit: self.clone(),
+            login: login.clone(),
+            tenant: Tenant::of(login),
+            event,
+            parts,
+            part_count: infos.len(),
+            id,
+            uri: request.uri().clone(),
+            request_body,
+            clock: clock.clone(),
+            is_grpc,
+            is_history: info.is_history(),
+            progress: Progress::Waiting,
+        })
+    }
+
+    fn parts(&self, login: &RequestContext, infos: &[RequestInfo], first_index: usize) -> Vec<Part> {
+        let part = |(index, info): (usize, &RequestInfo)| {
+            let recording = Some(self.policy.recording(login, info)).filter(|it| it.level != Level::None)?;
+            Some(Part { index, recording, info: info.clone(), annotations: Map::new(), is_announced: false })
+        };
+        (first_index..).zip(infos).filter_map(part).collect()
     }
 }
 
 impl Record {
-    /// For a request that is refused before its route.
-    pub fn without_objects(mut self) -> Self {
-        self.request_body = None;
-        self
+    /// To be called just before the request reaches its route.
+    ///
+    /// # Errors
+    /// Returns the time to wait if the tenant has exceeded its budget. The request must then be rejected.
+    pub fn dispatch(&mut self) -> Result<(), Duration> {
+        // Health checks and joining machines share the anonymous user with everybody.
+        let is_public = is_anonymous(&self.login) && self.parts.first().is_some_and(|part| !part.info.is_resource);
+        if !is_public && let Some(wait) = self.audit.sinks.exhausted_for(self.tenant.as_ref(), Class::Required) {
+            return Err(wait);
+        }
+        self.progress = Progress::Dispatched;
+        // The other parts are announced once it is known which of them get events.
+        self.announce(1);
+        Ok(())
     }
 
     /// Adds annotations to the following events of the parts that they are about.
@@ -127,11 +175,9 @@ impl Record {
         // gRPC refuses with the HTTP code 200.
         let failure = if self.is_grpc { grpc::status_of(&head.headers) } else { None };
         if is_long_running && failure.is_none() && (code.is_success() || code == StatusCode::SWITCHING_PROTOCOLS) {
-            let status = event::response_status(code.as_u16(), None);
-            for part in &self.parts {
-                self.write(part, Stage::ResponseStarted, [("responseStatus", status.clone())]);
-            }
-            self.ends_with = Some(status);
+            self.announce(usize::MAX);
+            self.write_all(Stage::ResponseStarted, code.as_u16());
+            (self.progress, self.request_body) = (Progress::Streaming(code.as_u16()), None);
             let body = body.map_frame(move |frame| {
                 // The record ends with the body.
                 let _ = &self;
@@ -139,55 +185,114 @@ impl Record {
             });
             return Response::from_parts(head, Body::new(body));
         }
+        if let Some(Disclosed(reads)) = head.extensions.get() {
+            let is_new = |read: &&RequestInfo| self.parts.iter().all(|part| part.info != **read);
+            let reads: Vec<_> = reads.iter().filter(is_new).cloned().collect();
+            self.parts.extend(self.audit.parts(&self.login, &reads, self.part_count));
+        }
         // Other answers have no object, and may be streams: the health of a service, a snapshot of the store.
-        let is_streamed = head.extensions.get::<Streamed>().is_some();
+        // Those of the history mix objects that have different levels.
+        let is_one_object = self.part_count == 1 && !self.is_history && head.extensions.get::<Streamed>().is_none();
         let wants_object = self.parts.iter().any(|part| part.recording.level == Level::RequestResponse);
-        let has_object = wants_object && self.request_body.is_some() && !is_streamed;
+        let has_object = wants_object && self.request_body.is_some() && is_one_object;
         let (body, sent) = if has_object || !code.is_success() { collected(body).await } else { (body, None) };
-        let answer = match failure {
+        let outcome = match failure {
             Some(failure) => event::of_status(&failure),
-            None if self.is_grpc => (code.as_u16(), sent.and_then(|sent| event::object_of_grpc(&sent, false))),
+            None if self.is_grpc => (code.as_u16(), sent.and_then(|sent| event::object_of_grpc(&sent))),
             None => (code.as_u16(), sent.and_then(|sent| event::object_of_rest(&head.headers, &sent))),
         };
-        self.ends_with = None;
-        for part in &self.parts {
-            let outcome = head.extensions.get().and_then(|Outcomes(outcomes)| outcomes.get(part.index));
-            let (code, body) = outcome.map_or_else(|| answer.clone(), event::of_status);
-            let written = head.extensions.get().and_then(|WrittenObjects(objects)| objects.get(part.index));
-            let written = written.filter(|_| part.recording.level == Level::RequestResponse).and_then(event::of_object);
-            self.complete(part, code, written.or(body));
-        }
+        self.complete(&outcome, &head.extensions);
         Response::from_parts(head, body)
     }
 
-    fn complete(&self, part: &Part, code: u16, body: Option<Value>) {
-        let status = event::response_status(code, body.as_ref());
-        let returned = body.filter(|_| part.recording.level == Level::RequestResponse);
-        self.write(
-            part,
-            Stage::ResponseComplete,
-            [
+    /// Writes the last events. `whole` is the outcome of the parts that have none of their own in `hints`.
+    fn complete(&mut self, whole: &Outcome, hints: &Extensions) {
+        let own = |part: &Part| hints.get().and_then(|Outcomes(all)| all.get(part.index)).map(event::of_status);
+        self.omit_rejected(whole.0, |part| own(part).map_or(whole.0, |(code, _)| code));
+        self.announce(usize::MAX);
+        for (part, sent) in self.parts.iter().zip(self.sent_objects()) {
+            let (code, body) = own(part).unwrap_or_else(|| whole.clone());
+            let status = event::response_status(code, body.as_ref());
+            let has_response = part.recording.level == Level::RequestResponse && code != ABORTED;
+            let returned = if has_response { part.returned(hints).or(body) } else { None };
+            let fields = [
                 ("responseStatus", status),
-                ("requestObject", part.object(self.sent_object())),
+                ("requestObject", part.object(sent)),
                 ("responseObject", part.object(returned)),
-            ],
-        );
+            ];
+            self.write(part, Stage::ResponseComplete, Some(code), fields);
+        }
+        self.progress = Progress::Complete;
     }
 
-    fn sent_object(&self) -> Option<Value> {
-        let (copy, headers) = self.request_body.as_ref()?;
-        let body = copy.take()?;
-        if self.is_grpc { event::object_of_grpc(&body, true) } else { event::object_of_rest(headers, &body) }
+    /// Limits the number of parts that had no effect. After a server error or a disconnect a write may have been stored.
+    fn omit_rejected(&mut self, whole_code: u16, code_of: impl Fn(&Part) -> u16) {
+        let is_untrusted = self.progress == Progress::Waiting || is_anonymous(&self.login);
+        let is_rejected = |code: u16| (400..ABORTED).contains(&code) || (is_untrusted && code >= 400);
+        let is_one_event = is_untrusted || (is_rejected(whole_code) && !self.is_history);
+        let (mut rejected, others): (Vec<_>, Vec<_>) =
+            self.parts.drain(..).partition(|part| is_rejected(code_of(part)));
+        // Forbidden parts matter most, and writes that failed only because of others least.
+        rejected.sort_by_cached_key(|part| {
+            let code = code_of(part);
+            (!part.is_announced, code != StatusCode::FORBIDDEN, code == StatusCode::FAILED_DEPENDENCY)
+        });
+        let omitted = rejected.len().saturating_sub(if is_one_event { 1 } else { REJECTED_PARTS_MAX });
+        rejected.truncate(rejected.len() - omitted);
+        if let Some(first) = rejected.first_mut().filter(|_| omitted > 0) {
+            first.annotations.insert(OMITTED.to_owned(), json!(omitted.to_string()));
+        }
+        self.parts.extend(rejected.into_iter().chain(others));
+        self.parts.sort_by_key(|part| part.index);
     }
 
-    fn write<const N: usize>(&self, part: &Part, stage: Stage, more: [(&str, Value); N]) {
+    /// The request body of each part, if its level has one.
+    fn sent_objects(&self) -> Vec<Option<Value>> {
+        let copy = self.request_body.as_ref().filter(|_| self.progress != Progress::Waiting);
+        let body = copy.and_then(|(copy, headers)| Some((copy.take()?, headers)));
+        let payloads =
+            body.as_ref().filter(|_| self.is_grpc).and_then(|(body, _)| grpc::payloads(self.uri.path(), body));
+        let sent = |part: &Part| {
+            let (body, headers) = body.as_ref().filter(|_| part.recording.level >= Level::Request)?;
+            match self.is_grpc {
+                true => event::of_payload(payloads.as_ref()?.get(part.index)?.as_ref()?),
+                false => event::object_of_rest(headers, body),
+            }
+        };
+        self.parts.iter().map(sent).collect()
+    }
+
+    /// Writes the stage RequestReceived of the first `count` parts, once.
+    fn announce(&mut self, count: usize) {
+        for part in self.parts.iter().take(count).filter(|part| !part.is_announced) {
+            self.write(part, Stage::RequestReceived, None, []);
+        }
+        self.parts.iter_mut().take(count).for_each(|part| part.is_announced = true);
+    }
+
+    fn write_all(&self, stage: Stage, code: u16) {
+        for part in &self.parts {
+            self.write(part, stage, Some(code), [("responseStatus", event::response_status(code, None))]);
+        }
+    }
+
+    /// Of anonymous requests, only successful joins and accesses to objects must be recorded.
+    fn class(&self, info: &RequestInfo, code: Option<u16>) -> Class {
+        let is_granted =
+            code.is_some_and(|code| code < 400) && (info.is_resource || info.path.starts_with("/forestay.cluster."));
+        let is_required = self.progress != Progress::Waiting && (is_granted || !is_anonymous(&self.login));
+        if is_required { Class::Required } else { Class::BestEffort }
+    }
+
+    fn write<const N: usize>(&self, part: &Part, stage: Stage, code: Option<u16>, more: [(&str, Value); N]) {
         if !part.recording.has(stage) {
             return;
         }
         let mut event = self.event.clone();
-        if let Some(info) = &part.info {
+        if part.index > 0 {
             // Readers take events with one id and stage for duplicates.
-            event::about(&mut event, &format!("{}-{}", self.id, part.index), part.recording.level, info);
+            let (id, uri) = (format!("{}-{}", self.id, part.index), event::rest_uri(&part.info));
+            event::about(&mut event, &id, part.recording.level, &uri, &part.info);
         }
         if !part.annotations.is_empty() {
             event.insert("annotations".to_owned(), part.annotations.clone().into());
@@ -197,79 +302,45 @@ impl Record {
             more.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (name.to_owned(), value)),
         );
         event.insert("stageTimestamp".to_owned(), json!(format!("{:.6}", self.clock.now())));
-        let mut line = Value::Object(event).to_string().into_bytes();
-        line.push(b'\n');
-        self.sinks.write(line);
+        let line = Value::Object(event).to_string() + "\n";
+        self.audit.sinks.write(line.into(), self.tenant.as_ref(), self.class(&part.info, code));
     }
 }
 
 impl Drop for Record {
     fn drop(&mut self) {
-        let Some(status) = self.ends_with.take() else { return };
-        for part in &self.parts {
-            self.write(part, Stage::ResponseComplete, [("responseStatus", status.clone())]);
+        match self.progress {
+            Progress::Waiting | Progress::Dispatched => {
+                self.complete(&(ABORTED, Some(event::aborted())), &Extensions::new())
+            }
+            Progress::Streaming(code) => self.write_all(Stage::ResponseComplete, code),
+            Progress::Complete => {}
         }
     }
 }
 
 impl Part {
+    /// What a transaction or the history has returned for this part.
+    fn returned(&self, hints: &Extensions) -> Option<Value> {
+        if let Some(WrittenObjects(objects)) = hints.get() {
+            return event::of_object(objects.get(self.index)?);
+        }
+        let PastObjects(objects) = hints.get().filter(|_| !self.info.is_history())?;
+        if objects.iter().map(|stored| stored.raw.len()).sum::<usize>() > event::BODY_BYTES_MAX {
+            return None;
+        }
+        let mut items = objects.iter().filter_map(|stored| serde_json::from_slice::<Value>(&stored.json().ok()?).ok());
+        match self.info.name.is_empty() {
+            true => Some(json!({ "kind": "List", "apiVersion": "v1", "items": items.collect::<Vec<_>>() })),
+            false => items.next(),
+        }
+    }
+
     fn object(&self, object: Option<Value>) -> Value {
         let Some(mut object) = object else { return Value::Null };
         if self.recording.omits_managed_fields {
             event::without_managed_fields(&mut object);
         }
         object
-    }
-}
-
-/// The data frames of a body, which pass through; `None` once they are too large.
-#[derive(Clone)]
-struct Copied(Arc<Mutex<Option<Vec<Bytes>>>>);
-
-impl Default for Copied {
-    fn default() -> Self {
-        Self(Arc::new(Mutex::new(Some(Vec::new()))))
-    }
-}
-
-impl Copied {
-    /// The same body, whose frames are copied as they are read.
-    fn of(&self, body: Body) -> Body {
-        let (copy, mut size) = (self.clone(), 0);
-        Body::new(body.map_frame(move |frame| {
-            if let Some(data) = frame.data_ref() {
-                size += data.len();
-                let mut frames = copy.0.lock();
-                if size > BODY_BYTES_MAX {
-                    *frames = None;
-                } else if let Some(frames) = frames.as_mut() {
-                    frames.push(data.clone());
-                }
-            }
-            frame
-        }))
-    }
-
-    fn take(&self) -> Option<Bytes> {
-        let frames = self.0.lock().take()?;
-        (!frames.is_empty()).then(|| frames.concat().into())
-    }
-}
-
-/// Reads a whole body, and returns the same again. Of a stream, only the answer's size limits what this takes.
-async fn collected(body: Body) -> (Body, Option<Bytes>) {
-    match body.collect().await {
-        Ok(collected) => {
-            let trailers = collected.trailers().cloned();
-            let bytes = collected.to_bytes();
-            let body = http_body_util::Full::new(bytes.clone());
-            let body = match trailers {
-                Some(trailers) => Body::new(body.with_trailers(std::future::ready(Some(Ok(trailers))))),
-                None => Body::new(body),
-            };
-            (body, Some(bytes))
-        }
-        // The connection broke, and nobody reads on.
-        Err(_) => (Body::empty(), None),
     }
 }

@@ -79,6 +79,12 @@ impl Webhook {
         }
     }
 
+    /// Whether the queue is more than half full.
+    pub fn is_congested(&self) -> bool {
+        self.queued_bytes.load(Ordering::Relaxed) > QUEUED_BYTES_MAX / 2
+            || self.queue.capacity() < self.queue.max_capacity() / 2
+    }
+
     /// Returns once all events were sent that are queued now.
     pub async fn flush(&self) {
         let (done, is_done) = oneshot::channel();

@@ -10,7 +10,7 @@ pub(crate) mod defaults;
 mod seats;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -42,7 +42,9 @@ pub(crate) const GROUP: &str = "flowcontrol.apiserver.k8s.io";
 const WAIT_MAX: Duration = Duration::from_secs(15);
 /// Objects for which a list has one seat.
 const OBJECTS_PER_SEAT: u64 = 100;
-const LIST_SEATS_MAX: u64 = 10;
+/// Writes, bindings or watched sets for which a request has one seat.
+const PARTS_PER_SEAT: u32 = 10;
+const SEATS_MAX: u32 = 10;
 /// Longest pause that rejected clients are asked for.
 const RETRY_AFTER_MAX: u32 = 32;
 
@@ -69,6 +71,15 @@ struct State {
     waiting: HashMap<u64, Waiting>,
     /// Of each level.
     retry_after: Vec<RetryAfter>,
+}
+
+/// The parts of a request that belong to one priority level. The first one selects the schema and the flow.
+struct Demand<'a> {
+    schema: usize,
+    first: &'a RequestInfo,
+    parts: u32,
+    /// Of the largest part.
+    seats: u32,
 }
 
 struct Waiting {
@@ -125,24 +136,39 @@ impl FlowControl {
         }
     }
 
-    /// Waits for room for a request. `stored_objects`: how many objects its resource has.
+    /// Waits for room for a request, in the level of each of its parts, so that no part runs at another's priority.
+    /// `stored_objects` tells how many objects the resource of a part has.
     pub async fn admit(
         &self,
         user: &RequestContext,
-        request: &RequestInfo,
-        stored_objects: u64,
-    ) -> (Classification, Result<Seat, Rejected>) {
+        parts: &[RequestInfo],
+        stored_objects: impl Fn(&RequestInfo) -> u64,
+    ) -> (Classification, Result<Vec<Seat>, Rejected>) {
         let generation = self.current.read().clone();
         let configuration = &generation.configuration;
-        let schema = configuration.schema_of(user, request);
-        let classification = configuration.classification(schema);
-        let level = configuration.schemas[schema].level;
-        let is_exempt = configuration.levels[level].queuing == Queuing::Exempt;
-        let flow =
-            if is_exempt { 0 } else { classification::flow(&configuration.schemas[schema].object, user, request) };
-        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let arrival = Arrival { id, level, flow, seats: seats_for(request, stored_objects) };
-        (classification, generation.admit(arrival, schema).await)
+        // Levels are always entered in the same order, so two requests cannot wait for each other.
+        let mut demands = BTreeMap::new();
+        for part in parts {
+            let schema = configuration.schema_of(user, part);
+            let demand = Demand { schema, first: part, parts: 0, seats: 0 };
+            let demand = demands.entry(configuration.schemas[schema].level).or_insert(demand);
+            demand.parts += 1;
+            demand.seats = demand.seats.max(seats_for(part, stored_objects(part)));
+        }
+        let (mut classification, mut held) = (Classification::default(), Vec::new());
+        for (level, Demand { schema, first, parts, seats }) in demands {
+            classification = configuration.classification(schema);
+            let is_exempt = configuration.levels[level].queuing == Queuing::Exempt;
+            let flow =
+                if is_exempt { 0 } else { classification::flow(&configuration.schemas[schema].object, user, first) };
+            let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+            let seats = seats.max(parts.div_ceil(PARTS_PER_SEAT)).min(SEATS_MAX);
+            match generation.admit(Arrival { id, level, flow, seats }, schema).await {
+                Ok(seat) => held.push(seat),
+                Err(rejected) => return (classification, Err(rejected)),
+            }
+        }
+        (classification, Ok(held))
     }
 
     /// Fills in the metrics of the priority levels.
@@ -164,7 +190,7 @@ fn seats_for(request: &RequestInfo, stored_objects: u64) -> u32 {
         0 => stored_objects,
         limit => limit.min(stored_objects),
     };
-    u32::try_from(read.div_ceil(OBJECTS_PER_SEAT).clamp(1, LIST_SEATS_MAX)).unwrap_or(1)
+    u32::try_from(read.div_ceil(OBJECTS_PER_SEAT).clamp(1, SEATS_MAX.into())).unwrap_or(1)
 }
 
 impl Generation {
@@ -334,8 +360,8 @@ mod tests {
         RequestInfo { verb: "get".to_owned(), path: "/version".to_owned(), ..Default::default() }
     }
 
-    async fn seat(control: &FlowControl, user: &RequestContext) -> Result<Seat, Rejected> {
-        control.admit(user, &get(), 0).await.1
+    async fn seat(control: &FlowControl, user: &RequestContext) -> Result<Vec<Seat>, Rejected> {
+        control.admit(user, &[get()], |_| 0).await.1
     }
 
     #[tokio::test]
@@ -384,11 +410,23 @@ mod tests {
         }
         let (began, second) = (Instant::now(), Duration::from_secs(1));
         let list = RequestInfo { verb: "list".to_owned(), is_resource: true, ..Default::default() };
-        let list = tokio::time::timeout(second, control.admit(&jane, &list, 10_000));
+        let list = tokio::time::timeout(second, control.admit(&jane, std::slice::from_ref(&list), |_| 10_000));
         let (list, one, other) = tokio::join!(list, seat(&control, &jane), seat(&control, &jane));
         assert!(list.is_err(), "it waits for a third seat");
         assert!(one.is_ok() && other.is_ok());
         assert_eq!(began.elapsed(), second);
+    }
+
+    #[tokio::test]
+    async fn batch_takes_seats_by_size_in_the_level_of_each_part() {
+        let (control, node) = (control(600), user("system:node:n1", "system:nodes"));
+        let patch = |path: &str| RequestInfo::of_rest(&http::Method::PATCH, &path.parse().unwrap());
+        let parts = [vec![patch("/api/v1/nodes/n1")], vec![patch("/api/v1/namespaces/a/pods/web"); 45]].concat();
+        let held = control.admit(&node, &parts, |_| 0).await.1.unwrap();
+        let seats = held.iter().map(|seat| {
+            (configuration::name(&seat.generation.configuration.schemas[seat.schema].object), seat.running.seats())
+        });
+        assert_eq!(BTreeMap::from_iter(seats), BTreeMap::from([("system-node-high", 1), ("system-nodes", 5)]));
     }
 
     #[test]

@@ -14,6 +14,7 @@ use super::{
     response::{object, status},
     target::OwnedTarget,
 };
+use crate::{audit_hints::PastObjects, history_reads};
 
 pub struct HistoryService(pub Arc<Api>);
 
@@ -21,6 +22,12 @@ pub struct HistoryService(pub Arc<Api>);
 pub fn scope(target: Option<wire::Target>) -> ObjectKey {
     let target = target.unwrap_or_default();
     ObjectKey::new(&target.namespace, &target.group, &target.resource, &target.name)
+}
+
+fn with_hint<T>(audit_hint: impl Clone + Send + Sync + 'static, message: T) -> Response<T> {
+    let mut response = Response::new(message);
+    response.extensions_mut().insert(audit_hint);
+    response
 }
 
 #[tonic::async_trait]
@@ -31,11 +38,10 @@ impl History for HistoryService {
     ) -> Result<Response<wire::ListChangesResponse>, Status> {
         let state = RequestState::of_extensions(request.extensions());
         let wire::ListChangesRequest { target, since, before_revision, limit } = request.into_inner();
-        self.0
-            .list_changes(&state, &scope(target), since, before_revision, limit as usize)
-            .await
-            .map(Response::new)
-            .map_err(status)
+        let scope = scope(target);
+        let listed =
+            self.0.list_changes(&state, &scope, since, before_revision, limit as usize).await.map_err(status)?;
+        Ok(with_hint(history_reads::of_changes(&self.0, &scope, &listed.changes), listed))
     }
 
     async fn get_past(
@@ -45,10 +51,9 @@ impl History for HistoryService {
         let state = RequestState::of_extensions(request.extensions());
         let wire::GetPastRequest { target, time } = request.into_inner();
         let target = OwnedTarget::read(&self.0, target).map_err(status)?;
-        let (objects, warnings) = self.0.past_objects(&state, target.target(), time).await.map_err(status)?;
-        let objects =
-            objects.iter().map(|stored| object(stored, View::Full)).collect::<Result<_, _>>().map_err(status)?;
-        Ok(Response::new(wire::GetPastResponse { objects, warnings }))
+        let (past, warnings) = self.0.past_objects(&state, target.target(), time).await.map_err(status)?;
+        let objects = past.iter().map(|stored| object(stored, View::Full)).collect::<Result<_, _>>().map_err(status)?;
+        Ok(with_hint(PastObjects(past.into()), wire::GetPastResponse { objects, warnings }))
     }
 
     async fn plan_undo(&self, request: Request<wire::PlanUndoRequest>) -> Result<Response<wire::UndoPlan>, Status> {
@@ -64,7 +69,8 @@ impl History for HistoryService {
                 )));
             }
         };
-        self.0.plan_undo(&state, &scope(target), undone, force).await.map(Response::new).map_err(status)
+        let plan = self.0.plan_undo(&state, &scope(target), undone, force).await.map_err(status)?;
+        Ok(with_hint(history_reads::of_plan(&self.0, &plan), plan))
     }
 
     async fn erase(

@@ -8,6 +8,7 @@ mod images;
 mod network;
 mod node;
 mod objects;
+mod payload;
 mod request;
 mod response;
 mod target;
@@ -27,7 +28,12 @@ use proto::forestay::{
 };
 use tonic::service::Routes;
 
-pub(crate) use self::{framing::PREFIX_BYTES, request::read, response::status_of};
+pub(crate) use self::{
+    framing::PREFIX_BYTES,
+    payload::{Payload, payloads},
+    request::read,
+    response::status_of,
+};
 
 /// Largest request of the services that need no authorization.
 const OPEN_REQUEST_BYTES_MAX: usize = 64 << 10;

@@ -16,6 +16,7 @@ use apiserver_verbs::{Api, handlers::watch::SETS_MAX, history};
 use axum::body::Body;
 use bytes::Bytes;
 use http::Request;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use prost::Message;
 use proto::forestay::{api::v1 as wire, cluster::v1 as cluster, node::v1 as node};
 
@@ -23,10 +24,15 @@ use super::{
     framing::{Messages, first_message},
     target::{OwnedTarget, with_subresource},
 };
-use crate::request_info::{RequestInfo, TUNNEL};
+use crate::{
+    history_reads,
+    request_info::{DRY_RUN, RequestInfo, TUNNEL},
+};
 
 /// Largest first message of an anonymous request. It is held in memory before the request is authorized.
 const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
+/// How much of a command is audited: the longest URI in REST.
+const QUERY_BYTES_MAX: usize = 64 << 10;
 /// How long a client may take to send the first message.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Fields of a message. An empty entry has two bytes on the wire, and a hundred in memory.
@@ -51,29 +57,29 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
         "api.v1.Objects/Create" => one(|api, sent| Ok(create(api, decode(sent)?))),
         "api.v1.Objects/Update" => one(|api, sent| Ok(update(api, decode(sent)?, None))),
         "api.v1.Objects/UpdateStatus" => one(|api, sent| Ok(update(api, decode(sent)?, Some("status")))),
-        "api.v1.Objects/Patch" => {
-            one(|api, sent| Ok(of_target(api, Verb::Patch, decode::<wire::PatchRequest>(sent)?.target)))
-        }
-        "api.v1.Objects/Delete" => {
-            one(|api, sent| Ok(of_target(api, Verb::Delete, decode::<wire::DeleteRequest>(sent)?.target)))
-        }
+        "api.v1.Objects/Patch" => one(|api, sent| Ok(patch(api, decode(sent)?))),
+        "api.v1.Objects/Delete" => one(|api, sent| Ok(delete(api, decode(sent)?))),
         "api.v1.Objects/DeleteCollection" => one(|api, sent| {
-            Ok(of_target(api, Verb::DeleteCollection, decode::<wire::DeleteCollectionRequest>(sent)?.target))
+            let wire::DeleteCollectionRequest { target, options, .. } = decode(sent)?;
+            Ok(with_dry_run(
+                of_target(api, Verb::DeleteCollection, target),
+                options.is_some_and(|it| !it.dry_run.is_empty()),
+            ))
         }),
         "api.v1.Objects/Bind" => one(bind),
         "api.v1.Transactions/Commit" => one(commit),
         "api.v1.History/List" => {
-            one(|_, sent| Ok(of_history(Verb::List, decode::<wire::ListChangesRequest>(sent)?.target)))
+            one(|api, sent| Ok(of_history(api, Verb::List, decode::<wire::ListChangesRequest>(sent)?.target)))
         }
         "api.v1.History/GetPast" => {
-            one(|_, sent| Ok(of_history(Verb::List, decode::<wire::GetPastRequest>(sent)?.target)))
+            one(|api, sent| Ok(of_history(api, Verb::List, decode::<wire::GetPastRequest>(sent)?.target)))
         }
         "api.v1.History/PlanUndo" => {
-            one(|_, sent| Ok(of_history(Verb::List, decode::<wire::PlanUndoRequest>(sent)?.target)))
+            one(|api, sent| Ok(of_history(api, Verb::List, decode::<wire::PlanUndoRequest>(sent)?.target)))
         }
-        "api.v1.History/Erase" => {
-            one(|_, sent| Ok(of_history(Verb::DeleteCollection, decode::<wire::EraseHistoryRequest>(sent)?.target)))
-        }
+        "api.v1.History/Erase" => one(|api, sent| {
+            Ok(of_history(api, Verb::DeleteCollection, decode::<wire::EraseHistoryRequest>(sent)?.target))
+        }),
         "api.v1.Objects/Resources" => one(|_, _| Ok(vec![RequestInfo::of_path("get", "/apis")])),
         "api.v1.Objects/Version" => one(|_, _| Ok(vec![RequestInfo::of_path("get", "/version")])),
         "node.v1.Node/Logs" => one(|_, sent| Ok(of_pod(Verb::Get, "log", decode::<node::LogsRequest>(sent)?.target))),
@@ -148,7 +154,8 @@ pub(crate) async fn read(api: &Api, request: &mut Request<Body>, user: &RequestC
         StatusError::timeout(format!("the first message was not complete within {FIRST_MESSAGE_TIMEOUT:?}"))
     })??;
     *request.body_mut() = body;
-    describe(api, message)
+    let is_object_call = request.uri().path().starts_with("/forestay.api.v1.");
+    Ok(describe(api, message)?.into_iter().map(|info| RequestInfo { is_object_call, ..info }).collect())
 }
 
 fn decode<M: Message + Default>(sent: Bytes) -> Result<M> {
@@ -175,36 +182,56 @@ fn watch(api: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
     Ok(sets.into_iter().flat_map(|set| of_target(api, Verb::Watch, set.target)).collect())
 }
 
-fn create(api: &Api, wire::CreateRequest { target, object, .. }: wire::CreateRequest) -> Vec<RequestInfo> {
+fn create(api: &Api, wire::CreateRequest { target, object, options }: wire::CreateRequest) -> Vec<RequestInfo> {
     let found = OwnedTarget::of_write(api, target.clone(), &object.unwrap_or_default());
-    vec![info(Verb::Create, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))]
+    let infos = vec![info(Verb::Create, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))];
+    with_dry_run(infos, options.is_some_and(|options| options.dry_run))
 }
 
 fn update(
     api: &Api,
-    wire::UpdateRequest { target, object, .. }: wire::UpdateRequest,
+    wire::UpdateRequest { target, object, options }: wire::UpdateRequest,
     subresource: Option<&str>,
 ) -> Vec<RequestInfo> {
     let target = with_subresource(target, subresource);
     let found = OwnedTarget::of_update(api, target.clone(), &object.unwrap_or_default());
-    vec![info(Verb::Update, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))]
+    let infos = vec![info(Verb::Update, found.map_or_else(|_| target.unwrap_or_default(), OwnedTarget::into_wire))];
+    with_dry_run(infos, options.is_some_and(|options| options.dry_run))
+}
+
+fn patch(api: &Api, wire::PatchRequest { target, options, .. }: wire::PatchRequest) -> Vec<RequestInfo> {
+    with_dry_run(of_target(api, Verb::Patch, target), options.is_some_and(|options| options.dry_run))
+}
+
+fn delete(api: &Api, wire::DeleteRequest { target, options }: wire::DeleteRequest) -> Vec<RequestInfo> {
+    with_dry_run(of_target(api, Verb::Delete, target), options.is_some_and(|options| !options.dry_run.is_empty()))
+}
+
+fn with_dry_run(infos: Vec<RequestInfo>, is_dry_run: bool) -> Vec<RequestInfo> {
+    with_query(infos, if is_dry_run { DRY_RUN } else { "" })
+}
+
+fn with_query(infos: Vec<RequestInfo>, query: &str) -> Vec<RequestInfo> {
+    infos.into_iter().map(|info| RequestInfo { query: query.to_owned(), ..info }).collect()
 }
 
 fn commit(api: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
-    let writes = decode::<wire::CommitRequest>(sent)?.writes.into_iter();
-    let infos = writes.flat_map(|write| match write.request {
+    let wire::CommitRequest { writes, dry_run } = decode(sent)?;
+    let infos = writes.into_iter().flat_map(|write| match write.request {
         Some(wire::write::Request::Create(request)) => create(api, request),
         Some(wire::write::Request::Update(request)) => update(api, request, None),
-        Some(wire::write::Request::Patch(request)) => of_target(api, Verb::Patch, request.target),
-        Some(wire::write::Request::Delete(request)) => of_target(api, Verb::Delete, request.target),
+        Some(wire::write::Request::Patch(request)) => patch(api, request),
+        Some(wire::write::Request::Delete(request)) => delete(api, request),
         None => of_target(api, Verb::Update, None),
     });
-    Ok(infos.collect())
+    Ok(with_dry_run(infos.collect(), dry_run))
 }
 
-fn of_history(verb: Verb, target: Option<wire::Target>) -> Vec<RequestInfo> {
-    let target = core(history::RESOURCE, super::history::scope(target).namespace, String::new(), "");
-    vec![info(verb, wire::Target { group: history::GROUP.to_owned(), ..target })]
+fn of_history(api: &Api, verb: Verb, target: Option<wire::Target>) -> Vec<RequestInfo> {
+    let scope = super::history::scope(target);
+    let read = history_reads::of_scope(api, &scope).filter(|_| verb == Verb::List);
+    let target = core(history::RESOURCE, scope.namespace, String::new(), "");
+    [info(verb, wire::Target { group: history::GROUP.to_owned(), ..target })].into_iter().chain(read).collect()
 }
 
 fn bind(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
@@ -213,11 +240,17 @@ fn bind(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
 }
 
 fn session(subresource: &str, sent: Bytes) -> Result<Vec<RequestInfo>> {
-    let container = match decode::<node::StreamRequest>(sent)?.input {
-        Some(node::stream_request::Input::Start(start)) => start.target,
-        _ => None,
+    let start = match decode::<node::StreamRequest>(sent)?.input {
+        Some(node::stream_request::Input::Start(start)) => start,
+        _ => node::StreamStart::default(),
     };
-    Ok(of_pod(Verb::Create, subresource, container))
+    let container =
+        start.target.iter().map(|target| ("container", &target.container)).filter(|(_, name)| !name.is_empty());
+    let parameters = container.chain(start.command.iter().map(|word| ("command", word)));
+    let pieces = parameters
+        .flat_map(|(name, value)| ["&", name, "="].into_iter().chain(utf8_percent_encode(value, NON_ALPHANUMERIC)));
+    let query: String = pieces.skip(1).flat_map(str::chars).take(QUERY_BYTES_MAX).collect();
+    Ok(with_query(of_pod(Verb::Create, subresource, start.target), &query))
 }
 
 fn probe(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
@@ -273,31 +306,8 @@ fn core(resource: &str, namespace: String, name: String, subresource: &str) -> w
     wire::Target { group: String::new(), version: "v1".to_owned(), resource, namespace, name, subresource }
 }
 
-/// With the path of the same request in REST.
 fn info(verb: Verb, target: wire::Target) -> RequestInfo {
-    let wire::Target { group, version, resource, mut namespace, name, subresource } = target;
-    let mut path = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
-    let scope = if namespace.is_empty() { "" } else { "namespaces" };
-    for part in [scope, &namespace, &resource, &name, &subresource].into_iter().filter(|part| !part.is_empty()) {
-        path.push('/');
-        path.push_str(part);
-    }
-    if group.is_empty() && resource == "namespaces" {
-        namespace.clone_from(&name);
-    }
-    let verb = verb.as_str().to_owned();
-    RequestInfo {
-        verb,
-        path,
-        is_resource: true,
-        group,
-        version,
-        resource,
-        subresource,
-        namespace,
-        name,
-        ..Default::default()
-    }
+    RequestInfo::of_target(verb, target)
 }
 
 #[cfg(test)]

@@ -7,24 +7,24 @@ use apiserver_request::{
 };
 use apiserver_verbs::{
     Api,
-    history::{GROUP, ObjectKey, RESOURCE},
+    history::{GROUP, ObjectKey},
 };
 use axum::response::Response;
-use http::{StatusCode, header, request::Parts};
+use http::{Extensions, StatusCode, header, request::Parts};
 use jiff::Timestamp;
 use proto::forestay::api::v1::Change;
 use serde_json::{Value, json};
 
 use super::{accept, response};
-use crate::{query::Query, request_info::RequestInfo};
+use crate::{audit_hints::PastObjects, history_reads, query::Query, request_info::RequestInfo};
 
-pub fn is_path(info: &RequestInfo) -> bool {
-    info.group == GROUP && info.version == "v1" && info.resource == RESOURCE && info.name.is_empty()
+pub fn scope(info: &RequestInfo, query: &Query) -> ObjectKey {
+    ObjectKey::new(&info.namespace, &query.text("group"), &query.text("resource"), &query.text("name"))
 }
 
 pub async fn serve(api: &Api, state: &RequestState, info: &RequestInfo, parts: &Parts) -> Result<Response> {
     let query = Query::of(&parts.uri)?;
-    let scope = ObjectKey::new(&info.namespace, &query.text("group"), &query.text("resource"), &query.text("name"));
+    let (scope, mut audit_hints) = (scope(info, &query), Extensions::new());
     if scope.namespace != info.namespace {
         return Err(StatusError::bad_request(
             "the history of a Namespace is in that namespace: name it in the path, too",
@@ -36,6 +36,7 @@ pub async fn serve(api: &Api, state: &RequestState, info: &RequestInfo, parts: &
             let (since, limit) =
                 (time(&query, "since")?.unwrap_or(0), number("limit")?.try_into().unwrap_or(usize::MAX));
             let listed = api.list_changes(state, &scope, since, number("continue")?, limit).await?;
+            audit_hints.insert(history_reads::of_changes(api, &scope, &listed.changes));
             let next = Some(listed.next_revision).filter(|revision| *revision > 0).map(|revision| revision.to_string());
             let (metadata, items) =
                 (json!({"continue": next.unwrap_or_default()}), Vec::from_iter(listed.changes.iter().map(change)));
@@ -52,7 +53,9 @@ pub async fn serve(api: &Api, state: &RequestState, info: &RequestInfo, parts: &
             state.notes.warn_all(warnings);
             let items =
                 objects.iter().map(|stored| serde_json::from_slice(&stored.json()?).map_err(StatusError::internal));
-            json!({"apiVersion": "v1", "kind": "List", "metadata": {}, "items": items.collect::<Result<Vec<Value>>>()?})
+            let items = items.collect::<Result<Vec<Value>>>()?;
+            audit_hints.insert(PastObjects(objects.into()));
+            json!({"apiVersion": "v1", "kind": "List", "metadata": {}, "items": items})
         }
         ("deletecollection", None) if query.dry_run().is_empty() => {
             json!({"erased": api.erase_history(state, &scope).await?})
@@ -66,10 +69,12 @@ pub async fn serve(api: &Api, state: &RequestState, info: &RequestInfo, parts: &
         }
     };
     let accepted = parts.headers.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok());
-    Ok(match accept::of_error(accepted) {
+    let mut response = match accept::of_error(accepted) {
         accept::Encoding::Yaml => response::with_body(StatusCode::OK, accept::YAML, objects::yaml::to_string(&answer)),
         _ => response::with_body(StatusCode::OK, accept::JSON, answer.to_string()),
-    })
+    };
+    response.extensions_mut().extend(audit_hints);
+    Ok(response)
 }
 
 fn time(query: &Query, name: &str) -> Result<Option<i64>> {

@@ -14,7 +14,7 @@ mod format;
 #[cfg(test)]
 mod fuzz_tests;
 mod health;
-mod history;
+pub(crate) mod history;
 mod issuer;
 mod list;
 mod logs;
@@ -122,7 +122,7 @@ async fn dispatch(state: &HttpState, parts: Parts, body: &mut Body) -> Result<Re
             state.api.authorize_path(&context, "get", parts.uri.path()).await?;
             document(state, &path, &parts).await
         }
-        None if history::is_path(&info) => history::serve(&state.api, &context, &info, &parts).await,
+        None if info.is_history() => history::serve(&state.api, &context, &info, &parts).await,
         None if parts.uri.path() == "/" => {
             read_only(&parts)?;
             state.api.authorize_path(&context, "get", "/").await?;

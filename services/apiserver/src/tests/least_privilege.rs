@@ -117,7 +117,8 @@ async fn another_route_holds_a_seat_and_its_calls_need_none() {
     let weak = server.downgrade();
     let seats = move || async move {
         let server = weak.upgrade().unwrap();
-        let mut inner = ObjectsClient::new(server.channel_within_request(RequestContext::apiserver()));
+        let mut inner =
+            ObjectsClient::new(server.channel_within_request(RequestContext::apiserver(), &http::Extensions::new()));
         inner.version(VersionRequest {}).await.unwrap();
         let metrics = server.api().metrics_text();
         let of = |name: &str| metrics.lines().find(|line| line.starts_with(name)).unwrap().ends_with(" 1");

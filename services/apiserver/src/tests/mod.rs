@@ -3,10 +3,12 @@
 mod access_webhooks;
 mod aggregation;
 mod audit_events;
+mod audit_limits;
 mod authentication;
 mod fencing;
 mod grpc;
 pub mod https;
+mod indirect_routes;
 mod kind_rules;
 mod large_answers;
 mod least_privilege;

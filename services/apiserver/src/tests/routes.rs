@@ -30,7 +30,7 @@ use super::{
 };
 
 /// Of all objects, and of the node.
-const NAME: &str = "n1";
+pub(super) const NAME: &str = "n1";
 /// These are tried with the subresources of all others, too.
 const TRIED_WITH_ALL: [&str; 4] = ["bindings", "deployments", "pods", "secrets"];
 const PATHS: [&str; 12] = [
@@ -102,14 +102,14 @@ impl Walker {
     }
 }
 
-fn audited(verb: Verb, target: &api::Target) -> String {
+pub(super) fn audited(verb: Verb, target: &api::Target) -> String {
     let api::Target { group, resource, subresource, namespace, name, .. } = target;
     let namespace = if resource == "namespaces" { name } else { namespace };
     let parts = [group, resource, subresource, namespace, name].map(|part| if part.is_empty() { "-" } else { part });
     format!("{} {}", verb.as_str(), parts.join(" "))
 }
 
-fn objects_call(verb: Verb, target: &api::Target, kind: GroupVersionKind) -> (&'static str, Vec<u8>) {
+pub(super) fn objects_call(verb: Verb, target: &api::Target, kind: GroupVersionKind) -> (&'static str, Vec<u8>) {
     // The metadata of all kinds is their first field.
     let metadata = raw(&named("", NAME, ConfigMap::default()));
     let object = Some(Object::from_raw(kind.api_version, kind.kind, kind.arm, metadata));
@@ -163,7 +163,7 @@ fn samples(method: &str) -> Vec<(Vec<u8>, &'static str)> {
     // All requests for a node name it in their first field.
     let (of_node, empty) = (framed(&node::StatsRequest { node: NAME.into() }), framed(&()));
     vec![match method.rsplit('.').next().unwrap() {
-        // These are walked by resource and verb. Bind answers for each binding: see the tests of audit events.
+        // These are walked by resource and verb. Bind answers for each binding: see `indirect_routes`.
         "Objects/Get"
         | "Objects/List"
         | "Objects/Watch"
@@ -177,7 +177,7 @@ fn samples(method: &str) -> Vec<(Vec<u8>, &'static str)> {
             let object = Some(Object::of(&named("default", NAME, Pod::default())));
             (framed(&api::UpdateRequest { object, ..Default::default() }), "update - pods status default n1")
         }
-        // It answers for each write: see the tests of transactions.
+        // It answers for each write: see `indirect_routes`.
         "Transactions/Commit" => return Vec::new(),
         "History/List" => (empty, "list forestay.dev changes - - -"),
         "History/GetPast" | "History/PlanUndo" => {
@@ -359,5 +359,6 @@ async fn each_user_gets_through_where_the_table_says_and_all_is_audited() {
             of_everybody = lines;
         }
     }
+    table += &super::indirect_routes::table(&mut audited).await;
     expect_file!["routes.txt"].assert_eq(&table);
 }

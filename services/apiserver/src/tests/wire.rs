@@ -14,7 +14,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::*;
-use crate::audit::{AuditLog, LogOptions};
+use crate::audit::{AuditLog, LogOptions, SinkOptions};
 
 /// A cluster that audits the metadata of all requests.
 pub struct Audited {
@@ -27,24 +27,56 @@ pub struct Audited {
 
 impl Audited {
     pub async fn start() -> Self {
+        Self::with("", 0).await
+    }
+
+    /// `rules` is the body of a policy, or empty for the default.
+    pub async fn with(rules: &str, tenant_mib_per_hour: u32) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("audit.log");
-        let audit = AuditLog::open(None, LogOptions { path: path.clone(), ..LogOptions::default() }).unwrap();
+        let policy = folder.path().join("policy.yaml");
+        std::fs::write(&policy, format!("apiVersion: audit.k8s.io/v1\nkind: Policy\n{rules}\n")).unwrap();
+        let log = Some(LogOptions { path: path.clone(), ..LogOptions::default() });
+        let sinks = SinkOptions { log, webhook: None, tenant_mib_per_hour };
+        let audit = AuditLog::open((!rules.is_empty()).then_some(policy.as_path()), sinks).unwrap();
         let cluster = cluster_with(Options { audit: Some(audit), ..Options::default() }).await;
         Self { cluster, log: BufReader::new(File::open(path).unwrap()), events: HashMap::new(), _folder: folder }
     }
 
+    pub async fn send(&self, user: &RequestContext, request: Builder, body: impl Into<axum::body::Body>) -> Answer {
+        Answer::of(self.cluster.server.answer_as(user.clone(), request.body(body.into()).unwrap()).await).await
+    }
+
+    /// All events that have not been read yet.
+    pub async fn new_events(&mut self) -> Vec<Value> {
+        self.send(&RequestContext::apiserver(), rest("marker", "GET", "/version"), "").await;
+        let mut events = Vec::new();
+        loop {
+            let event = self.next_event("marker").await;
+            if event["auditID"] != "marker" {
+                events.push(event);
+            } else if event["stage"] == "ResponseComplete" {
+                return events;
+            }
+        }
+    }
+
+    async fn next_event(&mut self, awaited_id: &str) -> Value {
+        let (mut line, began) = (String::new(), std::time::Instant::now());
+        loop {
+            assert!(began.elapsed().as_secs() < 60, "the audit log has no event {awaited_id}");
+            self.log.read_line(&mut line).unwrap();
+            if line.ends_with('\n') {
+                return serde_json::from_str(&line).unwrap();
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Waits for the event with this id, and shows it: user, verb, group, resource, subresource, namespace, name, code.
     pub async fn event(&mut self, id: &str) -> String {
-        let (mut line, began) = (String::new(), std::time::Instant::now());
         while !self.events.contains_key(id) {
-            assert!(began.elapsed().as_secs() < 60, "the audit log has no event {id}");
-            self.log.read_line(&mut line).unwrap();
-            if !line.ends_with('\n') {
-                tokio::task::yield_now().await;
-                continue;
-            }
-            let event: Value = serde_json::from_str(&std::mem::take(&mut line)).unwrap();
+            let event = self.next_event(id).await;
             self.events.entry(event["auditID"].as_str().unwrap().to_owned()).or_insert(event);
         }
         let event = &self.events[id];

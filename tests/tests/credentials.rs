@@ -361,14 +361,13 @@ async fn earlier_holder_of_a_node_name_is_listed_gains_no_group_and_is_revoked_b
     node.meta_mut().name = "w7".to_owned();
     admin.create(&node).await.unwrap();
     assert_eq!(request_w7(settings, None, Some(&earlier), true).await.err(), Some(Code::PermissionDenied));
-    let [renewed, _] = request_w7(settings, None, Some(&earlier), false).await.unwrap();
-    assert_eq!(renewed.certificate().unwrap().subject().unwrap().organizations, ["forestay:nodes-without-kubelet"]);
+    assert_eq!(request_w7(settings, None, Some(&earlier), false).await.err(), Some(Code::PermissionDenied));
 
     let [later, _] = request_w7(settings, Some(&token), None, true).await.unwrap();
-    for identity in [&joined, &earlier, &proxy, &renewed] {
+    for identity in [&joined, &earlier, &proxy] {
         until_refused(settings, identity).await;
     }
-    assert_eq!(request_w7(settings, None, Some(&renewed), false).await.err(), Some(Code::Unauthenticated));
+    assert_eq!(request_w7(settings, None, Some(&earlier), false).await.err(), Some(Code::Unauthenticated));
     request_w7(settings, None, Some(&later), true).await.unwrap();
     admin.delete::<Node>("", "w7", DeleteOptions::default()).await.unwrap();
     until_refused(settings, &later).await;

@@ -115,9 +115,12 @@ impl ClusterService {
         };
         self.api.authorize_attributes(&user, &attributes).await.map_err(grpc_status)?;
         match client.get::<Node>("", name).await {
-            Ok(_) if has_kubelet && !is_kubelet(info) => Err(Status::permission_denied(format!(
-                "the certificate of node {name} is for a machine without a kubelet: to add one, {JOIN_AGAIN}"
-            ))),
+            // Only Kubernetes' kubelet shares its name with a separate service proxy.
+            Ok(node) if !is_kubelet(info) && (has_kubelet || !objects::node::has_stock_kubelet(&node)) => {
+                Err(Status::permission_denied(format!(
+                    "the certificate of node {name} is for a machine without a kubelet, but a Node of that name exists: {JOIN_AGAIN}"
+                )))
+            }
             Ok(_) => Ok(is_kubelet(info)),
             Err(Error::NotFound(_)) if !has_kubelet => Ok(false),
             Err(Error::NotFound(_)) => Err(Status::permission_denied(format!(

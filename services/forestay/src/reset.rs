@@ -101,7 +101,10 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     let membership = if *keep_data { Membership::None } else { find_membership(settings, *force).await? };
     // A machine that is master and node has two processes. The node's directory is inside the master's.
     let data_dir = settings.directories().node_beside_master().root;
-    if data_dir.exists() {
+    if data_dir.is_symlink() && !Directories::below(&data_dir).known_masters().exists() {
+        // A sandboxed master can create this link, and root would empty its target.
+        warn!(link = %data_dir.display(), "not following a link that does not lead to a joined node: reset its target with --data-dir");
+    } else if data_dir.exists() {
         let settings = Settings { data_dir, ..settings.clone() };
         let beside = ResetFlags { settings, ..flags.clone() };
         Box::pin(reset(&beside)).await.context("remove the node of this machine (--master-only leaves it alone)")?;
@@ -165,6 +168,11 @@ async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
     master_state::remove(settings)?;
     unfinished::finish(data_dir, Operation::MasterReset)?;
     info!(directory = %data_dir.display(), "removed the master");
+    if settings.directories().kubelet().exists() {
+        println!(
+            "The node of `forestay up` in this directory cannot run without its master. Unless you restore a backup here, run `forestay reset` before this machine joins a cluster: it removes that node's pods and keeps its volumes."
+        );
+    }
     Ok(())
 }
 

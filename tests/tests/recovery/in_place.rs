@@ -177,6 +177,13 @@ async fn reset_deletes_volumes_only_with_its_own_flag() {
     fs::remove_dir_all(directories.root.join("backups")).unwrap();
     master.run(&["reset", "--delete-volumes"]);
     assert!(!directories.root.exists());
+
+    fs::create_dir(&directories.root).unwrap();
+    let other = tempfile::tempdir().unwrap();
+    fs::write(other.path().join("file"), "").unwrap();
+    std::os::unix::fs::symlink(other.path(), &settings.data_dir).unwrap();
+    master.run(&["reset"]);
+    assert!(other.path().join("file").exists());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

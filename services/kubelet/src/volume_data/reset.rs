@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tracing::info;
+use tracing::{info, warn};
 
 use super::directories::{self, list, names, rename};
 use crate::file_tree;
@@ -23,8 +23,11 @@ pub enum OnReset {
 /// Returns an error if a file cannot be listed or removed.
 pub fn reset(root_dir: &Path, volumes: OnReset) -> io::Result<Vec<PathBuf>> {
     let root = directories::root(root_dir);
+    if root_dir.is_symlink() || root.is_symlink() {
+        return reset_linked(root_dir, volumes);
+    }
     if volumes == OnReset::Delete {
-        // Entry by entry, because the root may be a mount point or a link to another disk.
+        // Entry by entry, because the root may be a mount point.
         names(&root)?.iter().try_for_each(|name| file_tree::remove(&root.join(name)))?;
     }
     let kept: Vec<PathBuf> = list(&root)?.iter().map(|directory| directory.path(&root)).collect();
@@ -35,11 +38,35 @@ pub fn reset(root_dir: &Path, volumes: OnReset) -> io::Result<Vec<PathBuf>> {
         for name in names(&root)?.iter().filter(|name| name.starts_with('.')) {
             file_tree::remove(&root.join(name))?;
         }
-        // Mount points, links and unknown files stay.
+        // Mount points and unknown files stay.
         let _ = fs::remove_dir(&root);
         let _ = fs::remove_dir(root_dir);
     }
     Ok(kept)
+}
+
+/// Deletes nothing behind a symbolic link, which a sandboxed master could point anywhere. Kept volumes stay linked.
+fn reset_linked(root_dir: &Path, volumes: OnReset) -> io::Result<Vec<PathBuf>> {
+    let root = directories::root(root_dir);
+    let target = root.canonicalize().ok();
+    if root_dir.is_symlink() {
+        fs::remove_file(root_dir)?;
+        let Some(target) = &target else { return Ok(Vec::new()) };
+        fs::create_dir(root_dir)?;
+        std::os::unix::fs::symlink(target, &root)?;
+    }
+    let real_root_dir = root_dir.canonicalize()?;
+    for path in names(root_dir)?.iter().map(|name| real_root_dir.join(name)) {
+        if path != directories::root(&real_root_dir) && !target.as_ref().is_some_and(|target| target.starts_with(&path))
+        {
+            file_tree::remove(&path)?;
+        }
+    }
+    if volumes == OnReset::Keep {
+        return Ok(list(&root)?.iter().map(|directory| directory.path(&root)).collect());
+    }
+    warn!(?target, "removed only the symbolic link to the volumes: delete their files yourself");
+    file_tree::remove(root_dir).map(|()| Vec::new())
 }
 
 /// Moves the volumes that a [`reset`] left in `former_root_dir` to the kubelet in `root_dir`. Does nothing if the former
@@ -49,7 +76,7 @@ pub fn reset(root_dir: &Path, volumes: OnReset) -> io::Result<Vec<PathBuf>> {
 /// Returns an error if a directory cannot be moved. It stays where it is.
 pub fn take_over(former_root_dir: &Path, root_dir: &Path) -> io::Result<()> {
     let (from, to) = (directories::root(former_root_dir), directories::root(root_dir));
-    if !from.exists() || names(former_root_dir)?.len() > 1 {
+    if !from.exists() || former_root_dir.is_symlink() || names(former_root_dir)?.len() > 1 {
         return Ok(());
     }
     fs::create_dir_all(root_dir)?;
@@ -84,6 +111,20 @@ mod tests {
         assert!(kept.iter().all(|path| path.join("file").exists()) && !root_dir.join("pods").exists());
         assert!(reset(&root_dir, OnReset::Delete).unwrap().is_empty() && !root_dir.exists());
         assert!(reset(&root_dir, OnReset::Keep).unwrap().is_empty());
+    }
+
+    #[test]
+    fn reset_deletes_nothing_behind_a_link() {
+        for (link, target) in [("kubelet", "other"), ("kubelet/volumes", "other/volumes")] {
+            let data = tempfile::tempdir().unwrap();
+            let path = |name: &str| data.path().join(name);
+            kubelet(&path("other"), &["etc", "volumes/a"]);
+            fs::create_dir_all(path(link).parent().unwrap()).unwrap();
+            std::os::unix::fs::symlink(path(target), path(link)).unwrap();
+            assert_eq!(reset(&path("kubelet"), OnReset::Keep).unwrap(), [path("kubelet/volumes/a")]);
+            assert!(reset(&path("kubelet"), OnReset::Delete).unwrap().is_empty() && !path("kubelet").exists());
+            assert!(path("other/etc/file").exists() && path("other/volumes/a/file").exists());
+        }
     }
 
     #[test]

@@ -69,7 +69,9 @@ fn of_node(node: &Node) -> Vec<Problem> {
     let mut problems: Vec<Problem> = lacks(node).map(lack).collect();
     if !is_ready(node) {
         let program = if has_stock_kubelet(node) { "its kubelet" } else { "`forestay node`" };
-        let remedy = format!("start {program} and its container runtime on it; `stay why node {name}` says more");
+        let remedy = format!(
+            "start {program} and its container runtime on it; `stay why node {name}` says more; if it is gone for good, run `stay delete node {name}`"
+        );
         problems.push(error(format!("node {name} is not ready"), remedy));
         return problems;
     }

@@ -180,5 +180,5 @@ async fn secret_is_pruned_only_after_the_release_is_ready() {
     shell.with(&release("key-2", false), &format!("{apply} --timeout 1s"), &["was undone", "[exit 1]"]).await;
     shell.says("stay get secret key-1", &[]).await;
     shell.with(&release("key-2", true), apply, &["secret/key-1 pruned", "--history-secret-values"]).await;
-    shell.says("stay get secret key-1", &["NotFound", "[exit 1]"]).await;
+    assert!(!shell.says("stay delete secret key-1", &["NotFound", "[exit 1]"]).await.contains("Warning"));
 }

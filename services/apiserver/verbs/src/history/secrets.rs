@@ -47,6 +47,8 @@ impl Api {
             self.objects.count(&format!("{}secrets/{}/", keys::ROOT, target.name)).await? > 0
         } else {
             is_resource(target.resource, "", "secrets")
+                && (target.name.is_empty()
+                    || self.objects.get(&keys::object(target.resource, target.namespace, target.name)).await?.is_some())
         };
         if deletes_secrets {
             state.notes.warn(format!("`stay undo` cannot restore deleted Secrets: {NOT_KEPT}"));

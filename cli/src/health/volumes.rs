@@ -81,6 +81,10 @@ fn unavailable(
     let restore = format!("forestay restore --to-time now --claims {name}");
     let home = cluster.nodes.iter().find(|found| found.meta().name == node);
     let (what, remedy) = match cluster.examined.volumes.nodes.get(node) {
+        Some(Ok(listed)) if listed.directories.iter().any(|deleted| deleted.name == directory) => (
+            format!("the files of claim {name} are still among the deleted volumes of node {node}"),
+            format!("wait for {node} to move them back; if it does not, its log says why"),
+        ),
         Some(Ok(listed)) => {
             let path = shell_word(&format!("{}/{directory}", listed.root));
             (

@@ -139,10 +139,10 @@ impl NodeService {
         routes.add_service(health_server).add_service(reflection);
         routes.add_service(ImagesServer::new(self.clone())).add_service(NetworkServer::new(self.clone()));
         if let Some((data, meter, thresholds)) = self.volumes.clone() {
-            let folders = data.root.clone();
-            let directories = volume_directories::VolumeDirectoriesService { node: self.clone(), data, meter };
+            let directories =
+                volume_directories::VolumeDirectoriesService { node: self.clone(), data: data.clone(), meter };
             routes.add_service(VolumeDirectoriesServer::new(directories));
-            routes.add_service(VolumesServer::new(volumes::VolumesService::start(self.clone(), folders, thresholds)));
+            routes.add_service(VolumesServer::new(volumes::VolumesService::start(self.clone(), data, thresholds)));
         }
         routes.add_service(NodeServer::new(self));
         let routes = Routes::from(http.add_to(routes.routes().into_axum_router()));

@@ -27,6 +27,8 @@ impl VolumeDirectories for VolumeDirectoriesService {
         request: Request<ListVolumeDirectoriesRequest>,
     ) -> Result<Response<ListVolumeDirectoriesResponse>, Status> {
         self.node.authorize(request.extensions())?;
+        // Otherwise a directory that is about to return would be reported as missing.
+        self.data.catch_up().await.map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
         let (path, root) = (self.data.root.clone(), self.data.root.display().to_string());
         let listed = tasks::blocking(move || volume_data::list(&path)).await.unwrap_or_else(|error| Err(error.into()));
         let listed = listed.map_err(|error| Status::internal(format!("list {root}: {error}")))?;

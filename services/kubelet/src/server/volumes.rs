@@ -32,7 +32,7 @@ use crate::{
     eviction::{Threshold, headroom},
     file_tree::archive,
     tasks,
-    volume_data::{import, is_valid_name},
+    volume_data::{VolumeData, import, is_valid_name},
 };
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -46,7 +46,7 @@ const FREE_BYTES_MIN: u64 = 256 << 20;
 #[derive(Clone)]
 pub struct VolumesService {
     node: NodeService,
-    folders: PathBuf,
+    data: VolumeData,
     thresholds: Vec<Threshold>,
     exports: Arc<Semaphore>,
     imports: Arc<Semaphore>,
@@ -78,6 +78,8 @@ impl Volumes for VolumesService {
         let mut requests = request.into_inner();
         let first = requests.message().await?.unwrap_or_default();
         let folder = self.folder(&first.folder)?;
+        // Files that this node still has are newer than a backup.
+        self.data.catch_up().await.map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
         let busy = |_| Status::resource_exhausted("this node restores another volume: try again");
         let permit = self.imports.clone().try_acquire_owned().map_err(busy)?;
         let service = self.clone();
@@ -95,10 +97,10 @@ impl Volumes for VolumesService {
 
 impl VolumesService {
     /// Removes in the background what a crash has left of an import.
-    pub fn start(node: NodeService, folders: PathBuf, thresholds: Vec<Threshold>) -> Self {
+    pub fn start(node: NodeService, data: VolumeData, thresholds: Vec<Threshold>) -> Self {
         let (exports, imports) = (Arc::new(Semaphore::new(EXPORTS_MAX)), Arc::new(Semaphore::new(1)));
-        let service = Self { node, folders, thresholds, exports, imports };
-        if import::staging(&service.folders).exists() {
+        let service = Self { node, data, thresholds, exports, imports };
+        if import::staging(&service.data.root).exists() {
             let (own, permit) = (service.clone(), service.imports.clone().try_acquire_owned());
             tokio::task::spawn_blocking(move || {
                 let _permit = permit;
@@ -109,14 +111,14 @@ impl VolumesService {
     }
 
     fn remove_staging(&self) {
-        if let Err(error) = import::remove_staging(&self.folders) {
+        if let Err(error) = import::remove_staging(&self.data.root) {
             warn!(%error, "cannot remove what is left of the import of a volume");
         }
     }
 
     /// Checks that no pod would be evicted for so many more bytes.
     fn check_room(&self, needed: u64) -> io::Result<()> {
-        let disk = statvfs(&self.folders)?;
+        let disk = statvfs(&self.data.root)?;
         let bytes = headroom::bytes(&self.thresholds, disk.f_blocks.saturating_mul(disk.f_frsize)).max(FREE_BYTES_MIN);
         let inodes = headroom::inodes(&self.thresholds, disk.f_files);
         if disk.f_bavail.saturating_mul(disk.f_frsize) < bytes.saturating_add(needed) || disk.f_ffree < inodes {
@@ -132,7 +134,7 @@ impl VolumesService {
         if !is_valid_name(name) {
             return Err(Status::invalid_argument(format!("folder {name:?}: give the last part of the volume's path")));
         }
-        Ok(self.folders.join(name))
+        Ok(self.data.root.join(name))
     }
 
     /// Unpacks the archive beside the folder, and exchanges the two in one step. Blocks the thread.
@@ -143,8 +145,8 @@ impl VolumesService {
         requests: Streaming<ImportVolumeRequest>,
     ) -> anyhow::Result<()> {
         self.check_replaceable(folder, first)?;
-        let staging = import::staging(&self.folders);
-        import::create_staging(&self.folders)?;
+        let staging = import::staging(&self.data.root);
+        import::create_staging(&self.data.root)?;
         let mut incoming = Incoming { requests, chunk: first.chunk.clone(), hasher: Sha256::new(), service: self };
         let unpacked = archive::unpack(&mut incoming, &staging, |bytes| self.check_room(bytes))?;
         io::copy(&mut incoming, &mut io::sink())?;

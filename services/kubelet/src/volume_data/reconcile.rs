@@ -78,6 +78,19 @@ impl VolumeData {
         .await
     }
 
+    /// Puts back the directories that volumes need now. After a restore of the cluster, the watch lags by seconds.
+    ///
+    /// # Errors
+    /// Returns an error if the disk or the API server cannot be read.
+    pub async fn catch_up(&self) -> Result<()> {
+        let found = self.locked(inventory).await?;
+        if found.renames.is_empty() && found.directories.iter().all(|found| found.deleted_seconds.is_none()) {
+            return Ok(());
+        }
+        let now = process_runtime::clock::system().now().as_second();
+        self.reconcile(self.volumes().await?, Duration::MAX, now).await.map(drop)
+    }
+
     /// Removes the files of expired directories, which can take long. Returns whether others are still retained.
     ///
     /// # Errors

@@ -153,6 +153,14 @@ async fn deleted_files_become_an_orphan_if_their_volume_has_others() {
 }
 
 #[tokio::test]
+async fn catching_up_recovers_directories_and_expires_none() {
+    let node = Fixture::new(&[".deleted/5-shop_db_a", ".deleted/5-shop_db_b"]).await;
+    node.api.put(&volume("a"));
+    node.data.catch_up().await.unwrap();
+    assert_eq!(node.disk(), "a=.deleted/5-a .deleted/5-b=.deleted/5-b");
+}
+
+#[tokio::test]
 async fn stale_cache_deletes_nothing() {
     let node = Fixture::new(&["shop_db_a", ".deleted/5-shop_db_b"]).await;
     node.api.put(&volume("a"));

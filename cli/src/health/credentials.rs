@@ -1,10 +1,36 @@
 //! Certificates that keep doctor itself from the cluster, which then only seems to be down.
 
+use api_client::Config;
+use futures::future::join_all;
 use jiff::Timestamp;
+use process_runtime::tls::{self, PeerCertificate};
+use tokio::{net::TcpStream, time::timeout};
 
-use super::{Cluster, Problem, error, warning};
+use super::{ANSWER_WITHIN, Cluster, Problem, error, warning};
 
 const COPY: &str = "copy admin.kubeconfig from a master again: copies are not renewed";
+
+/// Whether a master has dropped the CA of the kubeconfig's client certificate. Its TLS alert is often lost when it closes the
+/// connection, so this reads its certificate chain: that has a cross-signed successor of the CA, but no longer the CA itself.
+pub async fn is_ca_dropped(config: &Config) -> bool {
+    let Ok(ca) = PeerCertificate::from_pem(&config.ca_pem) else { return false };
+    // Behind a proxy or another special transport, a direct connection says nothing.
+    let own = config.identity.as_ref().filter(|own| own.transport().is_none());
+    if !own.is_some_and(|own| tls::is_signed_by(&own.cert_pem, &config.ca_pem)) {
+        return false;
+    }
+    let servers = tls::endpoints(&config.servers).unwrap_or_default();
+    join_all(servers.into_iter().map(chain_of)).await.into_iter().flatten().any(|chain| {
+        chain.iter().skip(1).any(|sent| sent.is_signed_by(&config.ca_pem))
+            && chain.iter().all(|sent| sent.serial_number() != ca.serial_number())
+    })
+}
+
+async fn chain_of((host, port): (String, u16)) -> Option<Vec<PeerCertificate>> {
+    let handshake = async { tls::connect_unverified(&host, TcpStream::connect((host.as_str(), port)).await?).await };
+    let stream = timeout(ANSWER_WITHIN, handshake).await.ok()?.ok()?;
+    Some(stream.get_ref().1.peer_certificates()?.iter().map(PeerCertificate::new).collect())
+}
 
 pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let Some(reason) = &cluster.api else {
@@ -29,7 +55,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
             format!("check the server's address; {COPY}"),
         ),
         (None, Some(own)) => error(format!("the certificate of this kubeconfig ended at {}", own.ends), COPY),
-        (None, None) if reason.contains("UnknownCA") => {
+        (None, None) if cluster.examined.is_ca_dropped || reason.contains("UnknownCA") => {
             error("the API server does not trust the CA of this kubeconfig's certificate, as after a CA rotation", COPY)
         }
         (None, None) if cluster.is_refused => error(

@@ -37,6 +37,8 @@ pub struct Examination {
     pub volumes: Inventory,
     pub lost_probes: Vec<LostProbe>,
     pub keys: keys::Keys,
+    /// Whether a rotation has dropped the CA of the kubeconfig's certificate.
+    pub is_ca_dropped: bool,
     pub configuration: configuration::Configuration,
     /// The checks of `/readyz` that fail.
     pub unready: Vec<String>,
@@ -67,6 +69,8 @@ impl Cluster {
             tokio::join!(machines::of_masters(&config, &cluster.servers), machines::of_nodes(session, &cluster.nodes));
         cluster.examined = Examination { is_done: true, masters, nodes, ..Examination::default() };
         if cluster.api.is_some() {
+            cluster.examined.is_ca_dropped =
+                cluster.servers.is_empty() && super::credentials::is_ca_dropped(&config).await;
             return Ok(cluster);
         }
         Box::pin(cluster.examine_workloads(session)).await?;

@@ -103,8 +103,12 @@ impl File<'_> {
         let values = self.values(flag, field, value).map_err(|why| {
             self.document.error(self.document.value_position_of(field), format!("wrong value of {field:?}: {why}"))
         })?;
+        let negation = format!("no-{key}");
+        let has_negation = || commands.iter().any(|command| flag_values::find(command, &negation).is_some());
         let arguments = match flag.get_action().takes_values() {
             true => values.iter().map(|value| format!("--{key}={value}")).collect(),
+            // A flag with a negation can be on by default, so omitting it would not turn it off.
+            false if values == ["false"] && has_negation() => vec![format!("--{negation}")],
             false => values.iter().filter(|value| *value == "true").map(|_| format!("--{key}")).collect(),
         };
         Ok(Entry { key, arguments, place: format!("{}:{}", self.path.display(), position.line) })

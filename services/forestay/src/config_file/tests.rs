@@ -52,6 +52,14 @@ impl Fixture {
 }
 
 #[test]
+fn false_turns_off_a_default_of_new_clusters() {
+    let files = Fixture::new("secrets-encryption: false\nhistory-secret-values: false");
+    let keys = files.master("master").settings.keys;
+    assert!(keys.no_secrets_encryption && keys.no_history_secret_values);
+    assert!(!files.master("master --secrets-encryption").settings.keys.no_secrets_encryption);
+}
+
+#[test]
 fn flags_win_over_drop_ins_and_those_over_the_file() {
     let files =
         Fixture::new("max-pods: 1\napi-port: 1\nstore-port: 1\nnode-name: a\nalways-tunnel: yes\nserver: [a, b]")

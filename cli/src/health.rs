@@ -12,6 +12,7 @@ mod disks;
 mod examination;
 mod firewalls;
 mod keys;
+mod local_master;
 pub mod machines;
 mod masters;
 mod nodes;

@@ -40,7 +40,12 @@ pub fn is_any_full(cluster: &Cluster) -> bool {
 }
 
 fn disks(cluster: &Cluster) -> impl Iterator<Item = (&str, &Disk)> {
-    cluster.examined.machines().flat_map(|(name, found)| found.machine.disks.iter().map(move |disk| (name, disk)))
+    let local = cluster.examined.local_disk.iter().map(|(name, disk)| (name.as_str(), disk));
+    cluster
+        .examined
+        .machines()
+        .flat_map(|(name, found)| found.machine.disks.iter().map(move |disk| (name, disk)))
+        .chain(local)
 }
 
 fn of_space(name: &str, disk: &Disk) -> Option<Problem> {

@@ -31,6 +31,8 @@ pub struct Examination {
     pub is_done: bool,
     pub masters: Inspections,
     pub nodes: Inspections,
+    /// The name and disk of the master on this machine, if it does not answer.
+    pub local_disk: Option<(String, proto::forestay::cluster::v1::Disk)>,
     pub upgrade: Option<proto::forestay::cluster::v1::Upgrade>,
     pub pods: Vec<Pod>,
     pub deployments: Vec<Deployment>,
@@ -68,6 +70,9 @@ impl Cluster {
         let (masters, nodes) =
             tokio::join!(machines::of_masters(&config, &cluster.servers), machines::of_nodes(session, &cluster.nodes));
         cluster.examined = Examination { is_done: true, masters, nodes, ..Examination::default() };
+        let local = crate::kubeconfig::paths(session.connection()).into_iter().find(|path| path.exists());
+        let local = local.and_then(|kubeconfig| super::local_master::disk(&kubeconfig));
+        cluster.examined.local_disk = local.filter(|(name, _)| !cluster.servers.contains_key(name));
         if cluster.api.is_some() {
             cluster.examined.is_ca_dropped =
                 cluster.servers.is_empty() && super::credentials::is_ca_dropped(&config).await;

@@ -115,7 +115,9 @@ impl Member {
             }
             if must_search {
                 let answers = self.search(relocation, hints.into_iter().chain(suggested()).collect()).await;
-                if has_moved && is_reached(self.member_id(), &relocation.own_urls(), &answers) {
+                // The only member has no peer that could confirm its address.
+                let is_alone = self.raft_node().members().len() == 1;
+                if has_moved && (is_alone || is_reached(self.member_id(), &relocation.own_urls(), &answers)) {
                     self.commit_own_urls(relocation).await;
                 }
             }

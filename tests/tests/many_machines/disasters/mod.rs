@@ -63,7 +63,7 @@ fn run_seeds(seeds: impl Iterator<Item = u64>) {
 
 #[test]
 fn seeded_scenarios_lose_no_records() {
-    let seeds = env::var("DISASTER_SEEDS").unwrap_or_else(|_| "1".to_owned());
+    let seeds = env::var("DISASTER_SEEDS").unwrap_or_else(|_| "25".to_owned());
     let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
     let parse = |seed: &str| seed.parse::<u64>().expect("DISASTER_SEEDS is N or FIRST-LAST");
     run_seeds(parse(first)..=parse(last));

@@ -1,7 +1,7 @@
 //! The kernels of guests, and how to boot them.
 
 use std::{
-    env,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -37,6 +37,11 @@ impl File {
 }
 
 impl Kernel {
+    /// User-mode Linux if it runs on this processor, and the emulated kernel otherwise.
+    pub fn fastest() -> Self {
+        if has_amx() { Self::Emulated } else { Self::UserMode }
+    }
+
     /// Checks that this host can boot guests with this kernel.
     ///
     /// # Errors
@@ -44,6 +49,9 @@ impl Kernel {
     pub fn check_available(self) -> anyhow::Result<()> {
         if env::consts::ARCH != "x86_64" {
             bail!("cannot boot guests: they are supported on x86-64 only");
+        }
+        if self == Self::UserMode && has_amx() {
+            bail!("cannot boot user-mode Linux on a processor with AMX: use the emulated kernel");
         }
         let (tool, package) = match self {
             Self::UserMode => ("linux.uml", "user-mode-linux"),
@@ -117,6 +125,11 @@ impl Kernel {
         }
         command
     }
+}
+
+/// On such processors, Debian 12's user-mode Linux fails to restore the floating-point registers of its first process.
+fn has_amx() -> bool {
+    fs::read_to_string("/proc/cpuinfo").is_ok_and(|info| info.split_whitespace().any(|flag| flag == "amx_tile"))
 }
 
 /// Cargo's target folder, found by the files that cargo keeps in it. `cargo clean` removes what is kept there.

@@ -8,7 +8,7 @@
 //!
 //! ```no_run
 //! # fn main() -> anyhow::Result<()> {
-//! let kernel = vm::Kernel::UserMode;
+//! let kernel = vm::Kernel::fastest();
 //! if let Err(missing) = kernel.check_available() {
 //!     eprintln!("{missing:#}");
 //!     return Ok(());

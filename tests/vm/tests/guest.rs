@@ -16,10 +16,10 @@ fn is_available(kernel: Kernel) -> bool {
 
 #[test]
 fn commands_run_on_another_kernel() {
-    if !is_available(Kernel::UserMode) {
+    if !is_available(Kernel::fastest()) {
         return;
     }
-    let mut guest = Guest::boot(Kernel::UserMode, &[]).unwrap();
+    let mut guest = Guest::boot(Kernel::fastest(), &[]).unwrap();
     let kernel = guest.run("uname -r").unwrap().output;
     assert_ne!(kernel, fs::read_to_string("/proc/sys/kernel/osrelease").unwrap());
     let both = guest.run("printf out; printf err >&2; exit 3").unwrap();
@@ -32,10 +32,10 @@ fn commands_run_on_another_kernel() {
 
 #[test]
 fn a_program_is_copied_with_its_libraries() {
-    if !is_available(Kernel::UserMode) {
+    if !is_available(Kernel::fastest()) {
         return;
     }
-    let mut guest = Guest::boot(Kernel::UserMode, &[File::this_program("/opt/test").unwrap()]).unwrap();
+    let mut guest = Guest::boot(Kernel::fastest(), &[File::this_program("/opt/test").unwrap()]).unwrap();
     let listed = guest.run("/opt/test --list").unwrap();
     assert!(listed.output.contains("a_program_is_copied_with_its_libraries: test"), "{listed:?}");
 }
@@ -44,11 +44,11 @@ fn a_program_is_copied_with_its_libraries() {
 #[test]
 fn a_guest_ends_when_its_owner_is_killed() {
     const ROLE: &str = "FORESTAY_VM_TEST_ROLE";
-    if !is_available(Kernel::UserMode) {
+    if !is_available(Kernel::fastest()) {
         return;
     }
     if let Ok(folder) = std::env::var(ROLE) {
-        let mut guest = Guest::boot(Kernel::UserMode, &[]).unwrap();
+        let mut guest = Guest::boot(Kernel::fastest(), &[]).unwrap();
         fs::write(format!("{folder}/up"), "").unwrap();
         guest.run("sleep 1000000").unwrap();
     }

@@ -19,10 +19,10 @@ fn a_kernel_does_what_it_is_told() {
     if std::env::var_os(IN_GUEST).is_some() {
         return skips::skip("other-kernel", "this is the guest");
     }
-    if let Err(missing) = Kernel::UserMode.check_available() {
+    if let Err(missing) = Kernel::fastest().check_available() {
         return skips::skip("guests", format_args!("{missing:#}"));
     }
-    let mut guest = Guest::boot(Kernel::UserMode, &[File::this_program("/opt/kernel").unwrap()]).unwrap();
+    let mut guest = Guest::boot(Kernel::fastest(), &[File::this_program("/opt/kernel").unwrap()]).unwrap();
     let tests = guest.run(&format!("{IN_GUEST}=1 /opt/kernel --test-threads=1 --show-output")).unwrap();
     println!("{}", tests.output);
     assert_eq!(tests.code, 0);

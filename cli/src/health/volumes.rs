@@ -110,7 +110,7 @@ fn unavailable(
     let undone = source.map(|source| local::directory_name(&meta.namespace, &meta.name, source));
     let is_copy = |(_, orphan): &Located| orphan.name == directory || Some(&orphan.name) == undone.as_ref();
     let Some(copy) = orphans.iter().position(is_copy).map(|index| orphans.remove(index)) else {
-        return Some(error(what, remedy));
+        return Some(error(what, remedy + &deleted_copy(&cluster.examined.volumes, claim, node).unwrap_or_default()));
     };
     let adopt = adopt(copy, &meta.namespace, &meta.name);
     if copy.0 == node {
@@ -118,6 +118,22 @@ fn unavailable(
     }
     // Another node's copy may be stale. Adopting it lets newer backups expire, whereas an orphan outlasts a restore.
     Some(error(what, format!("{remedy}. Node {} has a copy; if that is newer than the backup, run `{adopt}`", copy.0)))
+}
+
+/// A node moves back only its own volumes. A restored claim may have been moved away from `home` before it was deleted.
+fn deleted_copy(inventory: &Inventory, claim: &PersistentVolumeClaim, home: &str) -> Option<String> {
+    let (namespace, name) = (claim.meta().namespace.as_str(), claim.meta().name.as_str());
+    let is_candidate = |(node, found): &Located| {
+        *node != home
+            && found.deleted_seconds.is_some()
+            && local::claim_of_directory(&found.name) == Some((namespace, name))
+    };
+    let copy = inventory.directories().filter(is_candidate).max_by_key(|(_, found)| found.deleted_seconds)?;
+    Some(format!(
+        ". Node {} keeps the files of a deleted claim of this name until their retention ends; if they belong to this claim and are newer than the backup, run `{}`",
+        copy.0,
+        adopt(copy, namespace, name)
+    ))
 }
 
 /// The same for all claims, so that those of one pod stay together.
@@ -260,6 +276,13 @@ mod tests {
             error: the files of claim shop/renamed are on node w9, which has left the cluster
               bring w9 back; if it is gone for good, run `forestay restore --to-time now --claims shop/renamed --to-node w1` on a master. Node w1 has a copy; if that is newer than the backup, run `stay volume adopt shop_renamed_pv --node w1 --claim renamed -n shop`
         "#]].assert_eq(&report(&cluster));
+    }
+
+    #[test]
+    fn deleted_copy_on_another_node_is_offered_to_its_claim() {
+        let offer = "`stay volume adopt shop_deleted_pv --node w1 --claim deleted -n shop`";
+        assert!(report(&cluster(&[("deleted", "w9")], &[("shop_deleted_pv", 1)])).contains(offer));
+        assert!(!report(&cluster(&[("other", "w9")], &[("shop_deleted_pv", 1)])).contains("adopt"));
     }
 
     #[test]

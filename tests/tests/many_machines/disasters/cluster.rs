@@ -83,7 +83,8 @@ impl<'testbed> Cluster<'testbed> {
     /// Waits for a complete scheduled backup that starts after this call.
     pub async fn until_scheduled_backup(&self) {
         self.site.comment("wait for the next scheduled backup");
-        let now = jiff::Timestamp::now().strftime("%FT%H%M%SZ").to_string();
+        // The time in a backup's name is rounded up, so a backup that has already ended can have the next second.
+        let now = (jiff::Timestamp::now() + jiff::SignedDuration::from_secs(1)).strftime("%FT%H%M%SZ").to_string();
         let is_new = |name: &str| {
             name.split_once("_m1_").is_some_and(|(time, rest)| time > now.as_str() && !rest.contains("incomplete"))
         };

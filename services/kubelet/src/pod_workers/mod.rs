@@ -32,6 +32,7 @@ use crate::{
         backoff::BackoffPolicy,
         resize::{self, PendingResize},
         snapshot,
+        status_change::is_current,
     },
     retry::Retry,
     runtime::{
@@ -186,6 +187,19 @@ impl PodWorkers {
 
     fn handle_pod_change(&mut self, before: Option<Arc<Pod>>, after: Option<Arc<Pod>>) {
         let uid = |pod: &Arc<Pod>| pod.meta().uid.clone();
+        if let Some(pod) = &after
+            && let Some(worker) = self.workers.get(&uid(pod))
+        {
+            // The watch is ordered: only a rollback of the store delivers an older version, or a deleted pod again.
+            let is_older = before.as_ref().is_some_and(|before| !is_current(pod, before));
+            let was_deleted = worker.desired.borrow().orphaned;
+            if was_deleted {
+                self.executor.config_watcher.forget_pod(&uid(pod));
+            }
+            if is_older || was_deleted {
+                worker.desired.send_modify(|known| known.is_rolled_back = true);
+            }
+        }
         if let Some(before) = before
             && after.as_ref().map(uid) != Some(uid(&before))
         {
@@ -333,10 +347,10 @@ impl PodWorkers {
                 worker.desired.send_modify(|known| {
                     // The worker may not have seen it yet.
                     let eviction = known.eviction.take();
-                    *known = Desired { eviction, ..desired.clone() };
+                    *known = Desired { eviction, is_rolled_back: known.is_rolled_back, ..desired.clone() };
                 });
-                // The worker may have ended a moment ago.
-                if worker.desired.is_closed() && !desired.orphaned {
+                // The worker may have ended a moment ago. After a rollback, its exit starts the next one.
+                if worker.desired.is_closed() && !desired.orphaned && !worker.desired.borrow().is_rolled_back {
                     self.start_worker(uid, desired);
                 }
             }
@@ -401,7 +415,7 @@ impl PodWorkers {
         self.workers.insert(uid, worker);
     }
 
-    /// Removes the handle of a worker that has ended. Replaces the worker if it panicked.
+    /// Removes the handle of a worker that has ended. Replaces the worker if it panicked, or its pod was rolled back.
     fn handle_worker_exit(&mut self, WorkerExit { uid, panics }: WorkerExit) {
         let Entry::Occupied(worker) = self.workers.entry(uid) else { return };
         // A change of the pod may already have started another worker.
@@ -410,9 +424,9 @@ impl PodWorkers {
         }
         let (uid, worker) = worker.remove_entry();
         self.last_seen.remove(&uid);
-        if panics > 0 {
+        let mut desired = worker.desired.borrow().clone();
+        if std::mem::take(&mut desired.is_rolled_back) || panics > 0 {
             // The node has decided about the pod before.
-            let desired = worker.desired.borrow().clone();
             self.spawn_worker(uid, desired, worker.rejection, panics);
         } else {
             self.executor.config_watcher.forget_pod(&uid);

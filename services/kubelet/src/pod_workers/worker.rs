@@ -76,11 +76,14 @@ pub struct Desired {
     pub eviction: Option<Rejection>,
     /// The pod has the resources that it was given. Others wait for room on the node.
     pub pending_resize: Option<PendingResize>,
+    /// A restore or recovery of the cluster rolled the pod back. What the worker knows about it is no longer valid, so
+    /// the worker ends, and a new one starts from the runtime's state.
+    pub is_rolled_back: bool,
 }
 
 impl Desired {
     pub fn new(pod: Arc<Pod>) -> Self {
-        Self { pod, orphaned: false, eviction: None, pending_resize: None }
+        Self { pod, orphaned: false, eviction: None, pending_resize: None, is_rolled_back: false }
     }
 
     /// Containers of a pod that was deleted from the API.
@@ -288,7 +291,7 @@ impl Worker {
         self.start_grace_period();
         // Boxed: a worker waits most of the time, and its task would keep the memory of these calls.
         Box::pin(self.allocate_devices()).await;
-        loop {
+        while !self.desired.borrow().is_rolled_back {
             if self.needs_inspect {
                 Box::pin(self.inspect()).await;
             }
@@ -569,7 +572,7 @@ impl Worker {
     }
 
     fn update_desired(&mut self) {
-        let Desired { pod, orphaned, eviction, pending_resize } = self.desired.borrow_and_update().clone();
+        let Desired { pod, orphaned, eviction, pending_resize, .. } = self.desired.borrow_and_update().clone();
         let has_new_fields =
             pod.meta().labels != self.pod.meta().labels || pod.meta().annotations != self.pod.meta().annotations;
         if orphaned || is_current(&pod, &self.pod) {

@@ -95,3 +95,10 @@ fn interrupted_restore_does_not_start_an_empty_cluster() {
     let steps = vec![Step::Restore(RestoreMethod::AfterReset, Cut::AfterWriting("cluster-flags"))];
     run(&Scenario { layout: Layout::OneMaster, has_short_retention: false, steps });
 }
+
+#[test]
+fn node_corrects_a_pod_status_that_a_restore_rolled_back() {
+    let steps =
+        vec![Step::DeleteClaimAndRestore(RestoreMethod::InPlace), Step::Restore(RestoreMethod::InPlace, Cut::Never)];
+    run(&Scenario { layout: Layout::OneMaster, has_short_retention: false, steps });
+}

@@ -51,7 +51,11 @@ impl ExecPlugin {
             ));
         }
         let list = |field: &str| exec[field].as_array().cloned().unwrap_or_default();
-        let command = if command.contains('/') { folder.join(command).display().to_string() } else { command };
+        let command = if command.contains(std::path::is_separator) {
+            folder.join(command).display().to_string()
+        } else {
+            command
+        };
         Ok(Self {
             command,
             arguments: list("args").iter().filter_map(Value::as_str).map(str::to_owned).collect(),

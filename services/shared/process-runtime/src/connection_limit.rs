@@ -47,6 +47,15 @@ impl Drop for Permit {
     }
 }
 
+/// Who connects, which decides whether the reserve of file descriptors may be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Share {
+    /// Refused when only the reserve is left.
+    Clients,
+    /// Other members of a cluster, which the process depends on. They may use the reserve.
+    Peers,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

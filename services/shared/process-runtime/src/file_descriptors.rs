@@ -10,6 +10,8 @@ use std::{
 use parking_lot::Mutex;
 use tracing::{debug, warn};
 
+pub use crate::connection_limit::Share;
+
 /// Not available to clients: RocksDB opens up to 256 files, and the log, snapshots and peer connections need some too.
 const RESERVED_MAX: u64 = 384;
 
@@ -18,15 +20,6 @@ const WANTED: u64 = 1 << 20;
 
 /// Interval of the warning about refused connections.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Who connects, which decides whether the reserve may be used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Share {
-    /// Refused when only the reserve is left.
-    Clients,
-    /// Other members of a cluster, which the process depends on. They may use the reserve.
-    Peers,
-}
 
 /// The soft and the hard limit of open files.
 fn open_files_max() -> io::Result<(u64, u64)> {

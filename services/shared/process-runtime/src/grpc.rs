@@ -20,8 +20,7 @@ use tower::util::MapResponseLayer;
 use tracing::debug;
 
 use crate::{
-    connection_limit::{ClientLimiter, Permit},
-    file_descriptors::{self, Share},
+    connection_limit::{ClientLimiter, Permit, Share},
     long_running::grpc_until_shutdown,
     shutdown::Shutdown,
     tls::{Peer, PeerCertificate, handshake::Problems, peer_subject},
@@ -123,7 +122,7 @@ fn handshake_limiter() -> Arc<ClientLimiter> {
 
 fn accept_within(
     limiter: Arc<ClientLimiter>,
-    share: Share,
+    #[cfg_attr(windows, expect(unused_variables, reason = "Windows has no descriptor limit"))] share: Share,
     listener: TcpListener,
     tls: Arc<ServerConfig>,
     plain: Option<PlainHttp>,
@@ -139,7 +138,8 @@ fn accept_within(
             tokio::select! {
                 () = shutdown.triggered() => return,
                 accepted = listener.accept(), if handshakes.len() < HANDSHAKES_MAX => match accepted {
-                    Ok((stream, _)) if !file_descriptors::admits(share, &stream) => {}
+                    #[cfg(unix)]
+                    Ok((stream, _)) if !crate::file_descriptors::admits(share, &stream) => {}
                     Ok((stream, address)) => {
                         let Some(permit) = limiter.acquire(address.ip()) else {
                             debug!(%address, "closed a connection: its address has too many unfinished TLS handshakes");

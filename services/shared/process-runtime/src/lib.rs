@@ -1,21 +1,27 @@
 //! What any process of Forestay needs: graceful shutdown, certificates, a gRPC server, a clock, telemetry,
 //! and the one table of ports and directories. It knows nothing of objects.
+//!
+//! `stay` also uses this crate on macOS and Windows, without the parts that only servers need.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+#[cfg(target_os = "linux")]
 pub mod api_proxy;
 pub mod clock;
 pub mod connection_limit;
 pub mod drain;
+#[cfg(unix)]
 pub mod file_descriptors;
 pub mod grpc;
 pub mod hpack;
 pub mod long_running;
 pub mod message_size;
 pub mod name_service;
+#[cfg(target_os = "linux")]
 pub mod permissions;
 pub mod ports_and_paths;
 pub mod recent_log;
 pub mod reflection;
+#[cfg(target_os = "linux")]
 pub mod sd_notify;
 pub mod shutdown;
 pub mod telemetry;

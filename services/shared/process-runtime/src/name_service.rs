@@ -2,7 +2,7 @@
 
 /// Resolves names of hosts by `/etc/hosts` and DNS alone if the program `is_static`. Other sources in `/etc/nsswitch.conf`
 /// are libraries for the glibc of the machine: a program that has its own can crash with them.
-#[cfg(target_env = "gnu")]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code, reason = "glibc keeps neither of the strings, which live as long as the call")]
 pub fn configure(is_static: bool) {
     unsafe extern "C" {
@@ -15,5 +15,5 @@ pub fn configure(is_static: bool) {
 }
 
 /// Other C libraries load no sources.
-#[cfg(not(target_env = "gnu"))]
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub fn configure(_is_static: bool) {}

@@ -10,14 +10,9 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    task::JoinHandle,
-};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info, warn};
-
-use crate::sd_notify;
+use tracing::{error, warn};
 
 /// A shutdown signal. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -32,7 +27,10 @@ impl Shutdown {
     ///
     /// # Errors
     /// The signal handlers cannot be installed.
+    #[cfg(target_os = "linux")]
     pub fn on_signals() -> std::io::Result<Self> {
+        use tokio::signal::unix::{SignalKind, signal};
+
         let shutdown = Self::new();
         let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         let triggered = shutdown.clone();
@@ -41,8 +39,8 @@ impl Shutdown {
                 _ = terminate.recv() => "SIGTERM",
                 _ = interrupt.recv() => "SIGINT",
             };
-            info!(signal = name, "stopping");
-            sd_notify::stopping();
+            tracing::info!(signal = name, "stopping");
+            crate::sd_notify::stopping();
             triggered.trigger();
         });
         Ok(shutdown)

@@ -3,7 +3,6 @@
 use std::{
     fs::{self, OpenOptions},
     io::Write,
-    os::unix::fs::OpenOptionsExt,
     path::Path,
     time::Duration,
 };
@@ -276,7 +275,7 @@ fn leaf(subject: &Subject, lifetime: Duration, now: Timestamp) -> Result<Certifi
     Ok(params)
 }
 
-/// Writes a file atomically, with mode 0600.
+/// Writes a file atomically, with mode 0600. On Windows it inherits the directory's permissions.
 ///
 /// # Errors
 /// The file cannot be written.
@@ -284,10 +283,12 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), Error> {
     let partial = path.with_extension("partial");
     // An existing file may be a link, or belong to another user. If it cannot be removed, the exclusive open fails.
     let _ = fs::remove_file(&partial);
-    let written = OpenOptions::new()
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let written = options
         .write(true)
         .create_new(true)
-        .mode(0o600)
         .open(&partial)
         .and_then(|mut opened| opened.write_all(text.as_bytes()).and_then(|()| opened.sync_all()))
         .and_then(|()| fs::rename(&partial, path));

@@ -15,7 +15,6 @@ use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered}
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use rustls::{ClientConfig, pki_types::ServerName};
-use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -32,6 +31,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// After this, the next server is tried in parallel ("Happy Eyeballs", RFC 8305).
 const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(500);
 /// TCP user timeout: closes the connection if the server does not acknowledge data, for example after losing power.
+#[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(4);
 /// Interval and timeout of HTTP/2 keepalive pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -325,7 +325,9 @@ impl Connector {
         let connect = async {
             let stream = self.transport.connect(host, port).await?;
             stream.set_nodelay(true)?;
-            SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT))?;
+            // On other systems, the HTTP/2 pings detect a dead server.
+            #[cfg(target_os = "linux")]
+            socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT))?;
             self.tls.connect(name, stream).await
         };
         tokio::time::timeout(CONNECT_TIMEOUT, connect).await?

@@ -1,6 +1,11 @@
 //! Certificate rotation: reloads a certificate and its key when their files change, so that new connections use them.
 
-use std::{fmt, fs, os::unix::fs::MetadataExt, path::PathBuf, sync::Arc};
+use std::{
+    fmt, fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::SystemTime,
+};
 
 use parking_lot::Mutex;
 use rustls::{
@@ -19,16 +24,32 @@ pub(super) struct Files {
     pub key: PathBuf,
 }
 
-/// Inode and modification time of both files, to detect changes.
-type Stamp = [(u64, i64, i64); 2];
+/// Metadata that changes when a file is rewritten or replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct FileStamp {
+    #[cfg(unix)]
+    inode: u64,
+    bytes: u64,
+    modified: SystemTime,
+}
+
+impl FileStamp {
+    pub fn of(path: &Path) -> Option<Self> {
+        let metadata = fs::metadata(path).ok()?;
+        Some(Self {
+            #[cfg(unix)]
+            inode: std::os::unix::fs::MetadataExt::ino(&metadata),
+            bytes: metadata.len(),
+            modified: metadata.modified().ok()?,
+        })
+    }
+}
+
+type Stamp = [FileStamp; 2];
 
 impl Files {
     fn stamp(&self) -> Option<Stamp> {
-        let of = |path: &PathBuf| {
-            let found = fs::metadata(path).ok()?;
-            Some((found.ino(), found.mtime(), found.mtime_nsec()))
-        };
-        Some([of(&self.certificate)?, of(&self.key)?])
+        Some([FileStamp::of(&self.certificate)?, FileStamp::of(&self.key)?])
     }
 }
 

@@ -1,6 +1,6 @@
 //! Rotation of authorities: each handshake is verified by the authorities that a file has at that time.
 
-use std::{fs, os::unix::fs::MetadataExt, path::PathBuf, sync::Arc};
+use std::{fs, path::PathBuf, sync::Arc};
 
 use parking_lot::Mutex;
 use rustls::{
@@ -16,7 +16,9 @@ use rustls::{
     },
 };
 
-use super::{ClientAuth, certificates, client_verifier, provider, roots, verifier::CertificateCheck};
+use super::{
+    ClientAuth, certificates, client_verifier, provider, reload::FileStamp, roots, verifier::CertificateCheck,
+};
 
 /// A file of authorities, and what it held at first.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,14 +39,11 @@ impl TrustFile {
     }
 }
 
-/// Inode, size and modification time.
-type Stamp = (u64, u64, i64, i64);
-
 /// What is made of a file. While the file is missing or damaged, the last value stays.
 #[derive(Debug)]
 struct Reloading<T> {
     path: PathBuf,
-    current: Mutex<(Option<Stamp>, T)>,
+    current: Mutex<(Option<FileStamp>, T)>,
 }
 
 impl<T: Clone> Reloading<T> {
@@ -54,7 +53,7 @@ impl<T: Clone> Reloading<T> {
 
     fn get(&self, parse: impl FnOnce(&str) -> Result<T, super::Error>) -> T {
         let mut current = self.current.lock();
-        let stamp = fs::metadata(&self.path).ok().map(|it| (it.ino(), it.size(), it.mtime(), it.mtime_nsec()));
+        let stamp = FileStamp::of(&self.path);
         if stamp != current.0
             && let Some(read) = fs::read_to_string(&self.path).ok().and_then(|text| parse(&text).ok())
         {

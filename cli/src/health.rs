@@ -12,6 +12,7 @@ mod disks;
 mod examination;
 mod firewalls;
 mod keys;
+#[cfg(target_os = "linux")]
 mod local_master;
 pub mod machines;
 mod masters;

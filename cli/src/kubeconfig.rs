@@ -59,10 +59,11 @@ pub fn load(connection: &Connection) -> anyhow::Result<Access> {
     }
     if present.is_empty() && connection.server.is_none() {
         let looked: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
-        bail!(
-            "no kubeconfig found (tried {}): pass --kubeconfig, or start a cluster with `forestay up`",
-            looked.join(", ")
-        );
+        let alternative = match cfg!(target_os = "linux") {
+            true => "start a cluster with `forestay up`",
+            false => "copy one from a master; a cluster itself needs Linux",
+        };
+        bail!("no kubeconfig found (tried {}): pass --kubeconfig, or {alternative}", looked.join(", "));
     }
     let has_details = connection.as_uid.is_some() || !connection.as_group.is_empty();
     if connection.as_user.is_none() && !connection.as_user_extra.is_empty() {
@@ -123,7 +124,8 @@ fn unknown_settings(files: &Kubeconfig) -> Vec<String> {
 
 /// The kubeconfig files of a command, whether they exist or not.
 pub fn paths(connection: &Connection) -> Vec<PathBuf> {
-    places(connection.kubeconfig.as_deref(), env::var("KUBECONFIG").ok().as_deref(), env::var("HOME").ok().as_deref())
+    let home = env::var("HOME").or_else(|_| env::var("USERPROFILE")).ok();
+    places(connection.kubeconfig.as_deref(), env::var("KUBECONFIG").ok().as_deref(), home.as_deref())
 }
 
 /// Whether the command line says nothing about the cluster or the user.
@@ -162,7 +164,7 @@ fn places(flag: Option<&str>, variable: Option<&str>, home: Option<&str>) -> Vec
         return vec![path.into()];
     }
     let named: Vec<PathBuf> =
-        variable.unwrap_or_default().split(':').filter(|path| !path.is_empty()).map(PathBuf::from).collect();
+        env::split_paths(variable.unwrap_or_default()).filter(|path| !path.as_os_str().is_empty()).collect();
     if !named.is_empty() {
         return named;
     }
@@ -170,6 +172,8 @@ fn places(flag: Option<&str>, variable: Option<&str>, home: Option<&str>) -> Vec
     // The user's kubeconfig takes precedence over the one that a master writes on its machine.
     match own {
         Some(own) if own.exists() => vec![own],
+        // Masters run only on Linux, and on Windows any user could create that path.
+        own if !cfg!(target_os = "linux") => own.into_iter().collect(),
         own => own.into_iter().chain([Directories::below(ports_and_paths::DATA_DIR).admin_kubeconfig()]).collect(),
     }
 }

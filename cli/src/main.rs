@@ -4,7 +4,7 @@
 //!
 //! 1. Values: `resource`, `duration`, `pairs`, `event`, and the `flags` that verbs share.
 //! 2. Text: `output`, `failure`, `last_applied`.
-//! 3. The connection: `kubeconfig`, `session`.
+//! 3. The environment: `platform`, `kubeconfig`, `session`.
 //! 4. Steps of several verbs: `watch`, `manifest`, `selection`, `modification`, `deletion`, `remote_command`, `health`.
 //! 5. `live`, the view of `stay top`.
 //! 6. `verb`, a file for each command.
@@ -27,6 +27,7 @@ mod modification;
 mod output;
 mod pairs;
 mod past;
+mod platform;
 mod remote_command;
 mod resource;
 mod selection;

@@ -1,20 +1,20 @@
 //! Connects the standard streams and the terminal to a process in a container.
 
+use std::io::IsTerminal as _;
+
 use anyhow::Context as _;
 use api_client::Error;
 use proto::forestay::node::v1::{
     Container, StreamRequest, StreamResponse, StreamStart, TerminalSize, stream_request::Input, stream_response::Output,
 };
-use rustix::termios::{self, OptionalActions, Termios};
-use tokio::{
-    io::{AsyncReadExt as _, Interest, unix::AsyncFd},
-    signal::unix::{SignalKind, signal},
-    sync::mpsc,
-    task::JoinHandle,
-};
+use tokio::{io::AsyncReadExt as _, sync::mpsc, task::JoinHandle};
 use tonic::Streaming;
 
-use crate::{output::Streams, session::Session};
+use crate::{
+    output::Streams,
+    platform::{Keyboard, RawTerminal, Window},
+    session::Session,
+};
 
 /// Bound of the request queue: backpressure on reading standard input.
 const QUEUED_MAX: usize = 16;
@@ -36,7 +36,7 @@ pub async fn connect(
     flags: StreamFlags,
     streams: &mut Streams<'_>,
 ) -> anyhow::Result<Option<i32>> {
-    let has_terminal = flags.tty && flags.stdin && termios::isatty(rustix::stdio::stdin());
+    let has_terminal = flags.tty && flags.stdin && std::io::stdin().is_terminal();
     if flags.tty && !has_terminal && !flags.quiet {
         writeln!(streams.err, "Unable to use a TTY - input is not a terminal or the right kind of file")?;
     }
@@ -115,59 +115,28 @@ async fn send_input(requests: mpsc::Sender<StreamRequest>) {
 /// Sends what is typed. A read that waits for input could not be ended, and would take what is typed after the command: so
 /// this reads only what is there.
 async fn send_typed(requests: mpsc::Sender<StreamRequest>) {
-    let terminal = rustix::stdio::stdin();
-    #[allow(unsafe_code, reason = "standard input stays open as long as the process runs")]
-    let registered = unsafe { AsyncFd::register_with_interest(terminal, Interest::READABLE) };
-    let Ok(input) = registered else { return send_input(requests).await };
-    let mut buffer = vec![0; 16 << 10];
-    while let Ok(mut ready) = input.readable().await {
-        if rustix::io::ioctl_fionread(terminal) == Ok(0) && !ready.ready().is_read_closed() {
-            ready.clear_ready();
-            continue;
-        }
-        let (request, is_open) = match rustix::io::read(terminal, &mut buffer) {
-            Ok(0) | Err(_) => (Input::CloseStdin(true), false),
-            Ok(read) => (Input::Stdin(buffer[..read].to_vec().into()), true),
-        };
-        if requests.send(StreamRequest { input: Some(request) }).await.is_err() || !is_open {
+    let Ok(mut keyboard) = Keyboard::open() else { return send_input(requests).await };
+    while let Some(typed) = keyboard.read().await {
+        if requests.send(StreamRequest { input: Some(Input::Stdin(typed.into())) }).await.is_err() {
             return;
         }
     }
+    requests.send(StreamRequest { input: Some(Input::CloseStdin(true)) }).await.ok();
 }
 
-/// Sends the size of the terminal now and on every SIGWINCH.
+/// Sends the size of the terminal now and whenever it changes.
 async fn send_sizes(requests: mpsc::Sender<StreamRequest>) {
-    let Ok(mut changes) = signal(SignalKind::window_change()) else { return };
+    let Ok(mut window) = Window::watch() else { return };
     loop {
-        if let Ok(size) = termios::tcgetwinsize(rustix::stdio::stdout()) {
-            let size = TerminalSize { width: size.ws_col.into(), height: size.ws_row.into() };
+        if let Some((width, height)) = window.size() {
+            let size = TerminalSize { width: width.into(), height: height.into() };
             if requests.send(StreamRequest { input: Some(Input::Resize(size)) }).await.is_err() {
                 return;
             }
         }
-        if changes.recv().await.is_none() {
-            return;
+        tokio::select! {
+            () = window.resized() => {}
+            () = requests.closed() => return,
         }
-    }
-}
-
-/// Puts the terminal into raw mode; dropping it restores the previous mode.
-struct RawTerminal {
-    before: Termios,
-}
-
-impl RawTerminal {
-    fn enter() -> anyhow::Result<Self> {
-        let before = termios::tcgetattr(rustix::stdio::stdin()).context("read the terminal's settings")?;
-        let mut raw = before.clone();
-        raw.make_raw();
-        termios::tcsetattr(rustix::stdio::stdin(), OptionalActions::Now, &raw).context("set the terminal to raw")?;
-        Ok(Self { before })
-    }
-}
-
-impl Drop for RawTerminal {
-    fn drop(&mut self) {
-        termios::tcsetattr(rustix::stdio::stdin(), OptionalActions::Now, &self.before).ok();
     }
 }

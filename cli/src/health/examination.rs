@@ -70,9 +70,12 @@ impl Cluster {
         let (masters, nodes) =
             tokio::join!(machines::of_masters(&config, &cluster.servers), machines::of_nodes(session, &cluster.nodes));
         cluster.examined = Examination { is_done: true, masters, nodes, ..Examination::default() };
-        let local = crate::kubeconfig::paths(session.connection()).into_iter().find(|path| path.exists());
-        let local = local.and_then(|kubeconfig| super::local_master::disk(&kubeconfig));
-        cluster.examined.local_disk = local.filter(|(name, _)| !cluster.servers.contains_key(name));
+        #[cfg(target_os = "linux")]
+        {
+            let local = crate::kubeconfig::paths(session.connection()).into_iter().find(|path| path.exists());
+            let local = local.and_then(|kubeconfig| super::local_master::disk(&kubeconfig));
+            cluster.examined.local_disk = local.filter(|(name, _)| !cluster.servers.contains_key(name));
+        }
         if cluster.api.is_some() {
             cluster.examined.is_ca_dropped =
                 cluster.servers.is_empty() && super::credentials::is_ca_dropped(&config).await;

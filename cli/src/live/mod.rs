@@ -22,13 +22,11 @@ mod view;
 
 use std::{pin::pin, time::Duration};
 
-use anyhow::Context as _;
 use futures::future::LocalBoxFuture;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::forestay::node::v1::Container;
 use ratatui::crossterm::event::Event;
 use tokio::{
-    signal::unix::{SignalKind, signal},
     sync::mpsc,
     time::{Instant, MissedTickBehavior, interval, sleep_until, timeout},
 };
@@ -36,6 +34,7 @@ use tokio::{
 use crate::{
     failure,
     output::Streams,
+    platform,
     remote_command::{StreamFlags, connect},
     session::Session,
 };
@@ -97,7 +96,7 @@ impl<'a> View<'a> {
         state.update(self.watching());
         let source = self.session.diagnosis_source()?;
         let mut requests = Requests::new(source, (&self.tasks, &self.shutdown), self.inputs.clone());
-        let mut signals = pin!(signals()?);
+        let mut signals = pin!(platform::termination()?);
         let mut seconds = interval(Duration::from_secs(1));
         seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut next_picture = Instant::now();
@@ -203,20 +202,4 @@ impl<'a> View<'a> {
 
 fn now() -> i64 {
     process_runtime::clock::system().now().as_second()
-}
-
-/// Waits for a signal that ends the process. Returns the exit code that shells give it.
-fn signals() -> anyhow::Result<impl Future<Output = u8>> {
-    let listen = |kind| signal(kind).context("listen for signals");
-    let (mut hangup, mut interrupt) = (listen(SignalKind::hangup())?, listen(SignalKind::interrupt())?);
-    let (mut quit, mut terminate) = (listen(SignalKind::quit())?, listen(SignalKind::terminate())?);
-    Ok(async move {
-        let number = tokio::select! {
-            _ = hangup.recv() => 1,
-            _ = interrupt.recv() => 2,
-            _ = quit.recv() => 3,
-            _ = terminate.recv() => 15,
-        };
-        128 + number
-    })
 }

@@ -49,6 +49,8 @@ enum Location<'a> {
 impl<'a> Location<'a> {
     fn parse(text: &'a str) -> anyhow::Result<Self> {
         let place = match text.split_once(':') {
+            // `C:\a` on Windows.
+            _ if Path::new(text).is_absolute() => Self::Local(text),
             // `./a:b` and `/a:b` are local.
             Some((pod, path)) if !pod.starts_with(['.', '/']) && !pod.is_empty() => match pod.split_once('/') {
                 Some((_, pod)) if pod.contains('/') => bail!("pod should have the form [NAMESPACE/]POD: {text}"),
@@ -223,7 +225,9 @@ fn relative(path: &Path) -> PathBuf {
 fn unpack(archive: impl Read, prefix: &Path, destination: &Path) -> anyhow::Result<Vec<String>> {
     let mut skipped = Vec::new();
     tar_entries::for_each(archive, |stored, kind, content| {
-        let is_safe = !stored.components().any(|part| part == Component::ParentDir);
+        // On Windows, a colon selects another drive or a data stream.
+        let has_drive = cfg!(windows) && stored.to_string_lossy().contains(':');
+        let is_safe = !has_drive && !stored.components().any(|part| part == Component::ParentDir);
         let inner = relative(stored);
         let inner = inner.strip_prefix(prefix).map_err(|_| anyhow!("tar contents corrupted: {}", stored.display()))?;
         let path = match prefix.file_name() {

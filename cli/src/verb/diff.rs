@@ -152,6 +152,8 @@ impl Diff {
         let (resource, meta) = (&info.resource, |field: &str| value["metadata"][field].as_str().unwrap_or_default());
         let group = if resource.group.is_empty() { String::new() } else { format!("{}.", resource.group) };
         let name = format!("{group}{}.{}.{}.{}", resource.version, resource.kind, meta("namespace"), meta("name"));
+        // RBAC names have colons. Windows would write a hidden data stream, which diff does not compare.
+        let name = if cfg!(windows) { name.replace(':', "%3A") } else { name };
         fs::write(folder.join(name), objects::yaml::to_string(&sorted(value))).context("write a temporary file")
     }
 }
@@ -204,7 +206,11 @@ fn compare(live: &Path, merged: &Path, streams: &mut Streams<'_>) -> anyhow::Res
         }
     };
     let program = command.get_program().to_string_lossy().into_owned();
-    let output = command.arg(live).arg(merged).output().with_context(|| format!("failed to run {program:?}"))?;
+    let output = command
+        .arg(live)
+        .arg(merged)
+        .output()
+        .with_context(|| format!("failed to run {program:?} (install it, or set KUBECTL_EXTERNAL_DIFF)"))?;
     // The program may use colours. The files have their control characters escaped.
     streams.out.raw().write_all(&output.stdout)?;
     streams.err.write_all(&output.stderr)?;

@@ -1,13 +1,13 @@
 //! `stay edit`: changes objects in an editor.
 
-use std::{env, fs, path::Path, process::Command};
+use std::{env, fs, path::Path};
 
 use anyhow::{Context as _, bail};
 use api_client::{Error, Target};
 use objects::yaml;
 use proto::forestay::api::v1::patch_request::Type;
 use serde_json::Value;
-use tempfile::NamedTempFile;
+use tempfile::TempPath;
 
 use crate::{
     failure::Failures,
@@ -15,6 +15,7 @@ use crate::{
     manifest::{self, Manifest},
     modification::{difference, merge_type},
     output::{self, PrintFlags, ResourceObject, ResultPrinter, Streams},
+    platform,
     resource::{self, is_same},
     selection::{ObjectRef, Selection},
     session::{Session, write_options},
@@ -79,16 +80,17 @@ impl Edit {
         }
         let original = text(&objects)?;
         let file = tempfile::Builder::new().prefix("stay-edit-").suffix(".yaml").tempfile();
-        let file = file.context("create a temporary file")?;
+        // Closed, because some editors on Windows cannot save a file that is open.
+        let file = file.context("create a temporary file")?.into_temp_path();
         let (mut edited, mut problems) = (original.clone(), Vec::new());
         loop {
             let given = header(&problems) + &edited;
-            fs::write(file.path(), &given).context("write the temporary file")?;
+            fs::write(&file, &given).context("write the temporary file")?;
             streams.out.flush()?;
-            let read = || fs::read_to_string(file.path()).context("read the edited file");
-            let saved = match editor(file.path()).and_then(|()| read()) {
+            let read = || fs::read_to_string(&file).context("read the edited file");
+            let saved = match editor(&file).and_then(|()| read()) {
                 Ok(saved) => without_header(&saved),
-                Err(error) if problems.is_empty() && has_content(file.path(), &given) => return Err(error),
+                Err(error) if problems.is_empty() && has_content(&file, &given) => return Err(error),
                 Err(error) => return keep(file, streams, &format!("{error:#}")),
             };
             if !problems.is_empty() && saved.trim_end() == edited.trim_end() {
@@ -210,17 +212,19 @@ fn has_content(path: &Path, text: &str) -> bool {
 }
 
 /// Keeps the edited file, and fails.
-fn keep(file: NamedTempFile, streams: &mut Streams<'_>, problem: &str) -> anyhow::Result<()> {
-    let (_, path) = file.keep().context("keep the edited file")?;
+fn keep(file: TempPath, streams: &mut Streams<'_>, problem: &str) -> anyhow::Result<()> {
+    let path = file.keep().context("keep the edited file")?;
     writeln!(streams.err, "A copy of your changes has been stored to {:?}", path.display().to_string())?;
     bail!("{problem}")
 }
 
 fn open_editor(path: &Path) -> anyhow::Result<()> {
     let editor = ["KUBE_EDITOR", "EDITOR"].into_iter().filter_map(|name| env::var(name).ok());
-    let editor = editor.into_iter().find(|editor| !editor.trim().is_empty()).unwrap_or_else(|| "vi".to_owned());
-    // The variable may have arguments: `code --wait`.
-    let status = Command::new("sh").arg("-c").arg(format!("{editor} \"$1\"")).arg("sh").arg(path).status();
+    let editor = editor
+        .into_iter()
+        .find(|editor| !editor.trim().is_empty())
+        .unwrap_or_else(|| platform::DEFAULT_EDITOR.to_owned());
+    let status = platform::editor_command(&editor, path).status();
     let status = status.with_context(|| format!("there was a problem with the editor {editor:?}"))?;
     if status.success() { Ok(()) } else { bail!("there was a problem with the editor {editor:?}: {status}") }
 }

@@ -7,7 +7,6 @@
 use std::{
     collections::HashMap,
     convert::Infallible,
-    env,
     io::{self, Write},
     net::{Ipv4Addr, SocketAddr},
     process::{Command, Stdio},
@@ -109,14 +108,9 @@ impl Ui {
 
 /// Starts the browser, where there is a desktop.
 fn open_browser(address: &str) {
-    let is_mac = cfg!(target_os = "macos");
-    let has_desktop =
-        ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| env::var_os(name).is_some_and(|value| !value.is_empty()));
-    if !is_mac && !has_desktop {
-        return;
-    }
+    let Some(opener) = crate::platform::opener() else { return };
     // The address was printed: without a browser the user opens it.
-    let Ok((mut command, page)) = browser_command(if is_mac { "open" } else { "xdg-open" }, address) else { return };
+    let Ok((mut command, page)) = browser_command(opener, address) else { return };
     let _ = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     tokio::spawn(async move {
         tokio::time::sleep(CODE_LIFETIME).await;

@@ -103,6 +103,8 @@ pub fn local_zone() -> TimeZone {
     static ZONE: LazyLock<TimeZone> = LazyLock::new(|| {
         let named =
             std::env::var("TZ").ok().and_then(|name| TimeZone::get(&name).or_else(|_| TimeZone::posix(&name)).ok());
+        #[cfg(windows)]
+        let named = named.or_else(|| TimeZone::try_system().ok());
         named.or_else(|| TimeZone::tzif("Local", &std::fs::read("/etc/localtime").ok()?).ok()).unwrap_or(TimeZone::UTC)
     });
     ZONE.clone()

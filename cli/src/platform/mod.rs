@@ -1,0 +1,13 @@
+//! What differs between operating systems: the terminal, signals, the editor and the browser.
+//!
+//! Both implementations export the same items. `tests/cross-check` type-checks them.
+
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
+#[cfg(unix)]
+pub use unix::*;
+#[cfg(windows)]
+pub use windows::*;

@@ -37,5 +37,5 @@ mod topology;
 pub use announce::virtual_address;
 pub use options::{Mode, Options};
 pub use recording::Recording;
-pub use route::AddressChanges;
+pub use route::{AddressChanges, route_conflicts};
 pub use run::{cleanup, run};

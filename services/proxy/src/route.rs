@@ -14,10 +14,13 @@ use netlink_packet_route::{
     address::AddressAttribute,
     route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope, RouteType},
 };
-use objects::ip_family::Family;
+use objects::{
+    ip_family::Family,
+    route_conflict::{self, ClusterRange, HostRoute, RouteConflict},
+};
 use process_runtime::ports_and_paths;
 use rtnetlink::{Handle, MulticastGroup, RouteMessageBuilder};
-use tracing::info;
+use tracing::{info, warn};
 
 /// The routing protocol number that marks our routes ("fs"). No routing daemon uses it.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(0xf5);
@@ -42,14 +45,11 @@ impl Routes {
     /// # Errors
     /// Names the conflicting route or address, and the flag to change.
     pub async fn check_free(&self, services: IpNet) -> anyhow::Result<()> {
-        for route in self.routes(Family::of_network(services)).await? {
-            let Some(taken) = destination(&route) else { continue };
-            let is_default = taken.prefix_len() == 0;
-            if !is_default && !is_ours(&route) && overlaps(taken, services) {
-                bail!(
-                    "the service range {services} overlaps the route {taken} of this machine: choose another range with --service-cidr"
-                );
+        for conflict in self.conflicts(ClusterRange::Services(services)).await? {
+            if conflict.is_fatal {
+                return Err(conflict.into());
             }
+            warn!("{conflict}");
         }
         let mut addresses = self.0.address().get().execute();
         while let Some(address) = addresses.try_next().await.context("list addresses")? {
@@ -64,6 +64,16 @@ impl Routes {
             }
         }
         Ok(())
+    }
+
+    async fn conflicts(&self, range: ClusterRange) -> anyhow::Result<Vec<RouteConflict>> {
+        let (ClusterRange::Services(network) | ClusterRange::Pods(network)) = range;
+        let foreign = self.routes(Family::of_network(network)).await?.into_iter().filter(|route| !is_ours(route));
+        let conflicts = foreign.filter_map(|route| {
+            let is_connected = route.header.protocol == RouteProtocol::Kernel;
+            route_conflict::check(range, HostRoute { destination: destination(&route)?, is_connected })
+        });
+        Ok(conflicts.collect())
     }
 
     /// Makes a range local, with the node's address as source of its own connections. Without one the kernel chooses it.
@@ -162,6 +172,14 @@ impl Routes {
     }
 }
 
+/// Lists the routes of this machine that overlap `range`. Changes nothing.
+///
+/// # Errors
+/// Returns an error if the routes cannot be listed.
+pub async fn route_conflicts(range: ClusterRange) -> anyhow::Result<Vec<RouteConflict>> {
+    Routes::open()?.conflicts(range).await
+}
+
 /// Notifies when addresses of this network namespace are added or removed.
 pub struct AddressChanges(Pin<Box<dyn Stream<Item = ()> + Send>>);
 
@@ -196,8 +214,4 @@ fn destination(route: &RouteMessage) -> Option<IpNet> {
         _ => None,
     });
     IpNet::new(address?, route.header.destination_prefix_length).ok()
-}
-
-fn overlaps(one: IpNet, other: IpNet) -> bool {
-    one.contains(&other) || other.contains(&one)
 }

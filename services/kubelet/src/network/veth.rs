@@ -17,13 +17,16 @@ use std::{
 
 use futures::TryStreamExt;
 use ipnet::IpNet;
-use objects::ip_family::{Cidrs, Family};
+use objects::{
+    ip_family::{Cidrs, Family},
+    route_conflict::{self, ClusterRange, HostRoute},
+};
 use rtnetlink::{
     Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder, new_connection,
     packet_route::{
         link::{InfoData, InfoVeth, LinkMessage},
         neighbour::NeighbourState,
-        route::{RouteHeader, RouteMessage, RouteScope, RouteType},
+        route::{RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType},
     },
 };
 use sha2::{Digest, Sha256};
@@ -239,24 +242,24 @@ impl VethPairs {
         self.mtu.iter().map(|mtu| mtu.load(Ordering::Relaxed)).filter(|mtu| *mtu > 0).min()
     }
 
-    /// The pod CIDR must not overlap networks that this machine already has a route to.
+    /// Rejects a pod CIDR inside one of this machine's subnets, and warns about other routes that cover it.
     async fn check_overlap(&self, cluster: IpNet) -> Result<(), Error> {
-        let mut routes = self.handle.route().get(every_route(Family::of_network(cluster))).execute();
-        while let Some(route) = routes.try_next().await.map_err(netlink_error("list routes"))? {
-            let is_main = route.header.table == RouteHeader::RT_TABLE_MAIN;
-            if let Some(other) = destination(&route)
-                && is_main
-                && other.prefix_len() > 0
-                && route.header.kind == RouteType::Unicast
-                && !cluster.contains(&other)
-                && other.contains(&cluster.network())
-            {
-                return Err(Error::Refused(format!(
-                    "the pod CIDR {cluster} overlaps the node's route to {other}: choose another with --pod-cidr"
-                )));
+        for route in self.main_routes(Family::of_network(cluster)).await? {
+            let Some(destination) = destination(&route) else { continue };
+            let is_connected = route.header.protocol == RouteProtocol::Kernel;
+            match route_conflict::check(ClusterRange::Pods(cluster), HostRoute { destination, is_connected }) {
+                Some(conflict) if conflict.is_fatal => return Err(Error::Refused(conflict.to_string())),
+                Some(conflict) => warn!("{conflict}"),
+                None => {}
             }
         }
         Ok(())
+    }
+
+    async fn main_routes(&self, family: Family) -> Result<Vec<RouteMessage>, Error> {
+        let routes = self.handle.route().get(every_route(family)).execute();
+        let main = routes.try_filter(|route| std::future::ready(route.header.table == RouteHeader::RT_TABLE_MAIN));
+        main.try_collect().await.map_err(netlink_error("list routes"))
     }
 
     /// Connects a pod. Does nothing if it is already connected.

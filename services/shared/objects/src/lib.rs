@@ -34,6 +34,7 @@ pub mod rbac;
 pub mod reason;
 pub mod resource_claim;
 pub mod resources;
+pub mod route_conflict;
 pub mod secret_type;
 pub mod selector;
 pub mod signer;

@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use crate::{
     address_flags::{alternative_name, unicast_address},
     flag_values,
+    port_range::PortRange,
     settings::{Settings, election_timeout},
 };
 
@@ -34,6 +35,9 @@ impl Settings {
         ];
         if self.node_cidr_mask_size != crate::settings::NODE_CIDR_MASK_SIZE {
             flags.push(format!("--node-cidr-mask-size={}", self.node_cidr_mask_size));
+        }
+        if self.service_node_port_range != PortRange::NODE_PORTS {
+            flags.push(format!("--service-node-port-range={}", self.service_node_port_range));
         }
         if !self.cluster_dns.is_empty() {
             let addresses: Vec<String> = self.cluster_dns.iter().map(IpAddr::to_string).collect();
@@ -69,6 +73,7 @@ impl Settings {
                 "--service-cidr" => set(&mut self.service_cidr, value.parse().ok()),
                 "--pod-cidr" => set(&mut self.pod_cidr, value.parse().ok()),
                 "--node-cidr-mask-size" => set(&mut self.node_cidr_mask_size, value.parse().ok()),
+                "--service-node-port-range" => set(&mut self.service_node_port_range, value.parse().ok()),
                 "--cluster-domain" => set(&mut self.cluster_domain, Some(value.to_owned())),
                 "--node-grace-seconds" => set(&mut self.node_grace_seconds, value.parse().ok()),
                 "--eviction-seconds" => set(&mut self.eviction_seconds, value.parse().ok()),

@@ -73,7 +73,7 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
         }
         "apiserver" => vec![
             machine,
-            names("store api-port service-cidr cluster-domain cluster-dns"),
+            names("store api-port service-cidr service-node-port-range cluster-domain cluster-dns"),
             names("eviction-seconds certificate-seconds compaction-seconds no-history-secret-values"),
             flags_of(AuthenticationFlags::augment_args),
             flags_of(RequestFlags::augment_args),

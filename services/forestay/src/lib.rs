@@ -38,6 +38,7 @@ pub mod migration;
 pub mod node;
 mod node_name;
 pub mod one_shot;
+mod port_range;
 pub mod recovery;
 mod registration_flags;
 mod remote_node_flags;

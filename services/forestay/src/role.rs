@@ -269,6 +269,7 @@ impl ProcessContext {
         }
         let options = apiserver::Options {
             service_cidr: settings.service_cidr,
+            node_ports: settings.service_node_port_range.ports(),
             cluster_dns: settings.own_dns(),
             advertise: Some((settings.advertise_address(), settings.ports.api_port)),
             compaction_interval: settings.compaction_interval(),

@@ -22,7 +22,8 @@ use tracing::{info, warn};
 use crate::{
     address_flags::AddressFlags, authentication_flags::AuthenticationFlags, backup::flags::ScheduleFlags,
     certificates::ServerNames, host, key_flags::KeyFlags, kubelet_flags::KubeletFlags, node_name,
-    remote_node_flags::RemoteNodeFlags, request_flags::RequestFlags, runtime_flags, upgrade_flags::UpgradeFlags,
+    port_range::PortRange, remote_node_flags::RemoteNodeFlags, request_flags::RequestFlags, runtime_flags,
+    upgrade_flags::UpgradeFlags,
 };
 
 pub(crate) const NODE_CIDR_MASK_SIZE: u8 = 24;
@@ -78,6 +79,10 @@ pub struct Settings {
     /// Prefix length of a new node's part of the IPv4 range of pods: 24 is for about 250 pods, 23 for 500
     #[arg(long, value_name = "BITS", default_value_t = NODE_CIDR_MASK_SIZE)]
     pub node_cidr_mask_size: u8,
+
+    /// Range of ports for NodePort and LoadBalancer Services
+    #[arg(long, value_name = "FIRST-LAST", default_value_t = PortRange::NODE_PORTS)]
+    pub service_node_port_range: PortRange,
 
     /// Addresses for Services of type LoadBalancer, as in 192.168.1.240-192.168.1.250,fd00::/120: free ones of the
     /// nodes' network segment, where the nodes announce them [default: another load balancer gives the addresses]

@@ -23,7 +23,8 @@ const TAKEN_FLAGS: &str = "advertise-address allocate-node-cidrs=true allow-priv
     proxy-client-cert-file proxy-client-key-file requestheader-allowed-names requestheader-client-ca-file=PKI/front-proxy-ca.crt \
     requestheader-extra-headers-prefix requestheader-group-headers requestheader-username-headers root-ca-file secure-port \
     service-account-issuer service-account-jwks-uri service-account-key-file=PKI/sa.pub service-account-private-key-file \
-    service-account-signing-key-file=PKI/sa.key service-cluster-ip-range tls-cert-file=PKI/apiserver.crt tls-private-key-file use-service-account-credentials";
+    service-account-signing-key-file=PKI/sa.key service-cluster-ip-range service-node-port-range \
+    tls-cert-file=PKI/apiserver.crt tls-private-key-file use-service-account-credentials";
 
 /// Volumes that Kubernetes' controllers attach, by themselves or by redirecting them to a CSI driver.
 const ATTACHED: [&str; 9] = [

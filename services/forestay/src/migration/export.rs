@@ -91,6 +91,7 @@ pub async fn export(ExportFlags { mut settings, to }: ExportFlags) -> Result<Str
     write_private(&out.join("pki/ca.key"), &authority.key)?;
     let options = settings.authentication.options(&settings.cluster_domain, "")?;
     let mut flags = vec![format!("--service-cluster-ip-range={}", settings.service_cidr)];
+    flags.extend(settings.cluster_flags().into_iter().filter(|flag| flag.starts_with("--service-node-port-range=")));
     flags.extend(options.issuers.iter().map(|issuer| format!("--service-account-issuer={issuer}")));
     flags.push(format!("--api-audiences={}", options.audiences.join(",")));
     if let Some(clients) = &keyring.cluster.clients {

@@ -9,7 +9,8 @@ use process_runtime::tls::{Ca, Imported, PeerCertificate};
 use tracing::warn;
 
 /// Flags of kube-apiserver and kube-controller-manager, and the cluster-wide ones that continue them.
-const CONTINUED: [(&str, &str); 7] = [
+const CONTINUED: [(&str, &str); 8] = [
+    ("--service-node-port-range", "--service-node-port-range"),
     ("--service-cluster-ip-range", "--service-cidr"),
     ("--service-account-issuer", "--service-account-issuer"),
     ("--service-account-jwks-uri", "--service-account-jwks-uri"),

@@ -55,6 +55,9 @@ impl Server {
         flags.extend(
             address.and_then(|list| list.split(',').next()).map(|first| format!("--advertise-address={first}")),
         );
+        flags.extend(
+            self.values("service-node-port-range").last().map(|range| format!("--service-node-port-range={range}")),
+        );
         // An added flag replaces that of k3s. `name+=value` comes after it, `name-=value` before.
         let own = flags.clone();
         for flag in
@@ -88,6 +91,14 @@ mod tests {
             "--cluster-cidr=10.42.0.0/16 --service-cluster-ip-range=10.43.0.0/16 --secure-port=6443 --api-audiences=OWN,k3s --service-account-issuer=OWN"
         );
         assert_eq!(flags("agent --node-name server"), None);
+    }
+
+    #[test]
+    fn node_port_range_is_passed_on_once() {
+        let given = "server --service-node-port-range 80-32767";
+        assert!(flags(given).unwrap().ends_with("OWN --service-node-port-range=80-32767"));
+        let replaced = flags(&format!("{given} --kube-apiserver-arg service-node-port-range=1-9")).unwrap();
+        assert!(replaced.ends_with("OWN --service-node-port-range=1-9"), "{replaced}");
     }
 
     #[test]

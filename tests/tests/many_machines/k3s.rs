@@ -105,7 +105,7 @@ async fn start_node(testbed: &mut Testbed) {
     fs::write(node.path("/etc/kubernetes/kubelet.yaml"), format!("{settings}{SETTINGS}")).unwrap();
     let flags = ["--config=/etc/kubernetes/kubelet.yaml", "--kubeconfig=/etc/kubernetes/kubelet.conf"];
     testbed.machine_mut("w1").start("kubelet", &flags);
-    let arguments = r#"'k3s.io/node-args=["server","--secrets-encryption","--service-cidr","10.53.0.0/16"]'"#;
+    let arguments = r#"'k3s.io/node-args=["server","--secrets-encryption","--service-cidr","10.53.0.0/16","--service-node-port-range","8000-32767"]'"#;
     until_says(testbed, &format!("kubectl annotate node w1 {arguments}"), "annotated").await;
     run(testbed, "kubectl label node w1 node-role.kubernetes.io/control-plane=true", "");
 }
@@ -123,6 +123,9 @@ fn a_cluster_with_the_files_of_k3s_moves_to_forestay_and_no_pod_restarts() {
         until_rolled_out(testbed).await;
         run(testbed, "kubectl create token default --audience k3s >token", "");
         assert!(run(testbed, "stay migrate check", "").contains("k3s cannot start without a server of its own"));
+        let finalizer = r#"'{"metadata": {"finalizers": ["service.kubernetes.io/load-balancer-cleanup"]}}'"#;
+        run(testbed, "kubectl create service loadbalancer ingress --tcp 80", "");
+        run(testbed, &format!("kubectl patch service ingress -p {finalizer}"), "");
         let before = pods(testbed);
         let etcdctl = format!("ETCDCTL_API=3 etcdctl --endpoints {ETCD}");
         let own_keys = format!("{etcdctl} put /bootstrap/0123 x; {etcdctl} put k3s/apiaddresses x");
@@ -143,10 +146,13 @@ fn a_cluster_with_the_files_of_k3s_moves_to_forestay_and_no_pod_restarts() {
         testbed.machine_mut("m1").wait("kine");
         let files = "cat server/db/state.db server/db/state.db-wal | sha256sum";
         let unchanged = run(testbed, files, "");
-        run(testbed, &import, "");
+        let copy = "--encryption-provider-config=/var/lib/forestay/encryption-config.json";
+        let printed = run(testbed, &format!("{import} 2>&1"), "");
+        assert!(printed.contains(copy) && printed.contains("do not run k3s-uninstall.sh"), "{printed}");
+        run(testbed, "rm -r server/cred", "");
         assert_eq!(run(testbed, files, ""), unchanged);
 
-        testbed.machine_mut("m1").start(binary("forestay"), &["master", PROVIDERS]);
+        testbed.machine_mut("m1").start(binary("forestay"), &["master", copy]);
         until_says(testbed, "kubectl exec db-0 -- cat /www/index.html", "ready").await;
         until_says(testbed, "kubectl get secret db -o jsonpath={.data.word} | base64 -d", "open").await;
         let as_account = "kubectl config unset users --kubeconfig kubelet.conf; kubectl --kubeconfig kubelet.conf --token $(cat token)";
@@ -155,6 +161,8 @@ fn a_cluster_with_the_files_of_k3s_moves_to_forestay_and_no_pod_restarts() {
         until_says(testbed, "kubectl get job new", "Complete").await;
         run(testbed, "kubectl delete job new --cascade=foreground", "");
         assert_eq!(pods(testbed), before);
+        run(testbed, "kubectl delete service ingress --timeout 60s", "");
+        run(testbed, "kubectl create service nodeport low --tcp 80 --node-port 8443", "");
         until_says(testbed, "kubectl create service clusterip new --tcp 80 -o jsonpath={.spec.clusterIP}", "10.53.")
             .await;
     });

@@ -1,11 +1,12 @@
 //! `forestay import`: converts all objects in a folder of its own, and only then changes this machine.
 
 use std::{
+    fs,
     net::IpAddr,
     path::{Path, PathBuf},
 };
 
-use ::objects::ip_family::Family;
+use ::objects::{finalizer, ip_family::Family};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use apiserver::{
     ApiOptions,
@@ -45,6 +46,8 @@ use crate::{
 const LISTED_MAX: usize = 100;
 /// An empty file in the data directory.
 const MARK: &str = "imported";
+/// The copy of the encryption configuration of k3s, in the data directory. `k3s-uninstall.sh` deletes the original.
+const ENCRYPTION_CONFIG: &str = "encryption-config.json";
 const DNS_SERVICE: &str = "/registry/services/kube-system/kube-dns";
 
 /// The flags of `forestay import`.
@@ -131,6 +134,7 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
             catalog: Catalog::new((&ApiOptions::default()).into()),
             primary: Family::of_network(settings.service_cidr.first()),
             leave_out,
+            obsolete_finalizers: if k3s.is_some() { &finalizer::K3S } else { &[] },
             found: Found::default(),
         };
         converter.convert(&source, &cipher, records, &snapshot).await?;
@@ -147,12 +151,35 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
     if dry_run {
         return Ok(format!("All {objects} objects can be taken.\n"));
     }
+    let providers = match providers {
+        Some(file) if k3s.is_some() => Some(copy_encryption_config(&file, &settings.data_dir)?),
+        other => other,
+    };
     create_master(&settings, &keyring, &snapshot)?;
+    if k3s.is_some() {
+        warn!(
+            "do not run k3s-uninstall.sh: it deletes the local-path volumes in /var/lib/rancher/k3s/storage. \
+             Stop the old containers with k3s-killall.sh before a machine joins as a node"
+        );
+    }
     flags.extend(providers.map(|file| format!("--encryption-provider-config={}", file.display())));
     Ok(format!(
         "Imported {objects} objects. What Kubernetes wrote after the snapshot is lost, so all its API servers must have stopped before. Start this master: forestay master {}\n",
         flags.join(" ")
     ))
+}
+
+/// Returns the path of the copy. Never replaces other keys, which backups may still need.
+fn copy_encryption_config(file: &Path, data_dir: &Path) -> Result<PathBuf> {
+    let text = fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
+    let copy = data_dir.join(ENCRYPTION_CONFIG);
+    ensure!(
+        !copy.exists() || fs::read_to_string(&copy).is_ok_and(|existing| existing == text),
+        "{} already exists with other contents: move it away and repeat the import",
+        copy.display()
+    );
+    write_private(&copy, &text)?;
+    Ok(copy)
 }
 
 async fn open_source(from: &Path, folder: PathBuf, is_trial: bool) -> Result<TemporaryStore> {
@@ -236,6 +263,7 @@ struct Converter {
     catalog: Catalog,
     primary: Family,
     leave_out: Vec<String>,
+    obsolete_finalizers: &'static [&'static str],
     found: Found,
 }
 
@@ -322,7 +350,7 @@ impl Converter {
         }
         let plain =
             cipher.decrypt_foreign(storage_key.group, storage_key.plural, stored).await.map_err(|why| anyhow!(why))?;
-        let mut rows = objects::import(&self.catalog, self.primary, storage_key, &plain)?;
+        let mut rows = objects::import(&self.catalog, self.primary, storage_key, &plain, self.obsolete_finalizers)?;
         let (key, value) = &mut rows[0];
         if key == DNS_SERVICE {
             let spec = Service::decode_bytes(envelope::unwrap(value)?.1)?.spec.unwrap_or_default();

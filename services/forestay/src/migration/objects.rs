@@ -34,13 +34,15 @@ const SAME_AS_V1: [(&str, &[&str]); 4] = [
 ];
 
 /// The rows of our store for one of Kubernetes: the object, and the addresses and ports that it has.
+/// Removes `obsolete_finalizers`, whose controllers no longer run after the import.
 pub fn import(
     catalog: &Catalog,
     primary: Family,
     storage_key: StorageKey<'_>,
     stored: &[u8],
+    obsolete_finalizers: &[&str],
 ) -> Result<Vec<(String, Bytes)>> {
-    let (api_version, kind, raw) = decode(storage_key, stored)?;
+    let (api_version, kind, raw) = decode(storage_key, stored, obsolete_finalizers)?;
     if !storage_key.is_built_in() {
         return Ok(vec![(storage_key.key_in_forestay(), envelope::wrap(&api_version, &kind, &raw).into())]);
     }
@@ -54,6 +56,7 @@ pub fn import(
         None => bail!("it is a {kind}, and so of another resource than its key"),
     };
     read_defaults::set(&mut *object, primary);
+    object.meta_mut().finalizers.retain(|name| !obsolete_finalizers.contains(&name.as_str()));
     let own = &registered.stored;
     let mut rows = vec![(
         storage_key.key_in_forestay(),
@@ -69,7 +72,11 @@ pub fn import(
 }
 
 /// apiVersion, kind, and our protobuf.
-fn decode(storage_key: StorageKey<'_>, stored: &[u8]) -> Result<(String, String, Vec<u8>)> {
+fn decode(
+    storage_key: StorageKey<'_>,
+    stored: &[u8],
+    obsolete_finalizers: &[&str],
+) -> Result<(String, String, Vec<u8>)> {
     if stored.starts_with(envelope::MAGIC) {
         let (api_version, kind, raw) = envelope::parts(stored)?;
         ensure!(storage_key.is_built_in(), "Forestay has no {kind}");
@@ -81,6 +88,10 @@ fn decode(storage_key: StorageKey<'_>, stored: &[u8]) -> Result<(String, String,
         return Ok((api_version, kind.to_owned(), codec::canonical(message, raw)?));
     }
     let mut object: Map<String, Value> = serde_json::from_slice(stored).context("it is neither protobuf nor JSON")?;
+    // Custom objects are not decoded again.
+    if let Some(Value::Array(names)) = object.get_mut("metadata").and_then(|meta| meta.get_mut("finalizers")) {
+        names.retain(|name| !name.as_str().is_some_and(|name| obsolete_finalizers.contains(&name)));
+    }
     let text = |object: &Map<String, Value>, field: &str| {
         object.get(field).and_then(Value::as_str).unwrap_or_default().to_owned()
     };
@@ -148,8 +159,22 @@ mod tests {
             Family::IPv4,
             StorageKey::in_kubernetes(key).unwrap(),
             stored,
+            &[],
         );
         rows.map(|rows| rows.into_iter().map(|(key, _)| key).collect()).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn only_obsolete_finalizers_are_removed() {
+        let catalog = Catalog::new((&apiserver::ApiOptions::default()).into());
+        let finalizers = ["wrangler.cattle.io/on-helm-chart-remove", "example.com/keep"];
+        let metadata = serde_json::json!({"name": "b", "finalizers": finalizers});
+        let chart = serde_json::json!({"apiVersion": "helm.cattle.io/v1", "kind": "HelmChart", "metadata": metadata});
+        let key = StorageKey::in_kubernetes("/registry/helm.cattle.io/helmcharts/a/b").unwrap();
+        for (obsolete, expected) in [(&objects::finalizer::K3S[..], [false, true]), (&[], [true, true])] {
+            let rows = super::import(&catalog, Family::IPv4, key, chart.to_string().as_bytes(), obsolete).unwrap();
+            assert_eq!(finalizers.map(|name| String::from_utf8_lossy(&rows[0].1).contains(name)), expected);
+        }
     }
 
     #[test]
@@ -205,7 +230,7 @@ mod tests {
             envelope::wrap("apiextensions.k8s.io/v1", "CustomResourceDefinition", &[0x12, 3, 0x0a, 1, b'a']),
         ];
         fuzzing::fuzz(&samples, &[], |stored| {
-            super::import(&catalog, Family::IPv4, StorageKey::in_kubernetes(key).unwrap(), stored).is_ok()
+            super::import(&catalog, Family::IPv4, StorageKey::in_kubernetes(key).unwrap(), stored, &[]).is_ok()
         });
     }
 }

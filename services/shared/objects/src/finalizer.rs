@@ -23,3 +23,12 @@ pub const VOLUME_FOLDER: &str = "forestay.dev/folder";
 pub const SERVICE_CIDR: &str = "networking.k8s.io/service-cidr-finalizer";
 /// Keeps a CustomResourceDefinition until its objects are deleted.
 pub const CUSTOM_RESOURCE_CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
+/// Finalizers of the controllers inside k3s, on Services, Nodes, HelmCharts and ETCDSnapshotFiles.
+pub const K3S: [&str; 6] = [
+    "service.kubernetes.io/load-balancer-cleanup",
+    "svccontroller.k3s.cattle.io/daemonset",
+    "wrangler.cattle.io/node",
+    "wrangler.cattle.io/managed-etcd-controller",
+    "wrangler.cattle.io/managed-etcd-snapshots-controller",
+    "wrangler.cattle.io/on-helm-chart-remove",
+];

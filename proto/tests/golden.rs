@@ -23,7 +23,12 @@ struct Fixture {
 
 impl Fixture {
     fn value(&self) -> serde_json::Value {
-        serde_json::from_slice(&self.json).unwrap()
+        let mut value: serde_json::Value = serde_json::from_slice(&self.json).unwrap();
+        // The fixtures bypass the conversion in which Kubernetes' API server adds these fields.
+        if let Some(claim) = value.pointer_mut("/spec/volumeClaimTemplates/0") {
+            (claim["apiVersion"], claim["kind"]) = ("v1".into(), "PersistentVolumeClaim".into());
+        }
+        value
     }
 
     fn full_name(&self) -> &'static str {

@@ -324,3 +324,17 @@ fn a_field_that_repeats_costs_no_more_than_its_text() {
     let decoded = pod(&format!(r#"{{"metadata":{{{uids}{names}"name":"last"}}}}"#)).unwrap();
     assert_eq!(decoded.bytes, pod(r#"{"metadata":{"name":"last"}}"#).unwrap().bytes);
 }
+
+#[test]
+fn claim_templates_have_api_version_and_kind_in_json_only() {
+    let id = schema().kind("apps/v1", "StatefulSet").unwrap();
+    let stored = |claim: &str| {
+        let json = format!(r#"{{"spec":{{"volumeClaimTemplates":[{claim}]}}}}"#);
+        codec::json_to_proto(id, json.as_bytes()).unwrap()
+    };
+    let typed = stored(r#"{"apiVersion":"v1","kind":"PersistentVolumeClaim"}"#);
+    assert_eq!(typed, stored("{}"));
+    let returned = codec::proto_to_value(id, &typed.bytes, None).unwrap();
+    let claim = &returned["spec"]["volumeClaimTemplates"][0];
+    assert_eq!([&claim["apiVersion"], &claim["kind"]], ["v1", "PersistentVolumeClaim"]);
+}

@@ -228,7 +228,11 @@ impl Cluster {
     fn check_contents(&self) {
         let found = self.objects_of_released_kinds();
         for line in lines(&released(self.release, "objects.jsonl")) {
-            let expected: Value = serde_json::from_str(&line).unwrap();
+            let mut expected: Value = serde_json::from_str(&line).unwrap();
+            // Releases up to 0.3 did not return these constants.
+            if let Some(claim) = expected.pointer_mut("/spec/volumeClaimTemplates/0") {
+                (claim["apiVersion"], claim["kind"]) = ("v1".into(), "PersistentVolumeClaim".into());
+            }
             let found = found.iter().find(|object| identity(object) == identity(&expected));
             assert_eq!(found.cloned().map(without_status), Some(expected));
         }

@@ -178,12 +178,12 @@ impl Encoder {
                 start(&field.json_key, first, out);
                 self.scalar(scalar, value, out)
             }
-            (Cardinality::List, element) => {
+            (Cardinality::List, _) => {
                 if present.is_empty() {
                     return self.no_elements(field, first, out);
                 }
                 start(&field.json_key, first, out);
-                self.list(element, present, depth, out)
+                self.list(field, present, depth, out)
             }
             (Cardinality::Map, value) => {
                 if present.is_empty() {
@@ -203,13 +203,7 @@ impl Encoder {
         Ok(())
     }
 
-    fn list(
-        &self,
-        element: FieldType,
-        present: &[(u16, Value<'_>)],
-        depth: usize,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Error> {
+    fn list(&self, field: &Field, present: &[(u16, Value<'_>)], depth: usize, out: &mut Vec<u8>) -> Result<(), Error> {
         if depth >= DEPTH_MAX {
             return Err(Error::Depth { path: String::new() });
         }
@@ -223,10 +217,14 @@ impl Encoder {
             index - 1
         };
         for (_, value) in present {
-            match (element, *value) {
+            match (field.field_type, *value) {
                 (FieldType::Message(id), Value::Bytes(bytes)) => {
                     let at = separate(out);
-                    self.message(id, bytes, depth + 1, out).map_err(|error| error.within(format_args!("[{at}]")))?;
+                    let written = match field.element_type_meta {
+                        None => self.message(id, bytes, depth + 1, out),
+                        type_meta => self.object(id, bytes, type_meta, depth + 2, out),
+                    };
+                    written.map_err(|error| error.within(format_args!("[{at}]")))?;
                 }
                 // Numbers may come packed.
                 (FieldType::Scalar(scalar @ (Scalar::Bool | Scalar::Int32 | Scalar::Int64)), Value::Bytes(packed)) => {
@@ -360,7 +358,7 @@ impl Encoder {
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
         let field = message.field(number).expect("messages of this form have a list there");
-        self.list(field.field_type, &occurrences(bytes, number)?, depth, out)
+        self.list(field, &occurrences(bytes, number)?, depth, out)
     }
 
     /// JSON as it was stored. Clients that speak protobuf may put an object in its envelope here.

@@ -78,6 +78,8 @@ pub struct Field {
     pub schema: FieldSchema,
     /// `"name":`, ready to be written.
     pub(super) json_key: String,
+    /// The apiVersion and kind that each element of this list has in JSON. They are not stored.
+    pub(super) element_type_meta: Option<(&'static str, &'static str)>,
     /// Encoded: only the API server reads them, once.
     rules: &'static [u8],
 }
@@ -415,6 +417,8 @@ fn field(
         comment: declared.comment,
         schema: FieldSchema::decode(declared.schema).expect("the embedded options are well-formed"),
         json_key: format!("\"{}\":", declared.json_name),
+        // The only such list. Kubernetes adds both in `Convert_apps_StatefulSetSpec_To_v1_StatefulSetSpec`.
+        element_type_meta: (declared.json_name == "volumeClaimTemplates").then_some(("v1", "PersistentVolumeClaim")),
         rules: declared.rules,
     }
 }

@@ -256,7 +256,9 @@ mod tests {
                       securityContext: {}
                       schedulerName: default-scheduler
                   volumeClaimTemplates:
-                  - metadata:
+                  - kind: PersistentVolumeClaim
+                    apiVersion: v1
+                    metadata:
                       name: data
                     spec:
                       accessModes:

@@ -99,6 +99,14 @@ pub fn declared(info: &ResourceInfo, raw: &[u8]) -> Result<Value> {
     if let Some(meta) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         meta.retain(|name, _| !UNDECLARED.contains(&name.as_str()));
     }
+    // Records of 0.3 lack these constants, and must compare equal to the same object today.
+    if info.resource.group == "apps"
+        && let Some(Value::Array(claims)) = object.pointer_mut("/spec/volumeClaimTemplates")
+    {
+        for claim in claims.iter_mut().filter_map(Value::as_object_mut) {
+            claim.retain(|name, _| !["apiVersion", "kind"].contains(&name.as_str()));
+        }
+    }
     remove_annotations(&mut object, &[annotation::REVISION, annotation::RESTORED_FROM]);
     Ok(object)
 }

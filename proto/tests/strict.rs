@@ -338,3 +338,14 @@ fn claim_templates_have_api_version_and_kind_in_json_only() {
     let claim = &returned["spec"]["volumeClaimTemplates"][0];
     assert_eq!([&claim["apiVersion"], &claim["kind"]], ["v1", "PersistentVolumeClaim"]);
 }
+
+#[test]
+fn bytes_are_accepted_as_a_list_of_numbers() {
+    let id = schema().kind("v1", "Secret").unwrap();
+    let secret = |value: &str| codec::json_to_proto(id, format!(r#"{{"data":{{"a":{value}}}}}"#).as_bytes());
+    assert_eq!(secret("[0, 1, 255]").unwrap(), secret(r#""AAH/""#).unwrap());
+    assert_eq!(secret("[]").unwrap(), secret(r#""""#).unwrap());
+    for invalid in ["[256]", "[-1]", "[1.5]", r#"["a"]"#, "[[1]]"] {
+        assert_eq!(secret(invalid).unwrap_err().path(), "data.a", "{invalid}");
+    }
+}

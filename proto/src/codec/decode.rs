@@ -347,8 +347,8 @@ impl<'a> Decoder<'a> {
                     wire::put_bytes(number, text.as_bytes(), out);
                 }
             }
-            (Scalar::Bytes, b'"') => {
-                let bytes = self.base64()?;
+            (Scalar::Bytes, b'"' | b'[') => {
+                let bytes = if first == b'[' { self.byte_list()? } else { self.base64()? };
                 if keep_zero || !bytes.is_empty() {
                     wire::put_bytes(number, &bytes, out);
                 }
@@ -390,6 +390,21 @@ impl<'a> Decoder<'a> {
             Some(value) => Ok(value),
             None => self.mismatch(format!("number {text}"), scalar.name()),
         }
+    }
+
+    /// Go also decodes bytes from a list of numbers, which some JSON libraries write by default.
+    fn byte_list(&mut self) -> Result<Vec<u8>, Error> {
+        self.reader.open()?;
+        let (mut bytes, mut first) = (Vec::new(), true);
+        while self.reader.next_element(&mut first)? {
+            if !self.reader.peek()?.is_ascii_digit() {
+                return self.wrong_type("uint8");
+            }
+            let text = self.reader.number()?;
+            let Ok(byte) = text.parse::<u8>() else { return self.mismatch(format!("number {text}"), "uint8") };
+            bytes.push(byte);
+        }
+        Ok(bytes)
     }
 
     fn base64(&mut self) -> Result<Vec<u8>, Error> {

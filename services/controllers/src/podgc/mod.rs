@@ -90,7 +90,7 @@ impl Controller for PodGarbage {
 
 /// Whether its deletion waits for nothing but finalizers.
 fn is_removed(pod: &Pod) -> bool {
-    pod.meta().deletion_grace_period_seconds == Some(0)
+    pod.meta().deletion_grace_period_seconds == Some(0) && !pod.meta().finalizers.is_empty()
 }
 
 /// Whether somebody has shut the node down, and says so.

@@ -435,9 +435,13 @@ async fn a_watch_shows_the_present_then_what_follows(client: &Client, namespace:
     let message = next(&mut stream).await;
     assert_eq!((said(&message), message.revision), (vec!["ADDED b".to_owned()], revision(&created)));
     client.delete::<Pod>(namespace, "b", DeleteOptions::default()).await.unwrap();
-    let message = next(&mut stream).await;
-    assert_eq!(said(&message), ["DELETED b"]);
-    let last: Pod = message.events[0].object.as_ref().unwrap().decode_as().unwrap();
+    let mut message = next(&mut stream).await;
+    // The API server first stores the deletion timestamp. The fake omits this step.
+    if said(&message) == ["MODIFIED b"] {
+        message = next(&mut stream).await;
+    }
+    assert_eq!(said(&message).last().unwrap(), "DELETED b");
+    let last: Pod = message.events.last().unwrap().object.as_ref().unwrap().decode_as().unwrap();
     assert_eq!(revision(&last), message.revision, "a deletion carries its own revision");
 }
 

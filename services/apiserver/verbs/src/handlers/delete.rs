@@ -26,7 +26,7 @@ use super::{
     Api,
     allocation::allocation_changes,
     guaranteed_update::is_deletion_complete,
-    stored::{decode_stored, written_object},
+    stored::{decode_stored, to_storage, written_object},
 };
 use crate::version::Version;
 
@@ -124,7 +124,7 @@ impl Api {
                     record: is_gone.then(|| revocation::on_removal(&*old, self.now_seconds())).flatten(),
                     ..Write::default()
                 };
-                match self.commit(caller.state, write).await? {
+                match self.commit_deletion(caller.state, registered, &*old, &raw, write).await? {
                     Outcome::Written { revision } => {
                         self.wait_for_admission_cache(info, revision).await;
                         return Ok(DeleteResult { object: written_object(info, raw, revision)?, gone: is_gone });
@@ -138,6 +138,48 @@ impl Api {
             }
             Err(StatusError::modified(info, name))
         })
+    }
+
+    /// Commits the write of a deletion. A pod that needs no grace period is first stored as `marked`, with its deletion
+    /// timestamp, because watchers recognize a deleted pod by that field. If the server fails between the two writes, the
+    /// kubelet or the pod garbage collector removes the pod.
+    pub(super) async fn commit_deletion(
+        &self,
+        state: &RequestState,
+        registered: &RegisteredResource,
+        old: &dyn AnyObject,
+        marked: &[u8],
+        write: Write,
+    ) -> Result<Outcome> {
+        let is_immediate = write.value.is_none()
+            && old.meta().deletion_timestamp.is_none()
+            && registered.strategy.grace_seconds(old, None) == Some(0);
+        // A transaction writes each object once.
+        if !is_immediate || staging::is_active() {
+            return self.commit(state, write).await;
+        }
+        let mark = async {
+            let value = Some(to_storage(registered.info, marked)?);
+            self.commit(state, Write { value, ..write.clone() }).await
+        };
+        let mut revision = match mark.await {
+            Ok(Outcome::Written { revision }) => revision,
+            Ok(conflict) => return Ok(conflict),
+            // A full store accepts only removals.
+            Err(_) => return self.commit(state, write).await,
+        };
+        for _ in 0..ATTEMPTS {
+            let removal = Write { key: write.key.clone(), expected_revision: revision, ..Write::default() };
+            match self.commit(state, removal).await? {
+                Outcome::Conflict(Some(newer)) if decode_stored(registered, &newer)?.meta().uid == old.meta().uid => {
+                    revision = newer.revision;
+                }
+                // Another client saw the timestamp and removed the pod first.
+                Outcome::Conflict(_) => return Ok(Outcome::Written { revision }),
+                removed => return Ok(removed),
+            }
+        }
+        Err(StatusError::modified(registered.info, &old.meta().name))
     }
 
     /// Asks policies and webhooks whether an object may be deleted.

@@ -105,7 +105,7 @@ impl Api {
                 related: related.into_iter().collect(),
                 ..Write::default()
             };
-            match self.commit(state, write).await? {
+            match self.commit_deletion(state, pods, &*old, &raw, write).await? {
                 Outcome::Written { revision } => return written_object(pods.info, raw, revision),
                 Outcome::Conflict(Some(newer)) => entry = newer,
                 Outcome::Conflict(None) => return Err(StatusError::not_found(pods.info, target.name)),

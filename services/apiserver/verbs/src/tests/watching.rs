@@ -311,3 +311,18 @@ async fn a_change_wakes_only_the_watchers_that_it_concerns() {
         tokio::task::yield_now().await;
     }
 }
+
+#[tokio::test]
+async fn watchers_see_the_deletion_timestamp_of_an_unscheduled_pod() {
+    let cluster = cluster().await;
+    let from = cluster.create(&pod("web")).await.unwrap().meta().resource_version.parse().unwrap();
+    let mut watch_stream = watch(&cluster, vec![set::<Pod>(&cluster, "", from)]).await;
+    assert!(cluster.delete::<Pod>("default", "web", DeleteOptions::default()).await.unwrap());
+    let mut seen = Vec::new();
+    while !matches!(seen.last(), Some((ChangeKind::Deleted, _))) {
+        for change in &next(&mut watch_stream).await.changes {
+            seen.push((change.kind, change.object.metadata().unwrap().deletion_timestamp.is_some()));
+        }
+    }
+    assert_eq!(seen, [(ChangeKind::Modified, true), (ChangeKind::Deleted, true)]);
+}

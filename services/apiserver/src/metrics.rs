@@ -6,7 +6,7 @@ use apiserver_kinds::Catalog;
 use apiserver_storage::metrics::{counters, gauges, histograms, registered};
 use http::StatusCode;
 use prometheus::{
-    Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry,
+    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry,
     process_collector::ProcessCollector,
 };
 
@@ -19,15 +19,20 @@ const DURATIONS: [f64; 23] = [
 ];
 /// Upper bounds of the times that requests wait for a seat and have it, in seconds.
 const SEAT_DURATIONS: [f64; 13] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0];
+/// Upper bounds of the remaining validity of client certificates, in hours.
+const CERTIFICATE_HOURS: [f64; 14] =
+    [0.0, 0.5, 1.0, 2.0, 6.0, 12.0, 24.0, 48.0, 96.0, 168.0, 720.0, 2160.0, 4320.0, 8640.0];
 const REQUEST: [&str; 6] = ["verb", "group", "version", "resource", "subresource", "scope"];
 
 pub(crate) struct Metrics {
     requests: IntCounterVec,
+    terminations: IntCounterVec,
     durations: HistogramVec,
     own_durations: HistogramVec,
     in_flight: IntGaugeVec,
     long_running: IntGaugeVec,
     flow: FlowFamilies,
+    pub client_certificate_expiration: Histogram,
     pub request_panics: IntCounter,
     pub audit_events: IntCounter,
     /// Lost events, by what has lost them.
@@ -154,6 +159,22 @@ impl Metrics {
                 &of_requests(&["component"]),
             ),
             flow: FlowFamilies::new(registry),
+            terminations: counters(
+                registry,
+                "apiserver_request_terminations_total",
+                "Requests that were rejected under load or timed out.",
+                &of_requests(&["component", "code"]),
+            ),
+            client_certificate_expiration: registered(
+                registry,
+                Histogram::with_opts(
+                    HistogramOpts::new(
+                        "apiserver_client_certificate_expiration_seconds",
+                        "Remaining validity of the client certificate of each request.",
+                    )
+                    .buckets(CERTIFICATE_HOURS.map(|hours| hours * 3600.0).to_vec()),
+                ),
+            ),
             request_panics: registered(
                 registry,
                 IntCounter::new("forestay_request_panics_total", "Requests that a panic has failed."),
@@ -237,6 +258,11 @@ impl Metrics {
             self.durations.with_label_values(&labels[..8]).observe(duration.as_secs_f64());
             self.own_durations.with_label_values(&labels[..7]).observe(duration.saturating_sub(waited).as_secs_f64());
         }
+    }
+
+    /// Counts a request that was rejected under load or timed out.
+    pub fn terminated(&self, RequestLabels(labels): RequestLabels, code: StatusCode) {
+        self.terminations.with_label_values(&[&labels[..], &["apiserver", code.as_str()]].concat()).inc();
     }
 
     /// The metrics of a flow schema.

@@ -45,7 +45,7 @@ const LEVEL_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-priorityl
 pub(crate) struct Middleware {
     pub audit: Option<AuditLog>,
     pub flow_control: Arc<FlowControl>,
-    metrics: Arc<Metrics>,
+    pub metrics: Arc<Metrics>,
 }
 
 impl Middleware {
@@ -142,6 +142,7 @@ pub(crate) async fn serve(
         state.author = Author::of(request.headers(), impersonator);
     }
     let state = Arc::new(state);
+    let is_rejected = seat.is_err();
     let mut response = match seat {
         Ok(seat) => {
             if let Some(seat) = seat {
@@ -162,6 +163,9 @@ pub(crate) async fn serve(
     let code = failure.and_then(|status| StatusCode::from_u16(u16::try_from(status.code).ok()?).ok());
     let code = code.unwrap_or(response.status());
     middleware.metrics.answered(&info, labels, is_dry_run, code, [arrived.elapsed(), waited]);
+    if is_rejected || code == StatusCode::GATEWAY_TIMEOUT {
+        middleware.metrics.terminated(labels, code);
+    }
     if let Some(mut record) = record {
         record.annotate(&state.notes.take_annotations());
         response = record.answered(response, info.is_long_running()).await;

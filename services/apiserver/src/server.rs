@@ -447,6 +447,10 @@ where
         let (api, connected, permit) = (self.api.clone(), self.context.clone(), self.permit.clone());
         let middleware = self.middleware.clone();
         let arrival = middleware::Arrival { is_grpc, is_seated: self.caller.is_some() };
+        if let Some(expiry) = self.expiry {
+            let remaining = expiry.duration_since(api.clock.now());
+            middleware.metrics.client_certificate_expiration.observe(remaining.as_secs_f64());
+        }
         let has_expired = self.expiry.is_some_and(|expiry| later(expiry, EXPIRY_GRACE) < api.clock.now());
         let checked =
             if has_expired { Err(StatusError::unauthorized()) } else { self.certificate.check(request.uri().path()) };

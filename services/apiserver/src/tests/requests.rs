@@ -155,6 +155,8 @@ async fn requests_without_a_seat_are_sent_away_with_a_time_to_come_back() {
     assert_eq!(call.await.unwrap().unwrap_err().code(), tonic::Code::ResourceExhausted);
     let (code, ..) = send(&cluster, user("admin", "system:masters"), "GET", "/version", "").await;
     assert_eq!(code, 200, "exempt requests need no seat");
+    let (.., metrics) = send(&cluster, user("admin", "system:masters"), "GET", "/metrics", "").await;
+    assert!(metrics.contains(r#"apiserver_request_terminations_total{code="429","#), "{metrics}");
 }
 
 #[tokio::test]

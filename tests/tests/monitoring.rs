@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     future::poll_fn,
+    ops::RangeInclusive,
     path::PathBuf,
 };
 
@@ -133,8 +134,7 @@ async fn scrape(cluster: &Cluster) -> Option<String> {
     Some(all)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rules_and_dashboards_use_metrics_that_are_exported() {
+async fn cluster_with_pod() -> Cluster {
     let cluster = Cluster::start(&[]).await;
     let container = Container { name: "web".into(), image: "web:1".into(), ..Container::default() };
     let pod = Pod {
@@ -143,6 +143,54 @@ async fn rules_and_dashboards_use_metrics_that_are_exported() {
         ..Pod::default()
     };
     cluster.client.create(&pod).await.unwrap();
+    cluster
+}
+
+/// The value of the first sample whose line starts with `prefix`.
+fn sample(text: &str, prefix: &str) -> Option<f64> {
+    let line = text.lines().find(|line| line.starts_with(prefix))?;
+    line.split(' ').nth(1)?.parse().ok()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kubernetes_mixin_alerts_have_their_metrics() {
+    const STARTS: &str = r#"kubelet_pod_worker_duration_seconds_count{operation_type="create"}"#;
+    const SOME: RangeInclusive<f64> = 1.0..=f64::MAX;
+    const ZERO: RangeInclusive<f64> = 0.0..=0.0;
+    /// The alerts on certificates fire a week before they expire.
+    const VALID: RangeInclusive<f64> = 7.0 * 86400.0..=366.0 * 86400.0;
+    let cluster = cluster_with_pod().await;
+    let text = eventually("the pod is started and measured", || async {
+        let text = scrape(&cluster).await?;
+        (sample(&text, STARTS)? >= 2.0 && text.contains("container_memory_rss")).then_some(text)
+    })
+    .await;
+    for (prefix, expected) in [
+        ("apiserver_client_certificate_expiration_seconds_count", SOME),
+        (r#"apiserver_client_certificate_expiration_seconds_bucket{le="604800"}"#, ZERO),
+        ("apiserver_request_sli_duration_seconds_count", SOME),
+        ("apiserver_request_total", SOME),
+        ("container_memory_swap", ZERO),
+        ("kubelet_certificate_manager_client_expiration_renew_errors", ZERO),
+        ("kubelet_certificate_manager_client_ttl_seconds", VALID),
+        ("kubelet_certificate_manager_server_ttl_seconds", VALID),
+        (r#"kubelet_evictions{eviction_signal="memory.available"}"#, ZERO),
+        (r#"kubelet_node_name{node="n1"}"#, SOME),
+        ("kubelet_pleg_relist_duration_seconds_count", SOME),
+        (r#"kubelet_pod_worker_duration_seconds_bucket{operation_type="create",le="120"}"#, SOME),
+        ("kubelet_server_expiration_renew_errors", ZERO),
+        ("rest_client_requests_total", SOME),
+    ] {
+        let value = sample(&text, prefix);
+        assert!(value.is_some_and(|value| expected.contains(&value)), "{prefix}: {value:?}");
+    }
+    assert_eq!(text.matches("\nkubernetes_build_info{").count(), 2, "API server and kubelet report their versions");
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rules_and_dashboards_use_metrics_that_are_exported() {
+    let cluster = cluster_with_pod().await;
     let exported = eventually("the pod is measured, and the controllers run", || async {
         let exported = labels_by_metric(&scrape(&cluster).await?);
         let late = ["container_memory_working_set_bytes", "workqueue_depth", "workqueue_retries_total"];

@@ -82,6 +82,7 @@ pub async fn log_result(renewed: Result<()>) {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         Err(error) => {
+            kubelet::count_renewal_error();
             warn!(error = format!("{error:#}"), "certificate renewal failed; retrying");
             tokio::time::sleep(RETRY_DELAY).await;
         }

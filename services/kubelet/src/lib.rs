@@ -6,7 +6,7 @@
 //!
 //! A module uses only those that stand before it here:
 //!
-//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `path_name`, `process_group`, `plugin_api`, `duration`, `pressure`, `node_ips`, `node_registration`.
+//! 1. Basics: `tasks`, `grpc`, `retry`, `panics`, `metrics`, `path_name`, `process_group`, `plugin_api`, `duration`, `pressure`, `node_ips`, `node_registration`.
 //! 2. The machine: `file_tree`, `state_file`, `disk_use`, `machine_info`, `mount_table`, `cgroup`, `runtime`, `spans`, `network`.
 //! 3. Plugins: `plugin_registration`, `devices`, `resource_claims`, `cpu_manager`.
 //! 4. The decisions about a pod: `pod`.
@@ -30,6 +30,7 @@ mod grpc;
 pub mod image;
 pub mod inspection;
 mod machine_info;
+mod metrics;
 mod mount_table;
 pub mod network;
 pub mod node;
@@ -62,6 +63,7 @@ pub mod volume_data;
 
 pub use clean_up::{UnreachableRuntime, clean_up, find_runtime, remove_containers};
 pub use machine_info::lasting_ipv6_addresses;
+pub use metrics::count_renewal_error;
 pub use node_ips::NodeIps;
 pub use node_shutdown::ShutdownGrace;
 pub use options::{IsRevoked, Options, PodNetwork, RuntimeChoice, ServerTls};

@@ -13,6 +13,21 @@ use crate::disk_use::FileUse;
 
 const STORAGE: &str = "ephemeral-storage";
 
+const EMPTY_DIR_SIGNAL: &str = "emptydirfs.limit";
+const POD_SIGNAL: &str = "ephemeralpodfs.limit";
+const CONTAINER_SIGNAL: &str = "ephemeralcontainerfs.limit";
+/// The names of these limits in metrics.
+pub const SIGNALS: [&str; 3] = [EMPTY_DIR_SIGNAL, POD_SIGNAL, CONTAINER_SIGNAL];
+
+/// A limit that a pod exceeds.
+pub struct Exceeded {
+    pub signal: &'static str,
+    /// Worded as in Kubernetes.
+    pub message: String,
+    /// Set for the limit of a volume.
+    pub cause: Option<EventCause>,
+}
+
 /// What a pod has written to the node's disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodDiskUse {
@@ -43,20 +58,21 @@ pub fn has_limits(pod: &Pod) -> bool {
     empty_dirs_on_disk(pod).any(|(_, source)| source.size_limit.is_some()) || !pod_limits(pod).get(STORAGE).is_zero()
 }
 
-/// The limit that a pod exceeds, as a message in the words of Kubernetes, and as a cause if it is that of a volume.
-pub fn exceeded(pod: &Pod, used: &PodDiskUse) -> Option<(String, Option<EventCause>)> {
+/// The first limit that a pod exceeds.
+pub fn exceeded(pod: &Pod, used: &PodDiskUse) -> Option<Exceeded> {
     for (name, source) in empty_dirs_on_disk(pod) {
         let limit = source.size_limit.as_ref().and_then(Amount::of).unwrap_or_default();
         let used = used.empty_dirs.get(name).map_or(0, |used| used.bytes);
         if !limit.is_zero() && Amount::bytes(used) > limit {
             let message = format!("Usage of EmptyDir volume \"{name}\" exceeds the limit \"{limit}\". ");
-            return Some((message, Some(EventCause::VolumeOverLimit(name.to_owned()))));
+            let cause = Some(EventCause::VolumeOverLimit(name.to_owned()));
+            return Some(Exceeded { signal: EMPTY_DIR_SIGNAL, message, cause });
         }
     }
     let limit = pod_limits(pod).get(STORAGE);
     if !limit.is_zero() && Amount::bytes(used.total().bytes) > limit {
         let message = format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}. ");
-        return Some((message, None));
+        return Some(Exceeded { signal: POD_SIGNAL, message, cause: None });
     }
     for container in &spec(pod).containers {
         let limits = container.resources.as_ref().map(|resources| &resources.limits);
@@ -65,7 +81,7 @@ pub fn exceeded(pod: &Pod, used: &PodDiskUse) -> Option<(String, Option<EventCau
         if !limit.is_zero() && Amount::bytes(used) > limit {
             let name = &container.name;
             let message = format!("Container {name} exceeded its local ephemeral storage limit \"{limit}\". ");
-            return Some((message, None));
+            return Some(Exceeded { signal: CONTAINER_SIGNAL, message, cause: None });
         }
     }
     None
@@ -118,7 +134,7 @@ mod tests {
             ),
             (pod("", None, vec![container("a", "5Mi")]), true, None),
         ] {
-            let message = exceeded(&pod, &used).map(|(message, _)| message);
+            let message = exceeded(&pod, &used).map(|limit| limit.message);
             assert_eq!((has_limits(&pod), message.as_deref()), (has_limit, expected));
         }
     }

@@ -33,6 +33,7 @@ use crate::{
     disk_use::{FileUse, disk_use},
     events::Events,
     image::collector::ImageCollector,
+    metrics::WorkMetrics,
     panics::EVICTION,
     pod::{
         admission::{Rejection, is_critical},
@@ -47,9 +48,10 @@ use crate::{
     volume::Volumes,
 };
 use decision::{Decision, History, Reclaim, decide, is_crossed};
-use limits::PodDiskUse;
+use limits::{Exceeded, PodDiskUse};
 pub use machine::Machine;
 use ranking::{Candidate, rank};
+use threshold::Signal;
 pub use threshold::Threshold;
 
 /// What a hard threshold or a limit leaves a pod, in seconds.
@@ -86,6 +88,12 @@ impl Default for EvictionOptions {
 /// The uid of a pod to evict, and why.
 pub type Eviction = (String, Rejection);
 
+/// Every signal that pods are evicted for, as metrics name it.
+pub(crate) fn signal_names() -> impl Iterator<Item = &'static str> {
+    let thresholds = Signal::NAMES.into_iter().map(|(name, _)| name);
+    thresholds.chain([Signal::AllocatableMemoryAvailable.name()]).chain(limits::SIGNALS)
+}
+
 /// Everything that evictions need.
 pub struct EvictionManager {
     pub options: EvictionOptions,
@@ -100,6 +108,7 @@ pub struct EvictionManager {
     pub events: Events,
     pub pressures: watch::Sender<Pressures>,
     pub evictions: mpsc::Sender<Eviction>,
+    pub metrics: WorkMetrics,
 }
 
 /// When the files of pods are measured again: the longer that takes, the rarer.
@@ -189,9 +198,9 @@ impl EvictionManager {
         pods.retain(|pod| contain(EVICTION, key(pod), || limits::has_limits(pod)).unwrap_or(false));
         for pod in pods {
             let exceeded = async { limits::exceeded(&pod, &self.disk_use(&pod).await) };
-            if let Ok(Some((message, cause))) = contain_async(EVICTION, key(&pod), exceeded).await {
+            if let Ok(Some(Exceeded { signal, message, cause })) = contain_async(EVICTION, key(&pod), exceeded).await {
                 let cause = cause.map(Box::new);
-                self.send(&pod, Rejection { cause, ..Rejection::evicted(message, GRACE_SECONDS) }).await;
+                self.send(&pod, signal, Rejection { cause, ..Rejection::evicted(message, GRACE_SECONDS) }).await;
                 evicted.push(pod.meta().uid.clone());
             }
         }
@@ -259,7 +268,8 @@ impl EvictionManager {
             false => own_grace.min(self.options.pod_grace_seconds_max).max(GRACE_SECONDS),
         };
         let cause = Some(Box::new(EventCause::NodeShortOf(threshold.signal.resource().to_owned())));
-        self.send(&pod, Rejection { is_disruption: true, cause, ..Rejection::evicted(message, grace) }).await;
+        let rejection = Rejection { is_disruption: true, cause, ..Rejection::evicted(message, grace) };
+        self.send(&pod, threshold.signal.name(), rejection).await;
         Some(pod.meta().uid.clone())
     }
 
@@ -299,7 +309,8 @@ impl EvictionManager {
         used
     }
 
-    async fn send(&self, pod: &Pod, rejection: Rejection) {
+    async fn send(&self, pod: &Pod, signal: &str, rejection: Rejection) {
+        self.metrics.evictions.with_label_values(&[signal]).inc();
         info!(parent: &pod_span(&key(pod)), why = rejection.message, "evicting a pod");
         self.events.rejected(pod, &rejection);
         // The receiver lives as long as the kubelet.

@@ -24,7 +24,7 @@ pub enum Signal {
 }
 
 impl Signal {
-    const NAMES: [(&str, Self); 6] = [
+    pub(super) const NAMES: [(&str, Self); 6] = [
         ("memory.available", Self::MemoryAvailable),
         ("nodefs.available", Self::NodeFsAvailable),
         ("nodefs.inodesFree", Self::NodeFsInodesFree),
@@ -37,6 +37,11 @@ impl Signal {
         let found = Self::NAMES.iter().find(|(known, _)| *known == name);
         let names = Self::NAMES.map(|(name, _)| name).join(", ");
         found.map(|(_, signal)| *signal).ok_or_else(|| format!("unknown signal \"{name}\": choose one of {names}"))
+    }
+
+    /// The name in flags and metrics. Flags cannot set the signal of allocatable memory.
+    pub fn name(self) -> &'static str {
+        Self::NAMES.iter().find(|(_, signal)| *signal == self).map_or("allocatableMemory.available", |(name, _)| name)
     }
 
     pub fn pressure(self) -> Pressure {

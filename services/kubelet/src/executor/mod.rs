@@ -37,6 +37,7 @@ use crate::{
     cpu_manager::CpuManager,
     devices::DeviceManager,
     events::Events,
+    metrics::WorkMetrics,
     network::Network,
     node_ips::NodeIps,
     path_name::InvalidName,
@@ -94,6 +95,7 @@ pub struct PodExecutor {
     pub prober: Prober,
     pub terminations: Terminations,
     pub starts: start_counts::StartCounts,
+    pub metrics: WorkMetrics,
     pub start_slots: StartSlots,
     pub image_pulls: ImagePulls,
     pub runtime_handlers: KnownHandlers,
@@ -127,6 +129,16 @@ fn action_error(reason: FailureReason) -> impl Fn(String) -> ActionError {
     move |message| ActionError { reason, message }
 }
 
+/// The label of an action's duration. Stops have none: a long grace period must not raise the alert on slow pod starts.
+fn operation_type(action: &Action) -> Option<&'static str> {
+    match action {
+        Action::StartSandbox { attempt: 0, .. } | Action::StartContainer { attempt: 0, .. } => Some("create"),
+        Action::StartSandbox { .. } | Action::StartContainer { .. } => Some("sync"),
+        Action::ResizeContainer { .. } => Some("update"),
+        _ => None,
+    }
+}
+
 fn is_sandbox(state: &PodState, id: &str) -> bool {
     state.sandboxes.iter().any(|sandbox| sandbox.id == id)
 }
@@ -148,6 +160,8 @@ impl PodExecutor {
         action: &Action,
         deleted: &CancellationToken,
     ) -> Result<(), ActionError> {
+        let _timer = operation_type(action)
+            .map(|operation| self.metrics.pod_worker_duration.with_label_values(&[operation]).start_timer());
         let outcome = self.carry_out(pod, state, orphaned, action, deleted).await;
         self.starts.add(action, spec(pod).host_users == Some(false), outcome.is_err());
         outcome

@@ -94,6 +94,7 @@ pub fn memory() -> MemoryStats {
         rss: meminfo("AnonPages"),
         cache: meminfo("Cached"),
         mapped_files: meminfo("Mapped"),
+        swap: meminfo("SwapTotal").saturating_sub(meminfo("SwapFree")),
         page_faults: count("pgfault "),
         major_page_faults: count("pgmajfault "),
     }

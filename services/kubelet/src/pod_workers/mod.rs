@@ -436,7 +436,10 @@ impl PodWorkers {
 
     /// Lists all containers. Wakes workers that missed an event. Once all pods of this node are known, removes the others.
     async fn relist(&mut self, is_synced: bool) {
-        let summaries = match with_timeout(self.timings.answer_timeout, self.executor.runtime.pods()).await {
+        let timer = self.executor.metrics.relist_duration.start_timer();
+        let listed = with_timeout(self.timings.answer_timeout, self.executor.runtime.pods()).await;
+        timer.observe_duration();
+        let summaries = match listed {
             Ok(summaries) => summaries,
             Err(error) => {
                 // An unavailable runtime has already been logged.

@@ -42,6 +42,7 @@ fn stats(file: &dyn Fn(&str) -> String) -> Stats {
             rss: value(&memory, &[("total_rss", 1), ("anon", 1)]),
             cache: value(&memory, &[("total_cache", 1), ("file", 1)]),
             mapped_files: value(&memory, &[("total_mapped_file", 1), ("file_mapped", 1)]),
+            swap: number("memory.swap.current").unwrap_or_else(|| value(&memory, &[("total_swap", 1)])),
             page_faults: value(&memory, &[("total_pgfault", 1), ("pgfault", 1)]),
             major_page_faults: value(&memory, &[("total_pgmajfault", 1), ("pgmajfault", 1)]),
         },
@@ -88,7 +89,10 @@ mod tests {
             ("cpuacct.stat", "user 3\nsystem 1\n"),
             ("cpuacct.usage", "40000000\n"),
             ("memory.usage_in_bytes", "100\n"),
-            ("memory.stat", "cache 1\ntotal_cache 70\ntotal_mapped_file 8\ntotal_rss 30\ntotal_inactive_file 60\n"),
+            (
+                "memory.stat",
+                "cache 1\ntotal_swap 6\ntotal_cache 70\ntotal_mapped_file 8\ntotal_rss 30\ntotal_inactive_file 60\n",
+            ),
             ("blkio.throttle.io_service_bytes", "8:0 Read 40\n8:0 Write 50\n8:0 Total 90\nTotal 90\n"),
             ("blkio.throttle.io_serviced", "8:0 Read 4\n8:0 Write 5\nTotal 9\n"),
         ];
@@ -98,6 +102,7 @@ mod tests {
                 "usage_usec 40000\nuser_usec 30000\nsystem_usec 10000\nnr_periods 9\nnr_throttled 2\nthrottled_usec 5\n",
             ),
             ("memory.current", "100\n"),
+            ("memory.swap.current", "6\n"),
             ("memory.stat", "file_mapped 8\nfile 70\nanon 30\ninactive_file 60\n"),
             ("io.stat", "8:0 rbytes=40 wbytes=50 rios=4 wios=5 dbytes=0 dios=0\n"),
         ];
@@ -109,7 +114,7 @@ mod tests {
                 cpu_user_ns: 30_000_000,
                 cpu_system_ns: 10_000_000,
                 throttling: Throttling { periods: 9, throttled_periods: 2, throttled_ns: 5000 },
-                memory: MemoryStats { usage: 100, rss: 30, cache: 70, mapped_files: 8, ..Default::default() },
+                memory: MemoryStats { usage: 100, rss: 30, cache: 70, mapped_files: 8, swap: 6, ..Default::default() },
                 disks: vec![DiskStats { device: (8, 0), reads: 4, read_bytes: 40, writes: 5, written_bytes: 50 }],
                 ..Default::default()
             };

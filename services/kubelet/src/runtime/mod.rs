@@ -579,6 +579,7 @@ pub struct MemoryStats {
     pub rss: u64,
     pub cache: u64,
     pub mapped_files: u64,
+    pub swap: u64,
     pub page_faults: u64,
     pub major_page_faults: u64,
 }

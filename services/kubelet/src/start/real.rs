@@ -206,6 +206,7 @@ impl Host for RealHost {
             events: events.clone(),
             pressures: executor.pressures.clone(),
             evictions,
+            metrics: executor.metrics.clone(),
         };
         tasks.spawn("eviction", manager.run(shutdown.clone()));
     }

@@ -43,6 +43,8 @@ pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, p
         probes: executor.prober.counts(),
         terminations: executor.terminations.clone(),
         starts: executor.starts.clone(),
+        work: executor.metrics.clone(),
+        identity: options.tls.as_ref().map(|tls| tls.identity.clone()),
         is_beside_control_plane: options.is_beside_control_plane,
         system_logs: options.system_logs.clone().map(SystemLogs::new),
         config: configuration(options, pod_cidr, profile.port, profile.version.cgroup_driver),

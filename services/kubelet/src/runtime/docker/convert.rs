@@ -187,6 +187,8 @@ pub fn stats(found: &ContainerStatsResponse) -> Stats {
             rss: part(["total_rss", "anon"]),
             cache: part(["total_cache", "file"]),
             mapped_files: part(["total_mapped_file", "file_mapped"]),
+            // Docker reports none on cgroup v2, where the cgroup of a pod allows no swap.
+            swap: part(["total_swap", "swap"]),
             page_faults: part(["total_pgfault", "pgfault"]),
             major_page_faults: part(["total_pgmajfault", "pgmajfault"]),
         },

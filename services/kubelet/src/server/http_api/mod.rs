@@ -24,6 +24,7 @@ use jiff::Timestamp;
 use process_runtime::{
     long_running::{stopping, until_shutdown},
     shutdown::Shutdown,
+    tls::Identity,
 };
 use prost::Message;
 use proto::{
@@ -47,6 +48,7 @@ use crate::{
     grpc::server::{is_grpc, tls_client},
     inspection,
     machine_info::{DiskSpace, MachineInfo, boot_time},
+    metrics::{WorkMetrics, renewal_errors},
     pod::terminations::Terminations,
     probe::ProbeCounts,
 };
@@ -70,6 +72,9 @@ pub struct NodeDetails {
     pub probes: ProbeCounts,
     pub terminations: Terminations,
     pub starts: StartCounts,
+    pub work: WorkMetrics,
+    /// The node's certificate. None without TLS.
+    pub identity: Option<Identity>,
     /// None if they are not served.
     pub system_logs: Option<SystemLogs>,
     pub is_beside_control_plane: bool,
@@ -174,8 +179,12 @@ impl HttpApi {
         };
         let containers =
             RunningContainers { pods: count(false, true), running: count(true, true), exited: count(true, false) };
-        let starts = self.details.starts.get();
-        metrics::kubelet(&self.details.name, containers, starts, &self.details.terminations, &self.claims().await)
+        let NodeDetails { name, starts, terminations, work, identity, .. } = &*self.details;
+        let mut text = metrics::kubelet(name, containers, starts.get(), terminations, &self.claims().await, work);
+        if let Some(validity) = identity.as_ref().and_then(|identity| identity.renewed().validity().ok()) {
+            text += &metrics::certificate(validity.ends.duration_since(Timestamp::now()), renewal_errors());
+        }
+        text
     }
 
     async fn summary(&self, uri: &Uri) -> serde_json::Value {

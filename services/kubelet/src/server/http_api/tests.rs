@@ -69,6 +69,8 @@ async fn kubelet() -> Kubelet {
         probes: ProbeCounts::default(),
         terminations: Terminations::default(),
         starts: Default::default(),
+        work: Default::default(),
+        identity: None,
         is_beside_control_plane: false,
         system_logs: Some(SystemLogs::new(logs.path().into())),
         config: serde_json::json!({ "kubeletconfig": {} }),

@@ -26,6 +26,7 @@ const GAUGES: &[Definition<Stats>] = &[
     ("container_memory_cache", "Page cache in bytes.", |stats| stats.memory.cache as f64),
     ("container_memory_mapped_file", "Bytes of mapped files.", |stats| stats.memory.mapped_files as f64),
     ("container_memory_rss", "Memory without page cache, in bytes.", |stats| stats.memory.rss as f64),
+    ("container_memory_swap", "Swap usage in bytes.", |stats| stats.memory.swap as f64),
     ("container_memory_usage_bytes", "Memory with all page cache.", |stats| stats.memory.usage as f64),
     ("container_memory_working_set_bytes", "Memory that cannot be reclaimed at once.", |stats| {
         stats.memory_bytes as f64
@@ -269,6 +270,7 @@ mod tests {
             container_memory_cache{CONTAINER} 4
             container_memory_mapped_file{CONTAINER} 0
             container_memory_rss{CONTAINER} 5
+            container_memory_swap{CONTAINER} 0
             container_memory_usage_bytes{CONTAINER} 9
             container_memory_working_set_bytes{CONTAINER} 7
             container_threads{CONTAINER} 3

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use jiff::SignedDuration;
 use prometheus::{core::Collector, process_collector::ProcessCollector};
 
 use super::{Definition, Metrics, Sample};
 use crate::{
-    executor::start_counts::Starts, machine_info::DiskSpace, pod::terminations::Terminations, probe::ProbeCounts,
-    server::claim_usage::ClaimUsage,
+    executor::start_counts::Starts, machine_info::DiskSpace, metrics::WorkMetrics, node::KUBELET_VERSION,
+    pod::terminations::Terminations, probe::ProbeCounts, server::claim_usage::ClaimUsage,
 };
 
 /// How many containers the runtime has.
@@ -34,6 +35,7 @@ pub fn kubelet(
     starts: Starts,
     ends: &Terminations,
     claims: &[ClaimUsage],
+    work: &WorkMetrics,
 ) -> String {
     let mut metrics = Metrics::default();
     metrics.gauge("kubelet_node_name", "The node's name. Always 1.", [Sample::now(vec![("node", node)], 1.0)]);
@@ -75,7 +77,25 @@ pub fn kubelet(
         });
         metrics.gauge(name, help, samples);
     }
+    let version = ["major", "minor"].into_iter().zip(KUBELET_VERSION.trim_start_matches('v').split('.'));
+    let version = version.chain([("git_version", KUBELET_VERSION)]).collect();
+    metrics.gauge("kubernetes_build_info", "The version of the kubelet.", [Sample::now(version, 1.0)]);
+    metrics.0.extend(work.collect());
     metrics.0.extend(ProcessCollector::for_self().collect());
+    metrics.text()
+}
+
+/// A node uses one certificate as client and as server, so both sets of Kubernetes' names have the same values.
+pub fn certificate(remaining: SignedDuration, renewal_errors: u64) -> String {
+    let mut metrics = Metrics::default();
+    for name in ["kubelet_certificate_manager_client_ttl_seconds", "kubelet_certificate_manager_server_ttl_seconds"] {
+        let seconds = Sample::now(Vec::new(), remaining.as_secs() as f64);
+        metrics.gauge(name, "Time until the node's certificate expires.", [seconds]);
+    }
+    for name in ["kubelet_certificate_manager_client_expiration_renew_errors", "kubelet_server_expiration_renew_errors"]
+    {
+        metrics.counter(name, "Failed certificate renewals.", [Sample::now(Vec::new(), renewal_errors as f64)]);
+    }
     metrics.text()
 }
 
@@ -120,9 +140,10 @@ mod tests {
         let ends = Terminations::default();
         ends.add(&Default::default(), &Container { exit_code: 139, ..Default::default() });
         let starts = Starts { pods: 7, errors: 6, user_namespaced_pods: 5, user_namespaced_errors: 4 };
-        let text =
-            kubelet("n1", RunningContainers { pods: 1, running: 2, exited: 3 }, starts, &ends, &[usage.clone(), usage]);
-        let is_shown = |line: &&str| line.starts_with("kubelet_") && !line.starts_with("kubelet_pod_panics");
+        let containers = RunningContainers { pods: 1, running: 2, exited: 3 };
+        let text = kubelet("n1", containers, starts, &ends, &[usage.clone(), usage], &WorkMetrics::default());
+        let is_shown =
+            |line: &&str| line.starts_with("kubelet_") && !line.contains("_panics") && !line.contains("_pleg");
         let samples: Vec<&str> = text.lines().filter(is_shown).collect();
         expect![[r#"
             kubelet_node_name{node="n1"} 1

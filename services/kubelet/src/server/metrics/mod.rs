@@ -5,7 +5,7 @@ mod kubelet;
 mod resource;
 
 pub use cadvisor::cadvisor;
-pub use kubelet::{RunningContainers, kubelet, probes};
+pub use kubelet::{RunningContainers, certificate, kubelet, probes};
 use proto::k8s::core::v1::ContainerStatus;
 pub use resource::resource;
 

@@ -18,8 +18,8 @@ use proto::{
         coordination::v1::Lease,
         core::v1::{
             ConfigMap, ConfigMapEnvSource, Container, ContainerPort, EnvFromSource, EphemeralContainer,
-            EphemeralContainerCommon, Event, LocalObjectReference, Namespace, Node, NodeAddress, Pod, PodSpec,
-            ResourceRequirements, Volume,
+            EphemeralContainerCommon, Event, LifecycleHandler, LocalObjectReference, Namespace, Node, NodeAddress, Pod,
+            PodSpec, ResourceRequirements, SleepAction, Volume,
         },
         meta::v1::DeleteOptions,
         resource::Quantity,
@@ -847,5 +847,22 @@ async fn a_node_that_leaves_nat_declines_to_relay() {
     let labels = |api: &FakeApi| api.get::<Node>("", "n1").unwrap().meta().labels.clone();
     hollow.api.until("the node has left NAT", |api| !labels(api).contains_key(BEHIND_NAT)).await;
     assert_eq!(labels(&hollow.api)[WIREGUARD_RELAY], "false");
+    hollow.stop().await;
+}
+
+#[tokio::test]
+async fn active_deadline_interrupts_a_post_start_hook() {
+    let hollow = start().await;
+    let mut web = pod("web", &["a"]);
+    let spec = web.spec.as_mut().unwrap();
+    spec.active_deadline_seconds = Some(2);
+    let hook = LifecycleHandler { sleep: Some(SleepAction { seconds: 3600 }), ..Default::default() };
+    spec.containers[0].lifecycle.get_or_insert_default().post_start = Some(hook);
+    hollow.client.create(&web).await.unwrap();
+    hollow.until_pod("web", "the pod has failed", objects::pod::is_terminal).await;
+    let is_stopped = |api: &FakeApi| {
+        api.get::<Pod>("default", "web").is_some_and(|pod| condition(&pod, "PodReadyToStartContainers") == "False")
+    };
+    hollow.api.until("the sandbox is stopped", is_stopped).await;
     hollow.stop().await;
 }

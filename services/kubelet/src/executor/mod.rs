@@ -111,9 +111,6 @@ pub struct PodExecutor {
 /// Files and variables that were read a shorter time ago need not be read again before a container starts.
 const FILES_FRESH: Duration = Duration::from_secs(1);
 
-/// A postStart hook that takes longer has failed.
-const POST_START_TIMEOUT: Duration = Duration::from_secs(600);
-
 /// Delay before stopping a container after a failed postStart hook is retried.
 const STOP_RETRY: Duration = Duration::from_secs(1);
 const STOP_RETRY_MAX: Duration = Duration::from_secs(60);
@@ -425,7 +422,8 @@ impl PodExecutor {
         let Some(hook) = container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref()) else {
             return;
         };
-        if let Err(error) = self.prober.run_hook(hook, container, id, ip, POST_START_TIMEOUT).await {
+        // As in Kubernetes, the hook has no timeout.
+        if let Err(error) = self.prober.run_hook(hook, container, id, ip, Duration::MAX).await {
             // Not in the Event: its output may have secrets.
             warn!(container = container.name, error = ?error.to_string(), "the postStart hook failed");
             self.events.container_warning(pod, container, "FailedPostStartHook", "PostStartHook failed");

@@ -342,6 +342,10 @@ impl Worker {
         self.record_back_offs(&wanted);
         self.record_resize(&wanted);
         self.record_deadline(&wanted);
+        if wanted.reason == objects::reason::DEADLINE_EXCEEDED {
+            // Pulls and hooks must not outlast the deadline.
+            self.deleted.cancel();
+        }
         self.update_cgroup();
         let change = match (self.orphaned, self.is_publishing) {
             (true, _) => StatusChange::None,

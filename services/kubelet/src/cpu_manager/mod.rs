@@ -124,6 +124,11 @@ impl CpuManager {
         self.assigned.lock().get(uid)?.get(container).cloned()
     }
 
+    /// Whether a container of this pod has exclusive CPUs.
+    pub fn has_exclusive(&self, uid: &str) -> bool {
+        self.assigned.lock().contains_key(uid)
+    }
+
     fn shared(&self, assigned: &BTreeMap<String, PodCpus>) -> CpuSet {
         &self.topology.all() - &assigned.values().flat_map(BTreeMap::values).flatten().copied().collect()
     }

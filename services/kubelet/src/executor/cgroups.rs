@@ -35,7 +35,11 @@ impl PodExecutor {
         if self.volumes.is_none() || !cgroup::exists(&cgroup) {
             return false;
         }
-        cgroup::set_limits(&cgroup, &resources::pod_limits(pod)).await;
+        let mut limits = resources::pod_limits(pod);
+        if self.cpus.as_ref().is_some_and(|cpus| cpus.has_exclusive(&pod.meta().uid)) {
+            limits.cpu_quota_us = 0;
+        }
+        cgroup::set_limits(&cgroup, &limits).await;
         cgroup::set_counts(&cgroup, self.node_config.pod_pids_max, &resources::huge_pages(pod)).await;
         true
     }

@@ -393,6 +393,10 @@ impl PodExecutor {
         if let Some(cpus) = &self.cpus {
             config.cpus =
                 cpus.prepare(pod, &container.name).await.map_err(|message| fail(FailureReason::Create, message))?;
+            // The CPU set is the limit. A quota would only add throttling.
+            if cpus.exclusive(&key(pod).uid, &container.name).is_some() {
+                config.resources.cpu_quota_us = 0;
+            }
         }
         let slot = self.start_slots.acquire(Start::Container).await;
         let id = self.runtime.create_container(&config).await;

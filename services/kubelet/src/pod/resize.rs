@@ -162,6 +162,12 @@ pub fn change(snapshot: &Snapshot, running: &Container, spec: &ContainerSpec) ->
             *wanted = actual;
         }
     }
+    // A container that was started on exclusive CPUs has no quota.
+    if (actual.cpu_quota_us, actual.cpu_shares) == (0, wanted.cpu_shares)
+        && crate::cpu_manager::exclusive_counts(snapshot.pod).iter().any(|(container, _)| container.name == spec.name)
+    {
+        wanted.cpu_quota_us = 0;
+    }
     let has_cpu = (wanted.cpu_shares, wanted.cpu_quota_us) == (actual.cpu_shares, actual.cpu_quota_us);
     let has_memory = wanted.memory_bytes == actual.memory_bytes;
     // The kernel knows nothing of memory requests.
@@ -277,6 +283,17 @@ mod tests {
         let restarts = || running(&[("memory", "RestartContainer"), ("cpu", "NotRequired")]);
         assert_eq!(resized(restarts(), "200m", "64Mi").plan(), "resize a to 204 20000 67108864");
         assert_eq!(resized(restarts(), "200m", "32Mi").plan(), "stop a in 30s Resized");
+    }
+
+    /// Versions up to 0.3 started such containers with a quota.
+    #[test]
+    fn container_with_exclusive_cpus_is_not_resized_with_or_without_a_quota() {
+        for cpu_quota_us in [0, 100_000] {
+            let mut fixture = resized(running(&[]), "1", "64Mi");
+            let actual = fixture.state.containers[0].resources.as_mut().unwrap();
+            (actual.cpu_shares, actual.cpu_quota_us) = (1024, cpu_quota_us);
+            assert_eq!(fixture.plan(), "");
+        }
     }
 
     /// Without a memory cgroup Docker forgets the limit: the container was updated or restarted without end.

@@ -36,6 +36,9 @@ pub async fn a_guaranteed_container_has_its_cpu_for_itself(testbed: &Testbed) {
     first(&mut alone).resources = resources("1");
     testbed.client.create(&alone).await.unwrap();
     testbed.until_ready("alone").await;
+    let quota = "cd /sys/fs/cgroup; if test -e cpu.max; then cat cpu.max; else cat cpu/cpu.cfs_quota_us; fi";
+    let quota = testbed.shell("alone", "a", quota).await;
+    assert!(quota.starts_with("max") || quota.starts_with("-1"), "exclusive CPUs have the quota {quota}");
     assert_eq!((cpus_of("alone").await, cpus_of("shares").await), (Some(own.clone()), Some(&all - &own)));
 
     start().await;

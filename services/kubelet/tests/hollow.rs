@@ -209,6 +209,7 @@ async fn a_node_registers_and_renews_its_lease() {
     let status = node.status.clone().unwrap();
     assert_eq!(node.meta().labels["kubernetes.io/hostname"], "n1");
     assert_eq!(status.allocatable["pods"].string, "110");
+    assert!(status.declared_features.iter().any(|name| name == "RestartAllContainersOnContainerExits"));
     let info = status.node_info.unwrap();
     assert_eq!(info.kubelet_version, concat!("v1.36.0+forestay.", env!("CARGO_PKG_VERSION")));
     assert_eq!(info.container_runtime_version, "fake://1.0");

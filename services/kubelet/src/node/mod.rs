@@ -41,6 +41,13 @@ use conditions::conditions;
 /// The kubelet version that the Node reports.
 pub const KUBELET_VERSION: &str = concat!("v1.36.0+forestay.", env!("CARGO_PKG_VERSION"));
 
+/// Schedulers and autoscalers built on Kubernetes' framework use these features only on nodes that declare them. Sorted.
+const DECLARED_FEATURES: [&str; 3] = [
+    "InPlacePodLevelResourcesVerticalScaling",
+    "InPlacePodVerticalScalingInitContainers",
+    "RestartAllContainersOnContainerExits",
+];
+
 /// Static properties of the node, from which its Node object is built.
 #[derive(Clone, Debug)]
 pub struct Profile {
@@ -188,6 +195,7 @@ impl Profile {
             }),
             node_info: Some(self.node_info()),
             images: reported_images(images),
+            declared_features: DECLARED_FEATURES.map(str::to_owned).into(),
             runtime_handlers: reported_handlers(&self.version.handlers),
             features: self.version.has_strict_groups.map(|has| NodeFeatures { supplemental_groups_policy: Some(has) }),
             ..known.clone()

@@ -498,7 +498,7 @@ pub mod tests {
             warning: the disk of m2 is slow: one in ten recent syncs took 250 ms or more
             warning: m2 is 8000 entries behind
             warning: the store of m2 holds 90 of 100 bytes
-            warning: the kernel of w1 lacks Vxlan
+            warning: node w1 lacks Vxlan
             warning: the masters are of several builds: 0.1.0, 0.2.0
             warning: there is no backup
         "#]]

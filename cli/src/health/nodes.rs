@@ -65,7 +65,7 @@ pub fn unreachable(cluster: &Cluster) -> impl Iterator<Item = (&str, u16, &str)>
 
 fn of_node(node: &Node) -> Vec<Problem> {
     let name = &node.meta().name;
-    let lack = |(feature, remedy)| warning(format!("the kernel of {name} lacks {feature}"), remedy);
+    let lack = |(feature, remedy)| warning(format!("node {name} lacks {feature}"), remedy);
     let mut problems: Vec<Problem> = lacks(node).map(lack).collect();
     if !is_ready(node) {
         let program = if has_stock_kubelet(node) { "its kubelet" } else { "`forestay node`" };

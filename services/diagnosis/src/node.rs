@@ -64,7 +64,7 @@ pub fn explain(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Ca
         steps.evidence(&lacking.message);
         let message = quoted(&lacking.message);
         return Some(match lacking.r#type.strip_prefix(KERNEL_LACKS) {
-            Some(feature) => Cause::new(format!("The kernel of {name} lacks {feature}: {message}.")),
+            Some(feature) => Cause::new(format!("Node {name} lacks {feature}: {message}.")),
             None => Cause::new(format!("On {name}, {message}.")).run(LOG.0, LOG.1),
         });
     }

@@ -7,7 +7,7 @@ use objects::{
 };
 use proto::k8s::core::v1::NodeCondition;
 
-use super::missing_features::{KernelCheck, MissingFeature};
+use super::missing_features::{KernelCheck, MissingFeature, SYSTEM_BUS};
 use crate::{
     Options,
     pod::status::time,
@@ -33,11 +33,13 @@ impl Health {
         runtime_error: Option<String>,
         pressures: Pressures,
     ) -> Self {
-        let missing_features = kernel_check();
+        let missing_features = kernel_check(options);
+        let system_bus = missing_features.iter().find(|missing| missing.feature == SYSTEM_BUS);
+        let not_ready = runtime_error.or_else(|| system_bus.map(|missing| missing.remedy.clone()));
         let validity = options.tls.as_ref().and_then(|tls| tls.identity.renewed().validity().ok());
         let overdue = validity.filter(|validity| validity.is_overdue(Timestamp::now()));
         let certificate_ends = overdue.map(|validity| validity.ends);
-        Self { not_ready: runtime_error, pressures, missing_features, certificate_ends }
+        Self { not_ready, pressures, missing_features, certificate_ends }
     }
 }
 
@@ -79,7 +81,7 @@ pub fn conditions(known: &[NodeCondition], health: &Health, now: Timestamp) -> V
     let missing_features = health
         .missing_features
         .iter()
-        .map(|missing| (format!("{KERNEL_LACKS}{}", missing.feature), true, "KernelLacks", missing.remedy));
+        .map(|missing| (format!("{KERNEL_LACKS}{}", missing.feature), true, "KernelLacks", missing.remedy.as_str()));
     let end =
         health.certificate_ends.map(|ends| format!("the node's certificate was not renewed and expires at {ends}"));
     let overdue =
@@ -137,7 +139,7 @@ mod tests {
     #[test]
     fn a_missing_kernel_feature_is_a_condition() {
         let lacking = Health {
-            missing_features: vec![MissingFeature { feature: "Vxlan", remedy: "load it" }],
+            missing_features: vec![MissingFeature { feature: "Vxlan", remedy: "load it".into() }],
             ..Health::default()
         };
         let reported = |known: &[NodeCondition], health| conditions(known, health, Timestamp::UNIX_EPOCH);

@@ -59,7 +59,7 @@ impl Host for HollowHost {
     }
 
     fn kernel_check(&self) -> KernelCheck {
-        Vec::new
+        |_| Vec::new()
     }
 
     fn has_app_armor(&self) -> bool {

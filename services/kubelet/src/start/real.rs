@@ -27,7 +27,7 @@ use crate::{
     machine_info,
     network::{Network, cni_plugin, wireguard},
     node::{
-        missing_features::{KernelCheck, missing_features},
+        missing_features::{KernelCheck, log_findings, missing_features},
         usage::Meter,
     },
     pod::resources::root_cgroup,
@@ -62,6 +62,7 @@ impl Host for RealHost {
         tasks: &Tasks,
         shutdown: &Shutdown,
     ) -> anyhow::Result<Arc<dyn Runtime>> {
+        log_findings(options);
         // Before the node registers, and gets pods.
         if options.wireguard {
             wireguard::check_kernel().await?;

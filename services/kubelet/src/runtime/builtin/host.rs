@@ -2,6 +2,10 @@
 
 use std::{fs, path::Path, process::Stdio};
 
+use preflight::{
+    cgroups::Cgroups,
+    facts::{self, Facts},
+};
 use tokio::process::Command;
 
 use super::{Error, programs, users};
@@ -26,6 +30,7 @@ pub struct Host {
     pub capabilities: Vec<String>,
     /// A lower one takes `CAP_SYS_RESOURCE`.
     pub oom_score_adj_min: i32,
+    pub cgroups: Cgroups,
     pub has_cgroup_v2: bool,
     /// Those of the node's mount that a container without a cgroup namespace would clear for all, if its own lacked them.
     pub cgroup_options: Vec<&'static str>,
@@ -40,16 +45,14 @@ pub struct Host {
 }
 
 impl Host {
-    pub fn read() -> Self {
+    pub fn read(facts: &Facts) -> Self {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let bounding =
             status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok());
         let held = CAPABILITIES.split_whitespace().zip(0..).filter(|(_, bit)| bounding.unwrap_or(0) >> bit & 1 == 1);
         let capabilities: Vec<String> = held.map(|(name, _)| format!("CAP_{name}")).collect();
-        let release = read_line("/proc/sys/kernel/osrelease");
-        let mut numbers = release.split(['.', '-']).map(|number| number.parse().unwrap_or(0));
-        let kernel = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-        let (root, has_systemd) = (Path::new(CGROUPS), Path::new("/run/systemd/system").exists());
+        let kernel = facts.kernel.unwrap_or_default();
+        let (root, has_systemd) = (Path::new(CGROUPS), facts::has_systemd());
         let has_cgroup_v2 = root.join("cgroup.controllers").exists();
         let counts_swap = |cgroup: fs::DirEntry| {
             ["memory.swap.max", "memory.memsw.limit_in_bytes"].iter().any(|file| cgroup.path().join(file).exists())
@@ -69,11 +72,12 @@ impl Host {
                 false => read_line("/proc/self/oom_score_adj").parse().unwrap_or(0),
             },
             capabilities,
+            cgroups: facts.cgroups,
             has_cgroup_v2,
             has_swap_limits: fs::read_dir(root).into_iter().flatten().flatten().any(counts_swap),
             // As Docker chooses it.
             cgroup_driver: if has_systemd && has_cgroup_v2 { CgroupDriver::Systemd } else { CgroupDriver::Cgroupfs },
-            is_service: has_systemd && std::env::var_os("INVOCATION_ID").is_some(),
+            is_service: facts::is_service(),
             masked_paths: protected_paths::masked(),
             app_armor: None,
         }
@@ -91,9 +95,4 @@ impl Host {
         programs::output(load.args(["--replace", "--skip-cache"]).arg(path).stdin(Stdio::null())).await?;
         Ok(Self { app_armor: Some(APP_ARMOR_PROFILE), ..self })
     }
-}
-
-/// crun refuses a machine whose controllers are divided between both versions of cgroups.
-pub fn has_divided_cgroups() -> bool {
-    !read_line(&format!("{CGROUPS}/unified/cgroup.controllers")).is_empty()
 }

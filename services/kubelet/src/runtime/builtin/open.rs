@@ -10,6 +10,7 @@ use std::{
 
 use futures::StreamExt;
 use image_store::{Sources, Store};
+use preflight::{facts::Facts, node::check_builtin_runtime};
 use rustix::fs::FlockOperation;
 use tracing::warn;
 
@@ -27,8 +28,6 @@ use crate::{
     state_file,
 };
 
-/// `openat2` keeps layers in their folders.
-const KERNEL_MIN: (u32, u32) = (5, 6);
 const EVENTS_WAITING_MAX: usize = 1024;
 const ADOPTIONS_AT_ONCE: usize = 8;
 
@@ -66,19 +65,13 @@ impl Builtin {
         if let Some(known) = open.iter().filter_map(Weak::upgrade).find(|known| known.dir == dir) {
             return Ok(Self(known));
         }
-        let host = Host::read();
-        let (handlers, conmon) = (programs::handlers(&host, &settings.handlers).await, programs::find("conmon"));
-        let Some(conmon) = conmon.filter(|_| handlers.contains_key("")) else {
-            let runtime = if super::host::has_divided_cgroups() { "runc" } else { "crun" };
-            return Err(Error::Unavailable(format!(
-                "a node without Docker (--runtime builtin) needs conmon and {runtime}: install these packages"
-            )));
+        let facts = Facts::gather();
+        let problems = check_builtin_runtime(&facts, settings.handlers.contains_key(""));
+        let Some(conmon) = programs::find("conmon").filter(|_| problems.is_empty()) else {
+            return Err(Error::Unavailable(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")));
         };
-        if host.kernel < KERNEL_MIN {
-            return Err(Error::Unavailable(
-                "--runtime builtin needs Linux 5.6 or newer: use Docker or containerd".into(),
-            ));
-        }
+        let host = Host::read(&facts);
+        let handlers = programs::handlers(&host, &settings.handlers).await;
         let own_dir = dir.clone();
         let (lock, store) = blocking(move || open_folder(&own_dir)).await?;
         let shared = Arc::new(Shared {

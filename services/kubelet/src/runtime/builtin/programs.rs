@@ -3,19 +3,19 @@
 use std::{
     collections::BTreeMap,
     ffi::OsString,
-    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
 };
 
+use preflight::programs::SYSTEM_PATH;
+pub use preflight::programs::{find, is_program};
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
-use super::host::{Host, has_divided_cgroups};
+use super::host::Host;
 use crate::runtime::{CgroupDriver, Error};
 
-const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The OCI runtimes' own state, which must not outlive a boot. The ids of containers are random, so kubelets can share it.
 const STATE_DIR: &str = "/run/forestay-oci";
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -23,17 +23,6 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The folder for those files of a container that a full disk must not prevent.
 pub fn run_dir(id: &str) -> PathBuf {
     Path::new(STATE_DIR).join("containers").join(id)
-}
-
-/// Looks in `PATH`, and in the system's folders.
-pub fn find(name: &str) -> Option<PathBuf> {
-    let own = std::env::var_os("PATH").unwrap_or_default();
-    let folders = std::env::split_paths(&own).chain(std::env::split_paths(SYSTEM_PATH));
-    folders.map(|folder| folder.join(name)).find(|path| path.is_absolute() && is_program(path))
-}
-
-pub fn is_program(path: &Path) -> bool {
-    path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }
 
 /// Runs a program to its end. Returns what it has printed.
@@ -122,7 +111,7 @@ pub struct Handler {
 
 /// By their names; the default one has an empty name. crun and runc are there if they are installed.
 pub async fn handlers(host: &Host, given: &BTreeMap<String, PathBuf>) -> BTreeMap<String, Handler> {
-    let (crun, runc) = (find("crun").filter(|_| !has_divided_cgroups()), find("runc"));
+    let (crun, runc) = (find("crun").filter(|_| !host.cgroups.is_divided), find("runc"));
     let found = [("", crun.clone().or(runc.clone())), ("crun", crun), ("runc", runc)];
     let found = found.into_iter().filter_map(|(name, program)| Some((name.to_owned(), program?)));
     let programs: BTreeMap<String, PathBuf> = found.chain(given.clone()).collect();

@@ -125,12 +125,15 @@ pub fn without_nulls(value: Value) -> Value {
 }
 
 /// Only a limit that the container had `before` is lifted: crun 1.8 fails to set a quota of -1.
+/// Limits that the kernel cannot enforce are omitted, because the OCI runtime would fail to write them.
 pub fn resources(host: &Host, resources: &Resources, before: &Resources) -> Value {
     let limit = |value: i64, before: i64| if value > 0 { Some(value) } else { (before > 0).then_some(-1) };
-    let memory = limit(resources.memory_bytes, before.memory_bytes);
-    let quota = limit(resources.cpu_quota_us, before.cpu_quota_us);
+    let memory = limit(resources.memory_bytes, before.memory_bytes).filter(|_| !host.cgroups.lacks_memory);
+    let shares = limit(resources.cpu_shares, 0).filter(|_| !host.cgroups.lacks_cpu);
+    let period = (!host.cgroups.lacks_cpu_quota).then_some(QUOTA_PERIOD_US);
+    let quota = period.and(limit(resources.cpu_quota_us, before.cpu_quota_us));
     json!({
-        "cpu": {"shares": limit(resources.cpu_shares, 0), "quota": quota, "period": QUOTA_PERIOD_US},
+        "cpu": {"shares": shares, "quota": quota, "period": period},
         // Memory and swap together: no swap.
         "memory": {"limit": memory, "swap": memory.filter(|_| host.has_swap_limits)},
     })
@@ -253,6 +256,19 @@ mod tests {
         let before = Resources { memory_bytes: 7, ..Default::default() };
         let named = without_nulls(resources(&Host::default(), &Resources::default(), &before));
         assert_eq!(named, json!({"cpu": {"period": QUOTA_PERIOD_US}, "memory": {"limit": -1}}));
+    }
+
+    #[test]
+    fn limits_without_a_cgroup_controller_are_omitted() {
+        let limits = Resources { memory_bytes: 7, cpu_shares: 2, cpu_quota_us: 9, ..Default::default() };
+        let mut host = Host { has_swap_limits: true, ..Host::default() };
+        let spec = |host: &Host| without_nulls(resources(host, &limits, &limits));
+        host.cgroups.lacks_memory = true;
+        assert_eq!(spec(&host), json!({"cpu": {"shares": 2, "quota": 9, "period": QUOTA_PERIOD_US}, "memory": {}}));
+        host.cgroups.lacks_cpu_quota = true;
+        assert_eq!(spec(&host)["cpu"], json!({"shares": 2}));
+        host.cgroups.lacks_cpu = true;
+        assert_eq!(spec(&host)["cpu"], json!({}));
     }
 
     #[test]

@@ -133,6 +133,11 @@ pub fn not_started(pod: &Pod, container: &Container, message: &str) -> Cause {
             cause(&format!("the image {image:?} does not have {program}"))
                 .advise(format!("Correct {field}, or use an image that has the program"))
         }
+        Some(ExecError::MissingController(controller)) => {
+            let node = &spec(pod).node_name;
+            cause(&format!("node {node} lacks the {controller} cgroup controller"))
+                .advise(format!("Boot {node} with cgroup_enable={controller}; `forestay check node` there has details"))
+        }
         None => {
             cause(&quoted(message)).advise(format!("Correct {}", remedies::field(pod, &format!("containers[{name}]"))))
         }

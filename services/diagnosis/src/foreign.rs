@@ -21,6 +21,8 @@ pub enum ExecError {
     WrongArchitecture,
     NotExecutable,
     NotFound,
+    /// The node lacks this cgroup controller.
+    MissingController(&'static str),
 }
 
 /// Why a connection was not made.
@@ -72,8 +74,16 @@ const PULL: Phrases<PullError> = &[
 ];
 const EXEC: Phrases<ExecError> = &[
     (ExecError::WrongArchitecture, &["exec format error"]),
-    (ExecError::NotExecutable, &["permission denied"]),
-    (ExecError::NotFound, &["executable file not found", "no such file or directory"]),
+    (ExecError::NotExecutable, &["permission denied", "is not executable"]),
+    (ExecError::NotFound, &["not found", "no such file or directory"]),
+];
+/// How OCI runtimes say that an error concerns the command, and not a mount, a device or a cgroup.
+const ABOUT_COMMAND: [&str; 2] = ["exec", "executable"];
+const CGROUP_FILES: Phrases<&str> = &[
+    ("memory", &["memory.max", "memory.limit_in_bytes"]),
+    ("cpu", &["cpu.max", "cpu.weight", "cpu.shares", "cpu.cfs_"]),
+    ("cpuset", &["cpuset.cpus"]),
+    ("pids", &["pids.max"]),
 ];
 const CONNECT: Phrases<ConnectError> =
     &[(ConnectError::Refused, &["connection refused"]), (ConnectError::TimedOut, &["timed out"])];
@@ -103,7 +113,12 @@ impl PullError {
 
 impl ExecError {
     pub fn of(text: &str) -> Option<Self> {
-        classify(EXEC, text)
+        let is_about_command = text.split([' ', ':', '"']).any(|word| ABOUT_COMMAND.contains(&word));
+        match classify(EXEC, text)? {
+            class if is_about_command || class == Self::WrongArchitecture => Some(class),
+            Self::NotFound => classify(CGROUP_FILES, text).map(Self::MissingController),
+            _ => None,
+        }
     }
 }
 
@@ -138,7 +153,27 @@ pub fn telling(lines: &[&str]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::telling;
+    use super::{ExecError, telling};
+
+    #[test]
+    fn only_errors_about_the_command_blame_the_image() {
+        let cases = [
+            ("exec: \"/none\": stat /none: no such file or directory: unknown", Some(ExecError::NotFound)),
+            ("executable file `serve` not found in $PATH", Some(ExecError::NotFound)),
+            ("open executable: Permission denied", Some(ExecError::NotExecutable)),
+            ("the path `/a` exists but it is not executable: Operation not permitted", Some(ExecError::NotExecutable)),
+            (
+                "opening file `memory.max` for writing: No such file or directory",
+                Some(ExecError::MissingController("memory")),
+            ),
+            ("cannot stat `/srv/exec`: No such file or directory", None),
+            ("chdir to `/root`: Permission denied", None),
+            ("Failed to connect to bus: No such file or directory", None),
+        ];
+        for (text, expected) in cases {
+            assert_eq!(ExecError::of(text), expected, "{text}");
+        }
+    }
 
     #[test]
     fn the_last_line_with_an_error_says_most() {

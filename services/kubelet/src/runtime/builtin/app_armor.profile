@@ -13,6 +13,12 @@ profile forestay-default flags=(attach_disconnected,mediate_deleted) {
   ptrace (read,readby,trace,tracedby) peer=forestay-default,
   ptrace (readby,tracedby) peer=unconfined,
 
+  # AppArmor 4 has profiles for crun and runc. With no_new_privs, this profile is stacked on the runtime's.
+  signal (send) peer=crun//&forestay-default,
+  signal (send) peer=forestay-default//&runc,
+  ptrace (read,readby,trace,tracedby) peer=crun//&forestay-default,
+  ptrace (read,readby,trace,tracedby) peer=forestay-default//&runc,
+
   # Below /proc only the folders of processes and sys/kernel/shm* can be written.
   deny /proc/* w,
   deny /proc/[^1-9s/]*/** w,

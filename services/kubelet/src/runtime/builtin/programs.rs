@@ -19,6 +19,11 @@ use crate::runtime::{CgroupDriver, Error};
 /// The OCI runtimes' own state, which must not outlive a boot. The ids of containers are random, so kubelets can share it.
 const STATE_DIR: &str = "/run/forestay-oci";
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// A unit opens the standard streams of its `systemd-run` by path, because SELinux may forbid passing them through D-Bus.
+/// Comparing the working directories guards against a reused process ID.
+const OPEN_CLIENT_STREAMS: &str =
+    "[ $CLIENT/cwd -ef . ] || exit 125; exec <$CLIENT/fd/0 >$CLIENT/fd/1 2>$CLIENT/fd/2; unset CLIENT; ";
+const UNIT_PROPERTIES: [&str; 3] = ["LimitNOFILE=1048576", "LogLevelMax=warning", "TasksMax=infinity"];
 
 /// The folder for those files of a container that a full disk must not prevent.
 pub fn run_dir(id: &str) -> PathBuf {
@@ -47,18 +52,19 @@ fn plain(program: impl AsRef<std::ffi::OsStr>) -> Command {
 /// of shell in `dir`, with these words as `"$@"`.
 pub fn unrestricted(host: &Host, dir: &Path, line: &str, words: Vec<OsString>) -> Command {
     // With the kubelet's own mask, a container without capabilities could not read its cgroup.
-    let words = ["-c", &format!("umask 022 && {line}"), "sh"].map(OsString::from).into_iter().chain(words);
+    let streams = if host.is_service { OPEN_CLIENT_STREAMS } else { "" };
+    let words = ["-c", &format!("{streams}umask 022 && {line}"), "sh"].map(OsString::from).into_iter().chain(words);
+    let mut command = plain("/bin/sh");
+    command.current_dir(dir);
     if !host.is_service {
-        let mut command = plain("/bin/sh");
-        command.args(words).current_dir(dir);
+        command.args(words);
         return command;
     }
     // Nothing removes a seccomp filter: only systemd itself can start a process without it.
-    let mut command = plain("systemd-run");
-    command.args(["--quiet", "--collect", "--pipe", "--wait", "--slice=forestay-monitors.slice"]);
+    command.args(["-c", r#"exec systemd-run --setenv=CLIENT=/proc/$$ "$@""#, "sh"]);
+    command.args(["--quiet", "--no-ask-password", "--collect", "--wait", "--slice=forestay-monitors.slice"]);
     command.args(["--description=Forestay: a container's monitor or command", "--working-directory"]).arg(dir);
-    command
-        .args(["LimitNOFILE=1048576", "LogLevelMax=warning", "TasksMax=infinity"].map(|it| format!("--property={it}")));
+    command.args(UNIT_PROPERTIES.map(|property| format!("--property={property}")));
     command.arg("/bin/sh").args(words.map(|word| word.to_string_lossy().replace('$', "$$")));
     command
 }

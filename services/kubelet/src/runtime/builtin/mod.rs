@@ -11,6 +11,7 @@ mod exec;
 mod host;
 mod images;
 mod monitor;
+pub(crate) mod needrestart;
 mod open;
 mod programs;
 mod records;

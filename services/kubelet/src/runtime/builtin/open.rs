@@ -19,7 +19,7 @@ use super::{
     docker_images::DockerImages,
     file_error,
     host::Host,
-    images, programs,
+    images, needrestart, programs,
     records::{self, ContainerRecord, SandboxRecord},
     sandbox,
 };
@@ -74,6 +74,9 @@ impl Builtin {
         let handlers = programs::handlers(&host, &settings.handlers).await;
         let own_dir = dir.clone();
         let (lock, store) = blocking(move || open_folder(&own_dir)).await?;
+        if host.is_service {
+            needrestart::exempt_monitors();
+        }
         let shared = Arc::new(Shared {
             node: node.name.to_owned(),
             pod_logs: node.pod_logs.map_or_else(|| node.root_dir.join("log/pods"), Path::to_owned),

@@ -23,7 +23,9 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Comparing the working directories guards against a reused process ID.
 const OPEN_CLIENT_STREAMS: &str =
     "[ $CLIENT/cwd -ef . ] || exit 125; exec <$CLIENT/fd/0 >$CLIENT/fd/1 2>$CLIENT/fd/2; unset CLIENT; ";
-const UNIT_PROPERTIES: [&str; 3] = ["LimitNOFILE=1048576", "LogLevelMax=warning", "TasksMax=infinity"];
+/// `RefuseManualStop` also rejects restarts, which would stop a container or run a command twice.
+const UNIT_PROPERTIES: [&str; 4] =
+    ["RefuseManualStop=yes", "LimitNOFILE=1048576", "LogLevelMax=warning", "TasksMax=infinity"];
 
 /// The folder for those files of a container that a full disk must not prevent.
 pub fn run_dir(id: &str) -> PathBuf {

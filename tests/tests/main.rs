@@ -24,6 +24,7 @@ mod node_leases;
 mod plan;
 mod pod_lifecycle;
 mod ports;
+mod preflight;
 mod processes;
 mod recovery;
 mod released;

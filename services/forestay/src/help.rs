@@ -101,7 +101,7 @@ pub(crate) fn used_by(command: &str) -> Vec<String> {
             names(AUTHORITY_FLAGS),
             names("api-port service-cidr cluster-domain certificate-seconds hollow-nodes tls-san"),
         ],
-        "config" => vec![names("data-dir")],
+        "check" | "config" => vec![names("data-dir")],
         "settings" => vec![client],
         "keys" => vec![names("data-dir bind-address api-port")],
         "rotate-authorities" => vec![names(AUTHORITY_FLAGS)],

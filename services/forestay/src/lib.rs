@@ -12,6 +12,7 @@ pub mod backup;
 mod callers;
 mod certificate_rotation;
 pub mod certificates;
+pub mod check;
 mod cluster_flags;
 pub mod command_flags;
 pub mod config_file;

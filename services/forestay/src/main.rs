@@ -10,6 +10,7 @@ use forestay::{
         self,
         flags::{BackupFlags, ListFlags, RestoreFlags},
     },
+    check::{self, CheckFlags},
     command_flags::{
         MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, TokenFlags, UpFlags, WitnessFlags,
     },
@@ -66,6 +67,8 @@ enum Command {
     Node(Box<NodeFlags>),
     /// Run a witness: a third vote beside two masters, without their data
     Witness(Box<WitnessFlags>),
+    /// Check whether this machine can run Forestay, and print each problem with its fix
+    Check(Box<CheckFlags>),
     /// Create, list and delete the tokens with which machines join this cluster
     Token(Box<TokenFlags>),
     /// Show the values with which a command starts on this machine, and where each comes from
@@ -210,6 +213,7 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         Command::Master(flags) => return master::master(*flags, shutdown).await,
         Command::Node(flags) => return node::node(*flags, shutdown).await,
         Command::Witness(flags) => return witness::witness(*flags, shutdown).await,
+        Command::Check(flags) => return Box::pin(check::run(*flags)).await,
         Command::Token(flags) => {
             print!("{}", join::run(*flags).await?);
             return Ok(());

@@ -13,7 +13,9 @@ use anyhow::{Context, Result, bail};
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use nix::fcntl::{Flock, FlockArg};
 use process_runtime::{
-    api_proxy, permissions, sd_notify,
+    api_proxy, permissions,
+    ports_and_paths::Port,
+    sd_notify,
     shutdown::{Shutdown, Tasks},
     tls::{ClientTls, Servers, write_private},
 };
@@ -106,8 +108,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         let saved = Saved::start(&mut settings, Machine::Up)?;
         let own_address = OwnAddress::settle(&mut settings);
         let roles = roles(&settings);
-        let ports: Vec<_> = roles.iter().flat_map(|role| role.ports(&settings)).collect();
-        settings.check(&ports)?;
+        settings.check(&ports(&settings))?;
         settings.report_address();
 
         settings.create_keyring()?;
@@ -183,6 +184,11 @@ fn start_pod_api_proxy(context: &mut ProcessContext, roles: &[Role], tasks: &Tas
 /// The roles of this machine, except the store, which is open already.
 fn roles(settings: &Settings) -> Vec<Role> {
     [vec![Role::Apiserver, Role::Controllers, Role::Scheduler], node::roles(settings)].concat()
+}
+
+/// Every port that a one-node cluster listens on.
+pub(crate) fn ports(settings: &Settings) -> Vec<(Port, u16)> {
+    roles(settings).iter().flat_map(|role| role.ports(settings)).collect()
 }
 
 /// Runs the API server, and the other roles once it is ready.

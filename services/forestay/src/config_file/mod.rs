@@ -22,6 +22,7 @@ use clap::{Arg, ArgMatches, Args, Command, parser::ValueSource};
 
 use self::entries::{Entry, Keys};
 pub use self::show::ConfigFlags;
+pub(crate) use self::show::from_cluster;
 use crate::flag_values;
 
 const DEFAULT_PATH: &str = "/etc/forestay/config.yaml";
@@ -116,7 +117,11 @@ fn missing_entries(grammar: &Command, given: &ArgMatches) -> Result<Vec<Entry>> 
     if paths.is_empty() {
         return Ok(Vec::new());
     }
-    let name = if let ["config", shown] = words[..] { shown } else { words[0] };
+    let name = match words[..] {
+        ["check" | "config", service] => service,
+        ["check"] => "up",
+        _ => words[0],
+    };
     let (keys, mut latest) = (Keys::new(), BTreeMap::new());
     for path in paths {
         let text = read(&path)

@@ -80,7 +80,7 @@ fn from_machine(flag: &Arg, matches: &ArgMatches, place: Option<&String>) -> (St
 }
 
 /// Applies what this machine has received from its cluster. Returns value and source of each such flag.
-fn from_cluster(settings: &mut Settings, machine: Machine) -> Result<BTreeMap<String, (String, String)>> {
+pub(crate) fn from_cluster(settings: &mut Settings, machine: Machine) -> Result<BTreeMap<String, (String, String)>> {
     let (path, mut sources) = (settings.directories().cluster_flags(), BTreeMap::new());
     let text = match fs::read_to_string(&path) {
         _ if machine == Machine::Up => settings.load_fixed_flags()?.join("\n"),

@@ -231,7 +231,8 @@ async fn list_rules(family: Family) -> Option<String> {
 /// The packets that must be accepted, by chain. Each match names the pod CIDR, by which its rule is found again.
 ///
 /// FORWARD sees packets from and to pods. INPUT sees DNS queries and, with IPVS, all traffic from pods to Services,
-/// which IPVS redirects after INPUT.
+/// which IPVS redirects after INPUT. In the other modes it sees connections to endpoints on the node itself, such as the API
+/// server, whose destination is already translated.
 ///
 /// FORWARD also sees connections to Services where neither end is a pod, as from a node port to a pod in the network of another
 /// host. All of these are masqueraded: the first packet has the mark or a cluster IP, and the others are known by their
@@ -239,6 +240,7 @@ async fn list_rules(family: Family) -> Option<String> {
 fn required(rules: &NatRules) -> [(&'static str, Vec<String>); 2] {
     let NatRules { pod_cidr: pods, service_cidr, .. } = rules;
     let local = local_destinations(rules).into_iter().map(|to| format!("-s {pods} -d {to}"));
+    let local = local.chain([format!("-s {pods} -m conntrack --ctstate DNAT")]);
     let masqueraded =
         [format!("mark --mark {MASQUERADE_MARK}/{MASQUERADE_MARK}"), "conntrack --ctstate SNAT".to_owned()];
     let cluster_ips = service_cidr.map(|services| format!("conntrack --ctstate DNAT --ctorigdst {services}"));
@@ -327,6 +329,7 @@ mod tests {
                 FORWARD 1 ! -d 10.244.0.0/16 -m conntrack --ctstate DNAT --ctorigdst 10.96.0.0/16
                 INPUT 1 -s 10.244.0.0/16 -d 10.96.0.0/16
                 INPUT 1 -s 10.244.0.0/16 -d 169.254.1.53/32
+                INPUT 1 -s 10.244.0.0/16 -m conntrack --ctstate DNAT
             "#]],
         );
         let ours = "-m comment --comment \"forestay pods\" -j ACCEPT\n";
@@ -337,6 +340,7 @@ mod tests {
             &guarded,
             expect![[r#"
                 INPUT 3 -s 10.244.0.0/16 -d 169.254.1.53/32
+                INPUT 3 -s 10.244.0.0/16 -m conntrack --ctstate DNAT
             "#]],
         );
         assert_eq!(

@@ -18,7 +18,8 @@ const POLICIES: &str = "/etc/firewalld/policies";
 /// Exists where a firewalld is installed that knows policies: 0.9 or newer.
 const PACKAGED_POLICIES: &str = "/usr/lib/firewalld/policies";
 
-/// Accepts what is forwarded from and to `pods`, and what they send to the node's `local` addresses.
+/// Accepts what is forwarded from and to `pods`, and what they send to the node's `local` addresses. firewalld itself accepts
+/// connections whose destination was translated.
 ///
 /// # Errors
 /// A policy cannot be written.

@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{ErrorKind, Read as _, Write as _},
-    net::{TcpListener, UdpSocket},
+    net::{TcpListener, TcpStream, UdpSocket},
     process::Command,
     time::Duration,
 };
@@ -18,6 +18,7 @@ use kubelet::network::{
     nat_rules::NatRules,
 };
 use objects::ip_family::Family;
+use proto::k8s::discovery::v1::EndpointSlice;
 use proxy::{
     Mode, Options,
     dataplane::Dataplane,
@@ -302,6 +303,39 @@ fn pods_find_names_on_a_machine_that_lets_nothing_in() {
         assert_eq!(refused, ErrorKind::ConnectionRefused);
         firewall::remove(pods).await.unwrap();
         assert!(found().is_err());
+    });
+}
+
+/// Such as the API server of `forestay up` behind ufw.
+#[test]
+fn pods_reach_endpoints_on_their_node_through_a_closed_firewall() {
+    if !testbed::has_firewall() {
+        return;
+    }
+    in_namespace(async |testbed: &mut Testbed| {
+        testbed.pods(&["a"]);
+        testbed.apply::<EndpointSlice>(&format!(
+            "{{metadata: {{namespace: default, name: api, labels: {{kubernetes.io/service-name: api}}}}, addressType: IPv4, \
+             endpoints: [{{addresses: [{NODE}]}}], ports: [{{port: 6443, protocol: TCP}}]}}"
+        ));
+        testbed.service("api", "10.96.0.20", &[], |_| ());
+        let _server = TcpListener::bind("0.0.0.0:6443").unwrap();
+        testbed.start().await;
+        let connects = |address: &str| {
+            let address = address.parse().unwrap();
+            testbed.pod("a").run(move || TcpStream::connect_timeout(&address, Duration::from_millis(300)).is_ok())
+        };
+        until("the service answers", || connects("10.96.0.20:80"));
+        testbed::let_nothing_in();
+        let rules = NatRules {
+            pod_cidr: "10.244.0.0/16".parse().unwrap(),
+            service_cidr: "10.96.0.0/16".parse().ok(),
+            ports: HostPorts::default(),
+            is_encrypted: false,
+        };
+        firewall::add_accept_rules(&rules).await.unwrap();
+        until("the service answers through the firewall", || connects("10.96.0.20:80"));
+        assert!(!connects("192.168.77.1:6443"), "the node's own address stays closed");
     });
 }
 

@@ -123,6 +123,12 @@ impl Routes {
         self.remove(|range| range != IpNet::from(address)).await
     }
 
+    /// Whether the route of [`Routes::install`] exists.
+    pub async fn is_installed(&self, range: IpNet) -> anyhow::Result<bool> {
+        let routes = self.routes(Family::of_network(range)).await?;
+        Ok(routes.iter().any(|route| is_ours(route) && destination(route) == Some(range)))
+    }
+
     /// Service addresses of an IP family with a route of their own, without that of the DNS server.
     pub async fn single_addresses(&self, family: Family) -> anyhow::Result<BTreeSet<IpAddr>> {
         let ours = self.routes(family).await?.into_iter().filter(is_ours).filter_map(|route| destination(&route));

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use crate::{
     announce::{self, Announcer},
     control_plane::{self, Reserved},
-    dataplane::Dataplane,
+    dataplane::{CHECK_INTERVAL, Dataplane},
     dns,
     dual_stack::DualStack,
     grpc::{self, ProxyService},
@@ -137,6 +137,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
         let mut dataplane = tokio::select! {
             dataplane = reconciler.run(events, shutdown.clone()) => dataplane,
             never = follow_node_ip(host_network.as_ref(), &options, reflector.cache(), &rebuild_due) => match never {},
+            never = monitor_host(host_network.as_ref(), &options, reflector.cache()) => match never {},
         };
         if options.cleanup_on_exit && !handover::has_begun() {
             dataplane.remove().await?;
@@ -318,6 +319,18 @@ impl HostNetwork {
         Ok(())
     }
 
+    async fn restore(&self, options: &Options, nodes: &Cache<Node>) -> anyhow::Result<()> {
+        for family in options.service_cidr.families() {
+            sysctl::enable_forwarding(&options.state_dir, family)?;
+        }
+        for range in local_ranges(options) {
+            if !self.0.is_installed(range).await? {
+                self.0.install(range, node_address(options, nodes, Family::of_network(range))).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn remove(&self, state_dir: &Path) -> anyhow::Result<()> {
         self.0.remove(|_| false).await?;
         sysctl::restore(state_dir)
@@ -328,6 +341,17 @@ impl HostNetwork {
 fn local_ranges(options: &Options) -> Vec<IpNet> {
     let dns = options.dns.as_ref().map(|dns| dns.listen.ip()).filter(|address| !address.is_loopback());
     options.service_cidr.iter().chain(dns.map(IpNet::from)).collect()
+}
+
+/// Restores the routes and IP forwarding after another program, such as a network manager, has removed them.
+async fn monitor_host(host_network: Option<&HostNetwork>, options: &Options, nodes: Cache<Node>) -> Infallible {
+    let Some(host_network) = host_network else { return std::future::pending().await };
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if let Err(error) = host_network.restore(options, &nodes).await {
+            warn!(error = format!("{error:#}"), "cannot restore the routes of Services, retrying");
+        }
+    }
 }
 
 /// Installs the routes again at each new address of the node: the kernel has removed them with their source.

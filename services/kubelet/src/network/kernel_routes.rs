@@ -121,7 +121,11 @@ impl KernelRoutes {
     /// The kernel refuses.
     pub async fn installed(&self, local: &LocalNetwork) -> Result<Routes, Error> {
         let tunnel = match link(&self.handle, self.tunnel_name()).await? {
-            Some(link) if alias(&link) == Some(self.tunnel_alias(local).as_str()) => Some(link.header.index),
+            Some(link) if alias(&link) == Some(self.tunnel_alias(local).as_str()) => {
+                // Another program may have taken it down or removed its address.
+                self.bring_up(link.header.index).await?;
+                Some(link.header.index)
+            }
             Some(link) => {
                 self.delete_link(&link).await?;
                 None
@@ -181,7 +185,7 @@ impl KernelRoutes {
     pub async fn changed(&mut self, local: &LocalNetwork) {
         while let Some((message, _)) = self.messages.next().await {
             let is_relevant = match message.payload {
-                NetlinkPayload::InnerMessage(message) => affects_routes(&message, local),
+                NetlinkPayload::InnerMessage(message) => affects_routes(&message, local, self.tunnel_address()),
                 // Messages were lost: the socket buffer was full.
                 NetlinkPayload::Overrun(_) => true,
                 _ => false,
@@ -253,13 +257,17 @@ impl KernelRoutes {
         self.handle.link().add(tunnel.build()).execute().await.map_err(netlink_error("create the VXLAN tunnel"))?;
         let created = link(&self.handle, name).await?;
         let index = created.ok_or_else(|| Error::Refused(format!("{name} disappeared")))?.header.index;
-        let assigned = assign_address(&self.handle, index, self.tunnel_address()).await;
-        assigned.map_err(netlink_error("assign the tunnel's address"))?;
-        let up = LinkUnspec::new_with_index(index).up().build();
-        self.handle.link().set(up).execute().await.map_err(netlink_error("bring the tunnel up"))?;
+        self.bring_up(index).await?;
         let finished = LinkUnspec::new_with_index(index).alias(self.tunnel_alias(local)).build();
         self.handle.link().set(finished).execute().await.map_err(netlink_error("set the tunnel's alias"))?;
         Ok(index)
+    }
+
+    async fn bring_up(&self, tunnel: u32) -> Result<(), Error> {
+        let assigned = assign_address(&self.handle, tunnel, self.tunnel_address()).await;
+        assigned.map_err(netlink_error("assign the tunnel's address"))?;
+        let up = LinkUnspec::new_with_index(tunnel).up().build();
+        self.handle.link().set(up).execute().await.map_err(netlink_error("bring the tunnel up"))
     }
 
     /// Adds the static neighbour and forwarding entries for a node.
@@ -351,8 +359,9 @@ fn is_own_route(route: &RouteMessage) -> bool {
     header.protocol == PROTOCOL && header.kind == RouteType::Unicast && header.table == RouteHeader::RT_TABLE_MAIN
 }
 
-fn affects_routes(message: &RouteNetlinkMessage, local: &LocalNetwork) -> bool {
+fn affects_routes(message: &RouteNetlinkMessage, local: &LocalNetwork, tunnel_address: IpAddr) -> bool {
     match message {
+        RouteNetlinkMessage::DelAddress(address) if has_address(address, tunnel_address) => true,
         RouteNetlinkMessage::NewLink(link) | RouteNetlinkMessage::DelLink(link) => {
             Some(link.header.index) == local.uplink || name(link) == Some(tunnel_name(local.node.family()))
         }

@@ -52,8 +52,8 @@ pub enum Error {
     Refused(String),
 }
 
-/// How often missing firewall rules are looked for.
-const FIREWALL_CHECK_INTERVAL: Duration = Duration::from_secs(15);
+/// How often missing firewall rules and routes are looked for.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Settings of the pod network.
 #[derive(Clone, Debug)]
@@ -208,23 +208,36 @@ impl Network {
         Ok(())
     }
 
-    /// Restores missing firewall rules until the future is dropped. Other firewall programs flush them when they
-    /// restart.
-    pub async fn monitor_firewall(&self) {
-        let Some(KernelNetwork { firewalls, .. }) = &self.kernel else { return };
-        let mut retry = Retry::new(FIREWALL_CHECK_INTERVAL, FIREWALL_CHECK_INTERVAL);
+    /// Calls [`Network::restore`] periodically, until the future is dropped.
+    pub async fn monitor(&self) {
+        if self.kernel.is_none() {
+            return;
+        }
+        let mut retry = Retry::new(CHECK_INTERVAL, CHECK_INTERVAL);
         loop {
-            tokio::time::sleep(FIREWALL_CHECK_INTERVAL).await;
-            for firewall in firewalls.lock().await.iter() {
-                match firewall.restore().await {
-                    Ok(()) => _ = retry.reset(),
-                    Err(error) if retry.should_log(&error) => {
-                        tracing::warn!(%error, "cannot restore the firewall rules for pods, retrying");
-                    }
-                    Err(_) => {}
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            match self.restore().await {
+                Ok(()) => _ = retry.reset(),
+                Err(error) if retry.should_log(&error) => {
+                    tracing::warn!(%error, "cannot restore the pod network, retrying")
                 }
+                Err(_) => {}
             }
         }
+    }
+
+    /// Restores the firewall rules, local routes and kernel settings that another program removed.
+    ///
+    /// # Errors
+    /// Returns the first error, after trying the routes and each firewall.
+    pub async fn restore(&self) -> Result<(), Error> {
+        let Some(KernelNetwork { firewalls, veths }) = &self.kernel else { return Ok(()) };
+        let mut result = veths.restore().await;
+        for firewall in firewalls.lock().await.iter() {
+            let restored = firewall.restore().await;
+            result = result.and(restored);
+        }
+        result
     }
 
     /// Marks the addresses of running pods as in use.

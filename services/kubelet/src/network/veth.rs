@@ -6,7 +6,7 @@
 //! fail at once.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -21,6 +21,7 @@ use objects::{
     ip_family::{Cidrs, Family},
     route_conflict::{self, ClusterRange, HostRoute},
 };
+use parking_lot::Mutex;
 use rtnetlink::{
     Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder, new_connection,
     packet_route::{
@@ -78,6 +79,9 @@ fn ip_forward_was_off(family: Family) -> &'static str {
 pub struct VethPairs {
     handle: Handle,
     net: IpNet,
+    config: Config,
+    /// The interface index and addresses of each connected pod, by uid.
+    attached: Mutex<BTreeMap<String, (u32, Vec<IpAddr>)>>,
     /// The MTU that the routes of each IP family allow; 0 means the kernel's default.
     mtu: [AtomicU32; Family::ALL.len()],
 }
@@ -189,14 +193,49 @@ impl VethPairs {
     /// The CIDR overlaps a route of the node, or the kernel refuses.
     pub async fn install(nets: Cidrs, config: &Config) -> Result<Self, Error> {
         let mtu = [config.mtu.unwrap_or_default().into(), 0.into()];
-        let veths = Self { handle: connect()?, net: nets.first(), mtu };
+        let veths =
+            Self { handle: connect()?, net: nets.first(), config: config.clone(), attached: Mutex::default(), mtu };
         for cluster in config.cluster_cidr.iter() {
             veths.check_overlap(cluster).await?;
-            enable_ip_forwarding(Family::of_network(cluster), &config.state_dir)?;
-            let added = veths.handle.route().add(unreachable_route(cluster)).replace().execute().await;
-            added.map_err(netlink_error(format!("add the unreachable route for {cluster}")))?;
         }
+        veths.restore().await?;
         Ok(veths)
+    }
+
+    /// Restores IP forwarding, the `unreachable` routes and the routes to local pods. Network managers remove routes of
+    /// other programs when they restart, and `sysctl --system` may turn forwarding off.
+    ///
+    /// # Errors
+    /// Returns an error if the kernel rejects a change.
+    pub async fn restore(&self) -> Result<(), Error> {
+        let attached: Vec<_> = self.attached.lock().values().cloned().collect();
+        let mut routed = BTreeSet::new();
+        for cluster in self.config.cluster_cidr.iter() {
+            let family = Family::of_network(cluster);
+            enable_ip_forwarding(family, &self.config.state_dir)?;
+            let routes = self.main_routes(family).await?;
+            if !routes
+                .iter()
+                .any(|route| route.header.kind == RouteType::Unreachable && destination(route) == Some(cluster))
+            {
+                let added = self.handle.route().add(unreachable_route(cluster)).replace().execute().await;
+                added.map_err(netlink_error(format!("add the unreachable route for {cluster}")))?;
+            }
+            routed.extend(routes.iter().filter_map(destination));
+        }
+        for (index, ips) in attached {
+            if ips.iter().all(|ip| routed.contains(&IpNet::from(*ip))) {
+                continue;
+            }
+            match self.handle.link().set(LinkUnspec::new_with_index(index).up().build()).execute().await {
+                // The sandbox has stopped.
+                Err(error) if is_missing(&error) => continue,
+                result => result.map_err(netlink_error("bring a pod's interface up"))?,
+            }
+            self.route(index, &ips).await?;
+            info!(?ips, "restored the routes to a pod");
+        }
+        Ok(())
     }
 
     /// Lets the pod's interface pass packets of connections to loopback addresses of the node, for its host ports.
@@ -270,6 +309,7 @@ impl VethPairs {
         if let Some(link) = link(&self.handle, &node_end).await? {
             let is_complete = alias(&link) == Some(self.alias(uid).as_str());
             if is_complete && self::link(&inside, POD_INTERFACE).await?.is_some() {
+                self.attached.lock().insert(uid.to_owned(), (link.header.index, ips.to_vec()));
                 return self.route(link.header.index, ips).await;
             }
             // The pod's end disappeared with an earlier sandbox, or an earlier kubelet ended during the setup.
@@ -291,6 +331,7 @@ impl VethPairs {
             .execute()
             .await
             .map_err(netlink_error(format!("set the alias of {node_end}")))?;
+        self.attached.lock().insert(uid.to_owned(), (index, ips.to_vec()));
         debug!(?ips, interface = node_end, "pod connected");
         Ok(())
     }
@@ -341,6 +382,7 @@ impl VethPairs {
 
     /// Removes a pod's veth pair. One that disappeared with its namespace is no error.
     pub async fn detach(&self, uid: &str) -> Result<(), Error> {
+        self.attached.lock().remove(uid);
         match link(&self.handle, &interface_name(uid)).await? {
             Some(link) => self.remove(&link).await,
             None => Ok(()),

@@ -37,7 +37,7 @@ pub async fn start(
     network.detach_all_except(&uids).await.context("remove network interfaces of deleted pods")?;
     let ports = open_host_ports(&summaries, &context.pods);
     network.restore_host_ports(&ports).await.context("apply the NAT rules for pods")?;
-    start_firewall_monitor(context, network.clone());
+    start_monitor(context, network.clone());
     Ok(Some(network))
 }
 
@@ -53,12 +53,12 @@ pub async fn start_status(context: &Context<'_>) -> NetworkProblem {
     problem
 }
 
-fn start_firewall_monitor(context: &Context, network: Arc<Network>) {
+fn start_monitor(context: &Context, network: Arc<Network>) {
     let shutdown = context.shutdown.clone();
-    context.tasks.spawn("firewall monitor", async move {
+    context.tasks.spawn("network monitor", async move {
         tokio::select! {
             () = shutdown.triggered() => {}
-            () = network.monitor_firewall() => {}
+            () = network.monitor() => {}
         }
     });
 }

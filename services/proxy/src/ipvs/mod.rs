@@ -205,6 +205,10 @@ impl Dataplane for Ipvs {
             if !nftables::table_exists(self.ranges.family()).await {
                 return Ok(Maintenance::RebuildNeeded("the nftables table of the IPVS mode was deleted"));
             }
+            let present = self.routes.single_addresses(self.ranges.family()).await?;
+            for ip in &self.routed - &present {
+                self.routes.install_address(ip).await?;
+            }
         }
         self.remove_drained().await?;
         Ok(Maintenance::Done)

@@ -138,6 +138,8 @@ fn rules_that_somebody_flushes_come_back() {
         until("the service answers", || ask("10.96.0.10:80").is_ok());
         let before = testbed::state();
         testbed::flush_packet_filter();
+        assert!(Command::new("ip").args("route flush table local proto 245".split(' ')).status().unwrap().success());
+        fs::write("/proc/sys/net/ipv4/ip_forward", "0").unwrap();
         assert_ne!(testbed::state(), before);
         until("all is as before", || testbed::state() == before && ask("10.96.0.10:80").is_ok());
     });
@@ -191,6 +193,18 @@ fn a_service_range_that_is_in_use_is_refused() {
                 .to_string();
             assert!(refusal.contains(in_the_way) && refusal.contains("--service-cidr"), "{refusal}");
         }
+    });
+}
+
+#[test]
+fn services_work_beside_wider_routes() {
+    in_namespace(async |testbed: &mut Testbed| {
+        testbed.pods(&["a"]);
+        testbed::add_route("10.0.0.0/8");
+        testbed::add_route("0.0.0.0/1");
+        testbed.service("web", VIP, &["a"], |_| ());
+        testbed.start().await;
+        until("the service answers", || ask("10.96.0.10:80").is_ok());
     });
 }
 

@@ -22,15 +22,15 @@ use rtnetlink::{
     sys::SocketAddr,
 };
 use sha2::{Digest, Sha256};
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{
     Error,
     netlink::{
-        alias, assign_address, destination, every_route, io_error, ip, is_missing, link, name, netlink_error, route_to,
-        with_address,
+        alias, assign_address, destination, every_route, io_error, ip, is_missing, limit_ipv6_route, link, name,
+        netlink_error, route_to, with_address,
     },
-    routes::{Changes, LocalNode, NextHop, Routes, vxlan_overhead},
+    routes::{Changes, LocalNode, NextHop, Routes, interface_mtu, vxlan_overhead},
 };
 use crate::tasks;
 
@@ -67,6 +67,13 @@ pub struct LocalNetwork {
     pub mtu: u32,
     /// Index of the interface that has the node's address, unless that is loopback.
     uplink: Option<u32>,
+}
+
+impl LocalNetwork {
+    /// The largest packet that fits the uplink inside VXLAN.
+    fn tunnel_mtu(&self) -> u32 {
+        self.mtu.saturating_sub(vxlan_overhead(self.node.family()))
+    }
 }
 
 pub struct KernelRoutes {
@@ -207,7 +214,11 @@ impl KernelRoutes {
             NextHop::Direct(address) => (through(address, self.config.node_ip), local.uplink),
             NextHop::Tunnel(address) => (through(address, self.tunnel_address()).onlink(), tunnel),
         };
-        interface.into_iter().fold(route, RouteMessageBuilder::output_interface).build()
+        let mut route = interface.into_iter().fold(route, RouteMessageBuilder::output_interface).build();
+        if matches!(next_hop, NextHop::Tunnel(IpAddr::V6(_))) {
+            limit_ipv6_route(&mut route, local.tunnel_mtu());
+        }
+        route
     }
 
     fn family(&self) -> Family {
@@ -243,11 +254,21 @@ impl KernelRoutes {
             }
             self.delete_link(&link).await?;
         }
+        let path_mtu = local.tunnel_mtu();
+        let mtu = interface_mtu(path_mtu, self.family() == Family::IPv6);
+        if mtu > path_mtu {
+            warn!(
+                "this node's MTU of {} is too small for IPv6 in VXLAN, so packets over {path_mtu} bytes between nodes are lost \
+                 (TCP of new pods stays below that): raise the MTU to {}, or use --wireguard",
+                local.mtu,
+                mtu + vxlan_overhead(Family::IPv6)
+            );
+        }
         let tunnel = LinkVxlan::new(name, VXLAN_ID)
             .port(ports_and_paths::POD_TUNNEL)
             .learning(false)
             .address(mac(self.config.node_ip).to_vec())
-            .mtu(local.mtu.saturating_sub(vxlan_overhead(self.family())));
+            .mtu(mtu);
         let tunnel = match self.config.node_ip {
             IpAddr::V4(address) if local.uplink.is_some() => tunnel.local(address),
             IpAddr::V4(_) => tunnel,

@@ -13,11 +13,11 @@ use rtnetlink::{
     packet_route::{
         address::AddressHeaderFlags,
         link::{LinkAttribute, LinkMessage},
-        route::{RouteAddress, RouteAttribute, RouteMessage},
+        route::{RouteAddress, RouteAttribute, RouteMessage, RouteMetric},
     },
 };
 
-use super::Error;
+use super::{Error, routes::IPV6_MTU_MIN};
 use crate::tasks;
 
 pub fn netlink_error(what: impl Into<String>) -> impl FnOnce(rtnetlink::Error) -> Error {
@@ -101,6 +101,16 @@ pub fn with_address(
 ) -> RouteMessageBuilder<IpAddr> {
     route.get_mut().attributes.push(attribute(address.into()));
     route
+}
+
+/// Makes TCP over an IPv6 route fit a path below IPv6's minimum MTU. No interface can have such an MTU, path MTU discovery
+/// ignores it, and VXLAN over IPv6 does not fragment.
+pub fn limit_ipv6_route(route: &mut RouteMessage, path_mtu: u32) {
+    const IPV6_AND_TCP_HEADERS: u32 = 60;
+    if path_mtu < IPV6_MTU_MIN {
+        let mss = path_mtu.saturating_sub(IPV6_AND_TCP_HEADERS);
+        route.attributes.push(RouteAttribute::Metrics(vec![RouteMetric::Mtu(path_mtu), RouteMetric::Advmss(mss)]));
+    }
 }
 
 /// Asks for all routes of an IP family.

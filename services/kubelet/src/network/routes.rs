@@ -25,6 +25,14 @@ pub fn vxlan_overhead(family: Family) -> u32 {
     }
 }
 
+/// The kernel disables IPv6 on an interface with a smaller MTU (RFC 8200, section 5).
+pub const IPV6_MTU_MIN: u32 = 1280;
+
+/// The MTU for an interface whose packets must fit `path_mtu`.
+pub fn interface_mtu(path_mtu: u32, has_ipv6: bool) -> u32 {
+    if has_ipv6 { path_mtu.max(IPV6_MTU_MIN) } else { path_mtu }
+}
+
 /// The node that the routes are for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalNode {

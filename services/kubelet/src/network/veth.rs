@@ -36,9 +36,10 @@ use tracing::{debug, info, warn};
 use super::{
     Config, Error, kernel_routes,
     netlink::{
-        alias, assign_address, connect, destination, every_route, io_error, is_missing, is_present, link, name,
-        netlink_error, route_to,
+        alias, assign_address, connect, destination, every_route, io_error, is_missing, is_present, limit_ipv6_route,
+        link, name, netlink_error, route_to,
     },
+    routes::interface_mtu,
 };
 use crate::{runtime::namespace::NetworkNamespace, tasks};
 
@@ -322,7 +323,7 @@ impl VethPairs {
         let index = created.header.index;
         let up = LinkUnspec::new_with_index(index).up().build();
         self.handle.link().set(up).execute().await.map_err(netlink_error(format!("bring {node_end} up")))?;
-        configure_inside(&inside, ips).await?;
+        configure_inside(&inside, ips, self.mtu()).await?;
         self.route(index, ips).await?;
         let marked = LinkUnspec::new_with_index(index).alias(self.alias(uid)).build();
         self.handle
@@ -346,7 +347,7 @@ impl VethPairs {
     }
 
     async fn add_pair(&self, node_end: &str, namespace: &File, ips: &[IpAddr]) -> Result<(), Error> {
-        let mtu = self.mtu();
+        let mtu = self.mtu().map(|mtu| interface_mtu(mtu, ips.iter().any(IpAddr::is_ipv6)));
         let peer = LinkMessageBuilder::<LinkUnspec>::new().name(POD_INTERFACE).address(pod_mac(ips).to_vec());
         // The pod's end is created directly in its namespace: moving an interface takes tens of milliseconds.
         let peer = mtu.into_iter().fold(peer, LinkMessageBuilder::mtu).setns_by_fd(namespace.as_raw_fd()).build();
@@ -404,7 +405,7 @@ impl VethPairs {
     }
 }
 
-async fn configure_inside(inside: &Handle, ips: &[IpAddr]) -> Result<(), Error> {
+async fn configure_inside(inside: &Handle, ips: &[IpAddr], path_mtu: Option<u32>) -> Result<(), Error> {
     let link = link(inside, POD_INTERFACE).await?;
     let index = link.ok_or_else(|| Error::Refused(format!("the pod has no {POD_INTERFACE}")))?.header.index;
     if let Some(loopback) = self::link(inside, "lo").await? {
@@ -425,7 +426,11 @@ async fn configure_inside(inside: &Handle, ips: &[IpAddr]) -> Result<(), Error> 
     }
     if has(Family::IPv6) {
         gateways.push(IpAddr::V6(GATEWAY_IPV6));
-        routes.push(RouteMessageBuilder::<Ipv6Addr>::new().gateway(GATEWAY_IPV6).output_interface(index).build());
+        let mut route = RouteMessageBuilder::<Ipv6Addr>::new().gateway(GATEWAY_IPV6).output_interface(index).build();
+        if let Some(path_mtu) = path_mtu {
+            limit_ipv6_route(&mut route, path_mtu);
+        }
+        routes.push(route);
     }
     for gateway in gateways {
         let neighbour = inside.neighbours().add(index, gateway).link_layer_address(&NODE_MAC);

@@ -28,7 +28,7 @@ use super::{
     kernel_routes::{self, KernelRoutes, RouteConfig},
     netlink::{connect, io_error},
     route_controller::next_node_change,
-    routes::pod_cidrs,
+    routes::{interface_mtu, pod_cidrs},
 };
 use crate::retry::Retry;
 use device::Device;
@@ -97,6 +97,8 @@ impl WireguardController {
             )));
         }
         let (handle, mtu) = (connect()?, uplink_mtu(&local).await?.saturating_sub(OVERHEAD));
+        // WireGuard fragments its own packets if they exceed the uplink's MTU.
+        let mtu = interface_mtu(mtu, local.cluster_cidr.of(Family::IPv6).is_some());
         for family in local.cluster_cidr.families() {
             kernel_routes::clean_up(&handle, family).await?;
         }

@@ -3,4 +3,6 @@
 
 mod fuzz;
 mod hollow;
+mod namespace;
+mod routes;
 mod wireguard;

@@ -2,10 +2,7 @@
 //!
 //! All nodes are on different sides of a router. Nodes 3 and 4 have the same address, each behind a NAT of its own.
 
-use std::{
-    fs,
-    time::{Duration, Instant},
-};
+use std::fs;
 
 use api_client::{Client, Reflector, Selection};
 use client_testing::fake::FakeApi;
@@ -16,75 +13,17 @@ use kubelet::{
     },
     runtime::PodKey,
 };
-use nix::sched::{CloneFlags, unshare};
 use objects::{annotation, label};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,
     k8s::core::v1::{Node, NodeAddress, NodeSpec, NodeStatus},
 };
-use tokio::runtime::{Builder, Handle};
 use vm::{File, Guest, Kernel};
 
+use crate::namespace::Namespace;
+
 const IN_GUEST: &str = "WIREGUARD_TEST_IN_GUEST";
-const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// A network namespace, with a thread in it that runs until the guest ends.
-struct Namespace {
-    thread: u32,
-    runtime: Handle,
-}
-
-impl Namespace {
-    fn new() -> Self {
-        let (sender, receiver) = std::sync::mpsc::channel();
-        std::thread::spawn(move || {
-            unshare(CloneFlags::CLONE_NEWNET).unwrap();
-            fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
-            let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-            let thread = nix::unistd::gettid().as_raw().unsigned_abs();
-            sender.send(Self { thread, runtime: runtime.handle().clone() }).unwrap();
-            runtime.block_on(std::future::pending::<()>());
-        });
-        receiver.recv().unwrap()
-    }
-
-    fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
-        futures::executor::block_on(self.runtime.spawn(work)).unwrap()
-    }
-
-    fn try_shell(&self, script: &str) -> Result<String, String> {
-        let mut command = tokio::process::Command::new("sh");
-        command.args(["-ec", script]);
-        let output = self.run(async move { command.output().await.unwrap() });
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        if output.status.success() { Ok(text) } else { Err(format!("{script}: {text}")) }
-    }
-
-    fn shell(&self, script: &str) -> String {
-        self.try_shell(script).unwrap()
-    }
-
-    fn until(&self, script: &str) {
-        let began = Instant::now();
-        while let Err(error) = self.try_shell(script) {
-            assert!(began.elapsed() < TIMEOUT, "{error}");
-        }
-    }
-
-    /// A new namespace with the address NETWORK.2, and this one as its gateway.
-    fn add_client(&self, network: &str) -> Self {
-        let client = Self::new();
-        let id = client.thread;
-        self.shell(&format!(
-            "ip link add to{id} up type veth peer name eth0 netns {id}; ip address add {network}.1/24 dev to{id}"
-        ));
-        client.shell(&format!(
-            "ip link set lo up; ip link set eth0 up; ip address add {network}.2/24 dev eth0; ip route add default via {network}.1"
-        ));
-        client
-    }
-}
 
 struct Machine {
     host: Namespace,

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use futures::{StreamExt, TryStreamExt, channel::mpsc::UnboundedReceiver};
 use ipnet::IpNet;
-use objects::ip_family::{Family, nth_address};
+use objects::ip_family::Family;
 use process_runtime::ports_and_paths;
 use rtnetlink::{
     Handle, LinkUnspec, LinkVxlan, MulticastGroup, RouteMessageBuilder, new_multicast_connection,
@@ -17,7 +17,7 @@ use rtnetlink::{
         address::{AddressAttribute, AddressMessage},
         link::{LinkAttribute, LinkFlags, LinkMessage},
         neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState},
-        route::{RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteType},
+        route::{RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType},
     },
     sys::SocketAddr,
 };
@@ -26,16 +26,21 @@ use tracing::{info, warn};
 
 use super::{
     Error,
+    fallback::{direct_address, tunnel_address},
     netlink::{
-        alias, assign_address, destination, every_route, io_error, ip, is_missing, limit_ipv6_route, link, name,
-        netlink_error, route_to, with_address,
+        LOCAL_TABLE, alias, assign_address, destination, every_route, io_error, ip, is_missing, limit_ipv6_route, link,
+        name, netlink_error, route_to, with_address,
     },
+    path_probe::PathProbe,
     routes::{Changes, LocalNode, NextHop, Routes, interface_mtu, vxlan_overhead},
 };
 use crate::tasks;
 
 /// Route protocol number that marks our routes ("fs"). No routing daemon uses it.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(0xf5);
+/// Marks the local route of the direct probe address. The proxy owns all local routes with [`PROTOCOL`].
+const PROBE_PROTOCOL: RouteProtocol = RouteProtocol::Other(0xf6);
+const LOOPBACK_INDEX: u32 = 1;
 /// The tunnel between the nodes' addresses of an IP family, for pods with addresses of that family.
 pub fn tunnel_name(family: Family) -> &'static str {
     match family {
@@ -188,6 +193,27 @@ impl KernelRoutes {
         Ok(())
     }
 
+    /// Removes the tunnel, which closes its UDP port.
+    pub async fn remove_tunnel(&self) -> Result<(), Error> {
+        match link(&self.handle, self.tunnel_name()).await? {
+            Some(link) => self.delete_link(&link).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Makes the direct probe address of this node's `pods` local, and opens the sockets for a round of probes.
+    pub async fn open_probe(&self, local: &LocalNetwork, pods: IpNet) -> Result<PathProbe, Error> {
+        let address = IpNet::from(direct_address(pods));
+        if !retain_probe_route(&self.handle, self.family(), Some(address)).await? {
+            let route = route_to(address).kind(RouteType::Local).table_id(LOCAL_TABLE).scope(RouteScope::Host);
+            let route = route.output_interface(LOOPBACK_INDEX).protocol(PROBE_PROTOCOL).build();
+            let added = self.handle.route().add(route).replace().execute().await;
+            added.map_err(netlink_error(format!("make {address} local")))?;
+        }
+        let tunnel = link(&self.handle, self.tunnel_name()).await?.map(|link| link.header.index);
+        PathProbe::open(self.config.node_ip, pods, local.uplink, tunnel).map_err(io_error("open an ICMP socket"))
+    }
+
     /// Waits until another program or the kernel changes our routes or the interfaces they use.
     pub async fn changed(&mut self, local: &LocalNetwork) {
         while let Some((message, _)) = self.messages.next().await {
@@ -236,7 +262,7 @@ impl KernelRoutes {
     /// The node's own address in the tunnel: the first of its pod CIDR, which no pod gets. Replies to it return through
     /// the tunnel.
     fn tunnel_address(&self) -> IpAddr {
-        self.config.pod_cidr.and_then(|cidr| nth_address(cidr, 1)).unwrap_or(self.config.node_ip)
+        self.config.pod_cidr.map_or(self.config.node_ip, tunnel_address)
     }
 
     /// Interface alias that records the tunnel's settings. The tunnel is recreated if they change.
@@ -339,6 +365,7 @@ impl KernelRoutes {
 /// # Errors
 /// The kernel refuses.
 pub async fn clean_up(handle: &Handle, family: Family) -> Result<(), Error> {
+    retain_probe_route(handle, family, None).await?;
     for route in own_routes(handle, family).await? {
         delete(handle, route).await?;
     }
@@ -346,6 +373,20 @@ pub async fn clean_up(handle: &Handle, family: Family) -> Result<(), Error> {
         Some(link) => delete_link(handle, &link).await,
         None => Ok(()),
     }
+}
+
+/// Removes the local routes of all probe addresses except `kept`. Returns whether that one exists.
+async fn retain_probe_route(handle: &Handle, family: Family, kept: Option<IpNet>) -> Result<bool, Error> {
+    let routes = handle.route().get(every_route(family)).execute();
+    let routes: Vec<RouteMessage> = routes.try_collect().await.map_err(netlink_error("list routes"))?;
+    let is_probe =
+        |route: &RouteMessage| route.header.protocol == PROBE_PROTOCOL && route.header.kind == RouteType::Local;
+    let (current, stale): (Vec<_>, Vec<_>) =
+        routes.into_iter().filter(is_probe).partition(|route| destination(route) == kept);
+    for route in stale {
+        delete(handle, route).await?;
+    }
+    Ok(!current.is_empty())
 }
 
 async fn delete(handle: &Handle, route: RouteMessage) -> Result<(), Error> {

@@ -6,6 +6,7 @@
 
 pub(crate) mod cni_plugin;
 pub mod connectivity;
+mod fallback;
 pub mod firewall;
 mod firewalld;
 pub mod host_ports;
@@ -13,6 +14,7 @@ pub mod ipam;
 mod kernel_routes;
 pub mod nat_rules;
 mod netlink;
+mod path_probe;
 pub mod route_controller;
 pub mod routes;
 pub mod veth;

@@ -20,6 +20,9 @@ use rtnetlink::{
 use super::{Error, routes::IPV6_MTU_MIN};
 use crate::tasks;
 
+/// The kernel's table of local addresses.
+pub const LOCAL_TABLE: u32 = 255;
+
 pub fn netlink_error(what: impl Into<String>) -> impl FnOnce(rtnetlink::Error) -> Error {
     let what = what.into();
     move |source| Error::Netlink { what, source }

@@ -3,26 +3,39 @@
 //! The installed routes are remembered. They are read from the kernel again after a failure, or when another program or
 //! an interface change removed some.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use api_client::{Cache, Changes as NodeChanges};
+use futures::{
+    FutureExt,
+    future::{BoxFuture, OptionFuture},
+};
 use objects::ip_family::Family;
 use parking_lot::Mutex;
-use process_runtime::shutdown::Shutdown;
+use process_runtime::{ports_and_paths::POD_TUNNEL, shutdown::Shutdown};
 use proto::k8s::core::v1::Node;
 use tracing::{info, warn};
 
 use super::{
     Error,
+    fallback::{Answers, Fallback, Path, Peer},
     ipam::AddressPools,
     kernel_routes::{KernelRoutes, LocalNetwork},
-    routes::{self, Routes, diff, pod_mtu, routes},
+    routes::{self, NextHop, Routes, diff, pod_mtu, routes},
     veth::VethPairs,
 };
 use crate::node_ips::NodeIps;
 
 /// Delay before a failed change is retried.
 const RETRY: Duration = Duration::from_secs(1);
+/// Delay before probes are retried after their sockets could not be opened.
+const PROBE_RETRY: Duration = Duration::from_secs(30);
+
+/// A round of probes in progress.
+type Round = BoxFuture<'static, Vec<(Peer, Answers)>>;
 
 pub struct RouteController {
     kernel: KernelRoutes,
@@ -34,6 +47,7 @@ pub struct RouteController {
     veths: Option<Arc<VethPairs>>,
     /// None if the kernel's routes are unknown.
     installed: Option<(LocalNetwork, Routes)>,
+    fallback: Fallback,
     /// The last error that was logged; repetitions are not.
     last_error: Option<String>,
 }
@@ -46,7 +60,16 @@ impl RouteController {
         addresses: Arc<Mutex<AddressPools>>,
         veths: Option<Arc<VethPairs>>,
     ) -> Self {
-        Self { kernel, nodes, node_ips, addresses, veths, installed: None, last_error: None }
+        Self {
+            kernel,
+            nodes,
+            node_ips,
+            addresses,
+            veths,
+            installed: None,
+            fallback: Fallback::default(),
+            last_error: None,
+        }
     }
 
     /// Brings the kernel's routes in line with the nodes. Errors are logged, and [`RouteController::run`] retries.
@@ -91,19 +114,54 @@ impl RouteController {
                 (local, installed)
             }
         };
-        let new = routes(&self.nodes.list(), &local.node);
+        let nodes = self.nodes.list();
+        let probed = routes::probed(&nodes, self.family());
+        let new = self.fallback.routes(&routes(&nodes, &local.node), &old, probed, Instant::now());
         if let Some(veths) = &self.veths {
             veths.set_mtu(self.family(), pod_mtu(&new, local.mtu, self.family()));
         }
-        self.kernel.apply(&local, &diff(&old, &new)).await?;
+        let changes = diff(&old, &new);
+        self.kernel.apply(&local, &changes).await.inspect_err(|_| self.fallback.postpone_trials(Instant::now()))?;
+        if !changes.peers_removed.is_empty() && new.values().all(|next_hop| matches!(next_hop, NextHop::Direct(_))) {
+            self.kernel.remove_tunnel().await?;
+        }
         self.installed = Some((local, new));
         Ok(())
+    }
+
+    async fn start_round(&self) -> Option<Round> {
+        let (local, _) = self.installed.as_ref()?;
+        Some(match self.kernel.open_probe(local, self.kernel.config.pod_cidr?).await {
+            Ok(probe) => probe.run(self.fallback.due(Instant::now())).boxed(),
+            Err(error) => {
+                warn!(%error, "cannot probe the routes to other nodes, retrying");
+                tokio::time::sleep(PROBE_RETRY).map(|()| Vec::new()).boxed()
+            }
+        })
+    }
+
+    fn finish_round(&mut self, results: Vec<(Peer, Answers)>) {
+        let now = Instant::now();
+        for (peer, answers) in results {
+            let node = peer.address;
+            match self.fallback.record(peer, answers, now) {
+                Some(Path::Trial) => warn!(
+                    %node,
+                    "the network drops packets with pod addresses; trying VXLAN, which needs UDP port {POD_TUNNEL} and Forestay 0.4 or newer on both nodes"
+                ),
+                Some(path) => info!(%node, ?path, "changed the path to a node's pods"),
+                None => {}
+            }
+        }
     }
 
     /// Reconciles after each change of a node or of the kernel's routes, until `shutdown`. The routes stay for the pods
     /// that run on.
     pub async fn run(mut self, mut changes: NodeChanges, shutdown: Shutdown) {
+        let mut round: Option<Round> = None;
         loop {
+            let due = self.fallback.next_round().filter(|_| round.is_none() && self.installed.is_some());
+            let round_due = OptionFuture::from(due.map(|due| tokio::time::sleep_until(due.into())));
             let local = self.installed.as_ref().map(|(local, _)| local.clone());
             let changed = async {
                 match &local {
@@ -116,6 +174,11 @@ impl RouteController {
                 is_open = next_node_change(&mut changes) => if !is_open { return },
                 () = changed => self.installed = None,
                 () = self.node_ips.changed() => {}
+                Some(()) = round_due => round = self.start_round().await,
+                Some(results) = OptionFuture::from(round.as_mut()) => {
+                    round = None;
+                    self.finish_round(results);
+                }
             }
             self.reconcile().await;
         }

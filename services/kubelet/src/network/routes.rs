@@ -11,7 +11,7 @@ use std::{
 
 use ipnet::IpNet;
 use objects::{
-    annotation,
+    annotation, condition,
     ip_family::{Cidrs, Family},
     label,
 };
@@ -84,6 +84,15 @@ pub fn routes(nodes: &[Arc<Node>], local: &LocalNode) -> Routes {
         false => NextHop::Tunnel(address),
     };
     remote.map(|(cidr, address)| (cidr, next_hop(address))).collect()
+}
+
+/// The pod CIDRs of the nodes that are expected to answer probes: ready nodes with Forestay's kubelet.
+pub(super) fn probed(nodes: &[Arc<Node>], family: Family) -> BTreeSet<IpNet> {
+    let is_ready = |node: &Node| {
+        node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY))
+    };
+    let ready = nodes.iter().filter(|node| is_ready(node) && !objects::node::has_stock_kubelet(node));
+    ready.filter_map(|node| pod_cidrs(node)?.of(family)).collect()
 }
 
 /// The node's pod CIDR, if it has been assigned.

@@ -36,8 +36,8 @@ use tracing::{debug, info, warn};
 use super::{
     Config, Error, kernel_routes,
     netlink::{
-        alias, assign_address, connect, destination, every_route, io_error, is_missing, is_present, limit_ipv6_route,
-        link, name, netlink_error, route_to,
+        LOCAL_TABLE, alias, assign_address, connect, destination, every_route, io_error, is_missing, is_present,
+        limit_ipv6_route, link, name, netlink_error, route_to,
     },
     routes::interface_mtu,
 };
@@ -53,8 +53,6 @@ pub const POD_INTERFACE: &str = "eth0";
 pub(super) const PREFIX: &str = "fsp";
 /// A high metric: routes that an operator sets take precedence.
 const UNREACHABLE_METRIC: u32 = 4_278_198_272;
-/// The kernel's table of local addresses.
-const LOCAL_TABLE: u32 = 255;
 /// The route by the loopback interface has the metric 0 and stays in use for all others.
 const LOOPBACK_METRIC: u32 = 4096;
 /// Docker disables IPv6 in the network namespaces that it makes.

@@ -155,7 +155,10 @@ impl Findings {
         self.has_k3s = true;
         let what =
             "k3s cannot start without a server of its own, and is the kubelet, kube-proxy and flannel of these nodes";
-        self.add(warning(what, "run those programs by themselves there: see docs/migrating.md"), name);
+        self.add(
+            warning(what, "plan a restart of their pods, and never run k3s-uninstall.sh: see docs/migrating.md"),
+            name,
+        );
         let server = k3s::Server::parse(arguments).unwrap_or_default();
         for component in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
             self.flags(component, server.extra_flags(component));

@@ -3,6 +3,7 @@
 mod context;
 mod hollow;
 mod host;
+mod k3s;
 mod network;
 mod node;
 mod pods;

@@ -64,6 +64,7 @@ impl Host for RealHost {
     ) -> anyhow::Result<Arc<dyn Runtime>> {
         log_findings(options);
         // Before the node registers, and gets pods.
+        super::k3s::check_stopped(options)?;
         if options.wireguard {
             wireguard::check_kernel().await?;
         }

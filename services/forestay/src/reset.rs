@@ -201,6 +201,11 @@ fn remove_data(settings: &Settings, volumes: OnReset) -> Result<()> {
         warn!(folder = %backups.display(), "removed all but the backups, which hold the cluster's keys and Secrets: delete them once they are not needed");
         kept.push(backups);
     }
+    let encryption = folder.join(crate::migration::ENCRYPTION_CONFIG);
+    if encryption.exists() {
+        warn!(file = %encryption.display(), "kept the imported encryption keys: delete them once no backup needs them");
+        kept.push(encryption);
+    }
     // What the reset of that node has kept.
     kept.extend(Some(settings.directories().node_beside_master().root).filter(|node| node.exists()));
     kept.extend(reset_kubelets(&settings.directories(), volumes)?);

@@ -165,5 +165,9 @@ fn a_cluster_with_the_files_of_k3s_moves_to_forestay_and_no_pod_restarts() {
         run(testbed, "kubectl create service nodeport low --tcp 80 --node-port 8443", "");
         until_says(testbed, "kubectl create service clusterip new --tcp 80 -o jsonpath={.spec.clusterIP}", "10.53.")
             .await;
+
+        tests::masters::kill(testbed.machine_mut("m1").process("forestay"));
+        testbed.machine_mut("m1").wait("forestay");
+        run(testbed, "forestay reset --force; test -s /var/lib/forestay/encryption-config.json", "");
     });
 }

@@ -47,7 +47,7 @@ const LISTED_MAX: usize = 100;
 /// An empty file in the data directory.
 const MARK: &str = "imported";
 /// The copy of the encryption configuration of k3s, in the data directory. `k3s-uninstall.sh` deletes the original.
-const ENCRYPTION_CONFIG: &str = "encryption-config.json";
+pub(crate) const ENCRYPTION_CONFIG: &str = "encryption-config.json";
 const DNS_SERVICE: &str = "/registry/services/kube-system/kube-dns";
 
 /// The flags of `forestay import`.

@@ -12,7 +12,7 @@ mod read_defaults;
 mod unknown_fields;
 
 pub use export::{ExportFlags, export};
-pub(crate) use import::check_not_imported;
+pub(crate) use import::{ENCRYPTION_CONFIG, check_not_imported};
 pub use import::{ImportFlags, import};
 
 /// Events get a lease of this many seconds in the new store, as API servers give them.

@@ -165,6 +165,11 @@ pub async fn run(context: &ProcessContext, goal: &Goal, patience: Duration, log:
                 break;
             }
             if pending.is_empty() {
+                ensure!(
+                    waited <= patience.saturating_add(STEP_TIMEOUT),
+                    "the rotation timed out because this master did not start the next stage; check its log, then run `{}` again",
+                    goal.rotation().command()
+                );
                 continue;
             }
             if waited > patience {

@@ -43,7 +43,8 @@ pub async fn run(
             let waited = since.elapsed();
             let problems = health::of_cluster(context, client, &record.upgrade.machines).await;
             let leader = format!("{MASTER}{}", context.settings.node_name());
-            take_step(store, &record, &Observed { problems, leader, waited }).await;
+            take_step(store, &record, &Observed { problems, leader, waited, now: jiff::Timestamp::now().as_second() })
+                .await;
         }
         let _ = tokio::time::timeout(INTERVAL, changes.changed()).await;
     }

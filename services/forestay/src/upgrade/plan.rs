@@ -27,6 +27,8 @@ pub struct Observed {
     pub leader: String,
     /// Since the last progress.
     pub waited: Duration,
+    /// Unix time in seconds.
+    pub now: i64,
 }
 
 /// Machines check this too: digests become the names of their files.
@@ -123,7 +125,14 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
     let switched = upgrade.switched as usize;
     let current = upgrade.machines.get(switched.saturating_sub(1)..switched).unwrap_or_default();
     let is_overdue = observed.waited > timeout + RESTART_ALLOWANCE;
+    // `waited` restarts with each leader. A rollback has no such deadline: it must restart masters one at a time.
+    let deadline = duration_max(&spec, u32::try_from(upgrade.machines.len()).unwrap_or(u32::MAX)).as_secs();
+    let is_expired = u64::try_from(observed.now.saturating_sub(upgrade.started)).is_ok_and(|age| age > deadline);
     match upgrade.phase() {
+        Phase::Checking | Phase::Staging | Phase::Rolling if is_expired => {
+            let error = format!("the upgrade did not finish within {deadline}s; run `stay doctor`, then upgrade again");
+            fail(&mut next, [failures, vec![error]].concat());
+        }
         Phase::Checking => {
             let text = "does not answer: it is down, or its build does not know `stay upgrade` and has to be upgraded by package";
             let silent = lagging(&upgrade.machines, &[State::Checked], text);

@@ -52,7 +52,7 @@ fn run(spec: UpgradeSpec, answer: fn(&str, Action) -> Option<State>, is_healthy:
         }
         assert!(restarts.len() <= before + 1, "one at a time: {restarts:?}");
         let problems = if is_healthy(&upgrade) { Vec::new() } else { vec!["unhealthy".to_owned()] };
-        let next = plan::step(&upgrade, &Observed { problems, leader: "master/a".into(), waited });
+        let next = plan::step(&upgrade, &Observed { problems, leader: "master/a".into(), waited, now: 0 });
         waited = if next == upgrade { waited + Duration::from_secs(10) } else { Duration::ZERO };
         assert!(waited < Duration::from_secs(1000), "every step ends");
         upgrade = next;
@@ -143,8 +143,21 @@ fn any_record_has_a_next_step() {
         Upgrade { spec: Some(spec()), machines, phase: Phase::Rolling.into(), switched: 1, ..Upgrade::default() };
     fuzzing::fuzz(&[sample.encode_to_vec()], &["../"], |bytes| {
         let Ok(upgrade) = Upgrade::decode(bytes) else { return false };
-        let next =
-            plan::step(&upgrade, &Observed { problems: Vec::new(), leader: String::new(), waited: Duration::MAX });
+        let next = plan::step(
+            &upgrade,
+            &Observed { problems: Vec::new(), leader: String::new(), waited: Duration::MAX, now: 0 },
+        );
         plan::task(&next, "node/a").spec.is_some_and(|spec| plan::validate(&spec).is_ok())
     });
+}
+
+#[test]
+fn leader_changes_do_not_extend_the_overall_deadline() {
+    let (machines, phase) = (vec!["master/a".to_owned()], Phase::Rolling.into());
+    let upgrade = Upgrade { spec: Some(spec()), machines, phase, switched: 1, started: 1000, ..Upgrade::default() };
+    let at = |now| Observed { problems: Vec::new(), leader: "master/a".into(), waited: Duration::ZERO, now };
+    assert_eq!(plan::step(&upgrade, &at(1480)), upgrade);
+    let expired = plan::step(&upgrade, &at(1481));
+    assert_eq!(expired.phase(), Phase::RollingBack);
+    assert_eq!(plan::step(&expired, &at(9000)), expired, "the rollback still waits for each machine");
 }

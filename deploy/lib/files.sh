@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What an installation consists of, and how it ends. Shared by deploy/install and the Debian package. Sourced, not run.
+# What an installation consists of, and how it ends. Shared by deploy/install, the uninstaller and the packages. Sourced, not run.
 
 programs=(forestay stay raft-store)
 units=(forestay-node forestay-master forestay-up forestay-witness raft-store)
@@ -19,7 +19,8 @@ place_files() {
             mv -f "$prefix/bin/.$name.new" "$prefix/bin/$name"
             "bin/$name" manual "$prefix/share"
         done
-        install -m 755 deploy/forestay-start "$prefix/bin/"
+        install -m 755 deploy/forestay-{start,uninstall} "$prefix/bin/"
+        install -D -m 644 deploy/lib/files.sh "$prefix/share/forestay/files.sh"
         install -m 644 deploy/systemd/*.service "$folder/"
     )
     # Flags can have secrets.
@@ -33,7 +34,7 @@ place_files() {
 # remove_files PREFIX UNITS: takes all of it away, but for the settings.
 remove_files() {
     local prefix=$1 folder=$2 name
-    for name in "${programs[@]}" forestay-start; do
+    for name in "${programs[@]}" forestay-{start,uninstall}; do
         rm -f "$prefix/bin/$name" "$prefix/share/man/man1/$name.1" "$prefix/share/man/man1/$name"-*.1 \
             "$prefix/share/bash-completion/completions/$name.bash" "$prefix/share/zsh/site-functions/_$name" \
             "$prefix/share/fish/vendor_completions.d/$name.fish"
@@ -42,6 +43,7 @@ remove_files() {
         rmdir "$prefix/share/$name" 2>/dev/null || true
     done
     for name in "${units[@]}"; do rm -f "$folder/$name.service"; done
+    rm -rf "$prefix/share/forestay"
     # Where earlier builds had the programs.
     rm -rf "$prefix/lib/forestay"
 }
@@ -60,4 +62,38 @@ reset_machine() {
     name=$(cat "$etc"/{node,up,master} 2>/dev/null | grep -o -m 1 -e '--node-name[= ][^ ]*' || true)
     # shellcheck disable=SC2086 # a flag and its value
     "$program" reset $name "$@"
+}
+
+# finish_package_install UNITS: runs after dpkg or rpm has unpacked the files. Starts and restarts nothing.
+finish_package_install() {
+    local unit wanted=/etc/systemd/system/multi-user.target.wants
+    if [ -e /usr/local/bin/forestay ] && [ -e /etc/systemd/system/forestay-master.service ]; then
+        echo "Replacing what deploy/install has put into /usr/local. Data and flags stay."
+        remove_files /usr/local /etc/systemd/system
+        for unit in "${units[@]}"; do
+            if [ -L "$wanted/$unit.service" ]; then ln -sfn "$1/$unit.service" "$wanted/$unit.service"; fi
+        done
+    fi
+
+    if [ -d /run/systemd/system ]; then
+        systemctl daemon-reload
+        for unit in "${units[@]}"; do
+            if systemctl --quiet is-active "$unit"; then
+                echo "$unit runs on with its previous programs until: systemctl restart $unit"
+            fi
+        done
+    fi
+    if [ ! -e /var/lib/forestay ]; then
+        echo "To start a cluster of this machine alone: forestay-start up. For several machines: forestay-start --help"
+    fi
+}
+
+# stop_machine PREFIX: stops and disables the services, removes the pods, and keeps all data.
+stop_machine() {
+    local unit
+    if [ -d /run/systemd/system ]; then systemctl stop "${units[@]}"; fi
+    if [ -e /var/lib/forestay ] && ! reset_machine "$1/bin/forestay" /etc/forestay --keep-data; then
+        echo "Containers, pod network or service rules may be left, for the reason above."
+    fi
+    for unit in "${units[@]}"; do rm -f "/etc/systemd/system/multi-user.target.wants/$unit.service"; done
 }

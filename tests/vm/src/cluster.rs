@@ -32,11 +32,12 @@ pub const POD_IMAGE: &str = "vm/busybox:1";
 /// File name on each machine, below `/opt`.
 const IMAGE_FILE: &str = "busybox.tar";
 /// What [`INSTALL_DIR`] has.
-const COPIED: [&str; 8] = [
+const COPIED: [&str; 9] = [
     "bin/forestay",
     "bin/stay",
     "deploy/install",
     "deploy/forestay-start",
+    "deploy/forestay-uninstall",
     "deploy/lib/files.sh",
     "deploy/systemd/forestay-master.service",
     "deploy/systemd/forestay-node.service",

@@ -1,0 +1,110 @@
+# Creates a draft release from a tag; see docs/releasing.md.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  version:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Compare the tag with Cargo.toml
+        run: grep -xF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+
+  tests:
+    needs: version
+    uses: ./.github/workflows/tests.yml
+
+  stay:
+    needs: version
+    uses: ./.github/workflows/stay.yml
+
+  linux:
+    needs: version
+    strategy:
+      matrix:
+        include:
+          - { runner: ubuntu-24.04, parts: deb rpm tar stay images sbom }
+          # The separate SBOM has no architecture in its name. Each package includes its own.
+          - { runner: ubuntu-24.04-arm, parts: deb rpm tar stay images }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 240
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$PWD"
+      - run: deploy/package --version "${GITHUB_REF_NAME#v}" ${{ matrix.parts }}
+      - uses: actions/upload-artifact@v5
+        with:
+          name: packages-${{ runner.arch }}
+          path: |
+            packages/*
+            !packages/SHA256SUMS
+          if-no-files-found: error
+
+  stay-archives:
+    needs: stay
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v6
+        with:
+          pattern: stay-*
+          path: bin
+      - run: |
+          for directory in bin/stay-*; do
+            deploy/package-stay "${GITHUB_REF_NAME#v}" "${directory#bin/stay-}" "$directory"/stay* packages
+          done
+      - uses: actions/upload-artifact@v5
+        with:
+          name: packages-stay
+          path: packages/*
+          if-no-files-found: error
+
+  # The only job with the key. It compiles nothing, so no build script of a dependency can read the key.
+  draft:
+    needs: [tests, linux, stay-archives]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    environment: release
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v6
+        with:
+          pattern: packages-*
+          path: packages
+          merge-multiple: true
+      - name: Add the installer and sign
+        env:
+          RELEASE_SIGNING_KEY: ${{ secrets.RELEASE_SIGNING_KEY }}
+        run: |
+          key=$(mktemp)
+          trap 'rm -f "$key"' EXIT
+          printf '%s\n' "${RELEASE_SIGNING_KEY:?is not set; see docs/releasing.md}" >"$key"
+          deploy/release packages "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME" "$key"
+      - name: Create the draft
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes packages/*

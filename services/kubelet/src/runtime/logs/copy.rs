@@ -41,7 +41,7 @@ impl LogCopy {
             (_, last) = last_line(&open(&rotated(&path))?)?;
         }
         let source = match last.is_empty() {
-            true => LogFiles::open(format, source, None),
+            true => LogFiles::open(format, source),
             false => LogFiles::open_after(format, source, |entry| {
                 let mut lines = Vec::new();
                 to_cri(entry, &mut lines);

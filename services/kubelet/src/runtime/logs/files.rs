@@ -54,17 +54,9 @@ pub struct LogFiles {
 }
 
 impl LogFiles {
-    /// Opens the log at its beginning, or `tail` lines before its end.
-    pub fn open(format: LogFormat, path: PathBuf, tail: Option<usize>) -> io::Result<Self> {
-        let Some(lines) = tail else {
-            return Ok(Self { format, files: open_all(&path)?.into(), path, offset: 0, part: Vec::new() });
-        };
-        let (mut found, mut is_newest) = (0, true);
-        Self::open_after(format, path, |entry| {
-            // The newest line may be incomplete.
-            found += usize::from(std::mem::take(&mut is_newest) || entry.ends_line());
-            found > lines
-        })
+    /// Opens the log at its beginning.
+    pub fn open(format: LogFormat, path: PathBuf) -> io::Result<Self> {
+        Ok(Self { format, files: open_all(&path)?.into(), path, offset: 0, part: Vec::new() })
     }
 
     /// Opens the log after the newest entry that `is_last` accepts, or else at its beginning.

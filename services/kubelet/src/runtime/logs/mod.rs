@@ -26,7 +26,7 @@ use crate::{
     tasks,
 };
 pub use copy::{FILE_BYTES_MAX, LogCopy, rotated};
-use entry::Lines;
+use entry::{FOLLOWED_PART_BYTES, Lines, Tail};
 use files::LogFiles;
 pub use folders::{LogFolders, log_path};
 pub use format::LogFormat;
@@ -70,6 +70,7 @@ pub async fn read(
 
 struct Log {
     files: LogFiles,
+    tail: Tail,
     lines: Lines,
     /// Keeps a tail at its length while the log grows, as in Kubernetes' `ReadLogs`. None: no limit.
     lines_left: Option<usize>,
@@ -78,11 +79,17 @@ struct Log {
 
 impl Log {
     fn open(format: LogFormat, path: PathBuf, options: &LogOptions) -> io::Result<Self> {
-        let tail = options.tail_lines.map(|lines| usize::try_from(lines).unwrap_or(0));
+        let tail_lines = options.tail_lines.map(|lines| usize::try_from(lines).unwrap_or(0));
+        let mut tail = tail_lines.map(Tail::new).unwrap_or_default();
+        let files = match tail_lines {
+            Some(_) => LogFiles::open_after(format, path, |entry| tail.starts_after(entry))?,
+            None => LogFiles::open(format, path)?,
+        };
         Ok(Self {
-            files: LogFiles::open(format, path, tail)?,
+            files,
+            tail,
             lines: Lines::new(options.timestamps, options.since),
-            lines_left: tail.filter(|_| !options.follow),
+            lines_left: tail_lines.filter(|_| !options.follow),
             tracked_at: Instant::now(),
         })
     }
@@ -96,7 +103,7 @@ impl Log {
         let mut has_more = true;
         while text.is_empty() && has_more && self.lines_left != Some(0) {
             has_more = self.files.read(follow, |entry| {
-                if self.lines_left != Some(0) {
+                if self.lines_left != Some(0) && self.tail.includes(entry) {
                     self.lines.push(entry, &mut text);
                     self.lines_left = self.lines_left.map(|left| left - usize::from(entry.ends_line()));
                 }
@@ -128,7 +135,10 @@ async fn send(
         })
         .await
         .map_err(io::Error::other)?;
-        let text = Bytes::from(text?);
+        let mut text = Bytes::from(text?);
+        if text.is_empty() && log.lines_left != Some(0) {
+            text = log.lines.flush(if is_last { 0 } else { FOLLOWED_PART_BYTES }).into();
+        }
         if text.is_empty() {
             if is_last {
                 return Ok(());
@@ -316,6 +326,29 @@ mod tests {
                 assert_eq!(text(&writer, LogOptions { tail_lines, ..Default::default() }).await, "one\ntwo\n");
             }
             assert_eq!(text(&writer, LogOptions { tail_lines: Some(1), ..Default::default() }).await, "two\n");
+        }
+    }
+
+    #[tokio::test]
+    async fn partial_entries_are_joined_per_stream() {
+        let dir = tempfile::tempdir().unwrap();
+        let writer = Writer::new(LogFormat::Cri, dir.path());
+        let write = |entries: &str| {
+            for entry in entries.split('|') {
+                writer.write(format!("2026-01-01T00:00:00Z std{entry}\n").as_bytes());
+            }
+        };
+        write("out F first|out P load|err P warn|out P ing ");
+        let mut followed = log(&writer);
+        assert_eq!(followed.next(true).unwrap(), b"first\n");
+        writer.rotate();
+        write("err F ing|err F again|err P prompt|out F done|err P >");
+        assert_eq!(followed.next(true).unwrap(), b"warning\nagain\nloading done\n");
+        let lines = ["first\n", "warning\n", "again\n", "loading done\n", "prompt>"];
+        assert_eq!(text(&writer, LogOptions::default()).await, lines.concat());
+        for count in 0..=5_u8 {
+            let options = LogOptions { tail_lines: Some(count.into()), ..Default::default() };
+            assert_eq!(text(&writer, options).await, lines[usize::from(5 - count)..].concat());
         }
     }
 }

@@ -18,7 +18,7 @@ impl ServerChain {
     pub async fn fetch(url: &str) -> Option<Self> {
         let (host, port) = tls::endpoints(&[url.to_owned()]).ok()?.pop()?;
         let handshake =
-            async { tls::connect_unverified(&host, TcpStream::connect((host.as_str(), port)).await?).await };
+            async { tls::connect_unverified(&host, TcpStream::connect((host.as_str(), port)).await?, &[]).await };
         let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await.ok()?.ok()?;
         let sent = stream.get_ref().1.peer_certificates()?;
         Some(Self(sent.iter().map(|der| pem::encode(&pem::Pem::new("CERTIFICATE", der.to_vec()))).collect()))

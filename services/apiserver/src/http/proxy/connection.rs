@@ -22,7 +22,7 @@ pub async fn send(backend: Backend, request: Request<Body>) -> anyhow::Result<Re
     };
     if is_https {
         let host = address.ip().to_string();
-        let handshake = connect_unverified(&host, stream);
+        let handshake = connect_unverified(&host, stream, &[]);
         stream = Box::new(tokio::time::timeout(CONNECT_TIMEOUT, handshake).await??);
     }
     let mut http = hyper::client::conn::http1::Builder::new();

@@ -120,7 +120,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("diagnosis", &["api-client", "model", "objects", "process-runtime", "proto", "scheduler"]),
     ("console", &["api-client", "diagnosis", "objects", "proto"]),
     ("controllers", &["api-client", "controller-runtime", "objects", "process-runtime", "proto"]),
-    ("image-store", &[]),
+    ("image-store", &["objects"]),
     (
         "kubelet",
         &[

@@ -10,6 +10,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use flate2::read::MultiGzDecoder;
+use objects::image_platform::{self, Platform};
 use serde_json::{Value, json};
 use tempfile::{NamedTempFile, TempDir};
 
@@ -193,12 +194,16 @@ fn manifest(folder: &Path, descriptor: &Value, architecture: &str, depth: usize)
     ensure!(depth > 0, "the layout's indexes refer to each other too deeply");
     let content = read_json(&folder.join(blob(descriptor)?))?;
     let Some(entries) = content["manifests"].as_array() else { return Ok(Some(content)) };
-    let is_meant = |entry: &&Value| {
-        let platform = &entry["platform"];
-        platform["architecture"] == architecture && platform["os"] == "linux"
-    };
-    match entries.iter().find(is_meant) {
-        Some(entry) => manifest(folder, entry, architecture, depth - 1),
+    let ranked = entries.iter().filter_map(|entry| {
+        let field = |name: &str| entry["platform"][name].as_str().unwrap_or_default();
+        let platform = Platform { os: field("os"), architecture: field("architecture"), variant: field("variant") };
+        // Unlike a pull, an import falls back to a newer variant: the user has chosen this file for the node.
+        let rank = image_platform::rank(entry["platform"].is_object().then_some(platform), architecture);
+        let is_variant = platform.os == "linux" && platform.architecture == architecture;
+        Some((rank.or(is_variant.then_some(u8::MAX))?, entry))
+    });
+    match ranked.min_by_key(|(rank, _)| *rank) {
+        Some((_, entry)) => manifest(folder, entry, architecture, depth - 1),
         None => Ok(None),
     }
 }

@@ -1,15 +1,19 @@
 //! The JSON documents of an image, in OCI's formats and in Docker's: index, manifest and configuration. Pure.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
-use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
+use objects::image_platform;
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{DeserializeOwned, IgnoredAny, MapAccess, Visitor},
+};
 
 use crate::{Digest, Error};
 
 /// The limit of the distribution specification for a manifest. It holds for the other documents, too.
 pub const BYTES_MAX: usize = 4 << 20;
-/// Docker's `maxLayerDepth`.
-const LAYERS_MAX: usize = 125;
+/// The options of an overlay mount must fit into 4 KiB, and each layer takes up to 22 bytes.
+const LAYERS_MAX: usize = 170;
 /// The settings of all images stay in memory, and each volume is a copy for each container.
 const SETTINGS_BYTES_MAX: usize = 256 << 10;
 const VOLUMES_MAX: usize = 32;
@@ -24,8 +28,11 @@ pub struct Descriptor {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 struct Platform {
+    #[serde(deserialize_with = "or_default")]
     os: String,
+    #[serde(deserialize_with = "or_default")]
     architecture: String,
+    #[serde(deserialize_with = "or_default")]
     variant: String,
 }
 
@@ -39,36 +46,67 @@ pub enum Manifest {
     Image { config: Descriptor, layers: Vec<Descriptor> },
 }
 
-/// The manifest for this machine. A variant such as "v3" needs more than every processor of the architecture has.
+/// The manifest for this machine.
 pub fn for_this_machine(manifests: &[Descriptor]) -> Result<&Descriptor, Error> {
-    let fits = |it: &Platform| {
-        it.os == "linux" && it.architecture == ARCHITECTURE && ["", "v1", "v8"].contains(&it.variant.as_str())
-    };
-    let exact = manifests.iter().find(|one| one.platform.as_ref().is_some_and(fits));
-    let found = exact.or_else(|| manifests.iter().find(|one| one.platform.is_none()));
+    let ranked = manifests.iter().filter_map(|entry| {
+        let platform = entry.platform.as_ref().map(|Platform { os, architecture, variant }| image_platform::Platform {
+            os,
+            architecture,
+            variant,
+        });
+        Some((image_platform::rank(platform, ARCHITECTURE)?, entry))
+    });
+    let found = ranked.min_by_key(|(rank, _)| *rank).map(|(_, entry)| entry);
     found.ok_or_else(|| Error(format!("no match for platform in manifest: the image lacks linux/{ARCHITECTURE}")))
 }
 
 /// How the containers of an image start, unless their pod says otherwise.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "PascalCase")]
 pub struct RunSettings {
-    #[serde(deserialize_with = "or_default")]
     pub user: String,
     /// "NAME=value"
-    #[serde(deserialize_with = "or_default")]
     pub env: Vec<String>,
-    #[serde(deserialize_with = "or_default")]
     pub entrypoint: Vec<String>,
-    #[serde(deserialize_with = "or_default")]
     pub cmd: Vec<String>,
-    #[serde(deserialize_with = "or_default")]
     pub working_dir: String,
-    #[serde(deserialize_with = "or_default")]
     pub stop_signal: String,
     /// Its keys are the folders that are not on a container's overlay.
-    #[serde(deserialize_with = "or_default")]
     pub volumes: BTreeMap<String, Option<Empty>>,
+}
+
+impl<'de> Deserialize<'de> for RunSettings {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(SettingsVisitor)
+    }
+}
+
+/// Matches keys in any case, as Go does: some builders copy them from the user's build file.
+struct SettingsVisitor;
+
+impl<'de> Visitor<'de> for SettingsVisitor {
+    type Value = RunSettings;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the settings of an image")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RunSettings, A::Error> {
+        let mut settings = RunSettings::default();
+        while let Some(key) = map.next_key::<String>()? {
+            match key.to_ascii_lowercase().as_str() {
+                "user" => settings.user = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                "env" => settings.env = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                "entrypoint" => settings.entrypoint = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                "cmd" => settings.cmd = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                "workingdir" => settings.working_dir = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                "stopsignal" => settings.stop_signal = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                "volumes" => settings.volumes = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                _ => _ = map.next_value::<IgnoredAny>()?,
+            }
+        }
+        Ok(settings)
+    }
 }
 
 /// `{}`. Whatever else it has is not kept.

@@ -16,6 +16,7 @@ pub mod custom_resource;
 pub mod disruption;
 pub mod fencing;
 pub mod finalizer;
+pub mod image_platform;
 pub mod int_or_percent;
 pub mod ip_family;
 pub mod job;

@@ -3,7 +3,10 @@
 use std::{
     ffi::OsStr,
     fs, io,
-    os::fd::{AsFd, AsRawFd, OwnedFd},
+    os::{
+        fd::{AsFd, AsRawFd, OwnedFd},
+        unix::ffi::OsStrExt,
+    },
     path::{Component, Path, PathBuf},
 };
 
@@ -16,6 +19,8 @@ use crate::implied;
 
 /// Deeper trees would exhaust the stack of whoever removes them.
 const DEPTH_MAX: usize = 256;
+/// Limits the symlinks that are followed to create one directory.
+const SYMLINKS_MAX: usize = 16;
 const AS_FOLDER: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
 pub struct Folder {
@@ -24,14 +29,14 @@ pub struct Folder {
     pub implied: u64,
 }
 
-/// An entry's path below the root; empty for the root itself. Pure.
+/// An entry's path below the root; empty for the root itself. ".." is resolved lexically, and stops at the root. Pure.
 pub fn relative(path: &Path) -> io::Result<PathBuf> {
     let mut names = PathBuf::new();
     for (depth, part) in path.components().enumerate() {
         match part {
             _ if depth > DEPTH_MAX => return Err(too_deep()),
             Component::Normal(name) => names.push(name),
-            Component::ParentDir => return Err(io::Error::other("its path has \"..\"")),
+            Component::ParentDir => _ = names.pop(),
             _ => {}
         }
     }
@@ -54,7 +59,7 @@ fn too_deep() -> io::Error {
     io::Error::other(format!("it is more than {DEPTH_MAX} folders deep"))
 }
 
-fn path_of(folder: &OwnedFd) -> PathBuf {
+pub fn path_of(folder: &OwnedFd) -> PathBuf {
     format!("/proc/self/fd/{}", folder.as_raw_fd()).into()
 }
 
@@ -74,18 +79,45 @@ impl Folder {
         if fs::read_link(path_of(&opened))?.components().count() > DEPTH_MAX { Err(too_deep()) } else { Ok(opened) }
     }
 
-    /// Opens a folder, and makes it and those above it where they are missing.
+    /// Opens a directory, given as a result of [`relative`]. Creates what is missing, including the targets of symlinks.
     pub fn ensure(&mut self, path: &Path) -> io::Result<OwnedFd> {
-        match (self.below(path), path.parent().zip(path.file_name())) {
-            (Err(error), Some((parent, name))) if error.kind() == io::ErrorKind::NotFound => {
-                let made = make_folder(&self.ensure(parent)?, name)?;
-                rustix::fs::fchmod(&made, Mode::from_raw_mode(0o755))?;
-                [&made, &self.root].into_iter().try_for_each(implied::mark)?;
-                self.implied += 1;
-                Ok(made)
-            }
-            (opened, _) => opened,
+        match self.below(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            opened => return opened,
         }
+        let mut path = path.to_owned();
+        for _ in 0..=SYMLINKS_MAX {
+            match self.create_until_symlink(&path)? {
+                Some(redirected) => path = relative(&redirected)?,
+                None => return self.below(&path),
+            }
+        }
+        Err(Errno::LOOP.into())
+    }
+
+    /// Creates the directories of a path. At a symlink, stops and returns the path with the link's target in its place.
+    fn create_until_symlink(&mut self, path: &Path) -> io::Result<Option<PathBuf>> {
+        let (mut current, mut walked, mut rest) = (self.root.try_clone()?, PathBuf::new(), path.iter());
+        while let Some(name) = rest.next() {
+            current = match kind(&current, name)? {
+                Some(FileType::Symlink) => {
+                    let target = rustix::fs::readlinkat(&current, name, Vec::new())?;
+                    return Ok(Some(walked.join(OsStr::from_bytes(target.as_bytes())).join(rest.as_path())));
+                }
+                Some(_) => open_folder(&current, name)?,
+                None => self.create_implied(&current, name)?,
+            };
+            walked.push(name);
+        }
+        Ok(None)
+    }
+
+    fn create_implied(&mut self, parent: &OwnedFd, name: &OsStr) -> io::Result<OwnedFd> {
+        let created = make_folder(parent, name)?;
+        rustix::fs::fchmod(&created, Mode::from_raw_mode(0o755))?;
+        [&created, &self.root].into_iter().try_for_each(implied::mark)?;
+        self.implied += 1;
+        Ok(created)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Folders that a layer uses without listing them. They keep the owner and mode that they have in the layers below.
+//! Folders that a layer uses without listing them. They keep the owner, mode and extended attributes of the layers below.
 //!
 //! A layer is unpacked without regard to the others, so it only marks them. Their image gets one more layer, of folders alone.
 
@@ -11,6 +11,8 @@ use std::{
 
 use rustix::{fs::XattrFlags, io::Errno};
 use tar::{EntryType, Header};
+
+use crate::xattrs;
 
 /// On such a folder, and on the root of its layer. Overlayfs hides attributes with this prefix.
 const MARK: &str = "trusted.overlay.forestay-implied";
@@ -82,15 +84,28 @@ fn correct_below(
         let visible: Vec<PathBuf> = folders[..visible].iter().map(|(_, path)| path.clone()).collect();
         let [shown, wanted] = [top, listed].map(|(it, _)| (it.mode() & 0o7777, it.uid(), it.gid()));
         let path = path.join(name);
-        if correct_below(&path, &visible, archive, lookups)? || shown != wanted {
+        let is_wrong = correct_below(&path, &visible, archive, lookups)? || shown != wanted;
+        if !is_wrong && top.1 == listed.1 {
+            continue;
+        }
+        let mut bytes_read = 0;
+        let mut records = xattrs::records(&listed.1, &mut bytes_read)?;
+        *lookups += 2 + bytes_read / 16;
+        if is_wrong || !records.is_empty() {
             let mut header = Header::new_gnu();
+            // The `tar` crate cannot write every long name that is not UTF-8.
+            if header.set_path(&path).is_err() {
+                records.insert("path".to_owned(), path.into_os_string().into_encoded_bytes());
+            }
+            archive.append_pax_extensions(records.iter().map(|(key, value)| (key.as_str(), value.as_slice())))?;
             header.set_entry_type(EntryType::Directory);
             header.set_size(0);
             header.set_mode(wanted.0);
             header.set_uid(wanted.1.into());
             header.set_gid(wanted.2.into());
             header.set_mtime(listed.0.mtime().try_into().unwrap_or(0));
-            archive.append_data(&mut header, &path, io::empty())?;
+            header.set_cksum();
+            archive.append(&header, io::empty())?;
             is_needed = true;
         }
     }

@@ -4,6 +4,7 @@
 //! Registries and layers count as hostile: whoever may create a pod chooses them. See docs/design/0038.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod attributes;
 mod catalog;
 mod digest;
 mod documents;
@@ -15,9 +16,11 @@ mod pull;
 mod registry;
 mod sources;
 mod store;
+mod tar_reader;
 #[cfg(test)]
 mod tests;
 mod unpack;
+mod xattrs;
 
 use std::{io, path::Path};
 

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     fs::File,
-    io::{self, Read, Seek, SeekFrom},
+    io::{self, BufReader, Read, Seek, SeekFrom},
     path::{Component, Path, PathBuf},
 };
 
@@ -15,9 +15,12 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use crate::{
     Digest, Error, Image, Store, blocking,
     documents::{self, Config},
+    tar_reader::{Kind, TarReader},
 };
 
 const ENTRIES_MAX: usize = 100_000;
+/// Limits the paths and link targets, which are held in memory.
+const NAMES_BYTES_MAX: usize = 32 << 20;
 
 /// An element of `manifest.json`.
 #[derive(Deserialize)]
@@ -60,21 +63,23 @@ fn plain(path: &Path) -> PathBuf {
 impl Archive {
     fn open(path: &Path) -> io::Result<Self> {
         // trusted: a private copy, read in chunks
-        let (mut archive, mut locations) = (tar::Archive::new(File::open(path)?), HashMap::new());
-        // Raw: long names would be read into memory, and those of a saved image are short.
-        for entry in archive.entries_with_seek()?.raw(true).take(ENTRIES_MAX) {
-            let entry = entry?;
-            let name = plain(&entry.path()?);
-            let location = match entry.link_name()? {
-                Some(target) if entry.header().entry_type().is_symlink() => {
-                    Location::Link(name.with_file_name(&*target))
-                }
-                Some(target) => Location::Link(target.into_owned()),
-                None => Location::At { offset: entry.raw_file_position(), size: entry.size() },
+        let file = File::open(path)?;
+        let (mut archive, mut locations, mut names_bytes) =
+            (TarReader::new(BufReader::with_capacity(128 << 10, &file)), HashMap::new(), 0);
+        while let Some(entry) = archive.next_entry()? {
+            names_bytes += entry.path.as_os_str().len() + entry.link_target.as_os_str().len();
+            if locations.len() >= ENTRIES_MAX || names_bytes > NAMES_BYTES_MAX {
+                return Err(io::Error::other("too many files: save fewer images in one archive"));
+            }
+            let name = plain(&entry.path);
+            let location = match entry.kind {
+                Kind::Symlink => Location::Link(name.with_file_name(entry.link_target)),
+                Kind::HardLink => Location::Link(entry.link_target),
+                _ => Location::At { offset: archive.position(), size: entry.size },
             };
             locations.insert(name, location);
         }
-        Ok(Self { file: archive.into_inner(), locations })
+        Ok(Self { file, locations })
     }
 
     fn entry(&self, name: &Path) -> Result<io::Take<&File>, Error> {

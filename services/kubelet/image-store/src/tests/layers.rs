@@ -5,7 +5,7 @@ use std::{
 };
 
 use tar::{
-    EntryType::{Block, Directory, Fifo, GNULongName, Link, Regular, Symlink, XHeader},
+    EntryType::{Block, Directory, Fifo, GNULongLink, GNULongName, Link, Regular, Symlink, XHeader},
     Header,
 };
 
@@ -56,6 +56,11 @@ fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
 
 fn pax(key: &str, value: &str) -> String {
     format!("{} {key}={value}\n", key.len() + value.len() + 5)
+}
+
+fn sparse(size: &str, map: &str, data: &str) -> Vec<u8> {
+    let records = pax("GNU.sparse.major", "1") + &pax("GNU.sparse.realsize", size);
+    layer(&[(XHeader, "x", &records), (Regular, "a", &format!("{map:\0<512}{data}"))])
 }
 
 fn sample() -> Vec<u8> {
@@ -127,7 +132,7 @@ fn a_layer_changes_nothing_outside_of_its_folder() {
     let ground = Ground::new();
     let outcomes: Vec<bool> =
         escapes(ground.at("outside").to_str().unwrap()).iter().map(|bytes| ground.unpack(bytes).is_ok()).collect();
-    assert_eq!(outcomes[..7], [false, true, false, false, false, true, true]);
+    assert_eq!(outcomes[..7], [true, true, false, false, false, true, true]);
 }
 
 #[test]
@@ -149,7 +154,7 @@ fn damaged_layers_change_nothing_outside_of_their_folder() {
     };
     let mut samples = escapes(ground.at("outside").to_str().unwrap());
     samples.retain(|bytes| target(bytes));
-    samples.extend([sample(), gzip(&sample())]);
+    samples.extend([sample(), gzip(&sample()), sparse("900", "2\n1\n2\n50\n1\n", "abc")]);
     fuzzing::fuzz(&samples, &["../", "a/", ".wh.", "/", "outside", "1", "2", "5", "S"], target);
 }
 
@@ -166,11 +171,11 @@ fn size_count_depth_and_headers_have_limits() {
     assert!(refusal(layer(&[(Regular, "a", &large)])).contains("more than 4194304 bytes"));
     assert!(refusal(layer(&[(Regular, "a/b/c/d/e/f", ""), (Regular, "g", "")])).contains("or 5 files"));
     assert!(refusal(layer(&[(GNULongName, "x", &large), (Regular, "a", "")])).contains("more than 1 MiB"));
-    let mut of_old_format = layer(&[(XHeader, "x", "text")]);
-    let mut header = Header::from_byte_slice(&of_old_format[..512]).clone();
-    header.as_mut_bytes()[257..265].fill(0);
-    header.set_cksum();
-    of_old_format[..512].copy_from_slice(header.as_bytes());
-    assert!(refusal(of_old_format).contains("an extended header of no entry"));
+    assert!(refusal(layer(&[(XHeader, "x", &large)])).contains("more than 1 MiB"));
+    assert!(refusal(layer(&[(XHeader, "x", ""); 3000])).contains("more than 1 MiB"));
+    assert!(refusal(sparse("5000000", "0\n", "")).contains("more than 4194304 bytes"));
+    assert!(refusal(sparse("1", &"9999999\n".repeat(200_000), "")).contains("more than 1 MiB"));
+    let through_link = [(GNULongLink, "x", deep.as_str()), (Symlink, "l", ""), (Regular, "l/file", "")];
+    assert!(refusal(layer(&through_link)).contains("folders deep"));
     assert!(refusal(layer(&[(GNULongName, "x", &deep), (Regular, "a", "")])).contains("folders deep"));
 }

@@ -7,6 +7,7 @@ mod many_machines {
     mod backups;
     mod crashes;
     mod disasters;
+    mod images;
     mod ip_families;
     mod k3s;
     mod keys;

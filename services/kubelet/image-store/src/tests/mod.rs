@@ -1,3 +1,4 @@
+mod containerd;
 mod layers;
 mod pulls;
 

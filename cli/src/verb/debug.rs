@@ -7,7 +7,11 @@ mod tests;
 
 use anyhow::{Context as _, anyhow, bail};
 use api_client::PatchKind;
-use objects::{label::APP_MANAGED_BY, pod};
+use objects::{
+    label::APP_MANAGED_BY,
+    meta::{NAME_BYTES_MAX, derived_name},
+    pod,
+};
 use proto::{Kind as _, k8s::core::v1::Pod};
 use serde_json::{Value, json};
 
@@ -229,7 +233,7 @@ impl Debug {
     ) -> anyhow::Result<(String, String)> {
         let node = node.meta()?.name;
         let container_name = self.container.clone().unwrap_or_else(|| "debugger".to_owned());
-        let name = format!("node-debugger-{node}-{}", container::suffix());
+        let name = derived_name(&format!("node-debugger-{node}"), &format!("-{}", container::suffix()), NAME_BYTES_MAX);
         if !self.quiet {
             writeln!(streams.out, "Creating debugging pod {name} with container {container_name} on node {node}.")?;
         }

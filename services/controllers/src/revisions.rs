@@ -7,7 +7,7 @@ use api_client::Reflector;
 use controller_runtime::{Action, Key, Watches};
 use objects::{
     label,
-    meta::{controlled_by, controller_of, is_deleting},
+    meta::{LABEL_VALUE_BYTES_MAX, NAME_BYTES_MAX, controlled_by, controller_of, derived_name, is_deleting},
     pod::defaults::legacy::make_same_pods,
     selector::Labels,
 };
@@ -34,6 +34,7 @@ const PREFIX_BYTES_MAX: usize = 223;
 pub trait HasRevisions: Resource + Clone + Debug {
     /// The label that holds a revision's hash.
     const HASH_LABEL: &'static str;
+    const REVISION_NAME_BYTES_MAX: usize;
 
     fn template(&self) -> Option<&PodTemplateSpec>;
     /// Which pods and revisions it looks after; none where the selector is missing, empty or wrong.
@@ -45,9 +46,10 @@ pub trait HasRevisions: Resource + Clone + Debug {
 }
 
 macro_rules! has_revisions {
-    ($kind:ty, $hash_label:expr) => {
+    ($kind:ty, $hash_label:expr, $name_bytes_max:expr) => {
         impl HasRevisions for $kind {
             const HASH_LABEL: &'static str = $hash_label;
+            const REVISION_NAME_BYTES_MAX: usize = $name_bytes_max;
 
             fn template(&self) -> Option<&PodTemplateSpec> {
                 self.spec.as_ref()?.template.as_ref()
@@ -75,8 +77,9 @@ macro_rules! has_revisions {
     };
 }
 
-has_revisions!(StatefulSet, "controller.kubernetes.io/hash");
-has_revisions!(DaemonSet, label::CONTROLLER_REVISION_HASH);
+// The pods of a StatefulSet have the name of their revision as a label.
+has_revisions!(StatefulSet, "controller.kubernetes.io/hash", LABEL_VALUE_BYTES_MAX);
+has_revisions!(DaemonSet, label::CONTROLLER_REVISION_HASH, NAME_BYTES_MAX);
 
 /// The labels that the pods of the present template get.
 pub fn template_labels<O: HasRevisions>(owner: &O) -> &BTreeMap<String, String> {
@@ -232,7 +235,7 @@ fn hash<O: HasRevisions>(owner: &O, data: &[u8]) -> String {
 
 fn name<O: HasRevisions>(owner: &O, data: &[u8]) -> String {
     let prefix: String = owner.meta().name.chars().take(PREFIX_BYTES_MAX).collect();
-    format!("{prefix}-{}", hash(owner, data))
+    derived_name(prefix.trim_end_matches('.'), &format!("-{}", hash(owner, data)), O::REVISION_NAME_BYTES_MAX)
 }
 
 fn new_revision<O: HasRevisions>(owner: &O, data: Vec<u8>, revision: i64) -> ControllerRevision {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use objects::{
     annotation, label,
-    meta::{controlled_by, is_controlled_by},
+    meta::{NAME_BYTES_MAX, controlled_by, derived_name, is_controlled_by},
     pod::defaults::legacy::make_same_pods,
 };
 use prost::Message;
@@ -72,7 +72,7 @@ pub fn hash(template: &PodTemplateSpec, collisions: Option<i32>) -> String {
 pub fn name_of_new_set(deployment: &Deployment) -> String {
     let template = deployment.spec.as_ref().and_then(|spec| spec.template.clone()).unwrap_or_default();
     let collisions = deployment.status.as_ref().and_then(|status| status.collision_count);
-    format!("{}-{}", deployment.meta().name, hash(&template, collisions))
+    derived_name(&deployment.meta().name, &format!("-{}", hash(&template, collisions)), NAME_BYTES_MAX)
 }
 
 /// The ReplicaSet of the present template, with so many pods.

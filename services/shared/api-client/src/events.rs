@@ -9,6 +9,7 @@ use std::{
 };
 
 use jiff::Timestamp;
+use objects::meta::{NAME_BYTES_MAX, derived_name};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,
@@ -189,7 +190,7 @@ impl Writer {
         };
         let metadata = ObjectMeta {
             namespace: namespace.to_owned(),
-            name: format!("{}.{:x}", record.regarding.name, self.named_at),
+            name: derived_name(&record.regarding.name, &format!(".{:x}", self.named_at), NAME_BYTES_MAX),
             ..Default::default()
         };
         Event {

@@ -60,12 +60,25 @@ pub fn revision(meta: &ObjectMeta) -> u64 {
 
 /// A name from `generateName`: the base, shortened if necessary, and a suffix.
 pub fn generated_name(base: &str, suffix: &str) -> String {
-    const NAME_BYTES_MAX: usize = 63;
-    let mut keep = base.len().min(NAME_BYTES_MAX - suffix.len().min(NAME_BYTES_MAX));
+    let mut keep = base.len().min(LABEL_VALUE_BYTES_MAX.saturating_sub(suffix.len()));
     while !base.is_char_boundary(keep) {
         keep -= 1;
     }
     format!("{}{suffix}", &base[..keep])
+}
+
+/// The longest name of most kinds.
+pub const NAME_BYTES_MAX: usize = 253;
+pub const LABEL_VALUE_BYTES_MAX: usize = 63;
+
+/// Appends a suffix such as `-5d8f` to a name, which is truncated if the result would exceed `bytes_max`.
+pub fn derived_name(base: &str, suffix: &str, bytes_max: usize) -> String {
+    let room = bytes_max.saturating_sub(suffix.len());
+    if base.len() <= room {
+        return format!("{base}{suffix}");
+    }
+    // A DNS name cannot have a dash next to a dot.
+    format!("{}{suffix}", base[..base.floor_char_boundary(room)].trim_end_matches(['.', '-']))
 }
 
 #[cfg(test)]
@@ -100,5 +113,15 @@ mod tests {
         assert!(!add_finalizer(&mut meta, "a/b"));
         assert!(remove_finalizer(&mut meta, "a/b"));
         assert!(!remove_finalizer(&mut meta, "a/b"));
+    }
+
+    #[test]
+    fn derived_names_are_valid_at_every_limit() {
+        assert_eq!(derived_name("web", "-1", 5), "web-1");
+        for (bytes_max, suffix) in (3..12).flat_map(|bytes_max| [(bytes_max, "-1"), (bytes_max, ".1")]) {
+            let name = derived_name("a.b--c.d", suffix, bytes_max);
+            assert!(name.len() <= bytes_max && name.ends_with(suffix), "{name}");
+            assert!(crate::validate::dns_subdomain(&name).is_empty(), "{name}");
+        }
     }
 }

@@ -62,7 +62,7 @@ pub fn read(text: &str, file: &str, node: &str, now: Timestamp) -> Result<Manife
         .map_err(|error| document.error(document.value_position_of(error.path()), error.to_string()).to_string())?;
     let mut pod = Pod::decode(decoded.bytes.as_slice()).map_err(|error| format!("{file}: {error}"))?;
     let at = |path: &str, message: &str| document.error(document.position_of(path), message).to_string();
-    let warnings = decoded.issues.iter().map(|issue| at(&issue.path, &issue.to_string())).collect();
+    let mut warnings: Vec<String> = decoded.issues.iter().map(|issue| at(&issue.path, &issue.to_string())).collect();
     defaults::set(pod.spec.get_or_insert_default());
     let problems: Vec<String> =
         problems(&pod).iter().map(|(path, problem)| at(path, &format!("{path}: {problem}"))).collect();
@@ -70,6 +70,12 @@ pub fn read(text: &str, file: &str, node: &str, now: Timestamp) -> Result<Manife
         return Err(problems.join("; "));
     }
     place(&mut pod, &document, node, now);
+    if pod.meta().name.len() > objects::meta::NAME_BYTES_MAX {
+        warnings.push(at(
+            "metadata.name",
+            "the name is too long for a mirror pod once the node name is appended: shorten it",
+        ));
+    }
     Ok(Manifest { pod, warnings })
 }
 
@@ -258,5 +264,11 @@ spec:
     fn an_unknown_field_is_a_warning() {
         let manifest = read(&WEB.replace("    image:", "    imagee: x\n    image:")).unwrap();
         assert_eq!(manifest.warnings, ["web.yaml:7:5: unknown field \"spec.containers[0].imagee\""]);
+    }
+
+    #[test]
+    fn name_too_long_for_a_mirror_pod_is_reported() {
+        let manifest = read(&WEB.replacen("{name: web", &format!("{{name: {}", "w".repeat(253)), 1)).unwrap();
+        assert!(manifest.warnings.concat().contains("too long for a mirror pod"));
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     cgroup::{self, QUOTA_PERIOD_US},
     runtime::{
         ContainerConfig, IDS_PER_POD, Mount, RecursiveReadOnly, Resources, SandboxConfig, Seccomp, Security, labels,
-        protected_paths,
+        logs, protected_paths,
     },
 };
 
@@ -74,7 +74,7 @@ pub fn sandbox(node: &Node, config: &SandboxConfig) -> api::PodSandboxConfig {
             attempt: config.attempt,
         }),
         hostname: if config.host_network { String::new() } else { config.hostname.clone() },
-        log_directory: text(&node.pod_logs.join(format!("{}_{}_{}", pod.namespace, pod.name, pod.uid))),
+        log_directory: text(&node.pod_logs.join(logs::pod_directory(pod))),
         port_mappings: config.port_mappings.iter().map(port).collect(),
         labels,
         annotations,

@@ -7,8 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use objects::meta::derived_name;
+
 use super::rotated;
-use crate::{path_name::FileName, runtime::ContainerSummary};
+use crate::{
+    path_name::FileName,
+    runtime::{ContainerSummary, PodKey},
+};
 
 /// The longest name of a file.
 const NAME_BYTES_MAX: usize = 255;
@@ -77,10 +82,15 @@ fn unless(harmless: io::ErrorKind, outcome: io::Result<()>) -> io::Result<()> {
     outcome.or_else(|error| if error.kind() == harmless { Ok(()) } else { Err(error) })
 }
 
+/// The name of a pod's log directory. A long pod name is truncated; the uid keeps the result unique. Pure.
+pub fn pod_directory(pod: &PodKey) -> String {
+    derived_name(&format!("{}_{}", pod.namespace, pod.name), &format!("_{}", pod.uid), NAME_BYTES_MAX)
+}
+
 /// Kubernetes' `BuildContainerLogsDirectory`. None for a sandbox. Pure.
 pub fn log_path(pods_dir: &Path, summary: &ContainerSummary) -> Option<PathBuf> {
     let ContainerSummary { pod, container, attempt, .. } = summary;
-    let (folder, container) = (format!("{}_{}_{}", pod.namespace, pod.name, pod.uid), container.as_ref()?);
+    let (folder, container) = (pod_directory(pod), container.as_ref()?);
     let (folder, container) = (FileName::parse("pod", &folder).ok()?, FileName::container(container).ok()?);
     Some(pods_dir.join(folder).join(container).join(format!("{attempt}.log")))
 }
@@ -98,7 +108,6 @@ fn link_path(log: &Path, id: &str) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::PodKey;
 
     fn summary(pod: &str, container: &str) -> ContainerSummary {
         let pod = PodKey { namespace: "shop".into(), name: pod.into(), uid: "u-1".into() };
@@ -131,7 +140,7 @@ mod tests {
         }
         assert_eq!(own.ids(), ["3"]);
         assert_eq!(fs::read_to_string(dir.path().join("containers/web_shop_main-3.log")).unwrap(), "3");
-        own.add("4", &path(&"x".repeat(253))).unwrap_err();
+        own.add("4", &path(&"x".repeat(253))).unwrap();
         own.remove_all().unwrap();
         let names = |folder: &str| -> Vec<_> {
             fs::read_dir(dir.path().join(folder)).unwrap().map(|entry| entry.unwrap().file_name()).collect()

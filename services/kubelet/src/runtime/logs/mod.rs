@@ -28,7 +28,7 @@ use crate::{
 pub use copy::{FILE_BYTES_MAX, LogCopy, rotated};
 use entry::{FOLLOWED_PART_BYTES, Lines, Tail};
 use files::LogFiles;
-pub use folders::{LogFolders, log_path};
+pub use folders::{LogFolders, log_path, pod_directory};
 pub use format::LogFormat;
 pub use rotation::{LogWriter, rotate_logs};
 

@@ -1,16 +1,14 @@
-//! Spans of time on the command line, as Go reads them: `500ms`, `1.5h`, `2m30s`. A bare number is seconds.
+//! Durations on the command line, with kubectl's conventions. A bare number is seconds.
 
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, ensure};
 use jiff::SignedDuration;
 
 /// A span that may be negative.
 pub fn signed(text: &str) -> anyhow::Result<SignedDuration> {
     let with_unit = if text.parse::<i64>().is_ok() { format!("{text}s") } else { text.to_owned() };
-    let nanos = proto::duration::parse(&with_unit)
-        .map_err(|_| anyhow!("{text:?} is not a span of time such as 500ms, 30s, 5m or 2h"))?;
-    Ok(SignedDuration::from_nanos(nanos))
+    Ok(user_time::duration::signed(&with_unit)?)
 }
 
 /// A time limit. Zero, which a negative span gives too, stands for none.
@@ -21,6 +19,7 @@ pub fn limit(text: &str) -> anyhow::Result<Duration> {
 /// Whole seconds, rounded up.
 pub fn seconds(text: &str) -> anyhow::Result<i64> {
     let span = signed(text)?;
+    ensure!(!span.is_negative(), user_time::duration::Error::Negative);
     Ok(span.as_secs() + i64::from(span.subsec_nanos() > 0))
 }
 
@@ -40,12 +39,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_read_as_in_go() {
+    fn durations_have_units_or_are_seconds() {
         for (text, millis) in [("500ms", 500), ("1.5h30m", 7_200_000), ("-1s", -1000), ("90", 90_000), ("2000us", 2)] {
             assert_eq!(signed(text).unwrap().as_millis(), millis, "{text}");
         }
         assert_eq!(seconds("500ms").unwrap(), 1);
-        for text in ["", "s", "1d", "1m5", "1 s"] {
+        assert_eq!((seconds("1d").ok(), seconds("-1h").ok()), (Some(86_400), None));
+        for text in ["", "s", "1mo", "1m5"] {
             assert!(signed(text).is_err(), "{text}");
         }
     }

@@ -1,47 +1,26 @@
 //! Times in the past, as flags name them, and the calls that read the history.
 
-use anyhow::{Context as _, bail};
+use anyhow::ensure;
 use api_client::{Error, Target};
-use diagnosis::history::local_zone;
-use jiff::{Timestamp, Zoned, civil};
+use jiff::Timestamp;
 use proto::{
     Object,
     forestay::api::v1::{Change, GetPastRequest, ListChangesRequest},
 };
 
-use crate::{duration, session::Session};
+use crate::session::Session;
 
-/// Milliseconds since 1970 of `09:30`, `2026-01-31 09:30`, `2026-01-31T09:30:00Z`, or of `1h` before now.
-///
-/// # Errors
-/// If it is none of these.
-pub fn time(text: &str) -> anyhow::Result<i64> {
-    before(text, &process_runtime::clock::system().now().to_zoned(local_zone())).map(Timestamp::as_millisecond)
+/// Parses a time, which may be in the future.
+pub fn timestamp(text: &str) -> anyhow::Result<Timestamp> {
+    Ok(user_time::time::parse(text, process_runtime::clock::system().now(), user_time::zone::local())?)
 }
 
-fn before(text: &str, now: &Zoned) -> anyhow::Result<Timestamp> {
-    let zone = now.time_zone().clone();
-    let time = if let Ok(time) = text.parse::<Timestamp>() {
-        time
-    } else if let Ok(date) = text.parse::<civil::DateTime>() {
-        date.to_zoned(zone)?.timestamp()
-    } else if let (true, Ok(time)) = (
-        text.contains(':'),
-        format!("{}{text}", if text.find(':') == Some(1) { "0" } else { "" }).parse::<civil::Time>(),
-    ) {
-        let day = if time > now.time() { now.date().yesterday()? } else { now.date() };
-        day.to_datetime(time).to_zoned(zone)?.timestamp()
-    } else {
-        let ago = duration::limit(text)
-            .ok()
-            .filter(|_| text.ends_with(char::is_alphabetic))
-            .context("write a time as 09:30, 2026-01-31 09:30 or 2026-01-31T09:30:00Z, or how long ago it was: 90m")?;
-        now.timestamp().checked_sub(ago)?
-    };
-    if time.as_second() > now.timestamp().as_second() + 60 {
-        bail!("{time} is in the future");
-    }
-    Ok(time)
+/// Parses a time in the past, as milliseconds since 1970.
+pub fn time(text: &str) -> anyhow::Result<i64> {
+    let time = timestamp(text)?;
+    ensure!(time.as_second() <= process_runtime::clock::system().now().as_second() + 60, "{time} is in the future");
+    // In requests, 0 means that no time is given.
+    Ok(time.as_millisecond().max(1))
 }
 
 /// What TYPE/NAME, TYPE NAME or TYPE names; without words the namespace.
@@ -94,18 +73,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_of_day_is_the_last_such_time_in_the_local_zone() {
-        let now: Zoned = "2026-03-10T10:00:00+01:00[+01:00]".parse().unwrap();
-        for (text, expected) in [
-            ("09:30", "2026-03-10T08:30:00Z"),
-            ("9:30:15", "2026-03-10T08:30:15Z"),
-            ("23:00", "2026-03-09T22:00:00Z"),
-            ("2026-03-01 12:00", "2026-03-01T11:00:00Z"),
-            ("2026-03-01T12:00:00Z", "2026-03-01T12:00:00Z"),
-            ("90m", "2026-03-10T07:30:00Z"),
-        ] {
-            assert_eq!(before(text, &now).unwrap().to_string(), expected, "{text}");
-        }
-        assert!(["2027-01-01", "yesterday", "12"].iter().all(|text| before(text, &now).is_err()));
+    fn times_must_be_in_the_past() {
+        assert!(time("-1h").unwrap() < time("30m").unwrap());
+        assert!(time("7d").unwrap() < time("now").unwrap());
+        assert!(time("9000-01-01T00:00Z").unwrap_err().to_string().contains("in the future"));
     }
 }

@@ -30,7 +30,7 @@ pub struct Diff {
     #[arg(requires = "at")]
     pub words: Vec<String>,
     /// Compare the objects at this time with the present ones: 09:30, 1h
-    #[arg(long, value_name = "TIME", value_parser = past::time, conflicts_with_all = ["filenames", "kustomize", "prune", "selector", "server_side"])]
+    #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true, conflicts_with_all = ["filenames", "kustomize", "prune", "selector", "server_side"])]
     pub at: Option<i64>,
     #[command(flatten)]
     pub files: Filenames,

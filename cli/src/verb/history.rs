@@ -20,7 +20,7 @@ pub struct History {
     #[arg(short = 'A', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_namespaces: bool,
     /// Only changes from this time on: 1h, 09:30, 2026-01-31 09:30
-    #[arg(long, value_name = "TIME", value_parser = past::time)]
+    #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true)]
     pub since: Option<i64>,
     /// How many changes to show
     #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]

@@ -62,7 +62,7 @@ pub struct Logs {
     /// Only lines newer than this duration: 5s, 2m, 3h
     #[arg(long, value_name = "SPAN", value_parser = seconds)]
     pub since: Option<i64>,
-    /// Only lines newer than this time (RFC 3339)
+    /// Only lines newer than this time: 09:30, 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     pub since_time: Option<Time>,
     /// At most this many bytes
@@ -341,11 +341,8 @@ pub fn address(session: &Session, pod: &str, uid: &str, container: &str) -> Addr
     }
 }
 
-/// Parses an RFC 3339 time.
 fn timestamp(text: &str) -> anyhow::Result<Time> {
-    let time = text.parse::<jiff::Timestamp>();
-    let time = time.map_err(|_| anyhow!("{text:?} is not a time such as 2026-01-31T12:00:00Z"))?;
-    Ok(Time { seconds: time.as_second(), nanos: 0 })
+    Ok(Time { seconds: crate::past::timestamp(text)?.as_second(), nanos: 0 })
 }
 
 #[cfg(test)]

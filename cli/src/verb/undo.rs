@@ -28,7 +28,7 @@ pub struct Undo {
     #[arg(value_name = "CHANGE | TYPE/NAME", required_unless_present = "to")]
     pub words: Vec<String>,
     /// Revert all changes after this time, of the namespace or of what is named: 09:30, 10m
-    #[arg(long, value_name = "TIME", value_parser = past::time)]
+    #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true)]
     pub to: Option<i64>,
     /// Also revert the other changes of the same run of kubectl or stay, such as a whole apply
     #[arg(long, conflicts_with = "to", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]

@@ -1,6 +1,6 @@
 //! Changes of the history as people read them.
 
-use std::{fmt, sync::LazyLock, time::Duration};
+use std::{fmt, time::Duration};
 
 use api_client::{Client, Error, Target};
 use jiff::{Timestamp, tz::TimeZone};
@@ -98,21 +98,10 @@ impl fmt::Display for ShownChange {
     }
 }
 
-/// That of `TZ`, else of the machine.
-pub fn local_zone() -> TimeZone {
-    static ZONE: LazyLock<TimeZone> = LazyLock::new(|| {
-        let named =
-            std::env::var("TZ").ok().and_then(|name| TimeZone::get(&name).or_else(|_| TimeZone::posix(&name)).ok());
-        #[cfg(windows)]
-        let named = named.or_else(|| TimeZone::try_system().ok());
-        named.or_else(|| TimeZone::tzif("Local", &std::fs::read("/etc/localtime").ok()?).ok()).unwrap_or(TimeZone::UTC)
-    });
-    ZONE.clone()
-}
-
 /// "2026-01-31 09:30:15"
 pub fn local_time(millis: i64) -> String {
-    Timestamp::from_millisecond(millis).unwrap_or_default().to_zoned(local_zone()).strftime("%F %T").to_string()
+    let zone = user_time::zone::local().unwrap_or(TimeZone::UTC);
+    Timestamp::from_millisecond(millis).unwrap_or_default().to_zoned(zone).strftime("%F %T").to_string()
 }
 
 /// Without the annotation of `apply`, which repeats the object, and without what only the server sets.

@@ -13,11 +13,9 @@ use apiserver::auth::{
     },
 };
 use clap::Args;
+use user_time::duration;
 
-use crate::{
-    settings::{absolute, duration},
-    webhook_file,
-};
+use crate::{settings::absolute, webhook_file};
 
 /// The path of the public keys of service-account tokens at the API server.
 const KEYS_PATH: &str = "/openid/v1/jwks";
@@ -155,7 +153,10 @@ impl AuthenticationFlags {
     pub fn to_flags(&self) -> Vec<String> {
         let mut own = self.clone();
         let lists = own.lists().map(|(name, values)| (name, values.join(",")));
-        let texts = own.texts().map(|(name, value)| (name, value.clone().unwrap_or_default()));
+        let texts = own.texts().map(|(name, value)| {
+            let value = value.clone().unwrap_or_default();
+            (name, if name.ends_with("-ttl") { duration::for_older_versions(&value) } else { value })
+        });
         let files = own
             .files()
             .map(|(name, path)| (name, path.as_ref().map(|path| path.display().to_string()).unwrap_or_default()));
@@ -313,7 +314,7 @@ fn version(flag: &str, value: &Option<String>) -> Result<String> {
 
 fn ttl_or(flag: &str, value: &Option<String>, default: Duration) -> Result<Duration> {
     let Some(text) = value else { return Ok(default) };
-    duration(text).map_err(|why| anyhow::anyhow!("{flag} {text:?} is no duration such as 30s: {why}"))
+    duration::parse(text).map_err(|why| anyhow::anyhow!("{flag} {text:?}: {why}"))
 }
 
 #[cfg(test)]

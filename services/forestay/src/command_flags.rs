@@ -122,7 +122,7 @@ pub enum TokenAction {
         kind: MachineKind,
 
         /// How long the token is valid, as in 90m; 0s: for ever [default: 24h for a node, 2h for a master or witness]
-        #[arg(long, value_name = "DURATION")]
+        #[arg(long, value_name = "DURATION", value_parser = user_time::duration::signed)]
         ttl: Option<SignedDuration>,
 
         /// A description for the list of tokens

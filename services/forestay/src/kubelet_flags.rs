@@ -12,12 +12,10 @@ use kubelet::{
     runtime::docker::LogDriver,
 };
 use objects::resources::{Amount, Resources};
+use user_time::duration;
 
 use crate::{
-    cpu_flags::CpuFlags,
-    registration_flags::RegistrationFlags,
-    runtime_flags::RuntimeFlags,
-    settings::{absolute, duration},
+    cpu_flags::CpuFlags, registration_flags::RegistrationFlags, runtime_flags::RuntimeFlags, settings::absolute,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -33,11 +31,11 @@ pub struct KubeletFlags {
     pub cpus: CpuFlags,
 
     /// How long a shutdown of the machine waits for pods to end, as in 30s. Needs systemd-logind
-    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub shutdown_grace_period: Duration,
 
     /// The last part of that time, in which the critical pods end
-    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub shutdown_grace_period_critical_pods: Duration,
 
     /// Folder or file with manifests of static pods, which the node runs with or without an API server
@@ -65,15 +63,15 @@ pub struct KubeletFlags {
     pub image_gc_low_threshold: u8,
 
     /// Age of images that are not removed yet, as in 2m
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = duration::parse)]
     pub minimum_image_ttl_duration: Duration,
 
     /// Remove images that were unused for this time, as in 168h; 0s: never
-    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub image_maximum_gc_age: Duration,
 
     /// How long the files of a deleted built-in volume stay for `stay undo`, even on a full disk; 0s: not at all
-    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration::parse)]
     pub deleted_volume_retention: Duration,
 
     /// Which images need the pod's credentials although they are present
@@ -110,11 +108,11 @@ pub struct KubeletFlags {
     pub eviction_minimum_reclaim: String,
 
     /// The longest time that --eviction-soft gives a pod to end, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u32>, default_value_t = 0)]
     pub eviction_max_pod_grace_period: u32,
 
     /// How long the node's condition outlasts a shortage, as in 5m
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
     pub eviction_pressure_transition_period: Duration,
 
     /// What the system needs for itself, as in cpu=200m,memory=500Mi,ephemeral-storage=1Gi

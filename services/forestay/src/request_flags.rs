@@ -9,11 +9,9 @@ use apiserver::{
     audit::{AuditLog, AuditWebhookOptions, LogOptions, SinkOptions, TENANT_MIB_PER_HOUR},
 };
 use clap::Args;
+use user_time::duration;
 
-use crate::{
-    settings::{absolute, duration},
-    webhook_file,
-};
+use crate::{settings::absolute, webhook_file};
 
 const DENY_EXTERNAL_IPS: &str = "DenyServiceExternalIPs";
 /// The one that can be turned on, then those that are always on and that hardening guides name for kube-apiserver.
@@ -67,7 +65,7 @@ pub struct RequestFlags {
     pub audit_webhook_config_file: Option<PathBuf>,
 
     /// Pause before events are sent to the webhook again
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration::parse)]
     pub audit_webhook_initial_backoff: Duration,
 
     /// Events that may wait for the webhook; more are lost
@@ -79,11 +77,11 @@ pub struct RequestFlags {
     pub audit_webhook_batch_max_size: usize,
 
     /// How long an event waits at most for others that are sent with it
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration::parse)]
     pub audit_webhook_batch_max_wait: Duration,
 
     /// How long changes stay in the history; 0s: none is kept. The same on all masters
-    #[arg(long, value_name = "DURATION", default_value = "720h", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "720h", value_parser = duration::parse)]
     pub history_retention: Duration,
 
     /// Size in MiB beyond which the oldest changes leave the history. The same on all masters

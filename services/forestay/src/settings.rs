@@ -13,11 +13,11 @@ use clap::{
     builder::{PathBufValueParser, TypedValueParser},
 };
 use controllers::{AddressRange, Family};
-use jiff::SignedDuration;
 use objects::ip_family::{Cidrs, nth_address};
 use process_runtime::ports_and_paths::{self, Directories, Port};
 use tokio::sync::watch;
 use tracing::{info, warn};
+use user_time::duration;
 
 use crate::{
     address_flags::AddressFlags, authentication_flags::AuthenticationFlags, backup::flags::ScheduleFlags,
@@ -138,11 +138,11 @@ pub struct Settings {
 
     /// A node is not ready once its lease is older than this; it renews the lease four times as often. The same on
     /// masters and nodes. With several masters at least 12: failover from a master that lost power takes that long
-    #[arg(long, value_name = "SECONDS", default_value_t = 40)]
+    #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u64>, default_value_t = 40)]
     pub node_grace_seconds: u64,
 
     /// Evict pods from an unreachable node after this time, unless they tolerate it for longer or shorter
-    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u64>, default_value_t = 300)]
     pub eviction_seconds: u64,
 
     /// File with the scheduler's configuration: a KubeSchedulerConfiguration, as kube-scheduler reads it. On each master
@@ -154,7 +154,7 @@ pub struct Settings {
     pub manifests_dir: Option<PathBuf>,
 
     /// Lifetime of certificates; they are renewed when a third of it is left
-    #[arg(long, value_name = "SECONDS", default_value_t = 90 * 24 * 3600)]
+    #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u64>, default_value_t = 90 * 24 * 3600)]
     pub certificate_seconds: u64,
 
     /// Newest state machine version the store may upgrade to [default: the newest this build supports]
@@ -163,7 +163,7 @@ pub struct Settings {
 
     /// How long to wait, once all masters run a newer build, before the store upgrades its state machine, as in 24h;
     /// 0s: immediately. Until then a downgrade to the previous build is possible
-    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration::parse)]
     pub finalize_upgrade_after: Duration,
 
     /// Silence after which masters replace the store's leader, 320ms to 5s. Raise it for slow or distant machines; heartbeats
@@ -172,7 +172,7 @@ pub struct Settings {
     pub store_election_timeout: Duration,
 
     /// How often to compact the store's history
-    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u64>, default_value_t = 300)]
     pub compaction_seconds: u64,
 
     #[command(flatten)]
@@ -580,22 +580,13 @@ impl Settings {
     }
 }
 
-/// A duration in Go's syntax, such as 24h or 1h30m; or in jiff's, such as `1h 30m` or `PT90M`.
-pub fn duration(text: &str) -> Result<Duration, String> {
-    if let Ok(length) = proto::duration::parse_unsigned(text) {
-        return Ok(length);
-    }
-    let length: SignedDuration = text.parse().map_err(|error: jiff::Error| error.to_string())?;
-    Duration::try_from(length).map_err(|_| "it is negative".to_owned())
-}
-
 /// Parses `--store-election-timeout`. Requests to the store wait for 7 s: an election should end within a few of them.
 ///
 /// # Errors
 /// Where it is no duration, or out of range.
 pub fn election_timeout(text: &str) -> Result<Duration, String> {
     let allowed = raft_store::consensus::Timing::default().election_max..=Duration::from_secs(5);
-    let timeout = duration(text)?;
+    let timeout = duration::parse(text).map_err(|error| error.to_string())?;
     if allowed.contains(&timeout) { Ok(timeout) } else { Err("choose 320ms to 5s".to_owned()) }
 }
 

@@ -10,8 +10,9 @@ use std::{
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
+use user_time::duration;
 
-use crate::settings::{Settings, absolute, duration};
+use crate::settings::{Settings, absolute};
 
 /// The folder of scheduled backups in the data directory, which `forestay reset` leaves.
 pub const DEFAULT_FOLDER: &str = "backups";
@@ -119,8 +120,8 @@ pub struct RestoreFlags {
     #[arg(long, value_name = "FOLDER", required_unless_present = "to_time")]
     pub from: Option<Location>,
 
-    /// Take the newest backup that is not later than this: a time such as 2027-03-01T14:00Z, or `now`
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    /// Take the newest backup that is not later than this: 2027-03-01T14:00Z, 14:00 (local time), 90m (ago), or `now`
+    #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
     pub to_time: Option<Timestamp>,
 
     /// Only try it: restore into a temporary folder in --data-dir, start the store there, and read all of it
@@ -263,7 +264,7 @@ impl fmt::Display for Location {
 
 /// Backups are named by their second.
 fn interval(text: &str) -> Result<Duration, String> {
-    let length = duration(text)?;
+    let length = duration::parse(text).map_err(|error| error.to_string())?;
     if length.subsec_nanos() == 0 { Ok(length) } else { Err("use whole seconds".to_owned()) }
 }
 
@@ -271,12 +272,12 @@ fn time_limit(text: &str) -> Result<Duration, String> {
     Some(interval(text)?).filter(|length| !length.is_zero()).ok_or_else(|| "use at least 1s".to_owned())
 }
 
-fn time(text: &str) -> Result<Timestamp, String> {
-    match text {
-        // An empty machine may not know the time yet.
-        "now" => Ok(Timestamp::MAX),
-        _ => text.parse().map_err(|_| "use a time with its offset, such as 2027-03-01T14:00Z, or `now`".to_owned()),
+fn time(text: &str) -> Result<Timestamp, user_time::time::Error> {
+    // An empty machine may not know the time yet.
+    if user_time::time::is_now(text) {
+        return Ok(Timestamp::MAX);
     }
+    user_time::time::parse(text, Timestamp::now(), user_time::zone::local())
 }
 
 #[cfg(test)]
@@ -301,7 +302,7 @@ mod tests {
         for text in ["s3://", "s3://b/../c", "s3://b//c", "s3://b/c?d", "ftp://b", ""] {
             assert!(text.parse::<Location>().is_err(), "{text}");
         }
-        assert!(time("2027-03-01T14:00Z").is_ok() && time("2027-03-01 14:00").is_err() && interval("5ms").is_err());
+        assert!(time("2027-03-01T14:00Z").is_ok() && time("2027-03-01 14:00 CST").is_err() && interval("5ms").is_err());
         let is_safe = |flag: &str| settings(&[flag]).backups.check(Path::new("/d")).is_ok();
         assert!(is_safe("--backup-dir=/d/backups") && is_safe("--backup-dir=/d2") && !is_safe("--backup-dir=/d/b"));
         assert!(
@@ -322,5 +323,11 @@ mod tests {
                 path.is_ok() || time(&text).is_ok() || interval(&text).is_ok()
             },
         );
+    }
+
+    #[test]
+    fn to_time_accepts_ages_and_the_times_of_the_history() {
+        assert_eq!(time("now"), Ok(Timestamp::MAX));
+        assert!(time("2020-01-31 09:30:15").unwrap() < time("90m").unwrap());
     }
 }

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use process_runtime::tls::{PeerCertificate, fingerprint};
 use proto::k8s::core::v1::ConfigMap;
+use user_time::duration;
 
 use super::{
     dependents::{self, Pending},
@@ -18,7 +19,7 @@ use crate::{
     certificates::Holder,
     keyring::{Keyring, Rotation},
     role::ProcessContext,
-    settings::{Settings, duration},
+    settings::Settings,
 };
 
 /// The flags of `forestay keys`.
@@ -67,7 +68,7 @@ struct Rotating {
     settings: Settings,
 
     /// How long to wait for the machines in each stage
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = duration::parse)]
     timeout: Duration,
 }
 

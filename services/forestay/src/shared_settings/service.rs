@@ -123,7 +123,7 @@ impl Configuration for ConfigurationService {
         request: Request<wire::ChangeSettingsRequest>,
     ) -> Result<Response<wire::ChangeSettingsResponse>, Status> {
         let (user, records) = (administrator(&request)?, self.records()?);
-        let changes = request.into_inner().values;
+        let changes = values::normalized(request.into_inner().values);
         values::check_request(&self.0.settings, &changes).map_err(invalid)?;
         loop {
             let (mut changed, revision) = records.get::<Changed>(CHANGED).await?;

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fs, path::Path, sync::LazyLock};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::{Arg, Args as _, Command};
 use proto::forestay::cluster::v1::shared_setting::Effect;
+use user_time::duration;
 
 use super::Machine;
 use crate::{cluster_flags::LIVE_FLAGS, flag_values, settings::Settings};
@@ -89,6 +90,19 @@ pub(super) fn applied(settings: &Settings, values: &Values) -> Result<Settings> 
 pub(super) fn difference(old: &Values, new: &Values) -> Values {
     let differing = old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name));
     differing.map(|name| (name.clone(), new.get(name).cloned().unwrap_or_default())).collect()
+}
+
+/// Rewrites durations in the form that is stored, which version 0.3 can read too. Invalid values are unchanged.
+pub(super) fn normalized(mut values: Values) -> Values {
+    for (name, value) in &mut values {
+        let value_name = flag_values::find(&GRAMMAR, name).and_then(|flag| flag.get_value_names()?.first());
+        match (value_name.map(|name| name.as_str()), duration::seconds::<u64>(value)) {
+            (Some("SECONDS"), Ok(seconds)) => *value = seconds.to_string(),
+            (Some("DURATION"), _) => *value = duration::for_older_versions(value),
+            _ => {}
+        }
+    }
+    values
 }
 
 /// Checks each value of a request by itself.
@@ -191,7 +205,7 @@ pub(super) mod tests {
             ("max-pods=9", "a setting of each machine"),
             ("pod-cidr=10.1.0.0/16", "pod-cidr cannot change"),
             ("service-cidr=", "service-cidr cannot change"),
-            ("eviction-seconds=soon", "eviction-seconds=soon: invalid digit"),
+            ("eviction-seconds=soon", "eviction-seconds=soon: expected a duration"),
             ("node-grace-seconds=0", "write 12 to"),
             ("eviction-seconds=18446744073709551615", "write 0 to"),
             ("api-audiences=a\n--pod-cidr=10.1.0.0/16", "one line"),
@@ -204,5 +218,13 @@ pub(super) mod tests {
             let error = format!("{:#}", check(pairs).unwrap_err());
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn durations_are_stored_in_the_syntax_of_older_versions() {
+        let typed = values("eviction-seconds=5m authorization-webhook-cache-authorized-ttl=1d oidc-client-id=1d");
+        let stored =
+            values("eviction-seconds=300 authorization-webhook-cache-authorized-ttl=24h0m0s oidc-client-id=1d");
+        assert_eq!(normalized(typed), stored);
     }
 }

@@ -30,7 +30,7 @@ const YEARS_MAX: u64 = 5;
 #[derive(Args)]
 pub struct AdvanceFlags {
     /// How much, such as 90s or 720h
-    #[arg(value_name = "DURATION", value_parser = proto::duration::parse_unsigned)]
+    #[arg(value_name = "DURATION", value_parser = user_time::duration::parse)]
     by: Duration,
     /// The sandbox's kubeconfig
     #[arg(long, env = "KUBECONFIG", value_name = "FILE")]

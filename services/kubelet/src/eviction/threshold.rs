@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use jiff::SignedDuration;
 use proto::quantity;
 
 use crate::pressure::Pressure;
@@ -172,8 +171,7 @@ impl ThresholdFlags {
             let grace = graces.get(&signal);
             let grace =
                 grace.ok_or("each threshold of --eviction-soft needs a time in --eviction-soft-grace-period")?;
-            let grace: SignedDuration = grace.parse().map_err(|error| format!("\"{grace}\": {error}"))?;
-            let grace = Duration::try_from(grace).map_err(|_| "a grace period is negative".to_owned())?;
+            let grace = user_time::duration::parse(grace).map_err(|error| format!("\"{grace}\": {error}"))?;
             thresholds.push(Threshold { grace, ..Threshold::hard(signal, level) });
         }
         for (signal, level) in pairs(&self.reclaim, '=')? {

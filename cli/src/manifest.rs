@@ -18,6 +18,7 @@ use proto::{
     k8s::apiextensions::v1::CustomResourceDefinition,
 };
 use serde_json::Value;
+use user_files::documents::expand_lists;
 
 use crate::{
     flags::{Filenames, Validate},
@@ -161,6 +162,7 @@ async fn read_all(
         Validate::Ignore => files::documents(filenames, &mut std::io::sink())?,
         Validate::Strict | Validate::Warn => files::documents(filenames, warnings)?,
     };
+    let documents: Vec<_> = documents.into_iter().flat_map(expand_lists).collect();
     let resources = resources(&documents, session).await?;
     let manifests = check_all(documents, &resources, session, validate, names, warnings)?;
     if manifests.is_empty() {
@@ -175,7 +177,7 @@ async fn read_all(
 /// # Errors
 /// Lists all problems with line and column.
 pub async fn parse(text: &str, source: &str, session: &Session) -> anyhow::Result<Vec<Manifest>> {
-    let documents = yaml::parse(text, source)?;
+    let documents: Vec<_> = user_files::documents::parse(text, source)?.into_iter().flat_map(expand_lists).collect();
     let resources = resources(&documents, session).await?.with_scale();
     check_all(documents, &resources, session, Validate::Strict, Names::Given, &mut std::io::sink())
 }
@@ -203,7 +205,7 @@ fn check_all(
     warnings: &mut dyn std::io::Write,
 ) -> anyhow::Result<Vec<Manifest>> {
     let (mut manifests, mut problems) = (Vec::new(), Vec::new());
-    for document in documents.into_iter().flat_map(|document| elements(document, resources)) {
+    for document in documents {
         match checked(&document, resources, session, validate, names) {
             Ok((manifest, found)) => {
                 for warning in found {
@@ -225,11 +227,11 @@ fn check_all(
 /// define some.
 async fn resources(documents: &[Document], session: &Session) -> anyhow::Result<Resources> {
     let built_in = Resources::default();
-    if documents.iter().flat_map(kinds).all(|(api_version, kind)| built_in.of_kind(api_version, kind).is_some()) {
+    let objects = documents.iter().map(|document| &document.value);
+    if objects.clone().filter_map(type_meta).all(|(api_version, kind)| built_in.of_kind(api_version, kind).is_some()) {
         return Ok(built_in);
     }
     let mut resources = session.resources().await?;
-    let objects = documents.iter().flat_map(|document| items(&document.value).unwrap_or(vec![&document.value]));
     for object in objects.filter(|object| object["kind"] == CustomResourceDefinition::KIND) {
         let message = schema().message(CustomResourceDefinition::MESSAGE);
         let decoded = message.and_then(|message| codec::value_to_proto(message, object).ok());
@@ -239,22 +241,8 @@ async fn resources(documents: &[Document], session: &Session) -> anyhow::Result<
     Ok(resources)
 }
 
-/// apiVersion and kind of a document's objects, where it names them.
-fn kinds(document: &Document) -> Vec<(&str, &str)> {
-    let Some(items) = items(&document.value) else { return type_meta(&document.value).into_iter().collect() };
-    // The elements of a typed list may not say what they are.
-    let of_list = type_meta(&document.value).and_then(|(version, kind)| Some((version, kind.strip_suffix("List")?)));
-    items.into_iter().filter_map(type_meta).chain(of_list.filter(|(_, kind)| !kind.is_empty())).collect()
-}
-
 fn type_meta(object: &Value) -> Option<(&str, &str)> {
     Some((object["apiVersion"].as_str()?, object["kind"].as_str()?))
-}
-
-/// The elements of a `List`.
-fn items(value: &Value) -> Option<Vec<&Value>> {
-    let is_list = value["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
-    Some(value.get("items")?.as_array().filter(|_| is_list)?.iter().collect())
 }
 
 /// Moves objects of a custom resource behind the definition of it, if that comes later.
@@ -272,24 +260,6 @@ fn definitions_first(manifests: Vec<Manifest>) -> Vec<Manifest> {
     }
     ordered.extend(early);
     ordered
-}
-
-/// Expands a `List` into its items; items of a typed list such as `PodList` may omit apiVersion and kind.
-fn elements(document: Document, resources: &Resources) -> Vec<Document> {
-    let text = |field: &str| document.value[field].as_str().unwrap_or_default();
-    let (Some(kind), Some(items)) = (text("kind").strip_suffix("List"), items(&document.value)) else {
-        return vec![document];
-    };
-    let of_list = resources.of_kind(text("apiVersion"), kind);
-    let element = |(at, item): (usize, &Value)| {
-        let mut item = item.clone();
-        if let (Some(info), Some(fields)) = (of_list, item.as_object_mut()) {
-            fields.entry("apiVersion").or_insert_with(|| info.api_version().into());
-            fields.entry("kind").or_insert_with(|| kind.into());
-        }
-        document.element(&format!("items[{at}]"), item)
-    };
-    items.into_iter().enumerate().map(element).collect()
 }
 
 /// Validates one document: the manifest with warnings, or all problems.

@@ -11,7 +11,7 @@ from pathlib import Path
 ROOTS = ("services/kubelet/src", "services/kubelet/image-store/src")
 EXEMPT = re.compile(r"/file_tree/|[/_]tests(/|\.rs$)")
 TEST_MODULE = re.compile(r"^#\[cfg\(test\)\]\n(?:pub\S* )?mod \w+ \{.*?^\}", re.MULTILINE | re.DOTALL)
-READ = re.compile(r"\bfs::(read|read_to_string|copy)\b|\bFile::open\b|\.read\(true\)|\.read_to_(end|string)\(")
+READ = re.compile(r"\b(fs::(read|read_to_string|copy)|text::read|File::open)\b|\.read\(true\)|\.read_to_(end|string)\(")
 HARMLESS = re.compile(r'\("/(proc|sys|etc)/|sync_all\(|syncfs\(|\.take\([^)]+\)\.read_to_|^\s*//')
 
 

@@ -8,15 +8,13 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use objects::yaml::{self, Document};
-use serde_json::Value;
+use objects::yaml::Document;
+use user_files::path::{MANIFEST_EXTENSIONS, Selection, select};
 
 use crate::flags::Filenames;
 
 /// Programs that build a kustomization, each with its command; the first one that is installed is used.
 const BUILDERS: [(&str, &str); 2] = [("kustomize", "build"), ("kubectl", "kustomize")];
-/// Comments without a space before them that are mended in one text. Each has the text read again.
-const MENDED_MAX: usize = 200;
 
 /// Reads all documents. Keys that are given twice bring a warning.
 ///
@@ -31,9 +29,9 @@ pub fn documents(files: &Filenames, warnings: &mut dyn Write) -> anyhow::Result<
     }
     let mut documents = Vec::new();
     for name in &files.filenames {
-        for file in files_of(name, files.recursive)? {
+        for file in files_of(name, files.recursive, warnings)? {
             let source = if name == "-" { "STDIN".to_owned() } else { file.display().to_string() };
-            let text = String::from_utf8(content(&file)?).map_err(|_| anyhow::anyhow!("{source} is not UTF-8 text"))?;
+            let text = user_files::text::decode(&content(&file)?).with_context(|| format!("read {source}"))?;
             documents.extend(parse(&text, &source, warnings)?);
         }
     }
@@ -53,48 +51,13 @@ pub fn content(file: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads a text as kubectl does: of a key that is given twice the last value counts, `80.0` is a whole number, and a comment
-/// may follow a quote without a space.
-///
-/// # Errors
-/// A syntax error, with its position.
-pub fn parse(text: &str, source: &str, warnings: &mut dyn Write) -> anyhow::Result<Vec<Document>> {
-    let (mut text, mut mended) = (text.to_owned(), 0);
-    let (mut documents, duplicates) = loop {
-        match yaml::parse_with_duplicates(&text, source) {
-            Ok(parsed) => break parsed,
-            Err(error) => match comment_at(&text, &error).filter(|_| mended < MENDED_MAX) {
-                Some(at) => text.insert(at, ' '),
-                None => return Err(error.into()),
-            },
-        }
-        mended += 1;
-    };
+/// Parses a text as kubectl does, and warns about duplicate keys.
+fn parse(text: &str, source: &str, warnings: &mut dyn Write) -> anyhow::Result<Vec<Document>> {
+    let (documents, duplicates) = user_files::documents::parse_lenient(text, source, usize::MAX)?;
     for duplicate in duplicates {
         writeln!(warnings, "Warning: {duplicate}: the last value counts")?;
     }
-    documents.iter_mut().for_each(|document| make_whole(&mut document.value));
     Ok(documents)
-}
-
-/// The offset of the comment, if the error is that no space is before it.
-fn comment_at(text: &str, error: &yaml::Error) -> Option<usize> {
-    let start: usize = text.split_inclusive('\n').take(error.line.saturating_sub(1)).map(str::len).sum();
-    let (at, letter) = text[start..].char_indices().nth(error.column.saturating_sub(1))?;
-    (letter == '#' && error.message.starts_with("comments must be separated")).then_some(start + at)
-}
-
-fn make_whole(value: &mut Value) {
-    match value {
-        Value::Array(list) => list.iter_mut().for_each(make_whole),
-        Value::Object(fields) => fields.values_mut().for_each(make_whole),
-        Value::Number(number) if number.is_f64() => {
-            if let Some(whole) = number.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < 9.0e15) {
-                *value = Value::from(whole as i64);
-            }
-        }
-        _ => {}
-    }
 }
 
 fn kustomized(folder: &str, builders: &[(&str, &str)]) -> anyhow::Result<String> {
@@ -115,7 +78,7 @@ fn kustomized(folder: &str, builders: &[(&str, &str)]) -> anyhow::Result<String>
     )
 }
 
-fn files_of(name: &str, is_recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
+fn files_of(name: &str, is_recursive: bool, warnings: &mut dyn Write) -> anyhow::Result<Vec<PathBuf>> {
     if name.starts_with("http://") || name.starts_with("https://") {
         bail!("{name} is a URL: fetch it first, for example `curl -sL {name} | stay apply -f -`");
     }
@@ -123,7 +86,7 @@ fn files_of(name: &str, is_recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
     if name == "-" || !fs::metadata(path).with_context(|| format!("the path {name:?} cannot be read"))?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    files_in(path, is_recursive, &mut files)?;
+    files_in(path, is_recursive, &mut files, warnings)?;
     if files.is_empty() {
         bail!("error reading {name:?}: recognized file extensions are [.json .yaml .yml]");
     }
@@ -131,17 +94,26 @@ fn files_of(name: &str, is_recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 /// The manifests of a folder, by name; folders in it after its files.
-fn files_in(folder: &Path, is_recursive: bool, files: &mut Vec<PathBuf>) -> anyhow::Result<()> {
+fn files_in(
+    folder: &Path,
+    is_recursive: bool,
+    files: &mut Vec<PathBuf>,
+    warnings: &mut dyn Write,
+) -> anyhow::Result<()> {
     let entries = fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
     let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
     paths.sort();
     let (folders, plain): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| path.is_dir());
-    let is_manifest =
-        |path: &PathBuf| path.extension().is_some_and(|end| end == "yaml" || end == "yml" || end == "json");
-    files.extend(plain.into_iter().filter(is_manifest));
+    for path in plain {
+        match select(&path, MANIFEST_EXTENSIONS) {
+            Selection::Read => files.push(path),
+            Selection::Misnamed(why) => writeln!(warnings, "Warning: {}: {why}", path.display())?,
+            Selection::Unrelated => {}
+        }
+    }
     if is_recursive {
         for folder in folders {
-            files_in(&folder, true, files)?;
+            files_in(&folder, true, files, warnings)?;
         }
     }
     Ok(())

@@ -34,7 +34,7 @@ impl CustomColumns {
     /// # Errors
     /// If it cannot be read, or is not of this form.
     pub fn read(file: &str) -> anyhow::Result<Self> {
-        let text = std::fs::read_to_string(file).with_context(|| format!("error reading template {file}"))?;
+        let text = user_files::text::read(file).with_context(|| format!("error reading template {file}"))?;
         let mut lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         let (titles, paths) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
         if titles.is_empty() || titles.len() != paths.len() {

@@ -37,7 +37,7 @@ impl Template {
     pub fn parse(format: &str, argument: &str, flags: &TemplateFlags) -> anyhow::Result<Option<Self>> {
         let text = |is_file: bool| match flags.template.as_deref().unwrap_or(argument) {
             "" => bail!("template format specified but no template given"),
-            path if is_file => std::fs::read_to_string(path).with_context(|| format!("error reading {path}")),
+            path if is_file => user_files::text::read(path).with_context(|| format!("error reading {path}")),
             text => Ok(text.to_owned()),
         };
         let language = match format {

@@ -294,7 +294,7 @@ impl Debug {
     /// Merges the fields of `--custom` into the container.
     fn customized(&self, container: Value) -> anyhow::Result<Value> {
         let Some(file) = &self.custom else { return Ok(container) };
-        let text = std::fs::read_to_string(file)
+        let text = user_files::text::read(file)
             .with_context(|| format!("must pass a container spec json file for custom profile: read {file}"))?;
         container::merged(&container, &text, file)
     }

@@ -87,7 +87,7 @@ impl Edit {
             let given = header(&problems) + &edited;
             fs::write(&file, &given).context("write the temporary file")?;
             streams.out.flush()?;
-            let read = || fs::read_to_string(&file).context("read the edited file");
+            let read = || user_files::text::read(&file).context("read the edited file");
             let saved = match editor(&file).and_then(|()| read()) {
                 Ok(saved) => without_header(&saved),
                 Err(error) if problems.is_empty() && has_content(&file, &given) => return Err(error),

@@ -1,10 +1,7 @@
 //! `stay patch`: changes fields by a patch.
 
-use std::fs;
-
 use anyhow::{Context as _, bail};
 use model::patch;
-use objects::yaml;
 use proto::forestay::api::v1::patch_request::Type;
 use serde_json::Value;
 
@@ -75,12 +72,13 @@ impl Patch {
     fn read_patch(&self) -> anyhow::Result<Vec<u8>> {
         let (text, source) = match (&self.patch, &self.patch_file) {
             (Some(patch), _) => (patch.clone(), "the patch".to_owned()),
-            (None, Some(path)) => {
-                (fs::read_to_string(path).with_context(|| format!("unable to read patch file {path}"))?, path.clone())
-            }
+            (None, Some(path)) => (
+                user_files::text::read(path).with_context(|| format!("unable to read patch file {path}"))?,
+                path.clone(),
+            ),
             (None, None) => bail!("must specify --patch or --patch-file containing the contents of the patch"),
         };
-        let document = yaml::parse(&text, &source).context("unable to parse the patch")?.into_iter().next();
+        let document = user_files::documents::parse_single(&text, &source).context("unable to parse the patch")?;
         let patch = document.map(|document| document.value).unwrap_or(Value::Null);
         Ok(patch.to_string().into_bytes())
     }

@@ -194,7 +194,7 @@ impl AuthenticationFlags {
         ensure!(issuers.iter().all(|issuer| !issuer.is_empty()), "--service-account-issuer names an empty issuer");
         let static_tokens = match &self.token_auth_file {
             Some(path) => {
-                let text = fs::read_to_string(path).map_err(|error| error.to_string());
+                let text = user_files::text::read(path).map_err(|error| error.to_string());
                 let tokens = text.and_then(|text| StaticTokens::parse(&text)).map_err(anyhow::Error::msg);
                 tokens
                     .with_context(|| format!("read --token-auth-file {}, which every master needs", path.display()))?

@@ -109,7 +109,7 @@ impl Sources {
             read_files(source, &mut pairs)?;
         }
         for path in &self.from_env_file {
-            let text = fs::read_to_string(path).with_context(|| format!("error reading {path}"))?;
+            let text = user_files::text::read(path).with_context(|| format!("error reading {path}"))?;
             read_variables(&text, &mut pairs)?;
         }
         for (at, (key, _)) in pairs.iter().enumerate() {

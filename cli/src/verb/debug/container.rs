@@ -2,7 +2,6 @@
 
 use anyhow::{Context as _, bail};
 use model::patch;
-use objects::yaml;
 use proto::{
     codec::schema,
     k8s::core::v1::{ContainerState, PodStatus},
@@ -89,7 +88,7 @@ pub fn set_images(pod: &mut Value, images: &[String]) -> anyhow::Result<()> {
 
 /// The container with the fields that a file has.
 pub fn merged(container: &Value, text: &str, file: &str) -> anyhow::Result<Value> {
-    let document = yaml::parse(text, file)?.into_iter().next();
+    let document = user_files::documents::parse_single(text, file)?;
     let custom = document.with_context(|| format!("{file} does not contain a valid container spec"))?.value;
     if NOT_CUSTOM.iter().any(|field| custom.get(field).is_some()) {
         bail!("name, command, image, lifecycle and volume devices are not modifiable via custom profile");

@@ -1,9 +1,9 @@
 //! Configuration files in YAML or JSON, with an apiVersion and a kind, as kube-apiserver reads them.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use objects::yaml::{self, Document};
+use objects::yaml::Document;
 use serde::de::DeserializeOwned;
 
 /// Reads the single document of a file.
@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 /// # Errors
 /// Names the file, and the place of what is wrong.
 pub fn read<T: DeserializeOwned>(path: &Path, api_versions: &[&str], kind: &str) -> Result<(Document, T)> {
-    let text = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+    let text = user_files::text::read(path).with_context(|| format!("read {}", path.display()))?;
     parse(&text, &path.display().to_string(), api_versions, kind)
 }
 
@@ -22,7 +22,7 @@ pub fn parse<T: DeserializeOwned>(
     api_versions: &[&str],
     kind: &str,
 ) -> Result<(Document, T)> {
-    let mut documents = yaml::parse(text, source)?;
+    let mut documents = user_files::documents::parse(text, source)?;
     let Some(mut document) = documents.pop().filter(|_| documents.is_empty()) else {
         bail!("{source} must hold exactly one document: a {kind} of {}", api_versions[0]);
     };

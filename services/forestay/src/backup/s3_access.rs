@@ -30,7 +30,7 @@ impl S3Flags {
             );
         };
         let flag = format!("--s3-credentials-file {}", file.display());
-        let text = fs::read_to_string(file).with_context(|| format!("read {flag}"))?;
+        let text = user_files::text::read(file).with_context(|| format!("read {flag}"))?;
         let profile = default_profile(&text);
         credentials(|name| profile.get(name).cloned())
             .with_context(|| format!("{flag} needs aws_access_key_id and aws_secret_access_key below [default]"))

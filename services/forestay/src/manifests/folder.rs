@@ -12,6 +12,10 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use objects::yaml::{self, Document};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use user_files::{
+    documents,
+    path::{MANIFEST_EXTENSIONS, Selection, select},
+};
 
 /// Marks the objects, so that one watch for each resource sees them and no others.
 pub(super) const LABEL: &str = "forestay.dev/from-manifests-dir";
@@ -82,26 +86,29 @@ fn list_one(root: &Path, folder: &Path, listing: &mut Listing, entries_left: &mu
             continue;
         }
         let path = folder.join(name);
-        let is_manifest =
-            path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml" || ending == "json");
-        let stamp = match fs::metadata(root.join(&path)) {
-            Ok(found) if found.is_dir() => {
-                inner.push(path);
-                continue;
-            }
-            _ if !is_manifest => continue,
-            Ok(found) if !found.is_file() => Err("it is no regular file".to_owned()),
-            Ok(found) if found.len() > FILE_BYTES_MAX => {
-                Err(format!("it has over {} MiB: split it", FILE_BYTES_MAX >> 20))
-            }
-            Ok(found) => {
-                Ok(Stamp { inode: found.ino(), bytes: found.len(), changed: (found.ctime(), found.ctime_nsec()) })
-            }
-            Err(error) => Err(error.to_string()),
+        let found = fs::metadata(root.join(&path));
+        if found.as_ref().is_ok_and(fs::Metadata::is_dir) {
+            inner.push(path);
+            continue;
+        }
+        let stamp = match select(&path, MANIFEST_EXTENSIONS) {
+            Selection::Read => found.map_err(|error| error.to_string()).and_then(|found| stamp(&found)),
+            Selection::Misnamed(why) => Err(why),
+            Selection::Unrelated => continue,
         };
         listing.insert(path, stamp);
     }
     Ok(inner)
+}
+
+fn stamp(file: &fs::Metadata) -> Result<Stamp, String> {
+    if !file.is_file() {
+        return Err("not a regular file".to_owned());
+    }
+    if file.len() > FILE_BYTES_MAX {
+        return Err(format!("it has over {} MiB: split it", FILE_BYTES_MAX >> 20));
+    }
+    Ok(Stamp { inode: file.ino(), bytes: file.len(), changed: (file.ctime(), file.ctime_nsec()) })
 }
 
 pub(super) fn read(root: &Path, listing: &Listing) -> Content {
@@ -111,7 +118,11 @@ pub(super) fn read(root: &Path, listing: &Listing) -> Content {
 fn read_within(root: &Path, listing: &Listing, bytes_max: usize) -> Content {
     let bytes = |manifests: &[Manifest]| manifests.iter().map(|manifest| manifest.json.len()).sum::<usize>();
     // One that has grown since it was listed is read again.
-    let read_file = |path: &Path| io::read_to_string(fs::File::open(path)?.take(FILE_BYTES_MAX));
+    let read_file = |path: &Path| {
+        let mut content = Vec::new();
+        fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut content)?;
+        user_files::text::decode(&content)
+    };
     let mut content = Content::default();
     for (path, stamp) in listing {
         let path = root.join(path);
@@ -135,18 +146,12 @@ fn read_within(root: &Path, listing: &Listing, bytes_max: usize) -> Content {
 }
 
 pub(super) fn parse(text: &str, file: &str) -> Result<Vec<Manifest>, yaml::Error> {
-    let mut manifests = Vec::new();
-    for document in yaml::parse_within(text, file, FILE_VALUES_MAX).map_err(without_value)? {
-        let is_list = document.value["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
-        let Some(items) = document.value["items"].as_array().filter(|_| is_list) else {
-            manifests.push(manifest(&document)?);
-            continue;
-        };
-        for (at, item) in items.iter().enumerate() {
-            manifests.push(manifest(&document.element(&format!("items[{at}]"), item.clone()))?);
-        }
+    let (found, duplicates) = documents::parse_lenient(text, file, FILE_VALUES_MAX).map_err(without_value)?;
+    // A missing `---` would otherwise drop an object unnoticed.
+    if let Some(duplicate) = duplicates.into_iter().next() {
+        return Err(without_value(duplicate));
     }
-    Ok(manifests)
+    found.into_iter().flat_map(documents::expand_lists).map(|document| manifest(&document)).collect()
 }
 
 /// A syntax error may quote a value of a Secret, and many may read Events.
@@ -303,5 +308,18 @@ mod tests {
                 parsed.inspect(|all| assert!(all.iter().all(|manifest| manifest.json.contains(LABEL)))).is_ok()
             },
         );
+    }
+
+    #[test]
+    fn utf16_typed_lists_are_read_and_misnamed_files_are_reported() {
+        let directory = tempfile::tempdir().unwrap();
+        let text = "\u{feff}apiVersion: v1\nkind: ConfigMapList\nitems: [{metadata: {name: a}}]";
+        for name in ["a.yaml", "b.YAML"] {
+            let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            fs::write(directory.path().join(name), bytes).unwrap();
+        }
+        let Content { manifests, problems } = read(directory.path(), &list(directory.path()));
+        assert_eq!(manifests[0].digest, parse(MAP, "").unwrap()[0].digest);
+        assert!(manifests.len() == 1 && problems[0].contains("b.YAML: skipped"), "{problems:?}");
     }
 }

@@ -191,8 +191,8 @@ fn encryption_configuration(own: &SecretsKeys, file: Option<&Path>) -> Result<Op
         rules.push(json!({"resources": ["secrets"], "providers": [{"aesgcm": {"keys": keys}}]}));
     }
     if let Some(file) = file {
-        let text = fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
-        let documents = ::objects::yaml::parse(&text, &file.to_string_lossy())?;
+        let text = user_files::text::read(file).with_context(|| format!("read {}", file.display()))?;
+        let documents = user_files::documents::parse(&text, &file.to_string_lossy())?;
         rules.extend(documents.iter().filter_map(|document| document.value["resources"].as_array()).flatten().cloned());
     }
     let kind = "EncryptionConfiguration";

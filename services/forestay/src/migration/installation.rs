@@ -1,6 +1,6 @@
 //! What an installer has put on a control plane machine: keys, and the flags of Kubernetes' programs.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use apiserver::{FrontProxyAuthority, auth::tokens::signing_keys::KeySet};
@@ -93,8 +93,10 @@ impl Flags {
         for name in ["kube-apiserver.yaml", "kube-controller-manager.yaml"] {
             let text =
                 read(folder, name).context("--manifests must name the folder that the static pods were moved to")?;
-            let pod =
-                objects::yaml::parse(&text, name)?.into_iter().next().with_context(|| format!("{name} is empty"))?;
+            let pod = user_files::documents::parse(&text, name)?
+                .into_iter()
+                .next()
+                .with_context(|| format!("{name} is empty"))?;
             let mut own = objects::kubeadm::flags(&pod.value);
             own.retain(|flag| name == "kube-apiserver.yaml" || !flag.starts_with("--secure-port="));
             flags.0.extend(own);
@@ -129,5 +131,5 @@ impl Flags {
 }
 
 fn read(folder: &Path, name: &str) -> Result<String> {
-    fs::read_to_string(folder.join(name)).with_context(|| format!("read {}", folder.join(name).display()))
+    user_files::text::read(folder.join(name)).with_context(|| format!("read {}", folder.join(name).display()))
 }

@@ -117,7 +117,7 @@ fn read_at_most(file: File, bytes_max: u64) -> io::Result<Vec<u8>> {
 
 /// Reads configuration from a directory of the node that privileged plugins can write. Links are followed.
 pub(crate) fn read_config(path: &Path) -> io::Result<String> {
-    UntrustedFile::following_links(path)?.read_text(CONFIG_BYTES_MAX)
+    user_files::text::decode(&UntrustedFile::following_links(path)?.read(CONFIG_BYTES_MAX)?)
 }
 
 /// Opens a path with `O_PATH`. Fails with `EXDEV` if it leads out of `root`.

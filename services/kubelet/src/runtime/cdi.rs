@@ -112,7 +112,7 @@ pub fn read(folder: &Path) -> Vec<Spec> {
 }
 
 fn parse(text: &str) -> anyhow::Result<Spec> {
-    let value = objects::yaml::parse(text, "spec")?.into_iter().next().map(|document| document.value);
+    let value = user_files::documents::parse(text, "spec")?.into_iter().next().map(|document| document.value);
     Ok(serde_json::from_value(value.unwrap_or_default())?)
 }
 

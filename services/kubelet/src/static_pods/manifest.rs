@@ -8,7 +8,7 @@ use objects::{
     json,
     pod::defaults,
     taint, validate,
-    yaml::{self, Document},
+    yaml::Document,
 };
 use prost::Message;
 use proto::{
@@ -47,7 +47,8 @@ pub fn is_mirror(pod: &Pod) -> bool {
 /// # Errors
 /// Everything that is wrong, with line and column.
 pub fn read(text: &str, file: &str, node: &str, now: Timestamp) -> Result<Manifest, String> {
-    let mut documents = yaml::parse_within(text, file, VALUES_MAX).map_err(|error| error.to_string())?;
+    let mut documents =
+        user_files::documents::parse_within(text, file, VALUES_MAX).map_err(|error| error.to_string())?;
     let document = documents.pop().ok_or_else(|| format!("{file}: there is no pod in it"))?;
     if !documents.is_empty() {
         return Err(format!("{file}: it has several documents: give each pod a file of its own"));
@@ -220,7 +221,7 @@ spec:
     #[test]
     fn a_uid_changes_with_the_pod_and_not_with_its_notation() {
         let uid = |text: &str| read(text).unwrap().pod.meta().uid.clone();
-        let value = yaml::parse(WEB, "").unwrap().remove(0).value;
+        let value = objects::yaml::parse(WEB, "").unwrap().remove(0).value;
         assert_eq!(uid(WEB), uid(&format!("# A comment\n{WEB}")));
         assert_eq!(uid(WEB), uid(&json::sorted(value).to_string()));
         assert_ne!(uid(WEB), uid(&WEB.replace("web:1", "web:2")));

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use anyhow::{Error, Result, bail};
-use objects::yaml::{self, Document};
+use objects::yaml::Document;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ pub struct ConfigurationFile(Document);
 
 impl ConfigurationFile {
     pub fn parse(text: &str, source: &str) -> Result<Self> {
-        let mut documents = yaml::parse(text, source)?;
+        let mut documents = user_files::documents::parse(text, source)?;
         let Some(mut document) = documents.pop().filter(|_| documents.is_empty()) else {
             bail!("{source} must hold exactly one document: a {KIND} of {API_VERSION}");
         };

@@ -81,7 +81,7 @@ impl Configuration {
     /// # Errors
     /// Names the file, the position and the field of what is wrong.
     pub fn read(path: &Path) -> Result<Self> {
-        let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+        let text = user_files::text::read(path).with_context(|| format!("read {}", path.display()))?;
         let (configuration, without_effect) = Self::parse(&text, &path.display().to_string())?;
         for (field, why) in without_effect {
             warn!(file = %path.display(), field, why, "a field of the scheduler's configuration has no effect");

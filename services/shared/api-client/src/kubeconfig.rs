@@ -63,9 +63,9 @@ impl Kubeconfig {
     /// A file cannot be read, or is no valid YAML.
     pub fn read(paths: &[impl AsRef<Path>]) -> Result<Self, ConfigError> {
         let read = |path: &Path| {
-            let text = std::fs::read_to_string(path)
+            let text = user_files::text::read(path)
                 .map_err(|error| ConfigError::Read { path: path.to_owned(), reason: error.to_string() })?;
-            let document = objects::yaml::parse(&text, &path.display().to_string())?.into_iter().next();
+            let document = user_files::documents::parse(&text, &path.display().to_string())?.into_iter().next();
             let value = document.map(|document| document.value).unwrap_or_default();
             Ok(File { path: path.to_owned(), value })
         };

@@ -71,7 +71,7 @@ type OpenCipher = fn(&[u8]) -> Option<Box<dyn Cipher>>;
 
 /// Reads the file; returns its text, too. Plugins that are configured as `before` are kept.
 pub(super) fn read(path: &Path, before: &[Arc<KmsPlugin>]) -> Result<(String, Providers)> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+    let text = user_files::text::read(path).with_context(|| format!("read {}", path.display()))?;
     let providers = parse(&text, &path.display().to_string(), before)?;
     Ok((text, providers))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use objects::yaml::{self, Document, Error};
+use objects::yaml::{Document, Error};
 use serde_json::Value;
 
 const CONFIG_GROUP: &str = "kubelet.config.k8s.io";
@@ -26,7 +26,7 @@ pub struct ProviderConfig {
 /// Adds the providers of a file to those of the files before it. Follows `decode` and
 /// `validateCredentialProviderConfig`.
 pub fn read(text: &str, file: &str, providers: &mut Vec<ProviderConfig>) -> Result<(), Error> {
-    let documents = yaml::parse_within(text, file, VALUES_MAX)?;
+    let documents = user_files::documents::parse_within(text, file, VALUES_MAX)?;
     let [document] = documents.as_slice() else {
         let message = format!("the file has {} documents: write one {KIND}", documents.len());
         return Err(Error { file: file.to_owned(), line: 1, column: 1, message });

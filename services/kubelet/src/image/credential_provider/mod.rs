@@ -20,6 +20,7 @@ use nix::unistd::{AccessFlags, access};
 use parking_lot::Mutex;
 use tokio::{sync::OnceCell, time::Instant};
 use tracing::warn;
+use user_files::path::{MANIFEST_EXTENSIONS, Selection, select};
 
 use self::{cache::Cache, config::ProviderConfig};
 use super::pull_credentials::{Logins, PullCredentials, covers, provided};
@@ -59,7 +60,8 @@ impl CredentialProviders {
         let mut configs = Vec::new();
         for file in files(config)? {
             // trusted: installed by the administrator
-            let text = fs::read_to_string(&file).map_err(|cause| Error::Unreadable { path: file.clone(), cause })?;
+            let text = user_files::text::read(&file);
+            let text = text.map_err(|cause| Error::Unreadable { path: file.clone(), cause })?;
             let earlier = configs.len();
             config::read(&text, &file.to_string_lossy(), &mut configs)?;
             for added in &configs[earlier..] {
@@ -102,8 +104,10 @@ fn files(config: &Path) -> Result<Vec<PathBuf>, Error> {
     let mut files = Vec::new();
     for entry in fs::read_dir(config).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
-        if !path.is_dir() && path.extension().is_some_and(|it| it == "json" || it == "yaml" || it == "yml") {
-            files.push(path);
+        match select(&path, MANIFEST_EXTENSIONS) {
+            Selection::Read if !path.is_dir() => files.push(path),
+            Selection::Misnamed(why) => warn!(file = %path.display(), "{why}"),
+            _ => {}
         }
     }
     files.sort();

@@ -243,7 +243,7 @@ impl FromStr for Location {
         if text.contains("://") {
             return text.parse().map(Self::S3);
         }
-        std::path::absolute(text).map(Self::Folder).map_err(|error| error.to_string())
+        std::path::absolute(user_files::path::parse(text)?).map(Self::Folder).map_err(|error| error.to_string())
     }
 }
 

@@ -1,10 +1,11 @@
-//! Turns the text of a configuration file into arguments. Pure.
+//! Turns the text of a configuration file into arguments.
 
 use std::path::Path;
 
 use clap::{Arg, ArgAction, Args as _, Command};
-use objects::yaml::{self, Document, Error};
+use objects::yaml::{Document, Error};
 use serde_json::Value;
+use user_files::{documents, lookalike};
 
 use crate::{
     command_flags::{MasterFlags, NodeFlags, UpFlags, WitnessFlags},
@@ -62,7 +63,7 @@ impl Keys {
     /// The first wrong key or value, with its position.
     pub fn entries(&self, text: &str, path: &Path, command: &str) -> Result<Vec<Entry>, Error> {
         let (mut general, mut specific) = (Vec::new(), Vec::new());
-        for document in &yaml::parse_within(text, &path.display().to_string(), VALUES_MAX)? {
+        for document in &documents::parse_within(text, &path.display().to_string(), VALUES_MAX)? {
             let file = File { path, text, document };
             for (key, value) in file.pairs("", &document.value)? {
                 let Some(service) = self.service(key) else {
@@ -118,6 +119,7 @@ impl File<'_> {
     fn values(&self, flag: &Arg, field: &str, value: &Value) -> Result<Vec<String>, String> {
         let mut values = match value {
             Value::Null => Vec::new(),
+            Value::Array(list) if list.is_empty() => empty_list(flag)?,
             Value::Array(list) => {
                 let elements = list.iter().enumerate();
                 elements
@@ -127,8 +129,7 @@ impl File<'_> {
             _ => vec![self.scalar(flag, field, value)?],
         };
         if values.len() > 1 && !matches!(flag.get_action(), ArgAction::Append) {
-            // As in CIDR[,CIDR].
-            if !flag.get_value_names().unwrap_or_default().iter().any(|name| name.contains(',')) {
+            if !is_comma_separated(flag) {
                 return Err("write one value, not a list".to_owned());
             }
             values = vec![values.join(",")];
@@ -146,21 +147,46 @@ impl File<'_> {
         let text = match value {
             Value::String(text) => text.clone(),
             Value::Bool(truth) if flag_values::is_boolean(flag) => truth.to_string(),
-            Value::Bool(_) | Value::Number(_) => self.as_written(field).unwrap_or_else(|| value.to_string()),
+            Value::Bool(_) | Value::Number(_) => {
+                documents::as_written(self.text, self.document, field).map_or_else(|| value.to_string(), str::to_owned)
+            }
             _ => return Err("write it as on the command line, or as a list of such values".to_owned()),
         };
         // Commands are run in any directory, and must all mean the same file. `-` is standard output.
-        let is_path = flag_values::is_path(flag) && !matches!(text.as_str(), "" | "-");
-        Ok(if is_path { self.path.with_file_name("").join(text).display().to_string() } else { text })
+        if flag_values::is_path(flag) && !matches!(text.as_str(), "" | "-") {
+            let resolve = |path: &str| {
+                user_files::path::resolve(&self.path.with_file_name(""), path).map(|path| path.display().to_string())
+            };
+            return map_elements(flag, &text, resolve);
+        }
+        map_elements(flag, &text, |element| lookalike::check_setting(element).map(str::to_owned))
     }
+}
 
-    /// YAML reads `off` as false and `010` as 8, but a flag gets what the file says. `None` for an alias.
-    fn as_written(&self, field: &str) -> Option<String> {
-        let position = self.document.value_position_of(field);
-        let line = self.text.trim_start_matches('\u{feff}').lines().nth(position.line.checked_sub(1)?)?;
-        let rest = line.chars().skip(position.column.checked_sub(1)?);
-        let word: String =
-            rest.take_while(|letter| letter.is_ascii_alphanumeric() || "+-._".contains(*letter)).collect();
-        (!word.is_empty()).then_some(word)
+/// Whether one value of the flag is a list, as in CIDR[,CIDR].
+fn is_comma_separated(flag: &Arg) -> bool {
+    flag.get_value_delimiter().is_some()
+        || flag.get_value_names().unwrap_or_default().iter().any(|name| name.contains(','))
+}
+
+/// Converts a value, or each element of a list such as `a, b`.
+fn map_elements(flag: &Arg, text: &str, convert: impl Fn(&str) -> Result<String, String>) -> Result<String, String> {
+    if !is_comma_separated(flag) {
+        return convert(text);
+    }
+    let elements = text.split(',').map(str::trim_ascii).filter(|element| !element.is_empty());
+    Ok(elements.map(convert).collect::<Result<Vec<_>, _>>()?.join(","))
+}
+
+/// The values for `[]`, which must not select a default that is not empty.
+fn empty_list(flag: &Arg) -> Result<Vec<String>, String> {
+    let has_default = flag.get_default_values().iter().any(|value| !value.is_empty());
+    let accepts_empty = is_comma_separated(flag) && flag_values::check(flag, "").is_ok();
+    match (has_default, accepts_empty) {
+        (true, false) => Err("an empty list is not valid here: give a value, or remove the key".to_owned()),
+        (false, false) => Ok(Vec::new()),
+        // An empty value would become one empty element.
+        (false, true) if matches!(flag.get_action(), ArgAction::Append) => Ok(Vec::new()),
+        (_, true) => Ok(vec![String::new()]),
     }
 }

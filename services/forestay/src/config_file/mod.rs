@@ -12,13 +12,15 @@ use std::{
     collections::BTreeMap,
     env,
     ffi::OsString,
-    fs, io,
+    fs,
+    io::{self, Write as _},
     path::{Path, PathBuf},
     sync::OnceLock,
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Arg, ArgMatches, Args, Command, parser::ValueSource};
+use user_files::path::{self, Selection};
 
 use self::entries::{Entry, Keys};
 pub use self::show::ConfigFlags;
@@ -85,13 +87,24 @@ fn complete(grammar: Command, mut arguments: Vec<OsString>, entries: Vec<Entry>)
     arguments.splice(end..end, entries.iter().flat_map(|entry| &entry.arguments).map(OsString::from));
     let places: BTreeMap<String, String> = entries.into_iter().map(|entry| (entry.key, entry.place)).collect();
     match grammar.clone().try_get_matches_from(arguments) {
-        Ok(matches) => Ok(CommandLine { matches, places }),
+        Ok(matches) => check_paths(&matches).map(|()| CommandLine { matches, places }),
         Err(error) => {
             grammar.try_get_matches_from(as_typed)?;
             let keys: Vec<String> = places.iter().map(|(key, place)| format!("\n  {place}: {key}")).collect();
             bail!("{}; the configuration has these keys:{}", flag_values::summary(&error), keys.concat())
         }
     }
+}
+
+/// Rejects paths that the shell has not expanded, as in `--data-dir=~/x`.
+fn check_paths(matches: &ArgMatches) -> Result<()> {
+    let ids = matches.ids().map(clap::Id::as_str).filter(|id| matches.try_get_many::<PathBuf>(id).is_ok());
+    for value in ids.filter_map(|id| matches.get_raw(id)).flatten() {
+        if let Err(why) = path::resolve(Path::new(""), &value.to_string_lossy()) {
+            bail!("invalid path {value:?}: {why}");
+        }
+    }
+    matches.subcommand().map_or(Ok(()), |(_, inner)| check_paths(inner))
 }
 
 /// The entries for the command that was given, without those that a flag or a variable overrides.
@@ -143,7 +156,7 @@ fn read(path: &Path) -> Result<String> {
         "it must be a regular file, since a running process reads it again"
     );
     ensure!(found.len() <= FILE_BYTES_MAX, "it has over {} KiB", FILE_BYTES_MAX >> 10);
-    Ok(fs::read_to_string(path)?)
+    Ok(user_files::text::read(path)?)
 }
 
 /// The file, then its drop-ins by name. One that was named must exist, unless it has drop-ins.
@@ -162,8 +175,7 @@ fn files(named: Option<&Path>) -> Result<Vec<PathBuf>> {
         let failed = || format!("read the drop-ins in {}", folder.display());
         for entry in fs::read_dir(&folder).with_context(failed)? {
             let entry = entry.with_context(failed)?;
-            let is_yaml = entry.path().extension().is_some_and(|ending| ending == "yaml" || ending == "yml");
-            if is_yaml && !entry.file_name().as_encoded_bytes().starts_with(b".") {
+            if !entry.file_name().as_encoded_bytes().starts_with(b".") && is_drop_in(&entry.path()) {
                 paths.push(entry.path());
             }
         }
@@ -173,4 +185,18 @@ fn files(named: Option<&Path>) -> Result<Vec<PathBuf>> {
         paths.insert(0, file);
     }
     Ok(paths)
+}
+
+/// Warns about a file that looks like a drop-in but has another extension. Logging is not set up yet.
+fn is_drop_in(file: &Path) -> bool {
+    const EXTENSIONS: &[&str] = &["yaml", "yml"];
+    let why = match path::select(file, EXTENSIONS) {
+        Selection::Read => return true,
+        Selection::Misnamed(why) => why,
+        // The drop-ins of systemd and of Kubernetes' kubelet have this extension.
+        Selection::Unrelated if file.extension().is_some_and(|it| it == "conf") => path::skipped_message(EXTENSIONS),
+        Selection::Unrelated => return false,
+    };
+    let _ = writeln!(io::stderr(), "Warning: {}: {why}", file.display());
+    false
 }

@@ -180,3 +180,45 @@ fn fuzz_a_key_sets_no_other_flag_than_its_own() {
         true
     });
 }
+
+#[test]
+fn empty_list_does_not_select_the_default() {
+    let files = Fixture::new("allowed-unsafe-sysctls: []\neviction-hard: []\nnode-labels: []\nserver: []");
+    let kubelet = files.master("master").settings.kubelet;
+    assert_eq!((kubelet.allowed_unsafe_sysctls.concat().as_str(), kubelet.eviction_hard.as_deref()), ("", Some("")));
+    assert_eq!(files.keys("master"), ["allowed-unsafe-sysctls", "eviction-hard"]);
+}
+
+#[test]
+fn separating_whitespace_is_not_part_of_a_value() {
+    let settings = Fixture::new("api-audiences: a, b,\nnode-name: >\n  n1\n").master("master").settings;
+    assert_eq!(settings.authentication.api_audiences, ["a", "b"]);
+    assert_eq!(settings.node_name.as_deref(), Some("n1"));
+}
+
+#[test]
+fn values_that_would_be_misread_are_rejected() {
+    for (text, words, cause) in [
+        ("pod-cidr: []", "master", "an empty list is not valid"),
+        ("data-dir: ~/x", "master", "not expanded"),
+        ("", "master --data-dir=~/x", "not expanded"),
+        ("", "master --audit-log-path=$HOME/x", "not expanded"),
+        ("max-pods:\u{a0}7\ninit: true", "master", "c.yaml:1:10: unexpected no-break space"),
+        ("node-name: a\u{a0}", "master", "no-break space"),
+        ("node-name: \u{201c}a\u{201d}", "master", "typographic quotes"),
+    ] {
+        let error = Fixture::new(text).parse(words).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn every_duration_flag_accepts_days() {
+    let keys = Keys::new();
+    for flag in keys.service("up").unwrap().get_arguments() {
+        let name = flag.get_value_names().unwrap_or_default().first().map(|name| name.as_str());
+        if matches!(name, Some("DURATION" | "SECONDS")) {
+            assert_eq!(flag_values::check(flag, "0d1s"), Ok(()), "{flag}");
+        }
+    }
+}

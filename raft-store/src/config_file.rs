@@ -1,33 +1,54 @@
 //! etcd's configuration file: turns its settings into flags.
 
 use anyhow::{Context, bail, ensure};
-use serde_json::Value;
+use serde_json::{Map, Value};
+use user_files::documents;
 
 use crate::environment::{self, Verdict};
 
 /// The file has these in nanoseconds.
 const DURATIONS: [&str; 2] = ["corrupt-check-time", "watch-progress-notify-interval"];
+/// Any text is valid for these, so a value that YAML converts, such as `010`, would go unnoticed.
+const FREE_TEXT: [&str; 3] = ["name", "data-dir", "initial-cluster-token"];
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     pub flags: Vec<String>,
     /// The names of those without effect.
     pub ignored: Vec<String>,
+    /// The data directory of version 0.3, which ignored keys with capitals. `None` if there are no such keys.
+    pub case_sensitive_data_dir: Option<String>,
 }
 
 /// # Errors
 /// It is no YAML mapping, or etcd would behave differently with a setting that has no flag here.
 pub fn read(text: &str, is_flag: impl Fn(&str) -> bool) -> anyhow::Result<Settings> {
-    let documents = objects::yaml::parse(text, "YAML")?;
+    let (documents, duplicates) = documents::parse_lenient(text, "YAML", usize::MAX)?;
     ensure!(documents.len() <= 1, "it has {} YAML documents: keep one", documents.len());
-    let mut settings = Settings::default();
+    let ignored = duplicates.iter().map(|key| format!("(the value that line {} replaces)", key.line)).collect();
+    let mut settings = Settings { ignored, ..Settings::default() };
     let Some(document) = documents.first() else { return Ok(settings) };
-    for (key, value) in document.value.as_object().context("it is no YAML mapping: write lines such as `name: n1`")? {
+    let fields = document.value.as_object().context("it is no YAML mapping: write lines such as `name: n1`")?;
+    settings.case_sensitive_data_dir = case_sensitive_data_dir(fields);
+    for (key, value) in in_order_of_precedence(fields) {
+        let lowercase = key.to_ascii_lowercase();
+        if FREE_TEXT.contains(&lowercase.as_str())
+            && (value.is_number() || value.is_boolean())
+            && let Some(written) = documents::as_written(text, document, key)
+        {
+            ensure!(
+                written == text_of(value)?,
+                "YAML reads `{key}: {written}` as {value}: quote the value that you mean"
+            );
+        }
         let entries = match value {
-            Value::Object(section) => {
-                section.iter().map(|(inner, value)| (format!("{key}.{inner}"), flag_in(key, inner), value)).collect()
-            }
-            value => vec![(key.clone(), key.replace("catch-up", "catchup"), value)],
+            Value::Object(section) => in_order_of_precedence(section)
+                .into_iter()
+                .map(|(inner, value)| {
+                    (format!("{key}.{inner}"), flag_in(&lowercase, &inner.to_ascii_lowercase()), value)
+                })
+                .collect(),
+            value => vec![(key.clone(), lowercase.replace("catch-up", "catchup"), value)],
         };
         for (name, flag, value) in entries {
             let mut text = text_of(value).with_context(|| format!("read {name}"))?;
@@ -46,6 +67,24 @@ pub fn read(text: &str, is_flag: impl Fn(&str) -> bool) -> anyhow::Result<Settin
         }
     }
     Ok(settings)
+}
+
+fn has_capitals(key: &str) -> bool {
+    key.contains(|letter: char| letter.is_ascii_uppercase())
+}
+
+/// Later keys win. Of keys that differ only in case, etcd uses the one that sorts last.
+fn in_order_of_precedence(fields: &Map<String, Value>) -> Vec<(&String, &Value)> {
+    let (mut ordered, lowercase): (Vec<_>, Vec<_>) = fields.iter().partition(|(key, _)| has_capitals(key));
+    ordered.sort_by_key(|&(key, _)| key);
+    ordered.extend(lowercase);
+    ordered
+}
+
+fn case_sensitive_data_dir(fields: &Map<String, Value>) -> Option<String> {
+    let get = |key: &str| text_of(fields.get(key)?).ok().filter(|text| !text.is_empty());
+    let by_name = || format!("{}.etcd", get("name").as_deref().unwrap_or("default"));
+    fields.keys().any(|key| has_capitals(key)).then(|| get("data-dir").unwrap_or_else(by_name))
 }
 
 /// The flag for a key of a section.
@@ -95,7 +134,7 @@ mod tests {
         let file = "name: 'n1'\ndata-dir:\nmax-wals: 5\nproxy: 'off'\nlog-outputs: [stderr]\n\
             client-transport-security: {cert-file: a.crt, auto-tls: false}\n\
             peer-transport-security: {cert-file: b.crt, client-cert-auth: yes, allowed-cn: }\n";
-        let Settings { flags, ignored } = read(file).unwrap();
+        let Settings { flags, ignored, .. } = read(file).unwrap();
         let expected =
             "--name=n1 --log-outputs=stderr --cert-file=a.crt --peer-cert-file=b.crt --peer-client-cert-auth=true";
         assert_eq!((flags.join(" ").as_str(), ignored), (expected, vec!["max-wals".to_owned()]));
@@ -109,6 +148,8 @@ mod tests {
             ("client-transport-security: {allowed-cn: [a]}", "client-transport-security.allowed-cn is \"a\""),
             ("discovery-config: {discovery-token: t}", "discovery-config.discovery-token is \"t\""),
             ("force-new-cluster: true", "force-new-cluster is \"true\""),
+            ("name: 010", "YAML reads `name: 010` as 8"),
+            ("data-dir\u{a0}: a", "YAML:1:1: unexpected no-break space"),
             ("- name", "it is no YAML mapping"),
         ] {
             assert!(read(file).unwrap_err().starts_with(name), "{file}");
@@ -121,5 +162,12 @@ mod tests {
         let variables = [("ETCD_NAME", "n3"), ("ETCD_CONFIG_FILE", "a.yaml"), ("ETCD_DATA_DIR", ""), ("HOME", "/")];
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into_iter();
         assert_eq!(overridden(line, variables), ["--name", "ETCD_NAME"]);
+    }
+
+    #[test]
+    fn keys_may_have_any_case_and_be_repeated() {
+        let settings = read("name: a\nname: b\nName: c\nData-Dir: d\nPeer-Transport-Security: {Cert-File: e}").unwrap();
+        assert_eq!(settings.flags, ["--data-dir=d", "--name=c", "--peer-cert-file=e", "--name=b"]);
+        assert_eq!(settings.ignored, ["(the value that line 2 replaces)"]);
     }
 }

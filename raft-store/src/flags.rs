@@ -1,6 +1,13 @@
 //! Command-line flags and environment variables, named as in etcd.
 
-use std::{ffi::OsString, net::ToSocketAddrs, path::PathBuf, str::FromStr, sync::Arc, time::Duration};
+use std::{
+    ffi::OsString,
+    net::ToSocketAddrs,
+    path::{Path, PathBuf},
+    str::FromStr,
+    sync::Arc,
+    time::Duration,
+};
 
 use crate::{config_file, environment, subcommands::StoreCommand};
 use anyhow::{Context, anyhow, bail, ensure};
@@ -295,7 +302,7 @@ impl Flags {
         let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
         if let Some(path) = &flags.config_file {
             let place = || format!("--config-file {}", path.display());
-            let mut flags = Flags::of_file(&std::fs::read_to_string(path).with_context(place)?).with_context(place)?;
+            let mut flags = Flags::of_file(&user_files::text::read(path).with_context(place)?).with_context(place)?;
             flags.ignored.extend(config_file::overridden(std::env::args_os().map(text), variables));
             return Ok(flags);
         }
@@ -309,17 +316,33 @@ impl Flags {
     fn of_file(text: &str) -> anyhow::Result<Flags> {
         // etcd's file has no place for this store's own settings.
         let command = command(|variable| variable.starts_with("RAFT_STORE_") && is_set(variable));
-        let config_file::Settings { flags, ignored } = config_file::read(text, |name| is_flag(&command, name))?;
+        let config_file::Settings { flags, ignored, case_sensitive_data_dir } =
+            config_file::read(text, |name| is_flag(&command, name))?;
         let line = ["raft-store".to_owned()].into_iter().chain(flags).map(OsString::from);
         // Without the usage of the command line.
         let reason =
             |error: clap::Error| error.to_string().split("\n\n").next().unwrap_or_default().replacen("error: ", "", 1);
-        Ok(Flags { ignored, ..Flags::read(command, line).map_err(|error| anyhow!(reason(error)))? })
+        let flags = Flags { ignored, ..Flags::read(command, line).map_err(|error| anyhow!(reason(error)))? };
+        if let Some(former) = case_sensitive_data_dir {
+            let has_store = |directory: &Path| directory.join(raft_store::engine::IDENTITY).exists();
+            ensure!(
+                !has_store(Path::new(&former)) || has_store(&flags.data_dir()),
+                "an earlier version ignored the keys with capitals and stored its data in {former}, not in {}: set `data-dir`, in lowercase, to the directory that you want",
+                flags.data_dir().display()
+            );
+        }
+        Ok(flags)
+    }
+
+    fn data_dir(&self) -> PathBuf {
+        self.data_dir.clone().unwrap_or_else(|| PathBuf::from(format!("{}.etcd", self.name)))
     }
 
     fn read(command: Command, line: impl Iterator<Item = OsString>) -> Result<Flags, clap::Error> {
         let line: Vec<OsString> = line.map(|word| with_two_dashes(&command, word)).collect();
-        Flags::from_arg_matches(&command.try_get_matches_from(line)?)
+        let matches = command.try_get_matches_from(line)?;
+        check_paths(matches.subcommand().map_or(&matches, |(_, inner)| inner))?;
+        Flags::from_arg_matches(&matches)
     }
 
     pub fn log(&self) {
@@ -339,7 +362,7 @@ impl Flags {
         let advertised = self.advertise_client_urls.as_ref().unwrap_or(&self.listen_client_urls);
         let mut options = Options {
             name: self.name.clone(),
-            data_dir: self.data_dir.clone().unwrap_or_else(|| PathBuf::from(format!("{}.etcd", self.name))),
+            data_dir: self.data_dir(),
             advertise_client_urls: advertised.0.clone(),
             advertise_peer_urls: self.initial_advertise_peer_urls.0.clone(),
             bootstrap: self.bootstrap()?,
@@ -559,6 +582,19 @@ fn is_flag(command: &Command, name: &str) -> bool {
     })
 }
 
+/// Rejects paths that the shell has not expanded, as in `--data-dir=~/x`.
+fn check_paths(matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+    for path in matches.ids().filter_map(|id| matches.try_get_one::<PathBuf>(id.as_str()).ok()?) {
+        if let Err(why) = user_files::path::parse(&path.to_string_lossy()) {
+            return Err(clap::Error::raw(
+                clap::error::ErrorKind::ValueValidation,
+                format!("invalid path {path:?}: {why}\n"),
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Parses a boolean in any form that Go accepts.
 fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
@@ -769,5 +805,21 @@ mod tests {
     fn an_unknown_flag_is_an_error_that_names_it() {
         let error = options(&["--enable-v2"]).unwrap_err().to_string();
         assert!(error.contains("unexpected argument '--enable-v2'"), "{error}");
+    }
+
+    #[test]
+    fn unexpanded_data_directory_is_rejected() {
+        assert!(Flags::of_file("data-dir: ~/x").unwrap_err().to_string().contains("not expanded"));
+    }
+
+    #[test]
+    fn key_with_capitals_does_not_abandon_an_existing_store() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = format!("name: {0}/old\nData-Dir: {0}/new", directory.path().display());
+        assert_eq!(Flags::of_file(&file).unwrap().data_dir(), directory.path().join("new"));
+        let identity = directory.path().join("old.etcd").join(raft_store::engine::IDENTITY);
+        std::fs::create_dir_all(identity.parent().unwrap()).unwrap();
+        std::fs::write(identity, "").unwrap();
+        assert!(Flags::of_file(&file).unwrap_err().to_string().contains("old.etcd"));
     }
 }

@@ -47,7 +47,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "raft-store",
         &[
             "manual",
-            "objects",
             "process-runtime",
             "proto",
             "raft-store-consensus",

@@ -16,7 +16,7 @@ import { route, schemeOf } from "./assets/js/model/route.js";
 import { span } from "./assets/js/model/time.js";
 import { changesOf, histogram, ofEvent } from "./assets/js/model/timeline.js";
 import { deploymentRevisions, health, labelsOf, podsByWorkload, progress, undo } from "./assets/js/model/workload.js";
-import { documents, fieldAt, onlyItem, podTemplateOf, statusOf, withoutManagedFields } from "./assets/js/model/yaml.js";
+import { decodeFile, documents, fieldAt, onlyItem, podTemplateOf, statusOf, withoutManagedFields } from "./assets/js/model/yaml.js";
 
 const pod = (status, spec = {}, metadata = {}) => ({
   metadata: { name: "web", ...metadata },
@@ -297,4 +297,11 @@ test("workloads that share a ConfigMap are one application, and many pods are co
   });
   const shown = found.map(({ boxes }) => boxes.filter(({ kind }) => kind !== "Pod").map(({ name, column, row, mood }) => `${name} ${column},${row}${mood === "bad" ? "!" : ""}`));
   assert.deepEqual(shown, [["b 0,0", "last 0,1", "b 1,0", "a 1,1", "both 2,0!", "and 2 more pods 2,7"], ["c 0,0", "key 1,0"]]);
+});
+
+test("files are decoded from UTF-8 or UTF-16, and other encodings are rejected", () => {
+  for (const bytes of [[0xc3, 0xa9], [0xef, 0xbb, 0xbf, 0xc3, 0xa9], [0xff, 0xfe, 0xe9, 0], [0xfe, 0xff, 0, 0xe9]]) {
+    assert.equal(decodeFile("a.yaml", new Uint8Array(bytes)), "é");
+  }
+  assert.throws(() => decodeFile("a.yaml", new Uint8Array([0xe9, 0x0a])), /a\.yaml is not valid UTF-8/);
 });

@@ -160,3 +160,19 @@ export function statusOf(text) {
   };
   return { message: field("message"), reason: field("reason") };
 }
+
+/**
+ * Decodes a file in UTF-8, or in UTF-16 with a byte order mark. `File.text()` would silently replace invalid bytes.
+ *
+ * @param {string} name
+ * @param {Uint8Array} bytes
+ */
+export function decodeFile(name, bytes) {
+  const startsWith = (/** @type {number[]} */ mark) => mark.every((byte, at) => bytes[at] === byte);
+  const encoding = startsWith([0xff, 0xfe]) ? "utf-16le" : startsWith([0xfe, 0xff]) ? "utf-16be" : "utf-8";
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch (cause) {
+    throw new Error(`${name} is not valid ${encoding.toUpperCase()}: save the file as UTF-8`, { cause });
+  }
+}

@@ -3,7 +3,7 @@
 import { apiVersion, discover, pathOf } from "../api/resources.js";
 import { asApiError } from "../api/client.js";
 import { diff } from "../model/diff.js";
-import { comparable, documents, withoutManagedFields } from "../model/yaml.js";
+import { comparable, decodeFile, documents, withoutManagedFields } from "../model/yaml.js";
 import { diffView } from "../view/diff.js";
 import { h } from "../view/dom.js";
 import { Editor } from "../view/editor.js";
@@ -109,9 +109,13 @@ export function applyPage(app) {
     app.update();
   };
   const opened = async (/** @type {{ target: HTMLInputElement }} */ { target }) => {
-    const texts = await Promise.all([...(target.files ?? [])].map((file) => file.text()));
+    try {
+      const read = async (/** @type {File} */ file) => decodeFile(file.name, new Uint8Array(await file.arrayBuffer()));
+      fill((await Promise.all([...(target.files ?? [])].map(read))).join("\n---\n"));
+    } catch (error) {
+      app.notify(error instanceof Error ? error.message : String(error), true);
+    }
     target.value = "";
-    fill(texts.join("\n---\n"));
   };
   return {
     title: "Apply YAML",

@@ -33,5 +33,6 @@ mod store_contract;
 mod support_bundle;
 mod test_clusters;
 mod upgrades;
+mod user_input;
 mod why;
 mod witness;

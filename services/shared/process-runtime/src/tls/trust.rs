@@ -1,17 +1,14 @@
-//! TLS clients of servers that users run: webhooks, aggregated API servers. Each names the authorities of its own server.
+//! TLS clients of servers that users run: registries, S3, webhooks. Each names the CAs of its own server.
 
 use std::sync::Arc;
 
 use rustls::{
     CertificateError, ClientConfig, Error, RootCertStore,
-    client::{
-        WebPkiServerVerifier,
-        danger::{ServerCertVerified, ServerCertVerifier},
-        verify_server_name,
-    },
+    client::{danger::ServerCertVerified, verify_server_cert_signed_by_trust_anchor, verify_server_name},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
+use x509_parser::{certificate::X509Certificate, oid_registry, parse_x509_certificate};
 
 use super::{
     Identity, certificates, provider,
@@ -48,12 +45,7 @@ impl Trust {
             Self::Certificates(listed) => {
                 let mut roots = RootCertStore::empty();
                 roots.add_parsable_certificates(listed.iter().cloned());
-                let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
-                let invalid = |error: rustls::client::VerifierBuilderError| super::Error::Pem {
-                    what: "certificate authorities",
-                    reason: error.to_string(),
-                };
-                (listed, Some(verifier.map_err(invalid)?))
+                (listed, Some(roots))
             }
         };
         let builder = client_builder(Box::new(Verifier { listed, authorities }))?;
@@ -70,7 +62,25 @@ impl Trust {
 struct Verifier {
     listed: Vec<CertificateDer<'static>>,
     /// `None` accepts any certificate.
-    authorities: Option<Arc<WebPkiServerVerifier>>,
+    authorities: Option<RootCertStore>,
+}
+
+impl Verifier {
+    /// Whether a listed CA has directly issued this server certificate, and marked it as a CA too. `openssl req -x509 -CA`
+    /// does that; Go accepts the result, and webpki does not. A CA with name constraints is left to webpki.
+    fn is_server_marked_as_ca(&self, server: &X509Certificate<'_>) -> bool {
+        let sha1 = [oid_registry::OID_PKCS1_SHA1WITHRSA, oid_registry::OID_SHA1_WITH_RSA];
+        let mut listed = self.listed.iter().filter_map(|listed| parse_x509_certificate(listed).ok());
+        server.is_ca()
+            && server.extended_key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth))
+            && sha1.iter().all(|weak| weak.as_bytes() != server.signature_algorithm.algorithm.as_bytes())
+            && listed.any(|(_, ca)| {
+                ca.is_ca()
+                    && ca.subject().as_raw() == server.issuer().as_raw()
+                    && matches!(ca.name_constraints(), Ok(None))
+                    && server.verify_signature(Some(ca.public_key())).is_ok()
+            })
+    }
 }
 
 impl CertificateCheck for Verifier {
@@ -79,15 +89,20 @@ impl CertificateCheck for Verifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Some(authorities) = &self.authorities else { return Ok(ServerCertVerified::assertion()) };
-        if !self.listed.iter().any(|listed| listed == end_entity) {
-            return authorities.verify_server_cert(end_entity, intermediates, name, ocsp_response, now);
+        let parsed = ParsedCertificate::try_from(end_entity)?;
+        let (_, certificate) = parse_x509_certificate(end_entity).map_err(|_| CertificateError::BadEncoding)?;
+        if !self.listed.iter().any(|listed| listed == end_entity) && !self.is_server_marked_as_ca(&certificate) {
+            if certificate.is_ca() && certificate.subject().as_raw() == certificate.issuer().as_raw() {
+                // webpki would blame the CA flag, but the fix is to list the certificate.
+                return Err(CertificateError::UnknownIssuer.into());
+            }
+            let algorithms = provider().signature_verification_algorithms.all;
+            verify_server_cert_signed_by_trust_anchor(&parsed, authorities, intermediates, now, algorithms)?;
         }
-        let (_, certificate) =
-            x509_parser::parse_x509_certificate(end_entity).map_err(|_| CertificateError::BadEncoding)?;
         let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         let validity = certificate.validity();
         if validity.not_after.timestamp() < seconds {
@@ -96,7 +111,7 @@ impl CertificateCheck for Verifier {
         if seconds < validity.not_before.timestamp() {
             return Err(CertificateError::NotValidYet.into());
         }
-        verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
+        verify_server_name(&parsed, name)?;
         Ok(ServerCertVerified::assertion())
     }
 }
@@ -114,8 +129,7 @@ mod tests {
         let listed = certificates(pem).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(listed.iter().cloned());
-        let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build().unwrap();
-        Verifier { listed, authorities: Some(authorities) }
+        Verifier { listed, authorities: Some(roots) }
     }
 
     fn accepts(verifier: &Verifier, server_pem: &str, name: &'static str, now: UnixTime) -> bool {

@@ -14,6 +14,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("process-runtime", &[]),
     ("kit", &["process-runtime"]),
+    ("http-client", &["process-runtime"]),
     ("ipvs-rs", &[]),
     ("fuzzing", &[]),
     ("skips", &[]),
@@ -59,7 +60,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apiserver-request", &["objects", "proto"]),
     ("apiserver-storage", &["apiserver-request", "objects", "process-runtime", "proto", "user-files"]),
     ("apiserver-kinds", &["apiserver-request", "expressions", "model", "objects", "process-runtime", "proto"]),
-    ("apiserver-outbound", &["apiserver-request", "apiserver-storage", "objects", "process-runtime", "proto", "spdy"]),
+    (
+        "apiserver-outbound",
+        &["apiserver-request", "apiserver-storage", "http-client", "objects", "process-runtime", "proto", "spdy"],
+    ),
     (
         "apiserver-auth",
         &[
@@ -67,6 +71,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "apiserver-outbound",
             "apiserver-request",
             "apiserver-storage",
+            "http-client",
             "objects",
             "process-runtime",
             "proto",
@@ -126,7 +131,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("diagnosis", &["api-client", "model", "objects", "process-runtime", "proto", "scheduler", "user-time"]),
     ("console", &["api-client", "diagnosis", "objects", "proto"]),
     ("controllers", &["api-client", "controller-runtime", "objects", "process-runtime", "proto"]),
-    ("image-store", &["objects"]),
+    ("image-store", &["http-client", "objects"]),
     (
         "kubelet",
         &[

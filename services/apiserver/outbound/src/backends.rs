@@ -9,6 +9,7 @@ use anyhow::anyhow;
 use apiserver_request::status_error::{Result, StatusError};
 use apiserver_storage::{Entry, Objects, keys};
 use futures::StreamExt;
+pub use http_client::Stream;
 use objects::{label, node::has_stock_kubelet};
 use process_runtime::drain::{self, DrainOnDrop};
 use prost::Message as _;
@@ -30,7 +31,6 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-pub use crate::stream::Stream;
 use crate::{
     address::{is_global, not_allowed, reachable},
     kubelet_client::KubeletClients,

@@ -11,6 +11,7 @@ use std::{
 };
 
 use apiserver_request::status_error::{Result, StatusError};
+use http_client::Stream;
 use hyper_util::rt::TokioIo;
 use objects::{label, node::has_stock_kubelet};
 use parking_lot::Mutex;
@@ -26,7 +27,6 @@ use crate::{
     address::{not_allowed, reachable},
     kubelet_connection::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, verified},
     stock_kubelet,
-    stream::Stream,
     tunnels::{self, Tunnels},
 };
 

@@ -3,12 +3,11 @@
 use std::{io, net::SocketAddr};
 
 use apiserver_request::user::NODE_USER;
+use http_client::Stream;
 use hyper_util::rt::TokioIo;
 use process_runtime::tls::peer_subject;
 use rustls::pki_types::CertificateDer;
 use tokio_rustls::client::TlsStream;
-
-use crate::stream::Stream;
 
 /// What this server holds for a client that does not read. The other streams of a node go on until 256 clients do so.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 512 << 10;

@@ -9,6 +9,5 @@ mod kubelet_connection;
 pub mod kubelet_stats;
 pub mod service_client;
 mod stock_kubelet;
-mod stream;
 pub mod tunnels;
 pub mod webhook;

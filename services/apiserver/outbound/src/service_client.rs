@@ -1,44 +1,20 @@
 //! HTTPS clients of servers that the cluster's users run: webhooks and aggregated API servers. Connections are kept and shared.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    future::Future,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail, ensure};
 use axum::body::Body;
 use bytes::Bytes;
-use http::{Request, Response, Uri, uri::PathAndQuery};
-use http_body_util::{BodyExt, Limited};
-use hyper_util::{
-    client::legacy::{
-        Client,
-        connect::{self, Connection},
-    },
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-};
+use futures::future::BoxFuture;
+use http::{Request, Response, StatusCode, Uri, uri::PathAndQuery};
+use http_client::{Backoff, BoxError, Client, ClientIdentity, Dial, Options, RetryPolicy, Route, Stream, Trust};
 use parking_lot::Mutex;
-use process_runtime::tls::{Identity, Trust};
-use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
-};
-use tokio_rustls::TlsConnector;
-use tower::Service;
+use process_runtime::tls::Identity;
 
-use crate::backends::{Backends, CONNECT_TIMEOUT, Stream};
+use crate::backends::Backends;
 
-/// Unused connections are closed after this time.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
-/// An HTTP/2 connection without traffic is tried at this interval, and given up without an answer.
-const PING_INTERVAL: Duration = Duration::from_secs(30);
-const PING_TIMEOUT: Duration = Duration::from_secs(15);
+/// Like client-go, a call is repeated up to ten times if the server asks for that with `Retry-After`.
+const ATTEMPTS_MAX: u32 = 11;
 /// Clients that are kept. When there are more, most belong to configurations of the past: all are made anew.
 const CLIENTS_MAX: usize = 1000;
 
@@ -150,9 +126,9 @@ impl ServiceClients {
 #[derive(Clone)]
 pub struct ServiceClient {
     location: Arc<Location>,
-    http: Client<Connector, Body>,
+    http: Client,
     /// Connections of HTTP/1.1, which may change to another protocol.
-    upgrades: Client<Connector, Body>,
+    upgrades: Client,
 }
 
 impl ServiceClient {
@@ -168,22 +144,23 @@ impl ServiceClient {
         let trust = if server.skips_verification {
             Trust::Anyone
         } else if server.ca_bundle.is_empty() {
-            Trust::Certificates(rustls_native_certs::load_native_certs().certs)
+            Trust::Certificates(http_client::system_roots())
         } else {
             Trust::from_pem(std::str::from_utf8(&server.ca_bundle).context("the caBundle is no text")?)?
         };
-        let location = Arc::new(server.location.clone());
-        let name = ServerName::try_from(location.host()).with_context(|| format!("{location} has no valid name"))?;
-        let client = |alpn: &[&str]| {
-            let tls = trust.clone().client_config(identity, alpn)?;
-            let connector =
-                Connector { backends: backends.clone(), location: location.clone(), name: name.clone(), tls };
-            let mut builder = Client::builder(TokioExecutor::new());
-            builder.timer(TokioTimer::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
-            builder.http2_keep_alive_interval(PING_INTERVAL).http2_keep_alive_timeout(PING_TIMEOUT);
-            Ok::<_, anyhow::Error>(builder.build(connector))
-        };
-        Ok(Self { http: client(&["h2", "http/1.1"])?, upgrades: client(&["http/1.1"])?, location })
+        let mut options = Options::new(trust);
+        if let Some(identity) = identity {
+            options.identity = ClientIdentity::Rotating(Arc::new(identity.clone()));
+        }
+        if let Location::Service { namespace, name, port } = server.location.clone() {
+            let backends = backends.context("this client cannot reach Services")?;
+            options.route = Route::Custom(Arc::new(ServiceDialer { backends, namespace, name, port }));
+        }
+        Ok(Self {
+            http: Client::new(Options { offers_http2: true, ..options.clone() })?,
+            upgrades: Client::new(options)?,
+            location: Arc::new(server.location.clone()),
+        })
     }
 
     /// Sends a request. Its URI is a path with a query. Redirects are not followed.
@@ -191,7 +168,7 @@ impl ServiceClient {
     /// # Errors
     /// The server cannot be reached, has a wrong certificate, or does not answer with HTTP.
     pub async fn send(&self, request: Request<Body>) -> anyhow::Result<Response<Body>> {
-        Self::send_with(&self.http, &self.location, request).await
+        Ok(self.http.send(self.with_absolute_url(request)?).await?.map(Body::new))
     }
 
     /// As [`Self::send`], for a request to change the protocol.
@@ -199,17 +176,13 @@ impl ServiceClient {
     /// # Errors
     /// As [`Self::send`].
     pub async fn send_upgrade(&self, request: Request<Body>) -> anyhow::Result<Response<Body>> {
-        Self::send_with(&self.upgrades, &self.location, request).await
+        Ok(self.upgrades.send(self.with_absolute_url(request)?).await?.map(Body::new))
     }
 
-    async fn send_with(
-        client: &Client<Connector, Body>,
-        location: &Location,
-        mut request: Request<Body>,
-    ) -> anyhow::Result<Response<Body>> {
+    fn with_absolute_url<B>(&self, mut request: Request<B>) -> anyhow::Result<Request<B>> {
         let path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
-        *request.uri_mut() = format!("{location}{path}").parse()?;
-        Ok(client.request(request).await?.map(Body::new))
+        *request.uri_mut() = format!("{}{path}", self.location).parse()?;
+        Ok(request)
     }
 
     /// Sends a request, and reads the whole answer.
@@ -223,103 +196,84 @@ impl ServiceClient {
         bytes_max: usize,
     ) -> anyhow::Result<Response<Bytes>> {
         let answer = async {
-            let (parts, body) = self.send(request).await?.into_parts();
-            let body = Limited::new(body, bytes_max).collect().await;
-            let body = body.map_err(|error| anyhow::anyhow!("read the answer of {}: {error}", self.location))?;
-            Ok(Response::from_parts(parts, body.to_bytes()))
+            let (parts, body) = self.http.send(self.with_absolute_url(request)?).await?.into_parts();
+            let body = http_client::read_body(body, bytes_max).await;
+            Ok(Response::from_parts(parts, body.with_context(|| format!("read the response of {}", self.location))?))
         };
         let timed_out = || format!("{} did not answer within {} s", self.location, timeout.as_secs_f32());
         tokio::time::timeout(timeout, answer).await.with_context(timed_out)?
     }
-}
 
-/// Opens connections to one server.
-#[derive(Clone)]
-struct Connector {
-    /// `None` if the server is no Service.
-    backends: Option<Backends>,
-    location: Arc<Location>,
-    name: ServerName<'static>,
-    tls: Arc<ClientConfig>,
-}
-
-impl Connector {
-    async fn connect(self) -> anyhow::Result<TokioIo<Connected>> {
-        let stream: Box<dyn Stream> = match &*self.location {
-            Location::Service { namespace, name, port } => {
-                let backends = self.backends.context("this client has no way to Services")?;
-                backends.of_service(namespace, name, *port).await?.connect().await?
+    /// Sends a review to a webhook and reads the response. Retries within `timeout` if the webhook sends `Retry-After`.
+    pub(crate) async fn review(
+        &self,
+        request: Request<Bytes>,
+        timeout: Duration,
+        bytes_max: usize,
+    ) -> anyhow::Result<Response<Bytes>> {
+        let request = self.with_absolute_url(request)?;
+        let mut backoff =
+            Backoff::new(RetryPolicy { first_delay: Duration::ZERO, attempts_max: ATTEMPTS_MAX, timeout });
+        let attempts = async {
+            loop {
+                let response = self.http.fetch(request.clone(), bytes_max).await?;
+                let is_busy = response.status() == StatusCode::TOO_MANY_REQUESTS || response.status().is_server_error();
+                let delay = http_client::retry_after(response.headers()).filter(|_| is_busy);
+                if delay.is_none() || !backoff.wait(delay).await {
+                    return anyhow::Ok(response);
+                }
             }
-            Location::Host { name, port, .. } => Box::new(TcpStream::connect((name.as_str(), *port)).await?),
         };
-        if !self.location.is_encrypted() {
-            return Ok(TokioIo::new(Connected { stream, is_http2: false }));
-        }
-        let stream = TlsConnector::from(self.tls).connect(self.name, stream).await?;
-        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        Ok(TokioIo::new(Connected { stream: Box::new(stream), is_http2 }))
+        // Kubernetes' users know this message.
+        tokio::time::timeout(timeout, attempts).await.ok().context("context deadline exceeded")?
     }
 }
 
-impl Service<Uri> for Connector {
-    type Response = TokioIo<Connected>;
-    type Error = anyhow::Error;
-    type Future = Pin<Box<dyn Future<Output = anyhow::Result<Self::Response>> + Send>>;
+/// Connects to an endpoint of a Service, never through a proxy.
+struct ServiceDialer {
+    backends: Backends,
+    namespace: String,
+    name: String,
+    port: u16,
+}
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<anyhow::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let connector = self.clone();
-        Box::pin(async move {
-            let location = connector.location.clone();
-            let connected = tokio::time::timeout(CONNECT_TIMEOUT, connector.connect()).await;
-            connected.with_context(|| format!("{location} does not accept connections"))?
-        })
+impl ServiceDialer {
+    async fn connect(&self) -> anyhow::Result<Box<dyn Stream>> {
+        let backend = self.backends.of_service(&self.namespace, &self.name, self.port).await?;
+        backend.connect().await
     }
 }
 
-/// A connection, which tells its HTTP version.
-struct Connected {
-    stream: Box<dyn Stream>,
-    is_http2: bool,
-}
-
-impl Connection for Connected {
-    fn connected(&self) -> connect::Connected {
-        let connected = connect::Connected::new();
-        if self.is_http2 { connected.negotiated_h2() } else { connected }
-    }
-}
-
-impl AsyncRead for Connected {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
-    }
-}
-
-impl AsyncWrite for Connected {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+impl Dial for ServiceDialer {
+    fn dial(&self) -> BoxFuture<'_, Result<Box<dyn Stream>, BoxError>> {
+        Box::pin(async move { self.connect().await.map_err(BoxError::from) })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn review_is_retried_only_with_retry_after() {
+        let responses =
+            Arc::new(Mutex::new(vec![(200, "other"), (500, "other"), (503, "retry-after"), (429, "retry-after")]));
+        let router = axum::Router::new().fallback(move || {
+            let (status, header) = responses.lock().pop().unwrap();
+            std::future::ready((StatusCode::from_u16(status).unwrap(), [(header, "0")]))
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let location = Location::Host {
+            name: "127.0.0.1".into(),
+            port: listener.local_addr().unwrap().port(),
+            is_encrypted: false,
+        };
+        tokio::spawn(async { axum::serve(listener, router).await });
+        let server = ServerAddress { location, ca_bundle: Bytes::new(), skips_verification: false };
+        let client = ServiceClient::of_host(&server, None).unwrap();
+        let response = client.review(Request::new(Bytes::new()), Duration::from_secs(60), 100).await;
+        assert_eq!(response.unwrap().status(), 500);
+    }
 
     #[test]
     fn a_location_is_an_https_url() {

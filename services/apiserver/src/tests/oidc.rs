@@ -16,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 
-/// Starts an issuer. Returns its URL, the authority of its certificate, and its keys.
+/// Starts an issuer that is busy at first, and redirects to its keys. Returns its URL, the authority of its certificate, and its keys.
 async fn issuer() -> (String, String, SigningKeys) {
     let ca = Ca::create("issuer").unwrap();
     let identity = ca.issue(&Subject::server("issuer", ["127.0.0.1"]), Duration::from_secs(3600)).unwrap();
@@ -26,19 +26,27 @@ async fn issuer() -> (String, String, SigningKeys) {
     let keys = SigningKeys::new(Arc::new(MemoryStore::new()));
     keys.load(process_runtime::clock::system().now()).await.unwrap();
     let (issuer, published) = (url.clone(), keys.clone());
+    let is_busy = Arc::new(std::sync::atomic::AtomicBool::new(true));
     tokio::spawn(async move {
         loop {
             let stream = TlsAcceptor::from(config.clone()).accept(listener.accept().await.unwrap().0).await.unwrap();
-            let (issuer, keys) = (issuer.clone(), published.clone());
+            let (issuer, keys, is_busy) = (issuer.clone(), published.clone(), is_busy.clone());
             let service = service_fn(move |request: Request<hyper::body::Incoming>| {
                 let document = match request.uri().path() {
                     "/keys" => discovery::public_keys(&keys.current()),
                     "/.well-known/openid-configuration" => {
-                        discovery::configuration(&issuer, &format!("{issuer}/keys"), &keys.current())
+                        discovery::configuration(&issuer, &format!("{issuer}/moved"), &keys.current())
                     }
                     _ => Value::Null,
                 };
-                async move { Ok::<_, Infallible>(Response::new(document.to_string())) }
+                let response = match request.uri().path() {
+                    _ if is_busy.swap(false, std::sync::atomic::Ordering::Relaxed) => Response::builder().status(503),
+                    "/moved" => Response::builder().status(302).header("location", "/keys"),
+                    _ => Response::builder(),
+                };
+                async move {
+                    Ok::<_, Infallible>(response.header("connection", "close").body(document.to_string()).unwrap())
+                }
             });
             let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
         }

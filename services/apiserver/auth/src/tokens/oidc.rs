@@ -12,22 +12,15 @@ use apiserver_request::{
 };
 use bytes::Bytes;
 use http::{Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_util::rt::TokioIo;
+use http_client::{Backoff, Client, Options, RetryPolicy, Trust, Url};
 use jsonwebtoken::{
     Algorithm, DecodingKey,
     jwk::{JwkSet, PublicKeyUse},
 };
 use parking_lot::RwLock;
-use rustls::{
-    ClientConfig, RootCertStore,
-    crypto::ring,
-    pki_types::{CertificateDer, ServerName, pem::PemObject},
-};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use tokio::{net::TcpStream, sync::Mutex};
-use tokio_rustls::TlsConnector;
+use tokio::sync::Mutex;
 use tracing::warn;
 
 use super::{
@@ -37,6 +30,9 @@ use super::{
 
 /// How long the issuer may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Short, because requests wait for the keys.
+const RETRIES: RetryPolicy =
+    RetryPolicy { first_delay: Duration::from_millis(200), attempts_max: 3, timeout: Duration::from_secs(5) };
 /// Keys are not read again within this time, whatever tokens name.
 const ASK_INTERVAL_SECONDS: i64 = 10;
 /// The issuer's documents are shorter.
@@ -71,7 +67,7 @@ impl OidcOptions {
         ensure!(!self.client_id.is_empty(), "--oidc-issuer-url needs --oidc-client-id: the audience of the tokens");
         ensure!(!self.username_claim.is_empty(), "--oidc-username-claim must name a claim, such as sub");
         self.algorithms()?;
-        self.tls().map(drop)
+        self.client().map(drop)
     }
 
     fn algorithms(&self) -> AnyResult<Vec<Algorithm>> {
@@ -84,26 +80,19 @@ impl OidcOptions {
         self.signing_algs.iter().map(read).collect()
     }
 
-    fn tls(&self) -> AnyResult<Arc<ClientConfig>> {
-        let mut roots = RootCertStore::empty();
-        match &self.ca_pem {
-            Some(pem) => {
-                for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-                    roots.add(certificate.context("read --oidc-ca-file")?)?;
-                }
-                ensure!(!roots.is_empty(), "--oidc-ca-file has no certificates");
-            }
+    fn client(&self) -> AnyResult<Client> {
+        let trust = match &self.ca_pem {
+            Some(pem) => Trust::from_pem(pem).context("read --oidc-ca-file")?,
             None => {
-                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+                let roots = http_client::system_roots();
                 ensure!(
                     !roots.is_empty(),
-                    "this machine trusts no certificate authorities: install ca-certificates, or pass --oidc-ca-file"
+                    "this machine trusts no CAs: install ca-certificates, or pass --oidc-ca-file"
                 );
+                Trust::Certificates(roots)
             }
-        }
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-        let config = builder.with_safe_default_protocol_versions()?.with_root_certificates(roots);
-        Ok(Arc::new(config.with_no_client_auth()))
+        };
+        Ok(Client::new(Options::new(trust))?)
     }
 
     /// The user whom the claims of a verified token describe.
@@ -256,29 +245,34 @@ impl OidcIssuer {
     }
 
     async fn fetch<T: DeserializeOwned>(&self, url: &str) -> AnyResult<T> {
-        let fetched = tokio::time::timeout(TIMEOUT, get(url, self.options.tls()?)).await;
+        let fetched = tokio::time::timeout(TIMEOUT, get(url, self.options.client()?)).await;
         let body = fetched.context("no answer in time").flatten().with_context(|| format!("get {url}"))?;
         serde_json::from_slice(&body).with_context(|| format!("read {url}"))
     }
 }
 
-/// Gets a document by HTTP/1.1 over TLS.
-async fn get(url: &str, tls: Arc<ClientConfig>) -> AnyResult<Bytes> {
-    let uri: Uri = url.parse()?;
-    let (Some("https"), Some(authority)) = (uri.scheme_str(), uri.authority()) else { bail!("it is no https URL") };
-    let host = authority.host().trim_matches(['[', ']']).to_owned();
-    let stream = TcpStream::connect((host.as_str(), authority.port_u16().unwrap_or(443))).await?;
-    let stream = TlsConnector::from(tls).connect(ServerName::try_from(host)?, stream).await?;
-    let (mut requests, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // It ends with the sender.
-    tokio::spawn(connection);
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let request =
-        Request::get(path).header(header::HOST, authority.as_str()).header(header::ACCEPT, "application/json");
-    let response = requests.send_request(request.body(Empty::<Bytes>::new())?).await?;
-    ensure!(response.status() == StatusCode::OK, "the answer is {}", response.status());
-    let body = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX).collect().await;
-    Ok(body.map_err(|error| anyhow::anyhow!(error))?.to_bytes())
+/// Follows redirects only to https, because whoever supplies the keys can log in as any user.
+async fn get(url: &str, client: Client) -> AnyResult<Bytes> {
+    let url: Url = url.parse()?;
+    ensure!(url.scheme() == "https", "the URL must use https");
+    let prepare =
+        |url: &Url| (url.scheme() == "https").then(|| Request::builder().header(header::ACCEPT, "application/json"));
+    let mut backoff = Backoff::new(RETRIES);
+    loop {
+        let response = match client.follow(url.clone(), &prepare).await {
+            Ok((_, response)) => response,
+            Err(error) if error.is_transient() && backoff.wait(None).await => continue,
+            Err(error) => return Err(error.into()),
+        };
+        let (status, delay) = (response.status(), http_client::retry_after(response.headers()));
+        let body = http_client::read_body(response.into_body(), DOCUMENT_BYTES_MAX).await;
+        if status == StatusCode::OK {
+            return Ok(body?);
+        }
+        if !http_client::is_transient(status) || !backoff.wait(delay).await {
+            bail!("the issuer responded with {status}");
+        }
+    }
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use axum::{body::Body, response::IntoResponse};
 use futures::{StreamExt, stream};
 use http::{StatusCode, header};
 use http_body_util::{BodyExt, Limited};
+use http_client::Stream;
 use hyper_util::rt::TokioIo;
 use process_runtime::tls::{self, ClientTls};
 use proto::forestay::node::v1::{
@@ -34,10 +35,7 @@ use tonic::{
 };
 
 use self::sessions::Responses;
-use crate::{
-    kubelet_connection::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, verified},
-    stream::Stream,
-};
+use crate::kubelet_connection::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, verified};
 
 /// Until a session's streams are open.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);

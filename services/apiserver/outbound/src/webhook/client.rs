@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderValue, Request, header};
+use http_client::{Backoff, RetryPolicy};
 use process_runtime::tls::Identity;
 
 use super::{CallError, refusal};
@@ -14,11 +14,7 @@ use crate::service_client::{Location, ServerAddress, ServiceClient};
 /// How long such a webhook may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 3 << 20;
-/// How often a call is tried, and how much longer each pause is than the one before.
 const ATTEMPTS: u32 = 5;
-const PAUSE_FACTOR: f64 = 1.5;
-/// Pauses are up to this part longer, so that servers do not try all at once.
-const JITTER: f64 = 0.2;
 
 /// Where a webhook is, and how this server shows it who is calling.
 #[derive(Clone, Debug)]
@@ -71,13 +67,13 @@ impl WebhookClient {
             .header(header::CONTENT_TYPE, json.clone())
             .header(header::ACCEPT, json)
             .header(header::USER_AGENT, "kube-apiserver")
-            .body(Body::from(body))
+            .body(body)
             .map_err(|error| failed(error.to_string()))?;
         if let Some(identity) = &self.identity {
             let credentials = identity.request_headers().await.map_err(|error| failed(error.to_string()))?;
             request.headers_mut().extend(credentials);
         }
-        let answer = self.client.call(request, TIMEOUT, ANSWER_BYTES_MAX).await;
+        let answer = self.client.review(request, TIMEOUT, ANSWER_BYTES_MAX).await;
         let answer = answer.map_err(|error| failed(format!("{error:#}")))?;
         let code = answer.status();
         if code.is_success() {
@@ -96,14 +92,13 @@ impl WebhookClient {
         first_pause: Duration,
         may_pass: fn(&CallError) -> bool,
     ) -> Result<Bytes, CallError> {
-        let (mut attempt, mut pause) = (1, first_pause);
+        let mut backoff =
+            Backoff::new(RetryPolicy { first_delay: first_pause, attempts_max: ATTEMPTS, timeout: Duration::MAX });
         loop {
-            match self.post(body.clone()).await {
-                Err(error) if attempt < ATTEMPTS && may_pass(&error) => {}
-                result => return result,
+            let result = self.post(body.clone()).await;
+            if !result.as_ref().is_err_and(may_pass) || !backoff.wait(None).await {
+                return result;
             }
-            tokio::time::sleep(pause.mul_f64(1.0 + JITTER * rand::random::<f64>())).await;
-            (attempt, pause) = (attempt + 1, pause.mul_f64(PAUSE_FACTOR));
         }
     }
 }

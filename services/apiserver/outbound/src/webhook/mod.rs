@@ -7,7 +7,6 @@ pub mod metrics;
 
 use std::time::Duration;
 
-use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderValue, Request, header};
 use proto::k8s::{admissionregistration::v1 as admissionregistration, apiextensions::v1 as apiextensions};
@@ -83,13 +82,9 @@ impl Webhook {
             .header(header::CONTENT_TYPE, json.clone())
             .header(header::ACCEPT, json)
             .header(header::USER_AGENT, "kube-apiserver-admission")
-            .body(Body::from(review))
+            .body(Bytes::from(review))
             .map_err(|error| failed(error.to_string()))?;
-        // The client's own limit would have another message: Kubernetes' users know this one.
-        let answer =
-            tokio::time::timeout(timeout, client.call(request, timeout + Duration::from_secs(60), ANSWER_BYTES_MAX))
-                .await;
-        let answer = answer.map_err(|_| failed("context deadline exceeded".to_owned()))?;
+        let answer = client.review(request, timeout, ANSWER_BYTES_MAX).await;
         let answer = answer.map_err(|error| failed(format!("{error:#}")))?;
         let code = answer.status();
         if code.is_success() {

@@ -31,7 +31,7 @@ pub struct RuntimeFlags {
     #[arg(long, value_name = "REGISTRY=URL")]
     pub registry_mirror: Vec<builtin::Mirror>,
 
-    /// Folder with the authorities of registries as HOST[:PORT]/*.crt, for --runtime builtin [default: /etc/forestay/certs.d and
+    /// Directory with CAs, client certificates and mirror logins in HOST[:PORT]/, for --runtime builtin [default: /etc/forestay/certs.d and
     /// /etc/docker/certs.d]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub registry_certs_dir: Option<PathBuf>,
@@ -250,7 +250,7 @@ mod tests {
         let again = settings(&flags.iter().map(String::as_str).collect::<Vec<_>>()).kubelet.runtime_flags.builtin();
         assert_eq!(again.handlers, [(String::new(), "/a=b".into()), ("other".to_owned(), "/c".into())].into());
         assert_eq!(again.sources.mirrors[0].to_string(), "docker.io=http://mirror:5000/");
-        assert!(oci_runtime("runc").is_err() && "docker.io=https://mirror/v2".parse::<builtin::Mirror>().is_err());
+        assert!(oci_runtime("runc").is_err() && "docker.io=https://mirror/?a".parse::<builtin::Mirror>().is_err());
     }
 
     #[test]

@@ -6,8 +6,11 @@
 
 mod attributes;
 mod catalog;
+mod certs_dir;
+mod challenge;
 mod digest;
 mod documents;
+mod download;
 mod folder;
 mod implied;
 mod load;
@@ -25,11 +28,11 @@ mod xattrs;
 use std::{io, path::Path};
 
 pub use catalog::Image;
+pub use challenge::Login;
 pub use digest::Digest;
 pub use documents::RunSettings;
 pub use folder::open_in_root;
 pub use pull::{Name, Progress};
-pub use registry::Login;
 pub use sources::{Mirror, Sources};
 pub use store::Store;
 

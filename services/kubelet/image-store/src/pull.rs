@@ -11,23 +11,20 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use reqwest::{Response, StatusCode};
-use tokio::{sync::mpsc, time::Instant};
+use tokio::sync::mpsc;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use crate::{
-    Digest, Error, Image, Login, Sources, Store, blocking,
+    Digest, Error, Image, Login, Sources, Store, blocking, certs_dir,
     documents::{self, Config, Descriptor, Manifest},
-    minimum_rate::MinimumRate,
-    registry::{Repository, request_error},
+    download::download,
+    registry::Repository,
     store::Claim,
 };
 
 /// Longer than the kubelet's longest back-off between two pulls.
 pub const UNLISTED_KEPT: std::time::Duration = std::time::Duration::from_secs(6 * 60);
 const LAYERS_AT_ONCE: usize = 4;
-/// Of a layer's download, each from where the last one was cut.
-const ATTEMPTS: usize = 5;
 /// Chunks between a download and its unpacking.
 const CHUNKS_WAITING_MAX: usize = 8;
 
@@ -90,8 +87,8 @@ impl Store {
             let (server, sources, asked) =
                 (endpoint.url.origin().ascii_serialization(), sources.clone(), endpoint.clone());
             let pulled = async {
-                let authorities = blocking(move || sources.authorities(&asked)).await?;
-                self.pull_from(&Repository::new(endpoint, authorities, place, login)?, name, progress).await
+                let access = blocking(move || certs_dir::read(&sources.certificate_folders, &asked)).await?;
+                self.pull_from(&Repository::new(endpoint, access, place, login), name, progress).await
             };
             match pulled.await {
                 Ok(()) => return Ok(()),
@@ -101,13 +98,40 @@ impl Store {
         Err(Error(failures.join("; ")))
     }
 
+    /// Returns whether the manifest with this digest was already pulled from this repository. If so, the tag moves to its image.
+    async fn reuse_known_image(&self, name: Name<'_>, digest: &Digest) -> Result<bool, Error> {
+        let Name { repository, tag_or_digest } = name;
+        let pinned = format!("{repository}@{digest}");
+        let Some(known) = self.image(&pinned) else { return Ok(false) };
+        let tagged = (!tag_or_digest.contains(':')).then(|| format!("{repository}:{tag_or_digest}"));
+        let (store, image) = (self.clone(), Image { names: tagged.into_iter().chain([pinned]).collect(), ..known });
+        blocking(move || {
+            let _claims = store.claim(&image.layers);
+            // Garbage collection may have removed the image before the claim.
+            if !image.layers.iter().all(|layer| store.has_layer(layer)) {
+                return Ok(false);
+            }
+            store.add(image).map(|()| true)
+        })
+        .await
+    }
+
     async fn pull_from(&self, from: &Repository, name: Name<'_>, progress: &Progress) -> Result<(), Error> {
         let Name { repository, tag_or_digest } = name;
+        if self.catalog().images.iter().any(|image| image.was_pulled_from(repository))
+            && let Some(digest) = from.resolve(tag_or_digest).await?
+            && self.reuse_known_image(name, &digest).await?
+        {
+            return Ok(());
+        }
         let pinned = tag_or_digest.contains(':').then(|| Digest::try_from(tag_or_digest.to_owned()));
         let top = match &pinned {
             Some(digest) => verified(from, "manifests", &digest.clone().map_err(Error)?).await?,
             None => from.document(&format!("manifests/{tag_or_digest}")).await?,
         };
+        if self.reuse_known_image(name, &Digest::of(&top)).await? {
+            return Ok(());
+        }
         let mut manifest = documents::parse("manifest", &top)?;
         // An index may name another, as `docker buildx` makes them.
         for _ in 0..2 {
@@ -168,7 +192,7 @@ impl Store {
         let chunks = stream::poll_fn(move |context| receiver.poll_recv(context)).map(io::Result::Ok);
         let (store, digest, content) = (self.clone(), layer.clone(), SyncIoBridge::new(StreamReader::new(chunks)));
         let unpacked = blocking(move || store.add_layer(&digest, content).map(|()| drop(claim)));
-        let (downloaded, unpacked) = tokio::join!(download(from, blob, sender, progress), unpacked);
+        let (downloaded, unpacked) = tokio::join!(download(from, blob, sender, &progress.received_bytes), unpacked);
         let size = downloaded.map_err(|error| Error(format!("blob {}: {error}", blob.digest)))?;
         unpacked?;
         self.add_origin(layer.clone(), size, from.has_login().then_some(repository));
@@ -182,48 +206,4 @@ async fn verified(from: &Repository, kind: &str, digest: &Digest) -> Result<Vec<
         .check(&Digest::of(&document))
         .map_err(|error| Error(format!("one of the image's {kind} is wrong: {error}")))?;
     Ok(document)
-}
-
-/// Sends a blob, and no more than its manifest says that it has. Ends early if nobody reads. Returns the bytes sent.
-async fn download(
-    from: &Repository,
-    blob: &Descriptor,
-    to: mpsc::Sender<Bytes>,
-    progress: &Progress,
-) -> Result<u64, Error> {
-    let (mut sent, mut failure) = (0, Error("it is shorter than its manifest says".into()));
-    for _ in 0..ATTEMPTS {
-        let mut response = from.get(&format!("blobs/{}", blob.digest), sent).await?;
-        let mut repeated = if response.status() == StatusCode::PARTIAL_CONTENT { 0 } else { sent };
-        let mut rate = MinimumRate::default();
-        while sent < blob.size {
-            let mut chunk = match next_chunk(&mut response, &mut rate).await {
-                Ok(Some(chunk)) => chunk,
-                Ok(None) => break,
-                Err(error) => {
-                    failure = error;
-                    break;
-                }
-            };
-            let at_most =
-                |chunk: &Bytes, bytes: u64| usize::try_from(bytes).map_or(chunk.len(), |it| it.min(chunk.len()));
-            repeated -= chunk.split_to(at_most(&chunk, repeated)).len() as u64;
-            chunk.truncate(at_most(&chunk, blob.size - sent));
-            sent += chunk.len() as u64;
-            progress.received_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
-            if to.send(chunk).await.is_err() {
-                return Ok(sent);
-            }
-        }
-        if sent == blob.size {
-            return Ok(sent);
-        }
-    }
-    Err(failure)
-}
-
-async fn next_chunk(response: &mut Response, rate: &mut MinimumRate) -> Result<Option<Bytes>, Error> {
-    let asked = Instant::now();
-    let Some(chunk) = response.chunk().await.map_err(request_error)? else { return Ok(None) };
-    rate.check(chunk.len(), asked.elapsed()).map(|()| Some(chunk))
 }

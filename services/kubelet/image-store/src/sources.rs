@@ -1,12 +1,8 @@
-//! Where the images of a registry are asked for, and who is trusted there.
+//! The servers that are asked for the images of a registry. Pure.
 
-use std::{fmt, fs, net::IpAddr, path::PathBuf, str::FromStr};
+use std::{fmt, path::PathBuf, str::FromStr};
 
-use reqwest::Url;
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
+use http_client::Url;
 
 use crate::Error;
 
@@ -14,7 +10,7 @@ use crate::Error;
 pub struct Sources {
     /// Tried in this order, before the registry itself.
     pub mirrors: Vec<Mirror>,
-    /// Each may have `HOST[:PORT]/*.crt`: authorities that are trusted for this host, beside those of the machine.
+    /// Each may have a directory `HOST[:PORT]` with CAs, client certificates and the login of a mirror.
     pub certificate_folders: Vec<PathBuf>,
 }
 
@@ -29,13 +25,15 @@ impl FromStr for Mirror {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let is_plain = |url: &Url| {
-            matches!(url.scheme(), "http" | "https") && url.as_str() == url.origin().ascii_serialization() + "/"
-        };
+        let is_plain =
+            |url: &Url| matches!(url.scheme(), "http" | "https") && url.query().is_none() && url.fragment().is_none();
         let (registry, url) = text.split_once('=').unwrap_or_default();
         match Url::parse(url).ok().filter(|url| is_plain(url) && !registry.is_empty() && !registry.contains('/')) {
+            Some(url) if url.authority().contains('@') => {
+                Err("other users can read flags: put USER:PASSWORD in /etc/forestay/certs.d/HOST[:PORT]/mirror-login".into())
+            }
             Some(url) => Ok(Self { registry: registry.to_owned(), url }),
-            None => Err("name a registry and a server without a path, as in docker.io=https://mirror.example".into()),
+            None => Err("name a registry and a URL, as in docker.io=https://mirror.example or docker.io=https://harbor.example/v2/PROJECT".into()),
         }
     }
 }
@@ -55,9 +53,18 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    pub fn is_loopback(&self) -> bool {
-        let host = self.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    fn is_loopback(&self) -> bool {
+        self.url.host_str().is_some_and(http_client::is_loopback)
+    }
+
+    /// The path of the API's root, and the name that a repository has below it. In a mirror's path, what follows `/v2` is a
+    /// prefix of repository names. A path without `/v2` gets it appended, as in containerd.
+    pub fn locate(&self, repository: &str) -> (String, String) {
+        let path = self.url.path().trim_end_matches('/');
+        match format!("{path}/").split_once("/v2/") {
+            Some((root, prefix)) => (format!("{root}/v2"), format!("{prefix}{repository}")),
+            None => (format!("{path}/v2"), repository.to_owned()),
+        }
     }
 }
 
@@ -76,23 +83,5 @@ impl Sources {
             .collect();
         all.extend([secure].into_iter().chain(plain.is_loopback().then_some(plain)));
         Ok(all)
-    }
-
-    /// Reads the authorities for an endpoint.
-    pub(crate) fn authorities(&self, endpoint: &Endpoint) -> Result<RootCertStore, Error> {
-        let mut roots = RootCertStore::empty();
-        if endpoint.url.scheme() == "http" && endpoint.is_loopback() {
-            return Ok(roots);
-        }
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let folders = self.certificate_folders.iter().map(|folder| folder.join(endpoint.url.authority()));
-        let files = folders.flat_map(|folder| fs::read_dir(folder).into_iter().flatten().flatten());
-        for path in files.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "crt")) {
-            let failed = |error: &dyn fmt::Display| Error(format!("{}: {error}", path.display()));
-            for certificate in CertificateDer::pem_file_iter(&path).map_err(|error| failed(&error))? {
-                roots.add(certificate.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
-            }
-        }
-        Ok(roots)
     }
 }

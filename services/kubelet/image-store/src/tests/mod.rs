@@ -1,6 +1,7 @@
 mod containerd;
 mod layers;
 mod pulls;
+mod registries;
 
 use std::io::Write;
 

@@ -14,37 +14,51 @@ use tar::EntryType::{Directory, Regular, Symlink};
 use super::{gzip, is_root, layer};
 use crate::{Digest, Error, Login, Name, Progress, Sources, Store, documents::ARCHITECTURE};
 
-const ANN: &str = "Basic YW5uOnNlY3JldA==";
+pub const ANN: &str = "Basic YW5uOnNlY3JldA==";
 
 #[derive(Default)]
-struct Content {
+pub struct Content {
     /// By tag or digest.
     files: HashMap<String, Vec<u8>>,
-    needs_token: bool,
+    pub needs_token: bool,
     /// Each answer ends after so many bytes.
     cut_after: Option<usize>,
     /// The body of this blob never arrives. Each request for it is signaled.
     stalled: Option<(Digest, Arc<tokio::sync::Notify>)>,
     /// Blobs are at this address.
     redirect: Option<String>,
-    /// Path, query and authorization of each request.
+    /// Every request is redirected to this host.
+    pub moved_to: Option<String>,
+    /// The challenge names this scope, for which anyone gets a token.
+    pub public_scope: Option<&'static str>,
+    /// Status and `Retry-After` of the next responses, last first.
+    pub failures: Vec<(u16, &'static str)>,
+    /// Method, path, query and authorization of each request.
     requests: Vec<String>,
 }
 
 #[derive(Clone)]
-struct Registry {
-    host: String,
-    content: Arc<Mutex<Content>>,
+pub struct Registry {
+    pub host: String,
+    pub content: Arc<Mutex<Content>>,
 }
 
 async fn answer(State(registry): State<Registry>, request: Request) -> Response {
     let header = |name| request.headers().get(name).map_or("", |value| value.to_str().unwrap());
     let (mut content, path, login) = (registry.content.lock(), request.uri().path(), header(header::AUTHORIZATION));
-    content.requests.push(format!("{} {login}", request.uri()));
+    content.requests.push(format!("{} {} {login}", request.method(), request.uri()));
+    if let Some((status, delay)) = content.failures.pop() {
+        return (StatusCode::from_u16(status).unwrap(), [(header::RETRY_AFTER, delay)]).into_response();
+    }
+    if let Some(host) = &content.moved_to {
+        return (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, format!("http://{host}{path}"))]).into_response();
+    }
+    let is_public = content.public_scope.is_some_and(|scope| request.uri().to_string().contains(scope));
     match path {
-        "/token" if login == ANN => return json!({"access_token": "granted"}).to_string().into_response(),
+        "/token" if is_public || login == ANN => return json!({"access_token": "granted"}).to_string().into_response(),
         _ if content.needs_token && login != "Bearer granted" => {
-            let challenge = format!(r#"Bearer realm="http://{}/token",service="test""#, registry.host);
+            let scope = content.public_scope.unwrap_or_default();
+            let challenge = format!(r#"Bearer realm="http://{}/token",service="test",scope="{scope}""#, registry.host);
             return (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, challenge)]).into_response();
         }
         _ => {}
@@ -62,7 +76,8 @@ async fn answer(State(registry): State<Registry>, request: Request) -> Response 
     };
     let offset = header(header::RANGE).trim_start_matches("bytes=").trim_end_matches('-').parse().unwrap_or(0);
     let part = file[offset..].iter().copied().take(content.cut_after.unwrap_or(usize::MAX));
-    (if offset > 0 { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK }, Body::from(Vec::from_iter(part)))
+    let status = if offset > 0 { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+    (status, [("docker-content-digest", Digest::of(file).to_string())], Body::from(Vec::from_iter(part)))
         .into_response()
 }
 
@@ -71,12 +86,12 @@ fn config(layers: &[Vec<u8>]) -> Vec<u8> {
     json!({"config": {"User": "7", "Cmd": null}, "rootfs": {"diff_ids": layers}}).to_string().into_bytes()
 }
 
-fn file(text: &str) -> Vec<u8> {
+pub fn file(text: &str) -> Vec<u8> {
     layer(&[(Regular, "file", text)])
 }
 
 impl Registry {
-    async fn start() -> Self {
+    pub async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let registry = Self { host: listener.local_addr().unwrap().to_string(), content: Arc::default() };
         let router = axum::Router::new().fallback(answer).with_state(registry.clone());
@@ -91,7 +106,7 @@ impl Registry {
     }
 
     /// Returns the digest of its index.
-    fn push(&self, tag: &str, layers: &[Vec<u8>]) -> Digest {
+    pub fn push(&self, tag: &str, layers: &[Vec<u8>]) -> Digest {
         let blobs: Vec<Value> = layers.iter().map(|layer| self.put(gzip(layer))).collect();
         let manifest = json!({"config": self.put(config(layers)), "layers": blobs});
         let (mut own, mut other) = (self.put(manifest.to_string().into()), self.put(b"other".into()));
@@ -103,7 +118,7 @@ impl Registry {
         Digest::of(&index)
     }
 
-    async fn pull_with(&self, store: &Store, tag: &str, sources: &Sources, password: &str) -> Result<(), Error> {
+    pub async fn pull_with(&self, store: &Store, tag: &str, sources: &Sources, password: &str) -> Result<(), Error> {
         let (repository, login) =
             (format!("{}/web", self.host), Login { username: "ann".into(), password: password.into() });
         store
@@ -111,17 +126,17 @@ impl Registry {
             .await
     }
 
-    async fn pull(&self, store: &Store, tag: &str) -> Result<(), Error> {
+    pub async fn pull(&self, store: &Store, tag: &str) -> Result<(), Error> {
         self.pull_with(store, tag, &Sources::default(), "secret").await
     }
 
-    fn requests_for(&self, part: &str) -> usize {
+    pub fn requests_for(&self, part: &str) -> usize {
         self.content.lock().requests.iter().filter(|request| request.contains(part)).count()
     }
 }
 
 /// The text of each layer of an image, the topmost first.
-fn texts(store: &Store, name: &str) -> Vec<String> {
+pub fn texts(store: &Store, name: &str) -> Vec<String> {
     let folders = store.layer_folders(&store.image(name).unwrap());
     folders.iter().map(|folder| fs::read_to_string(folder.join("file")).unwrap()).collect()
 }
@@ -226,6 +241,8 @@ async fn images_of_a_catalog_without_origins_are_not_downloaded_again() {
     // The format of release 0.3.
     fs::write(dir.path().join("images.json"), json!({"images": store.images()}).to_string()).unwrap();
     let store = Store::open(dir.path()).unwrap();
+    // Another index for the same image.
+    registry.content.lock().files.get_mut("1").unwrap().push(b' ');
     registry.pull(&store, "1").await.unwrap();
     assert_eq!(texts(&store, &format!("{}/web:1", registry.host)), ["one"]);
     assert_eq!(registry.requests_for(Digest::of(&gzip(&file("one"))).as_str()), 1);
@@ -301,13 +318,13 @@ async fn a_download_goes_on_where_it_was_cut() {
     }
     let (registry, dir) = (Registry::start().await, tempfile::tempdir().unwrap());
     let store = Store::open(dir.path()).unwrap();
-    let text: String = (0..100_u8).map(|number| Digest::of(&[number]).to_string()).collect();
+    let text: String = (0..250_u8).map(|number| Digest::of(&[number]).to_string()).collect();
     let blob = gzip(&file(&text));
     registry.push("1", &[file(&text)]);
-    registry.content.lock().cut_after = Some(blob.len().div_ceil(3));
+    registry.content.lock().cut_after = Some(blob.len().div_ceil(12));
     registry.pull(&store, "1").await.unwrap();
     assert_eq!(texts(&store, &format!("{}/web:1", registry.host)), [text]);
-    assert_eq!(registry.requests_for(Digest::of(&blob).as_str()), 3);
+    assert_eq!(registry.requests_for(Digest::of(&blob).as_str()), 12);
 }
 
 #[tokio::test]

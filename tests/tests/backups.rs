@@ -278,7 +278,8 @@ async fn an_empty_machine_is_restored_from_s3_with_the_right_key_only() {
     let Some(mut s3) = S3Server::start().await else { return skips::skip("s3", "SeaweedFS (weed) is not installed") };
     let (mut old, mut new) = (Machine::new("m1"), Machine::new("m1"));
     let profile = format!("[default]\naws_access_key_id = {ID}\naws_secret_access_key = {SECRET}\n");
-    let server = format!("--s3-endpoint={} --s3-ca-file={}", s3.endpoint(), s3.ca_file().display());
+    let server =
+        format!("--s3-retry-timeout=3s --s3-endpoint={} --s3-ca-file={}", s3.endpoint(), s3.ca_file().display());
     let (credentials, key) = (old.file("credentials", &profile), old.file("key", KEY));
     let access = format!("{server} --s3-credentials-file={credentials} --backup-key-file={key}");
     let client = old.start(&format!("up {OFTEN} --backup-keep=1 --backup-s3=s3://backups/prod {access}")).await;
@@ -312,6 +313,7 @@ async fn an_empty_machine_is_restored_from_s3_with_the_right_key_only() {
     new.refuses(&format!("backups --from=s3://backups --s3-endpoint={}", s3.endpoint()), "--s3-ca-file");
     s3.put("/renamed/2020-01-01T000000Z_m1_c_s", &object).unwrap();
     new.refuses(&restore.replace("/prod", "/renamed"), "another backup than its name says");
+    s3.put("/prod/2090-01-01T000000Z_m1_forged_s", &object).unwrap();
     s3.put("/rotten", &damaged(object)).unwrap();
     new.refuses(&format!("restore --from=s3://backups/rotten {server}"), "damaged");
 

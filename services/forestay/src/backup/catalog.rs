@@ -44,8 +44,13 @@ pub async fn list(ListFlags { settings, from, give_up_volume }: ListFlags) -> Re
     let entries = blocking(move || {
         let mut entries = entries(&place, &settings.backups.s3)?;
         // Listing S3 works without the key.
-        for entry in entries.iter_mut().rev().filter(|entry| entry.claims.is_none()).take(COUNTED_MAX) {
-            entry.claims = manifest(&entry.location, &settings.backups.s3).ok().map(|found| found.copies().len());
+        if let Location::S3(prefix) = &place
+            && let Ok(remote) = Remote::open(prefix, &settings.backups.s3)
+        {
+            for entry in entries.iter_mut().rev().take(COUNTED_MAX) {
+                let Location::S3(object) = &entry.location else { continue };
+                entry.claims = remote.manifest(object).ok().map(|found| found.copies().len());
+            }
         }
         Ok(entries)
     })
@@ -101,6 +106,15 @@ pub fn entries(place: &Location, s3: &S3Flags) -> Result<Vec<Entry>> {
     let mut entries = entries.with_context(|| format!("list {place}"))?;
     entries.sort_by_key(|entry| entry.name.time);
     Ok(entries)
+}
+
+/// The entries among which `--to-time` chooses, oldest first. Blocks.
+pub fn candidates(place: &Location, s3: &S3Flags) -> Result<Vec<Entry>> {
+    let entries = entries(place, s3)?;
+    match place {
+        Location::Folder(_) => Ok(entries),
+        Location::S3(prefix) => Remote::open(prefix, s3)?.authentic(entries),
+    }
 }
 
 fn in_folder(folder: &Path) -> Result<Vec<Entry>> {

@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
+use http_client::Url;
 use jiff::Timestamp;
 use user_time::duration;
 
@@ -72,6 +73,18 @@ pub struct S3Flags {
     /// $AWS_SECRET_ACCESS_KEY and $AWS_SESSION_TOKEN]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub s3_credentials_file: Option<PathBuf>,
+
+    /// Use the instance's role, with credentials from this IMDSv2 service: http://169.254.169.254 on EC2
+    #[arg(long, value_name = "URL", value_parser = metadata_service)]
+    pub s3_instance_metadata: Option<Url>,
+
+    /// Put the bucket in the host name (BUCKET.HOST) instead of the path
+    #[arg(long)]
+    pub s3_virtual_hosted: bool,
+
+    /// How long to retry a request to S3 after a transient failure
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = interval)]
+    pub s3_retry_timeout: Duration,
 
     /// File with the certificate authorities of the S3 server [default: those that this machine trusts]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
@@ -191,12 +204,20 @@ impl ScheduleFlags {
             ("s3-endpoint", self.s3.s3_endpoint.clone()),
             ("s3-region", self.s3.s3_region.clone()),
             ("s3-credentials-file", path(&self.s3.s3_credentials_file)),
+            ("s3-instance-metadata", self.s3.s3_instance_metadata.as_ref().map(Url::to_string)),
+            ("s3-retry-timeout", Some(format!("{}s", self.s3.s3_retry_timeout.as_secs()))),
             ("s3-ca-file", path(&self.s3.s3_ca_file)),
             ("backup-key-file", path(&self.s3.backup_key_file)),
         ];
         let flags = values.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value?)));
+        let flags = flags.chain(self.s3.s3_virtual_hosted.then(|| "--s3-virtual-hosted".to_owned()));
         flags.chain(self.backup_claims.then(|| "--backup-claims".to_owned())).collect()
     }
+}
+
+fn metadata_service(text: &str) -> Result<Url, &'static str> {
+    let is_origin = |url: &Url| url.scheme() == "http" && url.as_str() == url.origin().ascii_serialization() + "/";
+    Url::parse(text).ok().filter(is_origin).ok_or("use http://HOST or http://HOST:PORT")
 }
 
 /// Where a backup is, or several.
@@ -289,6 +310,7 @@ mod tests {
     fn supervised_masters_get_every_flag_and_nodes_none() {
         let line = "--backup-interval=2h --backup-dir=/b --backup-keep=2 --backup-keep-daily=1 --backup-free-percent=3 \
                     --backup-claims --backup-s3=s3://b --s3-endpoint=http://127.0.0.1:1 --s3-region=r \
+                    --s3-instance-metadata=http://127.0.0.1:1 --s3-virtual-hosted --s3-retry-timeout=7s \
                     --s3-credentials-file=/c --s3-ca-file=/a --backup-claims-timeout=5m --backup-key-file=/k";
         let given = settings(&line.split(' ').collect::<Vec<_>>());
         let flags = given.backups.to_flags(&given.data_dir);

@@ -16,7 +16,7 @@ use super::{
     flags::{Location, S3Flags, S3Path},
     manifest::{MANIFEST, Manifest},
     retention::Name,
-    s3::Bucket,
+    s3::{Bucket, is_download_error},
     series::Series,
     shared_directory::{self, TEXT_BYTES_MAX},
     space::Reserve,
@@ -48,6 +48,9 @@ impl Remote {
         let object = self.path.join(&name.to_string());
         self.write(folder, manifest, &object)?;
         let read = self.read_back(&object, manifest);
+        if read.as_ref().is_err_and(is_download_error) {
+            return read.map(|()| object).context("the upload finished and was kept, but could not be verified");
+        }
         if read.is_err() && self.bucket.delete(&object.key).is_err() {
             warn!(%object, "a backup that could not be read back remains in S3");
         }
@@ -117,6 +120,29 @@ impl Remote {
             self.bucket.delete(&self.path.join(&old.to_string()).key).with_context(|| format!("delete {old}"))?;
         }
         Ok(())
+    }
+
+    /// Drops the entries, sorted oldest first, whose objects are not authentic backups: anyone who can write to the bucket
+    /// can choose a name. Returns an error if that leaves none, as a wrong key does.
+    pub fn authentic(&self, mut entries: Vec<Entry>) -> Result<Vec<Entry>> {
+        let mut newest_error = None;
+        for index in (0..entries.len()).rev() {
+            let Location::S3(object) = &entries[index].location else { continue };
+            match self.manifest(object) {
+                Ok(_) => {}
+                // An outage must not select an older backup. The rest are authenticated when they are used.
+                Err(error) if is_download_error(&error) => break,
+                Err(error) => {
+                    warn!(%object, error = format!("{error:#}"), "skipping an object that is not an authentic backup");
+                    newest_error.get_or_insert(error.context(format!("read {object}")));
+                    entries.remove(index);
+                }
+            }
+        }
+        match newest_error {
+            Some(error) if entries.is_empty() => Err(error.context(format!("{} has no authentic backup", self.path))),
+            _ => Ok(entries),
+        }
     }
 
     pub fn manifest(&self, object: &S3Path) -> Result<Manifest> {

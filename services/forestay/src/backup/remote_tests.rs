@@ -11,17 +11,22 @@ use axum::{
     extract::State,
     response::{IntoResponse, Response},
 };
+use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use http::{Method, StatusCode, Uri};
+use http::{HeaderMap, Method, StatusCode, Uri};
+use md5::{Digest, Md5};
 use tempfile::TempDir;
 
 use super::{
+    catalog,
+    flags::S3Flags,
     last_copies::{
         self, Releases,
         tests::{CLAIM, bound_to, copied, failed},
     },
     manifest::Manifest,
     remote::Remote,
+    s3::Bucket,
     series::Series,
     series_claims,
     space::Reserve,
@@ -34,10 +39,53 @@ struct FakeS3 {
     uploads: usize,
     /// For objects.
     refused: Option<Method>,
+    /// Each fails one request that contains its text, with a status and a code.
+    failures: Vec<(&'static str, u16, &'static str)>,
+    /// Method and URL.
+    requests: Vec<String>,
+    issued_credentials: usize,
 }
 
-async fn answer(State(s3): State<Arc<Mutex<FakeS3>>>, method: Method, uri: Uri, body: Bytes) -> Response {
+/// The instance metadata service. Its first credentials are due for renewal.
+fn metadata(s3: &mut FakeS3, method: &Method, path: &str, headers: &HeaderMap) -> Response {
+    let has_session = headers.get("x-aws-ec2-metadata-token").is_some_and(|token| token == "session");
+    match (method.as_str(), path) {
+        ("PUT", "api/token") if headers.contains_key("x-aws-ec2-metadata-token-ttl-seconds") => {
+            "session".into_response()
+        }
+        ("GET", "meta-data/iam/security-credentials/") if has_session => "backup\n".into_response(),
+        ("GET", "meta-data/iam/security-credentials/backup") if has_session => {
+            s3.issued_credentials += 1;
+            let minutes = if s3.issued_credentials == 1 { 1 } else { 60 };
+            let credentials = serde_json::json!({
+                "AccessKeyId": "a",
+                "SecretAccessKey": "b",
+                "Token": format!("role{}", s3.issued_credentials),
+                "Expiration": (jiff::Timestamp::now() + jiff::SignedDuration::from_mins(minutes)).to_string(),
+            });
+            credentials.to_string().into_response()
+        }
+        _ => StatusCode::UNAUTHORIZED.into_response(),
+    }
+}
+
+async fn answer(
+    State(s3): State<Arc<Mutex<FakeS3>>>,
+    method: Method,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response {
     let (mut s3, key) = (s3.lock().unwrap(), uri.path().trim_start_matches("/bucket/"));
+    if let Some(path) = key.strip_prefix("/latest/") {
+        return metadata(&mut s3, &method, path, &headers);
+    }
+    let request = format!("{method} {uri}");
+    s3.requests.push(request.clone());
+    if let Some(index) = s3.failures.iter().position(|(text, ..)| request.contains(text)) {
+        let (_, status, code) = s3.failures.remove(index);
+        return (StatusCode::from_u16(status).unwrap(), format!("<Error><Code>{code}</Code></Error>")).into_response();
+    }
     if key.is_empty() {
         let row = |key: &String| format!("<Contents><Key>{key}</Key><ETag/><LastModified/><Size>1</Size></Contents>");
         let rows: String = s3.objects.keys().map(row).collect();
@@ -45,6 +93,11 @@ async fn answer(State(s3): State<Arc<Mutex<FakeS3>>>, method: Method, uri: Uri, 
     }
     match method.as_str() {
         _ if s3.refused.as_ref() == Some(&method) => return StatusCode::FORBIDDEN.into_response(),
+        // As with Object Lock.
+        "PUT" if headers.get("content-md5").is_none_or(|sum| *sum != STANDARD.encode(Md5::digest(&body))) => {
+            return StatusCode::BAD_REQUEST.into_response();
+        }
+        "GET" if s3.objects[key].is_empty() => return StatusCode::RANGE_NOT_SATISFIABLE.into_response(),
         "GET" => return s3.objects[key].clone().into_response(),
         "PUT" => {
             s3.uploads += 1;
@@ -58,6 +111,7 @@ async fn answer(State(s3): State<Arc<Mutex<FakeS3>>>, method: Method, uri: Uri, 
 
 struct Fixture {
     s3: Arc<Mutex<FakeS3>>,
+    flags: S3Flags,
     remote: Remote,
     series: Series,
     _folder: TempDir,
@@ -85,8 +139,9 @@ impl Fixture {
         let router: Router = Router::new().fallback(answer).with_state(s3.clone());
         tokio::spawn(async move { axum::serve(listener, router).await });
         let remote = Remote::open(&"s3://bucket".parse().unwrap(), &given.backups.s3).unwrap();
+        let flags = given.backups.s3.clone();
         let series = Series::open(&Settings { data_dir: folder.path().to_owned(), ..given }).unwrap();
-        tokio::task::spawn_blocking(move || test(&Self { s3, remote, series, _folder: folder })).await.unwrap();
+        tokio::task::spawn_blocking(move || test(&Self { s3, flags, remote, series, _folder: folder })).await.unwrap();
     }
 
     fn s3(&self) -> MutexGuard<'_, FakeS3> {
@@ -209,6 +264,69 @@ async fn a_damaged_upload_of_an_earlier_process_is_replaced() {
         for _ in 0..2 {
             fixture.mirror(&only).unwrap();
             assert_eq!(fixture.s3().uploads, 2);
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn transient_errors_are_retried_at_each_step_of_an_upload() {
+    Fixture::run(|fixture| {
+        fixture.s3().failures = vec![
+            ("list-type", 429, ""),
+            ("PUT ", 400, "RequestTimeout"),
+            ("PUT ", 503, "SlowDown"),
+            ("PUT ", 503, "SlowDown"),
+            ("uploadId", 500, "InternalError"),
+            ("POST ", 200, "InternalError"),
+            ("GET /bucket/1970", 503, "SlowDown"),
+        ];
+        assert!(fixture.has(&fixture.upload(copied(1, "a"))));
+        assert_eq!(fixture.s3().failures, []);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn upload_that_cannot_be_read_back_is_kept_and_replaces_nothing() {
+    Fixture::run(|fixture| {
+        let (old, new) = (fixture.upload(copied(1, "a")), fixture.backup(copied(2, "a")));
+        fixture.s3().refused = Some(Method::GET);
+        assert!(fixture.mirror(&new).unwrap_err().to_string().contains("was kept"));
+        assert!(fixture.has(&old) && fixture.has(&new));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn to_time_skips_forged_objects_but_not_unavailable_backups() {
+    Fixture::keeping(2, |fixture| {
+        let [old, new] = [1, 2].map(|second| fixture.series.name(&fixture.upload(copied(second, "a"))));
+        let chosen = || {
+            let entries = catalog::candidates(&"s3://bucket".parse().unwrap(), &fixture.flags).unwrap();
+            catalog::choose(&entries, jiff::Timestamp::MAX).unwrap().name.clone()
+        };
+        fixture.s3().failures = vec![("GET /bucket/1970", 403, "AccessDenied")];
+        assert_eq!(chosen(), new);
+        let copy = fixture.s3().objects[&old.to_string()].clone();
+        for (year, content) in [(1960, "junk".into()), (2030, Bytes::new()), (2031, copy.slice(..100)), (2032, copy)] {
+            fixture.s3().objects.insert(format!("{year}-01-01T000000Z_m1_other_s"), content);
+        }
+        assert_eq!(chosen(), new);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn instance_role_credentials_are_cached_and_renewed_before_they_expire() {
+    Fixture::run(|fixture| {
+        let mock = fixture.flags.s3_endpoint.as_ref().unwrap().parse().unwrap();
+        let both = S3Flags { s3_instance_metadata: Some(mock), ..fixture.flags.clone() };
+        assert!(Bucket::open("bucket", &both).is_err());
+        let bucket = Bucket::open("bucket", &S3Flags { s3_credentials_file: None, ..both }).unwrap();
+        for token in ["role1", "role2", "role2"] {
+            bucket.list("").unwrap();
+            assert!(fixture.s3().requests.last().unwrap().contains(&format!("X-Amz-Security-Token={token}&")));
         }
     })
     .await;

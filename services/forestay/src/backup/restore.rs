@@ -65,7 +65,7 @@ fn replaces_master(settings: &Settings, replace: bool) -> Result<bool> {
 fn choose(RestoreFlags { settings, from, to_time, .. }: &RestoreFlags) -> Result<Location> {
     let place = from.clone().unwrap_or_else(|| Location::Folder(settings.backups.folder(&settings.data_dir)));
     let Some(time) = to_time else { return Ok(place) };
-    let entries = catalog::entries(&place, &settings.backups.s3)?;
+    let entries = catalog::candidates(&place, &settings.backups.s3)?;
     let chosen = catalog::choose(&entries, *time).with_context(|| format!("choose among the backups in {place}"))?;
     Ok(chosen.location.clone())
 }

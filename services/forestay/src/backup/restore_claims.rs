@@ -109,7 +109,7 @@ impl Backups {
             backups.readable.push((place.clone(), catalog::manifest(&place, s3)?));
             return Ok(backups);
         };
-        let entries = catalog::entries(&place, s3)?;
+        let entries = catalog::candidates(&place, s3)?;
         // A later backup can have inherited a copy that is old enough.
         let until = entries.first().map_or(time, |oldest| oldest.name.time.max(time));
         catalog::choose(&entries, until).with_context(|| format!("choose among the backups in {place}"))?;

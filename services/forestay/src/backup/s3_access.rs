@@ -1,16 +1,26 @@
 //! The address, credentials and trust of an S3 server: from flags, files and variables, and from nowhere else.
 
-use std::{collections::BTreeMap, env, fs, sync::Arc};
+use std::{collections::BTreeMap, env, fs};
 
 use anyhow::{Context, Result, ensure};
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
+use http_client::{Client, Options, Trust, Url};
 use rusty_s3::{Bucket, Credentials, UrlStyle};
-use tokio_rustls::TlsConnector;
 
-use super::flags::S3Flags;
+use super::{flags::S3Flags, s3_role::InstanceRole};
+
+pub enum CredentialSource {
+    Static(Credentials),
+    Role(Box<InstanceRole>),
+}
+
+impl CredentialSource {
+    pub async fn current(&self) -> Result<Credentials> {
+        match self {
+            Self::Static(credentials) => Ok(credentials.clone()),
+            Self::Role(role) => role.credentials().await,
+        }
+    }
+}
 
 impl S3Flags {
     pub(super) fn bucket(&self, name: &str) -> Result<Bucket> {
@@ -19,14 +29,25 @@ impl S3Flags {
         ensure!(!endpoint.contains('@'), "--s3-endpoint takes no credentials: use --s3-credentials-file");
         let invalid = || format!("--s3-endpoint {endpoint} is no URL such as https://HOST:PORT");
         let region = self.s3_region.clone().or_else(|| variable("AWS_REGION")).unwrap_or_else(|| "us-east-1".into());
-        let url = format!("{}/", endpoint.trim_end_matches('/')).parse().with_context(invalid)?;
-        Bucket::new(url, UrlStyle::Path, name.to_owned(), region).with_context(invalid)
+        let url: Url = format!("{}/", endpoint.trim_end_matches('/')).parse().with_context(invalid)?;
+        ensure!(
+            !self.s3_virtual_hosted || url.domain().is_some(),
+            "--s3-virtual-hosted needs a DNS name in --s3-endpoint"
+        );
+        let style = if self.s3_virtual_hosted { UrlStyle::VirtualHost } else { UrlStyle::Path };
+        Bucket::new(url, style, name.to_owned(), region).with_context(invalid)
     }
 
-    pub(super) fn credentials(&self) -> Result<Credentials> {
+    pub(super) fn credential_source(&self) -> Result<CredentialSource> {
+        let Some(service) = &self.s3_instance_metadata else { return self.credentials().map(CredentialSource::Static) };
+        ensure!(self.s3_credentials_file.is_none(), "use either --s3-instance-metadata or --s3-credentials-file");
+        Ok(CredentialSource::Role(Box::new(InstanceRole::new(service)?)))
+    }
+
+    fn credentials(&self) -> Result<Credentials> {
         let Some(file) = &self.s3_credentials_file else {
             return credentials(|name| variable(&name.to_uppercase())).context(
-                "give the credentials for S3 by --s3-credentials-file, or by AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+                "give the credentials for S3 by --s3-credentials-file, or by AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; an instance role needs --s3-instance-metadata",
             );
         };
         let flag = format!("--s3-credentials-file {}", file.display());
@@ -36,22 +57,18 @@ impl S3Flags {
             .with_context(|| format!("{flag} needs aws_access_key_id and aws_secret_access_key below [default]"))
     }
 
-    pub(super) fn tls(&self) -> Result<TlsConnector> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &self.s3_ca_file {
-            Some(file) => {
-                let pem = fs::read(file).with_context(|| format!("read --s3-ca-file {}", file.display()))?;
-                CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>().context("read --s3-ca-file")?
-            }
-            None => rustls_native_certs::load_native_certs().certs,
-        });
-        ensure!(
-            !roots.is_empty(),
-            "no certificate authority for S3: install ca-certificates, or put one in --s3-ca-file"
-        );
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let config = builder.with_safe_default_protocol_versions()?.with_root_certificates(roots);
-        Ok(TlsConnector::from(Arc::new(config.with_no_client_auth())))
+    pub(super) fn client(&self, server: &Url) -> Result<Client> {
+        let is_https = server.scheme() == "https";
+        let trust = if let Some(file) = &self.s3_ca_file {
+            ensure!(is_https, "--s3-ca-file needs an --s3-endpoint with https");
+            let context = || format!("read --s3-ca-file {}", file.display());
+            Trust::from_pem(&String::from_utf8_lossy(&fs::read(file).with_context(context)?)).with_context(context)?
+        } else {
+            let roots = http_client::system_roots();
+            ensure!(!is_https || !roots.is_empty(), "no CA for S3: install ca-certificates, or pass --s3-ca-file");
+            Trust::Certificates(roots)
+        };
+        Ok(Client::new(Options::new(trust))?)
     }
 }
 
@@ -76,6 +93,20 @@ fn default_profile(text: &str) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::settings::tests::settings;
+
+    #[test]
+    fn virtual_hosted_bucket_is_part_of_a_dns_name() {
+        let bucket =
+            |endpoint: &str| settings(&["--s3-virtual-hosted", "--s3-endpoint", endpoint]).backups.s3.bucket("b");
+        assert_eq!(bucket("https://s3.test:9000").unwrap().base_url().as_str(), "https://b.s3.test:9000/");
+        assert!(bucket("https://127.0.0.1").unwrap_err().to_string().contains("needs a DNS name"));
+    }
+
+    #[test]
+    fn instance_role_is_not_a_fallback() {
+        assert!(!matches!(settings(&[]).backups.s3.credential_source(), Ok(CredentialSource::Role(_))));
+    }
 
     #[test]
     fn only_the_default_profile_counts() {

@@ -9,9 +9,7 @@ use openraft::{
     EntryPayload, Membership,
     alias::*,
     impls::leader_id_std::LeaderId,
-    raft::{
-        AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
-    },
+    raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse},
     storage::SnapshotMeta,
     vote::RaftLeaderId,
 };
@@ -124,24 +122,24 @@ pub fn append_from_proto(request: wire::AppendRequest) -> io::Result<AppendEntri
     })
 }
 
-pub fn appended_to_proto(appended: &StreamAppendResult<TypeConfig>) -> wire::AppendResponse {
+pub fn appended_to_proto(appended: &AppendResult<TypeConfig>) -> wire::AppendResponse {
     use wire::append_response::Answer;
     let answer = match appended {
         Ok(Some(matching)) => Answer::Matching(log_id_to_proto(matching)),
         Ok(None) => Answer::Empty(true),
-        Err(StreamAppendError::Conflict(at)) => Answer::Conflict(log_id_to_proto(at)),
-        Err(StreamAppendError::HigherVote(vote)) => Answer::HigherVote(vote_to_proto(vote)),
+        Err(AppendError::Conflict { log_id, .. }) => Answer::Conflict(log_id_to_proto(log_id)),
+        Err(AppendError::HigherVote(vote)) => Answer::HigherVote(vote_to_proto(vote)),
     };
     wire::AppendResponse { answer: Some(answer) }
 }
 
-pub fn appended_from_proto(response: &wire::AppendResponse) -> io::Result<StreamAppendResult<TypeConfig>> {
+pub fn appended_from_proto(response: &wire::AppendResponse) -> io::Result<AppendResult<TypeConfig>> {
     use wire::append_response::Answer;
     Ok(match required(response.answer.as_ref(), "the response to an append", "kind")? {
         Answer::Matching(matching) => Ok(Some(log_id_from_proto(matching))),
         Answer::Empty(_) => Ok(None),
-        Answer::Conflict(at) => Err(StreamAppendError::Conflict(log_id_from_proto(at))),
-        Answer::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote_from_proto(vote))),
+        Answer::Conflict(at) => Err(AppendError::Conflict { log_id: log_id_from_proto(at), hint: None }),
+        Answer::HigherVote(vote) => Err(AppendError::HigherVote(vote_from_proto(vote))),
     })
 }
 
@@ -150,15 +148,22 @@ pub fn vote_request_to_proto(route: wire::Route, request: &VoteRequest<TypeConfi
         route: Some(route),
         vote: Some(vote_to_proto(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_to_proto),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-pub fn vote_request_from_proto(request: &wire::VoteRequest) -> io::Result<VoteRequest<TypeConfig>> {
+/// `own_vote` is the receiver's. openraft wants to know which leader authorized a leadership transfer, but the message has only a
+/// flag. A successor campaigns in the term after its leader's, and a term has one leader, so the term identifies that leader.
+pub fn vote_request_from_proto(
+    request: &wire::VoteRequest,
+    own_vote: VoteOf<TypeConfig>,
+) -> io::Result<VoteRequest<TypeConfig>> {
+    let vote = required(request.vote.as_ref(), "a vote request", "vote")?;
+    let follows_predecessor = own_vote.is_committed() && vote.term.checked_sub(1) == Some(own_vote.leader_id().term);
     Ok(VoteRequest {
-        vote: required(request.vote.as_ref(), "a vote request", "vote").map(vote_from_proto)?,
+        vote: vote_from_proto(vote),
         last_log_id: request.last_log_id.as_ref().map(log_id_from_proto),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer_from: (request.leadership_transfer && follows_predecessor).then_some(own_vote),
     })
 }
 
@@ -265,3 +270,20 @@ const _: fn() = || {
     fn one_leader_per_term<L: RaftLeaderId>() {}
     one_leader_per_term::<LeaderId<u64, u64>>();
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transfer_flag_overrides_only_the_lease_of_the_previous_term() {
+        let leader = VoteOf::<TypeConfig>::new_committed(7, 1);
+        let authorized_by = |term, leadership_transfer| {
+            let vote = Some(wire::Vote { term, member: 2, committed: false });
+            let request = wire::VoteRequest { vote, leadership_transfer, ..Default::default() };
+            vote_request_from_proto(&request, leader).unwrap().leadership_transfer_from
+        };
+        assert_eq!(authorized_by(8, true), Some(leader));
+        assert_eq!([authorized_by(8, false), authorized_by(7, true), authorized_by(9, true)], [None; 3]);
+    }
+}

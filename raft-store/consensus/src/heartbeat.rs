@@ -10,7 +10,7 @@ use futures::{Stream, StreamExt, stream, stream::BoxStream};
 use openraft::{
     alias::LogIdOf,
     errors::Fatal,
-    raft::{AppendEntriesRequest, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendResult},
 };
 use tokio::sync::mpsc;
 
@@ -22,7 +22,7 @@ const SLOW_SYNC: Range<Duration> = Duration::from_millis(10)..Duration::from_sec
 /// Requests without an answer; more than a leader sends.
 const PENDING_MAX: usize = 128;
 
-type Answer = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>;
+type Answer = Result<AppendResult<TypeConfig>, Fatal<TypeConfig>>;
 
 impl RaftNode {
     /// Passes appends to consensus. Answers keep the order, and end with the first rejection.

@@ -64,8 +64,8 @@ pub type StopReason = Option<String>;
 /// Publishes the leader until consensus stops. A leader without contact for `timeout_after`, or without a quorum, does
 /// not count.
 ///
-/// openraft publishes metrics with each entry. This task wakes only when the leader changes, and at intervals. For a
-/// single member, raft's clock is stopped, so that an idle store uses no CPU.
+/// openraft publishes metrics with each entry. This task wakes only when the leader changes or makes contact, and at
+/// intervals. For a single member, raft's clock is stopped, so that an idle store uses no CPU.
 pub async fn track(
     raft: Raft<TypeConfig, StateMachine>,
     leader_contact: LeaderContact,
@@ -91,7 +91,10 @@ pub async fn track(
             }
             let members = now.membership_config.membership();
             let is_single_member = named == Some(now.id) && members.nodes().map(|(id, _)| *id).eq([now.id]);
-            raft.runtime_config().tick(!is_single_member);
+            // Setting it wakes openraft's core, even if the value is unchanged.
+            if raft.runtime_config().is_tick_enabled() == is_single_member {
+                raft.runtime_config().tick(!is_single_member);
+            }
             look = if is_single_member { CHECK_INTERVAL_ALONE } else { CHECK_INTERVAL };
             let learns = members.get_node(&now.id).is_some_and(|own| !own.votes_once_ready)
                 && members.voter_ids().all(|id| id != now.id);

@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, future};
-use openraft::{raft::StreamAppendError, storage::Snapshot};
+use openraft::{raft::AppendError, storage::Snapshot};
 use parking_lot::Mutex;
 use proto::forestay::raft::v1::{
     AppendRequest, AppendResponse, Proposed, SnapshotHeader, SnapshotResponse, TransferLeaderRequest, VoteRequest,
@@ -12,7 +12,8 @@ use proto::forestay::raft::v1::{
 };
 
 use super::{
-    RaftNode, convert, disk_space::DiskSpace, forwarding::Committed, propose::uses_space, threads::block_in_place,
+    RaftNode, TypeConfig, convert, disk_space::DiskSpace, forwarding::Committed, propose::uses_space,
+    threads::block_in_place,
 };
 use engine::{Checkpoint, PartialSnapshot};
 use state_machine::EtcdError;
@@ -44,7 +45,7 @@ impl RaftNode {
         let leader_contact = self.leader_contact().clone();
         let answers = self.stream_append(readable).map(move |appended| match appended {
             Ok(appended) => {
-                if !matches!(appended, Err(StreamAppendError::HigherVote(_))) {
+                if !matches!(appended, Err(AppendError::HigherVote(_))) {
                     leader_contact.record();
                 }
                 Ok(convert::appended_to_proto(&appended))
@@ -58,7 +59,7 @@ impl RaftNode {
     /// # Errors
     /// The request cannot be decoded, or consensus has stopped.
     pub async fn vote(&self, request: &VoteRequest) -> io::Result<VoteResponse> {
-        let response = self.raft().vote(convert::vote_request_from_proto(request)?).await.map_err(io::Error::other)?;
+        let response = self.raft().vote(self.decode_vote_request(request).await?).await.map_err(io::Error::other)?;
         Ok(convert::vote_response_to_proto(&response))
     }
 
@@ -66,8 +67,13 @@ impl RaftNode {
     /// The request cannot be decoded, or consensus has stopped.
     pub async fn pre_vote(&self, request: &VoteRequest) -> io::Result<VoteResponse> {
         let response =
-            self.raft().pre_vote(convert::vote_request_from_proto(request)?).await.map_err(io::Error::other)?;
+            self.raft().pre_vote(self.decode_vote_request(request).await?).await.map_err(io::Error::other)?;
         Ok(convert::vote_response_to_proto(&response))
+    }
+
+    async fn decode_vote_request(&self, request: &VoteRequest) -> io::Result<openraft::raft::VoteRequest<TypeConfig>> {
+        let own_vote = self.raft().with_raft_state(|state| *state.vote_ref()).await.map_err(io::Error::other)?;
+        convert::vote_request_from_proto(request, own_vote)
     }
 
     /// # Errors

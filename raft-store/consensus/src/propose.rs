@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 use futures::StreamExt;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::{
+    errors::{ClientWriteError, RaftError},
+    raft::WriteOption,
+};
 use prost::Message;
 use proto::forestay::raft::v1::Command;
 
@@ -90,7 +93,9 @@ impl RaftNode {
     pub async fn propose_many(&self, commands: Vec<Bytes>) -> Option<Vec<Committed>> {
         let count = commands.len();
         let stopped = || Some(vec![(Err(EtcdError::Stopped), 0); count]);
-        let Ok(mut written) = self.raft().client_write_many(commands.into_iter().map(Proposal)).await else {
+        let Ok(mut written) =
+            self.raft().client_write_many(commands.into_iter().map(Proposal), WriteOption::default()).await
+        else {
             return stopped();
         };
         let mut outcomes = Vec::with_capacity(count);

@@ -13,8 +13,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, RPCTypes},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use parking_lot::Mutex;
@@ -329,7 +329,7 @@ struct AppendStream<'s, S> {
     open_within: Duration,
 }
 
-type Appended = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type Appended = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 enum Step {
     Request(Option<AppendEntriesRequest<TypeConfig>>),
@@ -349,7 +349,7 @@ where
                 return None;
             }
             if !self.is_open {
-                // openraft delays the first request if the peer did not answer before.
+                // openraft may delay the first request.
                 let first = self.input.as_mut()?.next().await?;
                 if let Err(error) = self.begin(&first).await {
                     return self.broken(error);
@@ -419,7 +419,7 @@ where
         self.deadline = Instant::now() + APPEND_TIMEOUT;
         match convert::appended_from_proto(response) {
             // The peer closes the stream after a rejection.
-            Ok(Err(refused @ (StreamAppendError::Conflict(_) | StreamAppendError::HigherVote(_)))) => {
+            Ok(Err(refused)) => {
                 self.end();
                 Some(Ok(Err(refused)))
             }
@@ -467,17 +467,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let last = end_of(&request);
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let mut answers = self.stream_append(Box::pin(stream::once(async { request })), option).await?;
-        let answer = answers.next().await.unwrap_or_else(|| {
+        answers.next().await.unwrap_or_else(|| {
             Err(RPCError::Network(NetworkError::from_string("the append stream ended without a response")))
-        })?;
-        Ok(match answer {
-            Ok(matching) if matching == last => AppendEntriesResponse::Success,
-            Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
         })
     }
 
@@ -531,7 +524,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let mut client = client.clone();
             async move { client.pre_vote(request).await }
         };
-        let response = self.answered(RPCTypes::Vote, option.soft_ttl(), retry_once(ask)).await?;
+        let response = self.answered(RPCTypes::PreVote, option.soft_ttl(), retry_once(ask)).await?;
         convert::vote_response_from_proto(&response).map_err(decode_error)
     }
 

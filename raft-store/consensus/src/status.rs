@@ -44,7 +44,7 @@ impl RaftNode {
             leader: self.leader(),
             last_index: metrics.last_log_index.unwrap_or_default(),
             applied_index: metrics.last_applied.map_or(0, |id| id.index()),
-            is_learner: metrics.membership_config.membership().learner_ids().any(|id| id == self.id()),
+            is_learner: metrics.membership_config.membership().non_write_voter_ids().any(|id| id == self.id()),
         }
     }
 

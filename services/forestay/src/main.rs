@@ -1,5 +1,8 @@
 //! `forestay`: the server.
 
+// The futures of the roles are nested more deeply than the default allows.
+#![recursion_limit = "256"]
+
 mod c_allocator;
 
 use anyhow::Result;

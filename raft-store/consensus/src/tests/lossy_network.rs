@@ -12,7 +12,7 @@ use openraft::{
     alias::*,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
 use parking_lot::Mutex;
 use proto::forestay::raft::v1::Peer;
@@ -150,7 +150,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let answer = self.there().await?.raft().append_entries(request).await.map_err(remote)?;
         self.back().await?;
         Ok(answer)

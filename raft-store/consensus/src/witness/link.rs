@@ -6,7 +6,7 @@ use openraft::{
     alias::{LogIdOf, VoteOf},
     errors::{RPCError, Unreachable},
     network::RPCOption,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
+    raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse},
 };
 use proto::forestay::raft::v1::{self as wire, Peer, WitnessRequest, witness_request::Kind};
 use tokio::time::timeout;
@@ -32,7 +32,7 @@ impl WitnessLink {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         // Also without entries, openraft takes success to mean that the follower has the log up to there.
         let (vote, end) = (request.vote, request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id));
         drop(request);
@@ -48,7 +48,7 @@ impl WitnessLink {
                 None => return Err(Unreachable::<TypeConfig>::from_string("this member does not lead").into()),
             },
         };
-        Ok(if seen == vote { AppendEntriesResponse::Success } else { AppendEntriesResponse::HigherVote(seen) })
+        Ok(if seen == vote { Ok(end) } else { Err(AppendError::HigherVote(seen)) })
     }
 
     /// Returns `vote` if the witness follows this leader and has stored `required`, otherwise its later vote.
@@ -67,7 +67,8 @@ impl WitnessLink {
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let asked = message(kind, &request.vote, request.last_log_id);
-        let call = self.call(WitnessRequest { leadership_transfer: request.leadership_transfer, ..asked });
+        let call =
+            self.call(WitnessRequest { leadership_transfer: request.leadership_transfer_from.is_some(), ..asked });
         let answer = received(match kind {
             Kind::Vote => late_answer::wait(call, VOTE_TIMEOUT).await,
             _ => timeout(option.hard_ttl(), call).await.ok(),

@@ -10,8 +10,8 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError},
     network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use proto::forestay::raft::v1::{Peer, witness_request::Kind};
@@ -81,7 +81,7 @@ impl<L: RaftNetworkV2<TypeConfig, SnapshotData = Checkpoint>> RaftNetworkV2<Type
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Called<AppendEntriesResponse<TypeConfig>> {
+    ) -> Called<AppendResult<TypeConfig>> {
         match self {
             Link::Member(member) => member.append_entries(request, option).await,
             Link::Witness(witness) => witness.append(request, &option).await,
@@ -92,7 +92,7 @@ impl<L: RaftNetworkV2<TypeConfig, SnapshotData = Checkpoint>> RaftNetworkV2<Type
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Called<BoxStream<'s, Called<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Called<BoxStream<'s, Called<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {

@@ -13,7 +13,7 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, RPCTypes},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
         VoteRequest, VoteResponse,
     },
 };
@@ -60,7 +60,7 @@ pub enum Call {
 }
 
 pub enum Answer {
-    Append(AppendEntriesResponse<TypeConfig>),
+    Append(AppendResult<TypeConfig>),
     Vote(VoteResponse<TypeConfig>),
     Snapshot(SnapshotResponse<TypeConfig>),
     Transfer(TransferLeaderResponse<TypeConfig>),
@@ -361,7 +361,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         match self.ask(Call::Append(request), RPCTypes::AppendEntries, option.hard_ttl()).await? {
             Answer::Append(answer) => Ok(answer),
             _ => astray(),

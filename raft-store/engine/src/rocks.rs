@@ -17,6 +17,10 @@ const RECLAIM_BYTES_MIN: u64 = 16 << 20;
 /// Disk space that a manual compaction leaves free.
 const RECLAIM_RESERVED_BYTES: u64 = 128 << 20;
 
+/// The newest SST format that RocksDB 7.8 reads; 9.0 defaults to a newer one. Builds with different RocksDB versions exchange SST
+/// files in snapshots, and open each other's data directories after a rollback.
+const TABLE_FORMAT_VERSION: i32 = 5;
+
 /// Memory and compression settings.
 #[derive(Clone, Debug)]
 pub struct Tuning {
@@ -126,6 +130,7 @@ fn options(tuning: &Tuning) -> Options {
     options.set_bytes_per_sync(1 << 20);
     options.set_compression_type(if tuning.compression { DBCompressionType::Lz4 } else { DBCompressionType::None });
     let mut table = BlockBasedOptions::default();
+    table.set_format_version(TABLE_FORMAT_VERSION);
     if let Ok(cache) = Cache::new_lru_cache(tuning.block_cache_bytes) {
         table.set_block_cache(&cache);
     }
@@ -269,5 +274,24 @@ impl Engine for Rocks {
         compact_options.set_exclusive_manual_compaction(false);
         self.db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &compact_options);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn table_files_have_the_format_of_released_builds() {
+        let dir = tempfile::tempdir().unwrap();
+        let rocks = Rocks::open(dir.path(), &Tuning::state()).unwrap();
+        rocks.db.put(b"key", b"value").unwrap();
+        rocks.flush().unwrap();
+        let mut files = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
+        let table = std::fs::read(files.find(|path| path.extension() == Some("sst".as_ref())).unwrap()).unwrap();
+        // The footer has the checksum type, 40 bytes of block handles, the format version and a magic number.
+        let footer = &table[table.len() - 53..];
+        assert_eq!(footer[0], 4, "XXH3");
+        assert_eq!(footer[41..45], 5_u32.to_le_bytes());
     }
 }

@@ -1,6 +1,6 @@
 //! Restoring a snapshot: turns a state into the initial state of a new cluster.
 
-use std::io;
+use std::{io, ops::ControlFlow};
 
 use prost::Message;
 use proto::{
@@ -33,11 +33,13 @@ pub fn restored_state(
     bump: RevisionBump,
 ) -> io::Result<(Batch, Position)> {
     let mut batch = Batch::default();
-    // Published attributes and alarms of the old members.
-    batch.delete_range(&b"m"[..], after_prefix(b"m"));
-    // The tokens of the old cluster. Even an empty range would be a row more for RocksDB to look at.
-    if position.auth.is_some() {
-        batch.delete_range(vec![layout::TOKENS], after_prefix(&[layout::TOKENS]));
+    // Published attributes and alarms of the old members, and the old cluster's tokens. Not a range deletion: RocksDB 9 can
+    // record one in a way that RocksDB 7 does not read (docs/design/0056).
+    for prefix in [b"m", &[layout::TOKENS]] {
+        view.scan(prefix, &after_prefix(prefix), &mut |key, _| {
+            batch.delete(key.to_vec());
+            Ok(ControlFlow::Continue(()))
+        })?;
     }
     let revision = position.revision.checked_add(bump.bump_revision).ok_or_else(|| {
         io::Error::other(format!(

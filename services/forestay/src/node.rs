@@ -80,6 +80,7 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
             local_cluster::stop_when_parent_exits(&shutdown);
         } else {
             node_name::settle(&mut settings)?;
+            node_name::check_for_kubelet(&settings)?;
         }
         tokio::select! {
             joined = join::as_node(&mut settings, &joining) => joined?,

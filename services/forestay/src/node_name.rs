@@ -4,10 +4,14 @@
 use std::{cmp::Reverse, fs};
 
 use anyhow::{Context, Result, ensure};
+use objects::validate;
 use process_runtime::{ports_and_paths::Directories, tls::write_private};
 use tracing::info;
 
-use crate::{host, settings::Settings};
+use crate::{
+    host,
+    settings::{RuntimeChoice, Settings},
+};
 
 const FILE: &str = "node-name";
 
@@ -40,6 +44,20 @@ pub fn settle(settings: &mut Settings) -> Result<()> {
         );
     }
     settings.node_name = Some(name);
+    Ok(())
+}
+
+/// Rejects a name that a new machine's kubelet could never register, before the data directory is tied to it.
+pub fn check_for_kubelet(settings: &Settings) -> Result<()> {
+    if matches!(settings.runtime, RuntimeChoice::None) || !used_names(&settings.directories()).is_empty() {
+        return Ok(());
+    }
+    // The name is also the value of the hostname label.
+    let name = settings.node_name();
+    ensure!(
+        validate::dns_subdomain(&name).is_empty() && validate::label_value(&name).is_empty(),
+        "invalid node name {name:?}: set --node-name to a lowercase DNS name of at most 63 characters"
+    );
     Ok(())
 }
 
@@ -147,5 +165,14 @@ mod tests {
     fn a_master_whose_name_was_refused_can_choose_another() {
         let folder = folder_with(&[("pki/ca.key", ""), ("pki/node-taken.crt", "")]);
         assert_eq!(start(folder.path(), &["--node-name=free"]).unwrap(), "free");
+    }
+
+    #[test]
+    fn names_that_cannot_be_registered_are_rejected() {
+        let directory = tempfile::tempdir().unwrap();
+        let data_dir = directory.path().to_str().unwrap();
+        let is_valid =
+            |name: String| check_for_kubelet(&settings(&["--data-dir", data_dir, "--node-name", &name])).is_ok();
+        assert_eq!(["n".repeat(63), "n".repeat(64), "Node1".to_owned()].map(is_valid), [true, false, false]);
     }
 }

@@ -103,6 +103,7 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
 pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Result<()>> {
     Box::pin(async move {
         node_name::settle(&mut settings)?;
+        node_name::check_for_kubelet(&settings)?;
         let _lock = reset::lock_to_run(&settings)?;
         prepare_data_dir(&mut settings)?;
         let saved = Saved::start(&mut settings, Machine::Up)?;

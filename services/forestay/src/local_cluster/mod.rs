@@ -38,6 +38,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 pub async fn up(flags: UpFlags, shutdown: Shutdown) -> Result<()> {
     let UpFlags { mut settings, masters, nodes } = flags;
     node_name::settle(&mut settings)?;
+    node_name::check_for_kubelet(&settings)?;
     up::prepare_data_dir(&mut settings)?;
     let own_address = OwnAddress::settle(&mut settings);
     settings.report_address();

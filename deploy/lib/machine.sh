@@ -29,51 +29,22 @@ step() {
     fi
 }
 
-packages_are_listed=
-# need_packages NAME...: installs those of Debian's packages that are missing.
-need_packages() {
-    local name missing=()
-    for name in "$@"; do
-        [ "$(dpkg-query -W -f '${Status}' "$name" 2>/dev/null)" = "install ok installed" ] || missing+=("$name")
-    done
-    [ ${#missing[@]} = 0 ] && return
-    [ "$(id -u)" = 0 ] || fail "these packages are missing: ${missing[*]}. Install them, or run this as root"
-    export DEBIAN_FRONTEND=noninteractive
-    if [ -z "$packages_are_listed" ]; then
-        step "Updating the list of packages" apt-get update -q
-        packages_are_listed=yes
-    fi
-    step "Installing ${missing[*]}" apt-get install -yq --no-install-recommends "${missing[@]}"
-}
+# shellcheck source=deploy/lib/prerequisites.sh
+. "$root/deploy/lib/prerequisites.sh"
+# shellcheck source=deploy/lib/rocksdb.sh
+. "$root/deploy/lib/rocksdb.sh"
 
-# The least Rust that builds this: `rust-version` in Cargo.toml.
-rust_is_new_enough() {
-    local wanted have
-    wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$root/Cargo.toml")
-    have=$(rustc --version 2>/dev/null | awk '{print $2}') && command -v cargo >/dev/null || return 1
-    [ -n "$have" ] && [ "$(printf '%s\n%s\n' "$wanted" "${have%%-*}" | sort -V | sed -n 1p)" = "$wanted" ]
-}
+need_node() { need_programs node npm; }
 
-need_rust() {
-    need_packages ca-certificates git gcc libc6-dev libclang-dev librocksdb-dev
-    rust_is_new_enough && return
-    need_packages rustc-web cargo-web
-    hash -r
-    rust_is_new_enough || fail "Rust $(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$root/Cargo.toml") or newer is needed; found: $(rustc --version 2>&1). Debian's security suite has it as rustc-web and cargo-web; rustup has it too"
-}
-
-# need_node: a distribution's npm is large and may be another than the one in use: only what is missing is installed.
-need_node() {
-    command -v node >/dev/null || need_packages nodejs
-    command -v npm >/dev/null || need_packages npm
-}
+# machine_architecture: prints the name that Debian and OCI images use.
+machine_architecture() { uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/'; }
 
 # The beginning of the names of GCC and binutils, where they are those for another architecture than this machine's.
 cross=
 
 # choose_architecture [amd64|arm64]: sets `architecture`, `processor`, `rust_target` and `cross`; without a name, for this machine.
 choose_architecture() {
-    architecture=${1:-$(dpkg --print-architecture)}
+    architecture=${1:-$(machine_architecture)}
     case $architecture in
         amd64) processor=x86_64 ;;
         arm64) processor=aarch64 ;;
@@ -116,29 +87,6 @@ same_content() {
     if [ -d "$2" ]; then [ -d "$1" ] && [ "$(ls -A "$1")" = "$(ls -A "$2")" ]; else cmp -s "$1" "$2"; fi
 }
 
-# RocksDB and Snappy are linked statically from Debian's packages; their folder carries the machine's triplet.
-rocksdb_environment() {
-    local folder
-    reuse_build
-    folder=/usr/lib/$(dpkg-architecture -qDEB_HOST_MULTIARCH 2>/dev/null || gcc -print-multiarch)
-    export ROCKSDB_LIB_DIR=$folder SNAPPY_LIB_DIR=$folder
-}
-
-# optimized_rocksdb_environment [--if-there]: the same, with a RocksDB without assertions, which is compiled once. Debian's has them:
-# good for tests, and dear for who serves (docs/design/0007).
-optimized_rocksdb_environment() {
-    local version folder
-    rocksdb_environment
-    version=$(sed -n '/^name = "librocksdb-sys"/{n;s/^version = ".*+\(.*\)"/\1/p}' "$root/Cargo.lock")
-    folder=$CARGO_TARGET_DIR/rocksdb-$version${cross:+-$architecture}
-    if [ ! -f "$folder/librocksdb.a" ]; then
-        [ "${1:-}" != --if-there ] || return 0
-        need_packages g++
-        step "Compiling RocksDB $version, once (about ten minutes on two cores)" compile_rocksdb "$folder"
-    fi
-    export ROCKSDB_LIB_DIR=$folder
-}
-
 # build_in_release PROGRAM: the programs, and this one of the package `tests`.
 build_in_release() {
     optimized_rocksdb_environment ""
@@ -147,48 +95,32 @@ build_in_release() {
     step "Building $1" cargo build --locked --release -p forestay -p stay -p raft-store -p tests --bin "$1"
 }
 
-compile_rocksdb() {
-    local folder=$1 target=()
-    [ -z "$cross" ] || target=(--target "$rust_target")
-    # An interrupted script leaves this running: whoever comes next waits for it.
-    mkdir -p "$folder"
-    exec 9>"$folder/lock"
-    flock 9
-    [ ! -f "$folder/librocksdb.a" ] || return 0
-    rm -rf "$folder/build"
-    # Optimized as Debian does it. GCC 13 and newer miss a header in it.
-    ROCKSDB_COMPILE=1 CXXFLAGS="-include cstdint ${CXXFLAGS:-}" CARGO_PROFILE_RELEASE_OPT_LEVEL=2 \
-        cargo build --locked --release "${target[@]}" -p librocksdb-sys --target-dir "$folder/build"
-    mv "$folder"/build/${cross:+$rust_target/}release/build/librocksdb-sys-*/out/librocksdb.a "$folder/"
-    rm -rf "$folder/build"
-}
-
 docker_root=/var/lib/docker
 docker_answers() { docker version >/dev/null 2>&1; }
 
 # need_docker_packages: Debian's Docker, unless the machine has one. Where the kernel has AppArmor, Docker starts no
 # container without the tool that loads its profile, and Debian's package only recommends it.
 need_docker_packages() {
-    if ! command -v docker >/dev/null || ! command -v dockerd >/dev/null; then unstarted need_packages docker.io; fi
+    has dockerd || unstarted need_programs dockerd
+    # Debian 13 packages the client separately.
+    need_programs docker
     need_app_armor
 }
 
 need_app_armor() {
-    if grep -qs Y /sys/module/apparmor/parameters/enabled && ! command -v apparmor_parser >/dev/null; then
-        need_packages apparmor
-    fi
+    if grep -qs Y /sys/module/apparmor/parameters/enabled; then need_programs apparmor_parser; fi
 }
 
 # need_builtin_runtime: what a node without Docker starts containers with.
 need_builtin_runtime() {
     # crun refuses a machine whose controllers are divided between both versions of cgroups.
-    if grep -qs . /sys/fs/cgroup/unified/cgroup.controllers; then need_packages conmon runc; else need_packages conmon crun; fi
+    if grep -qs . /sys/fs/cgroup/unified/cgroup.controllers; then need_programs conmon runc; else need_programs conmon crun; fi
     need_app_armor
 }
 
 # suits_builtin_runtime FOLDER: the kernel is new enough, and can keep the layers of an overlay there. Docker can do without both.
 suits_builtin_runtime() {
-    dpkg --compare-versions "$(uname -r | cut -d. -f1,2)" ge 5.6 || return 1
+    version_at_least "$(uname -r | cut -d. -f1,2)" 5.6 || return 1
     case $(stat -f -c %T "$1") in ext2/ext3 | xfs | btrfs) ;; *) return 1 ;; esac
 }
 

@@ -20,6 +20,8 @@ find_emulated() {
             file=$(echo "$work"/linux-image-*.deb)
         fi
         dpkg-deb --extract "$file" "$work/kernel"
+        # Debian 13 has the modules below /usr.
+        [ -e "$work/kernel/lib" ] || ln -s usr/lib "$work/kernel/lib"
         # Newer kernels have their modules compressed.
         find "$work/kernel" -name '*.ko.xz' -exec busybox unxz {} +
         mv "$work/kernel" "$folder"

@@ -170,7 +170,7 @@ async fn a_damaged_or_newer_snapshot_is_refused_by_name_and_nothing_is_written()
         (whole[..whole.len() - 32].to_vec(), &[], "it has no SHA-256 at its end"),
         (whole[..3 * 4096].to_vec(), unchecked, "it is damaged: it ends after 3 of"),
         (replaced(b"alarm", b"alerm"), unchecked, "the unknown bucket \"alerm\""),
-        (replaced(b"clusterVersion3.4", b"clusterVersion3.7"), unchecked, "it is of etcd \"3.7.0\""),
+        (replaced(b"clusterVersion3.", b"clusterVersion3.7"), unchecked, "it is of etcd \"3.7.0\""),
     ] {
         fs::write(&file, bytes).unwrap();
         let said = restore(&file, &folder.path().join("store"), flags).unwrap_err();

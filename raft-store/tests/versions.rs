@@ -10,7 +10,7 @@ use std::{
 use crate::test_cluster::{TestCluster, eventually};
 use prost::Message;
 use proto::{
-    etcdserverpb::{PutRequest, RangeRequest},
+    etcdserverpb::{MoveLeaderRequest, PutRequest, RangeRequest, maintenance_client::MaintenanceClient},
     forestay::raft::v1::{Identity, Position},
 };
 use raft_store::{
@@ -283,4 +283,33 @@ async fn members_of_two_builds_hold_the_same_until_the_upgrade_is_finalized_and_
     let ended = cluster.run(cluster.command(3));
     let message = "machine version 4; this build supports format 1 and versions up to 3: start the build that wrote it";
     assert!(!ended.status.success() && ended.log.contains(message), "{}", ended.log);
+}
+
+/// The other build is the `raft-store` beside `FORESTAY_OLDER`, a released `forestay`. By default it is this build.
+#[tokio::test(flavor = "multi_thread")]
+async fn long_proof_two_builds_exchange_leadership_snapshots_and_data_directories() {
+    let mut cluster = TestCluster::with(&["--snapshot-count=50", "--snapshot-catchup-entries=10"]);
+    let current = cluster.program.clone();
+    let older = std::env::var_os("FORESTAY_OLDER").map_or(current.clone(), PathBuf::from).with_file_name("raft-store");
+    // In the second round each member opens what the other build wrote.
+    for (majority, minority) in [(&older, &current), (&current, &older)] {
+        for (number, program) in [(1, majority), (2, majority), (3, minority)] {
+            cluster.program = program.clone();
+            cluster.start(number);
+        }
+        cluster.wait_until_published().await;
+        for successor in [1, 3, 2] {
+            cluster.wait_until_consistent().await;
+            let target_id = cluster.status(successor).await.unwrap().header.unwrap().member_id;
+            let mut leader = MaintenanceClient::new(cluster.channel(cluster.leader().await));
+            leader.move_leader(MoveLeaderRequest { target_id }).await.unwrap();
+            assert_eq!(cluster.leader().await, successor);
+        }
+        cluster.stop(3).await;
+        cluster.purge_log().await;
+        cluster.start(3);
+        cluster.wait_until_consistent().await;
+        assert_eq!(cluster.get(3, "k").await.unwrap().as_deref(), Some("49"));
+        (1..=3).for_each(|number| cluster.kill(number));
+    }
 }

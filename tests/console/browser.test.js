@@ -92,14 +92,14 @@ test("stay ui logs one browser in, with the rights of the kubeconfig", async () 
 test("a broken pod says why it does not run, and runs once the remedy is applied", async () => {
   await page.getByRole("link", { name: "Pods", exact: true }).first().click();
   await heading("Pods");
-  await page.getByLabel("Only those in trouble").check();
+  await page.getByLabel("Only unhealthy").check();
   await page.getByRole("link", { name: "broken" }).click();
   await heading("broken");
   await page.locator(".why .cause").getByText("settings").waitFor();
   await picture("why");
-  await page.getByRole("link", { name: "Create it here" }).click();
+  await page.getByRole("link", { name: "Create here" }).click();
   await heading("Apply YAML");
-  await press("Show what changes");
+  await press("Preview changes");
   await see("kind: ConfigMap");
   await press("Apply");
   await see("created");
@@ -108,7 +108,7 @@ test("a broken pod says why it does not run, and runs once the remedy is applied
     await page.goBack();
     await heading(title);
   }
-  assert.ok(await page.getByLabel("Only those in trouble").isChecked());
+  assert.ok(await page.getByLabel("Only unhealthy").isChecked());
   await go("pods/shop/broken");
   await page.locator("main .actions .badge.good").getByText("Running").waitFor();
   await page.locator(".why .cause").waitFor({ state: "detached" });
@@ -118,7 +118,7 @@ test("the example is applied without a line of YAML written", async () => {
   await go("apply");
   await press("Example: Guestbook");
   await editorLine("# A guestbook").waitFor();
-  await press("Show what changes");
+  await press("Preview changes");
   await see("Service guestbook in default will be created");
   assert.equal(await page.locator(".diff").getByText("#!/bin/sh").first().isVisible(), false, "the preview opens with a script");
   await picture("guestbook");
@@ -139,7 +139,7 @@ test("an image of one's own is deployed from a form", async () => {
   await picture("deploy");
   await press("Continue");
   await heading("Apply YAML");
-  await press("Show what changes");
+  await press("Preview changes");
   await press("Apply");
   await page.getByRole("link", { name: "Service true", exact: true }).click();
   await see("1 of 1 are ready");
@@ -162,7 +162,7 @@ spec:
   await heading("Apply YAML");
   const text = `${deployment("small", 2, "")}---${deployment("huge", 1, "resources: {requests: {cpu: 10000}}")}`;
   await replaceText(text);
-  await press("Show what changes");
+  await press("Preview changes");
   const plan = (name) => page.getByRole("list", { name: `Pods of ${name}` }).textContent();
   assert.match(await plan("small"), /2 pods would run on n1/);
   assert.match(await plan("huge"), /1 pod would not run: .*requests cpu 10000, and n1 has only/);
@@ -172,7 +172,7 @@ spec:
 test("YAML that is refused shows the server's reason", async () => {
   await go("apply");
   await replaceText("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: typo\ndata: {a b: c}\n");
-  await press("Show what changes");
+  await press("Preview changes");
   await see(/Invalid value: "a b"/);
 });
 
@@ -204,19 +204,19 @@ test("YAML is changed with help, after a look at what changes, and rolled back",
   await editorLine("apiVersion: apps/v1").waitFor();
   assert.equal(await editorLine("managedFields").count(), 0);
   await page.locator(".cm-lineNumbers").getByText("12", { exact: true }).waitFor();
-  await page.getByText("You may only read it").waitFor({ state: "detached" });
+  await page.getByText("You have read-only access").waitFor({ state: "detached" });
   const keyColor = () => editor().getByText("apiVersion", { exact: true }).evaluate((node) => getComputedStyle(node).color);
   await until("keys have a color", WAIT_MS, async () => (await keyColor()) === "rgb(11, 95, 102)");
   await editorLine("image: web:1").click();
   for (const key of ["End", "Backspace", "2"]) await page.keyboard.press(key);
   await page.getByRole("heading", { name: "Deployment.spec.template.spec.containers.image" }).waitFor();
-  await press("Earlier");
+  await press("View at a time");
   await press("Cancel");
   // Somebody else is quicker.
   await cluster.stay("label", "deployment/web", "-n", "shop", "team=blue");
-  await press("Show what changes");
-  await see("Your changes were put on top");
-  await press("Show what changes");
+  await press("Preview changes");
+  await see("Your changes were merged");
+  await press("Preview changes");
   await page.locator(".diff .removed").getByText("image: web:1").waitFor();
   await picture("yaml");
   await press("Save");
@@ -276,7 +276,7 @@ test("a shell runs in a container", async () => {
   await go("shell/shop/broken");
   // The fake runtime prints the command that it would run.
   await page.locator(".xterm-rows").getByText("exec sh").waitFor();
-  await see("The shell has ended");
+  await see("The shell has exited");
 });
 
 test("the terminal shows colors, sends keys and its size, and is left with Shift+Tab", async () => {
@@ -333,7 +333,7 @@ test("CPU and memory are drawn over time", async () => {
 test("the map leads from an Ingress to the pods, and marks what is missing", async () => {
   await cluster.stay("create", "ingress", "door", "-n", "shop", "--rule=shop.example.com/=web:80", "--rule=shop.example.com/old=nowhere:80");
   await go("workloads/deployments/shop/web");
-  await page.getByRole("link", { name: "Its map" }).click();
+  await page.getByRole("link", { name: "View map" }).click();
   await heading("Map of Deployment web");
   const boxes = page.getByRole("group", { name: "From Ingress/door" }).getByRole("listitem");
   await boxes.filter({ hasText: "leads to Deployment/web" }).waitFor();
@@ -376,7 +376,7 @@ test("the page of the masters shows the leader, its term and when its certificat
   const certificates = await fact("Certificates").locator("li .badge.good").allTextContents();
   assert.match(certificates.join("\n"), /apiserver: (89|90) days$/m);
   assert.match(certificates.join("\n"), /cluster authority: 36\d\d days$/m);
-  await see("There is none. forestay backup");
+  await see("No backup exists.");
 });
 
 test("a node is shown with its state, its version and its pods", async () => {
@@ -407,7 +407,7 @@ test("the overview warns of a disk or a store that is nearly full, and says what
   await page.reload();
   const warning = (machine) => page.getByRole("region", { name: "Running out of space" }).locator(".why").filter({ hasText: machine });
   assert.match(await warning("Node n1").textContent(), /93\s% full: 7 GiB of 100 GiB are left.*Delete files.*stay image list --node=n1/);
-  assert.match(await warning("Master n1").textContent(), /takes 7.5 GiB, and has a quota of 8 GiB.*Delete objects/);
+  assert.match(await warning("Master n1").textContent(), /uses 7.5 GiB, and has a quota of 8 GiB.*Delete objects/);
   assert.deepEqual(await page.evaluate(faults), []);
   await picture("disks");
   await page.unrouteAll({ behavior: "wait" });
@@ -415,7 +415,7 @@ test("the overview warns of a disk or a store that is nearly full, and says what
   // The condition is enough, where no kubelet gives figures.
   const status = { conditions: [{ type: "DiskPressure", status: "True" }] };
   await cluster.stayWith(JSON.stringify({ apiVersion: "v1", kind: "Node", metadata: { name: "full" }, status }), "create", "-f", "-");
-  await warning("Node full").getByText("accepts no new pods").waitFor();
+  await warning("Node full").getByText("rejects new pods").waitFor();
   await cluster.stay("delete", "node", "full");
   await warning("Node full").waitFor({ state: "detached" });
   await page.reload();
@@ -435,7 +435,7 @@ test("events stand beside what people changed, and are searched", async () => {
   await row("Events", "ConfigMap settings").getByText(/Created by \S+ with console/).waitFor();
   await page.getByLabel("Show").selectOption("");
   await page.getByLabel("Find").fill("rollout");
-  await row("Events", "Deployment web").getByText("Began to roll out web:2").waitFor();
+  await row("Events", "Deployment web").getByText("Started rolling out web:2").waitFor();
 });
 
 test("a change on the time line names its user, program and lines, and leads to its undo", async () => {
@@ -493,7 +493,7 @@ test("a change that breaks a Deployment is shown with the problem, and undone fr
   await page.getByRole("navigation").getByRole("link", { name: "ConfigMaps" }).click();
   await heading("ConfigMaps");
   await page.getByRole("link", { name: "theme", exact: true }).click();
-  await page.getByRole("link", { name: "Its history" }).click();
+  await page.getByRole("link", { name: "View history" }).click();
   await heading("History of configmaps/theme");
   await see("created ConfigMap theme");
   assert.equal(await page.locator(".change").count(), 3);
@@ -511,14 +511,14 @@ test("a change that breaks a Deployment is shown with the problem, and undone fr
 test("pages show the cluster as it was, and offer no change of it", async () => {
   await menu("History");
   const deletion = page.locator(".change").filter({ hasText: "deleted Deployment cart" });
-  await deletion.getByRole("button", { name: "As it was before" }).click();
+  await deletion.getByRole("button", { name: "View before this change" }).click();
   await see("As declared at");
   await page.getByRole("group", { name: "From Deployment/cart" }).getByRole("link", { name: "cart" }).click();
   await see("1 pod declared");
   assert.equal(await fact("Images").textContent(), "cart:1");
   assert.deepEqual(await page.getByRole("button", { name: /^(Scale|Delete|Restart)\b/ }).allTextContents(), []);
   await picture("past");
-  for (const [name, text] of [["Overview", "cart:1"], ["Services", "Not kept"], ["Pods", "broken"], ["Nodes", "This page has no past"], ["Namespaces", "kube-system"]]) {
+  for (const [name, text] of [["Overview", "cart:1"], ["Services", "Not recorded"], ["Pods", "broken"], ["Nodes", "This page is not available"], ["Namespaces", "kube-system"]]) {
     await menu(name);
     await page.getByRole("main").getByText(text).first().waitFor();
     assert.equal(await page.getByRole("alert").count(), 0, name);
@@ -526,7 +526,7 @@ test("pages show the cluster as it was, and offer no change of it", async () => 
 
   await menu("History");
   const undone = page.locator(".change").filter({ hasText: "changed ConfigMap theme in shop with console" });
-  await undone.getByRole("button", { name: "As it was before" }).click();
+  await undone.getByRole("button", { name: "View before this change" }).click();
   await menu("ConfigMaps");
   await page.getByRole("link", { name: "theme", exact: true }).click();
   await editorLine("colour: red").waitFor();
@@ -541,7 +541,7 @@ test("pages show the cluster as it was, and offer no change of it", async () => 
   await editorLine("color: red").waitFor();
 
   await menu("History");
-  await undone.getByRole("button", { name: "As it was before" }).click();
+  await undone.getByRole("button", { name: "View before this change" }).click();
   await menu("History");
   await undone.getByRole("link", { name: /^Undo change/ }).click();
   await see("ConfigMap theme will be changed");

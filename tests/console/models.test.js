@@ -51,8 +51,8 @@ test("a rollout says what is missing", () => {
   };
   const counts = { replicas: 3, updatedReplicas: 3, readyReplicas: 3 };
   assert.equal(text(DEPLOYMENTS, { replicas: 3 }, counts), "All pods are ready (good)");
-  assert.equal(text(DEPLOYMENTS, { replicas: 3 }, { ...counts, updatedReplicas: 1 }), "1 of 3 pods are of the new revision (busy)");
-  assert.equal(text(DEPLOYMENTS, { replicas: 3 }, { ...counts, replicas: 4 }), "1 pods of old revisions are left (busy)");
+  assert.equal(text(DEPLOYMENTS, { replicas: 3 }, { ...counts, updatedReplicas: 1 }), "1 of 3 pods are updated (busy)");
+  assert.equal(text(DEPLOYMENTS, { replicas: 3 }, { ...counts, replicas: 4 }), "1 old pods remain (busy)");
   assert.equal(text(DEPLOYMENTS, { replicas: 3 }, { ...counts, observedGeneration: 1 }), "Waiting for its controller (busy)");
   assert.equal(text(DEPLOYMENTS, { replicas: 3, paused: true }, counts), "Paused (busy)");
   const daemon = { desiredNumberScheduled: 2, numberReady: 1, updatedNumberScheduled: 2 };
@@ -235,12 +235,12 @@ test("the pod template of a revision is cut out of its YAML, without what contro
 test("a disk is nearly full before its kubelet evicts pods, and not while much is left", () => {
   const disk = (available, capacity, more) => ({ availableBytes: available * 2 ** 30, capacityBytes: capacity * 2 ** 30, ...more });
   const told = (fs, imageFs = fs, node = {}) => fullDisks(node, { fs, runtime: { imageFs } }).join(" ").replaceAll("\u00a0", " ");
-  assert.equal(told(disk(4, 20)), "Its disk is 80 % full: 4 GiB of 20 GiB are left.");
+  assert.equal(told(disk(4, 20)), "The disk is 80 % full: 4 GiB of 20 GiB are left.");
   assert.match(told(disk(100, 1000)), /90 % full/);
   assert.match(told(disk(0, 20)), /100 % full/);
   assert.deepEqual([disk(5, 20), disk(150, 1000), disk(15, 20, { inodes: 0, inodesFree: 0 }), {}].map((fs) => told(fs)), ["", "", "", ""]);
-  assert.equal(told(disk(15, 20), disk(1, 50)), "Its disk for images is 98 % full: 1 GiB of 50 GiB are left.");
-  assert.match(told(disk(15, 20, { inodes: 100, inodesFree: 8 })), /92 % of the inodes/);
+  assert.equal(told(disk(15, 20), disk(1, 50)), "The disk for images is 98 % full: 1 GiB of 50 GiB are left.");
+  assert.match(told(disk(15, 20, { inodes: 100, inodesFree: 8 })), /inodes: 92 %/);
   const short = { status: { conditions: [{ type: "DiskPressure", status: "True" }] } };
   assert.match(told(disk(10, 20), undefined, short), /50 % full/);
   assert.deepEqual(fullDisks(short), []);

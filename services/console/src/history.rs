@@ -88,7 +88,8 @@ pub async fn undo(
 ) -> Response {
     let undone = async {
         let client = clients(&user)?;
-        let unreadable = |error| Error::from_status(failure(400, "BadRequest", format!("read the plan: {error}")));
+        let unreadable =
+            |error| Error::from_status(failure(400, "BadRequest", format!("cannot parse the plan: {error}")));
         let shown = serde_json::from_slice(&read(body).await?).map_err(unreadable)?;
         workers.run(|_| async move { undo::carry_out(&client, &asked.undo(), &shown, "console").await }).await
     };

@@ -47,7 +47,7 @@ const HEADERS: [(HeaderName, &str); 6] = [
 
 /// The routes below `/ui`. The files are for everybody: none says anything of the cluster.
 pub fn router(clients: Clients) -> Router {
-    let of_history = (clients.clone(), Workers::new("requests for the history", HISTORIES_MAX));
+    let of_history = (clients.clone(), Workers::new("history requests", HISTORIES_MAX));
     Router::new()
         .route("/ui/api/changes", get(history::changes).with_state(of_history.clone()))
         .route("/ui/api/undo", get(history::plan).post(history::undo).with_state(of_history))
@@ -63,7 +63,7 @@ pub fn router(clients: Clients) -> Router {
 
 fn serve(path: &str, request: &HeaderMap) -> Response {
     let Some(asset) = assets::find(path) else {
-        return (StatusCode::NOT_FOUND, "the console has no such file\n").into_response();
+        return (StatusCode::NOT_FOUND, "file not found\n").into_response();
     };
     let mut response = if lists(request, header::IF_NONE_MATCH, &asset.etag) {
         StatusCode::NOT_MODIFIED.into_response()
@@ -231,7 +231,7 @@ mod tests {
             (vec![object("batch/v1", "Job", json!({"parallelism": i32::MAX}))], "413 \"the plan would have 2147483647"),
             (vec![object("apps/v1", "Deployment", json!({"replicas": 101})); 100], "413 \"the plan would have 10100"),
             (vec![set(json!({"replicas": 100, "volumeClaimTemplates": claims}))], "413 \"the plan would have 20100"),
-            (vec![set(json!({"replicas": 5000, "template": large}))], "413 \"the plan would take"),
+            (vec![set(json!({"replicas": 5000, "template": large}))], "413 \"the plan would need"),
             (vec![set(json!({"replicas": 0})); 1001], "413 \"the plan has 1001 objects"),
             (vec![long_name], "400 \"a name or namespace has 300 bytes"),
         ] {

@@ -62,9 +62,9 @@ pub async fn read(body: Body) -> Result<Bytes, Error> {
     match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await {
         Ok(Ok(body)) => Ok(body),
         // A client that has aborted reads no answer.
-        Ok(Err(_)) => Err(too_large(format!("the request has more than {BODY_BYTES_MAX} bytes"))),
+        Ok(Err(_)) => Err(too_large(format!("the request exceeds {BODY_BYTES_MAX} bytes"))),
         Err(_) => {
-            let message = format!("the request's body was not complete within {} s", BODY_TIMEOUT.as_secs());
+            let message = format!("the request body was not received within {} s", BODY_TIMEOUT.as_secs());
             Err(Error::from_status(failure(504, "Timeout", message)))
         }
     }
@@ -73,14 +73,17 @@ pub async fn read(body: Body) -> Result<Bytes, Error> {
 fn all_declared(body: &[u8], limits: Limits<'_>) -> Result<Vec<Declared>, Error> {
     let written: Vec<Written> = serde_json::from_slice(body).map_err(unreadable)?;
     if written.len() > OBJECTS_MAX {
-        return Err(too_large(format!("the plan has {} objects, at most {OBJECTS_MAX} are allowed", written.len())));
+        return Err(too_large(format!(
+            "the plan has {} objects, but at most {OBJECTS_MAX} are allowed",
+            written.len()
+        )));
     }
     let (mut all, mut bytes) = (Vec::new(), 0);
     for one in written.iter().take_while(|_| !(limits.is_cancelled)()) {
         let Some(one) = declared(one)? else { continue };
         bytes += one.object.raw.len();
         if bytes > ENCODED_BYTES_MAX {
-            return Err(too_large(format!("the objects of the plan have more than {ENCODED_BYTES_MAX} bytes")));
+            return Err(too_large(format!("the objects in the plan exceed {ENCODED_BYTES_MAX} bytes")));
         }
         all.push(one);
     }
@@ -88,7 +91,7 @@ fn all_declared(body: &[u8], limits: Limits<'_>) -> Result<Vec<Declared>, Error>
 }
 
 fn unreadable(error: impl Display) -> Error {
-    Error::from_status(failure(400, "BadRequest", format!("read the objects: {error}")))
+    Error::from_status(failure(400, "BadRequest", format!("cannot parse the objects: {error}")))
 }
 
 fn too_large(why: impl Display) -> Error {

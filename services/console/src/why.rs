@@ -47,7 +47,7 @@ pub async fn serve(
         return answer(survey.await);
     }
     if resource.is_empty() {
-        let message = "the parameter \"resource\" is missing: it is the plural of the kind, such as pods";
+        let message = "the parameter \"resource\" is missing: specify a plural resource name, such as pods";
         return refusal(&Error::from_status(failure(400, "BadRequest", message)));
     }
     let target = Target { group, version, resource, namespace, name, subresource: String::new() };

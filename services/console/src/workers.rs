@@ -58,10 +58,14 @@ impl Workers {
         });
         let (code, reason, message) = match timeout(WORK_TIMEOUT, result.recv()).await {
             Ok(Some(done)) => return done,
-            Ok(None) => (500, "InternalError", format!("one of the {name} has failed: see the server's log")),
+            Ok(None) => (500, "InternalError", format!("internal error while processing {name}: see the server log")),
             Err(_) => {
                 let seconds = WORK_TIMEOUT.as_secs();
-                (504, "Timeout", format!("{name} may take {seconds} s on the server: use `stay why` or `stay plan`"))
+                (
+                    504,
+                    "Timeout",
+                    format!("{name} are limited to {seconds} s on the server: use `stay why` or `stay plan`"),
+                )
             }
         };
         Err(Error::from_status(failure(code, reason, message)))

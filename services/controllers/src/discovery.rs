@@ -51,7 +51,7 @@ pub async fn follow(
                         managers.iter().for_each(|manager| manager.follow(&watched));
                     }
                     Err(error) => {
-                        debug!(%error, "the server does not list its resources; trying again");
+                        debug!(%error, "API discovery failed; retrying");
                         reads = READS.len() - 1;
                     }
                 }

@@ -31,11 +31,16 @@ impl Controllers for ExplainService {
         let key = Key::new(&namespace, &name);
         let managers = self.0.lock().clone();
         if managers.is_empty() {
-            return Err(Status::unavailable("another process leads the controllers: ask that one"));
+            return Err(Status::unavailable(
+                "this controller manager is not the leader: send the request to the leader",
+            ));
         }
         let explanation = managers.iter().find_map(|manager| manager.explain(&controller, &key)).ok_or_else(|| {
             let names: Vec<&str> = managers.iter().flat_map(Running::names).collect();
-            Status::invalid_argument(format!("no controller is called {controller:?}; there are {}", names.join(", ")))
+            Status::invalid_argument(format!(
+                "unknown controller {controller:?}; valid controllers: {}",
+                names.join(", ")
+            ))
         })?;
         Ok(Response::new(ExplainResponse {
             snapshot: explanation.snapshot,

@@ -110,12 +110,12 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
     let tasks = Tasks::of(&shutdown);
     let explain_service = explain_service::ExplainService::default();
     if let (Some(address), Some(tls)) = (options.listen, options.tls.clone()) {
-        let listener = TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?;
+        let listener = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
         let routes = explain_service::routes(explain_service.clone()).await;
         let stop = shutdown.clone();
         tasks.spawn("controllers' server", async move {
             if let Err(error) = process_runtime::grpc::serve(listener, tls, routes, stop).await {
-                tracing::error!(%error, "the controllers' server ended");
+                tracing::error!(%error, "the controller manager's server stopped");
             }
         });
     }
@@ -241,7 +241,7 @@ async fn catalog(client: &Client, shutdown: &Shutdown) -> Option<Arc<Catalog>> {
     loop {
         match client.resources().await {
             Ok(resources) => return Some(Arc::new(Catalog::new(resources))),
-            Err(error) => tracing::debug!(%error, "the server does not say yet what resources it has"),
+            Err(error) => tracing::debug!(%error, "API discovery is not available yet"),
         }
         tokio::select! {
             () = shutdown.triggered() => return None,

@@ -173,7 +173,7 @@ async fn run_tool<T>(run: impl Future<Output = io::Result<T>>) -> Option<T> {
             None
         }
         Err(_) => {
-            warn!("conntrack did not end within {TIMEOUT:?}");
+            warn!("conntrack timed out after {TIMEOUT:?}");
             None
         }
     }

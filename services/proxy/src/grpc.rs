@@ -37,9 +37,10 @@ pub struct ProxyService {
 /// Where the port is in use, or there is no certificate.
 pub async fn serve(options: &Options, service: ProxyService, tasks: &Tasks, shutdown: &Shutdown) -> anyhow::Result<()> {
     let Some(address) = options.listen else { return Ok(()) };
-    let tls = options.tls.clone().context("the proxy's --listen needs a certificate to serve with")?;
-    let listener =
-        TcpListener::bind(address).await.with_context(|| format!("listen on {address} for forestay.proxy.v1"))?;
+    let tls = options.tls.clone().context("the proxy's --listen requires a serving certificate")?;
+    let listener = TcpListener::bind(address)
+        .await
+        .with_context(|| format!("cannot listen on {address} for forestay.proxy.v1"))?;
     let (health, health_service) = tonic_health::server::health_reporter();
     let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
     health.set_not_serving::<ProxyServer<ProxyService>>().await;
@@ -71,7 +72,7 @@ pub async fn serve(options: &Options, service: ProxyService, tasks: &Tasks, shut
     let shutdown = shutdown.clone();
     tasks.spawn("proxy service", async move {
         if let Err(error) = process_runtime::grpc::serve_with_plain_http(listener, tls, routes, plain, shutdown).await {
-            error!(%error, "the gRPC server of the proxy failed");
+            error!(%error, "the proxy's gRPC server failed");
         }
     });
     Ok(())
@@ -115,7 +116,7 @@ impl ProxyService {
             "iptables" => Ok(iptables::connections(&self.families).await),
             _ => return Ok(None),
         };
-        counted.map(Some).map_err(|error| Status::unavailable(format!("count connections: {error:#}")))
+        counted.map(Some).map_err(|error| Status::unavailable(format!("cannot count connections: {error:#}")))
     }
 }
 

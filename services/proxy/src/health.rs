@@ -72,7 +72,7 @@ pub struct HealthState {
 /// Where `address` is in use.
 pub async fn serve(address: SocketAddr, health: HealthState, tasks: &Tasks, shutdown: &Shutdown) -> anyhow::Result<()> {
     let listener =
-        TcpListener::bind(address).await.with_context(|| format!("listen on {address} for health checks"))?;
+        TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address} for health checks"))?;
     let routes = Router::new().route("/healthz", get(node_health)).route("/livez", get(proxy_health));
     let own = serve_http(listener, routes.with_state(health.clone()));
     let shutdown = shutdown.clone();
@@ -95,7 +95,7 @@ pub fn proxy_mode(mode: &'static str) -> PlainHttp {
         let connection = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
         Box::pin(async move {
             if let Err(error) = connection.await {
-                debug!(%error, "cannot answer a request for the proxy mode");
+                debug!(%error, "cannot respond to a /proxyMode request");
             }
         })
     })

@@ -287,7 +287,7 @@ impl Reconciler {
             }
             Err(error) => {
                 self.rule_state.write().counters.failures += 1;
-                warn!(error = format!("{error:#}"), "cannot change service rules; rebuilding all");
+                warn!(error = format!("{error:#}"), "cannot change service rules; rebuilding all rules");
                 self.rebuild(RETRY_FIRST).await
             }
         }
@@ -301,7 +301,7 @@ impl Reconciler {
                 self.rebuild(RETRY_FIRST).await
             }
             Err(error) => {
-                warn!(error = format!("{error:#}"), "cannot check service rules; rebuilding all");
+                warn!(error = format!("{error:#}"), "cannot check service rules; rebuilding all rules");
                 self.rebuild(RETRY_FIRST).await
             }
         }

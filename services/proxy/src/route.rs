@@ -34,7 +34,7 @@ impl Routes {
     /// # Errors
     /// Where route netlink is not available.
     pub fn open() -> anyhow::Result<Self> {
-        let (connection, handle, _) = rtnetlink::new_connection().context("open route netlink")?;
+        let (connection, handle, _) = rtnetlink::new_connection().context("cannot open a netlink socket")?;
         // Ends with the handle.
         tokio::spawn(connection);
         Ok(Self(handle))
@@ -52,13 +52,13 @@ impl Routes {
             warn!("{conflict}");
         }
         let mut addresses = self.0.address().get().execute();
-        while let Some(address) = addresses.try_next().await.context("list addresses")? {
+        while let Some(address) = addresses.try_next().await.context("cannot list addresses")? {
             for attribute in &address.attributes {
                 if let AddressAttribute::Address(ip) | AddressAttribute::Local(ip) = attribute
                     && services.contains(ip)
                 {
                     bail!(
-                        "the service range {services} holds this machine's address {ip}: choose another range with --service-cidr"
+                        "the service range {services} contains this machine's address {ip}: choose another range with --service-cidr"
                     );
                 }
             }
@@ -79,24 +79,30 @@ impl Routes {
     /// Makes a range local, with the node's address as source of its own connections. Without one the kernel chooses it.
     pub async fn install(&self, services: IpNet, node: Option<IpAddr>) -> anyhow::Result<()> {
         let mut links = self.0.link().get().match_name("lo").execute();
-        let loopback = links.try_next().await.context("find lo")?.context("find lo")?.header.index;
+        let loopback = links
+            .try_next()
+            .await
+            .context("cannot find the loopback interface")?
+            .context("cannot find the loopback interface")?
+            .header
+            .index;
         let route = RouteMessageBuilder::<IpAddr>::new()
             .destination_prefix(services.network(), services.prefix_len())
-            .with_context(|| format!("make {services} local"))?
+            .with_context(|| format!("cannot add a local route for {services}"))?
             .output_interface(loopback)
             .table_id(LOCAL_TABLE)
             .scope(RouteScope::Host)
             .kind(RouteType::Local)
             .protocol(PROTOCOL);
         let route = match node {
-            Some(node) => {
-                route.pref_source(node).with_context(|| format!("make {services} local with source {node}"))?
-            }
+            Some(node) => route
+                .pref_source(node)
+                .with_context(|| format!("cannot add a local route for {services} with source {node}"))?,
             None => route,
         };
         let add = self.0.route().add(route.build()).replace();
-        add.execute().await.with_context(|| format!("make {services} local with source {node:?}"))?;
-        info!(%services, source = ?node, "installed the route of the service range");
+        add.execute().await.with_context(|| format!("cannot add a local route for {services} with source {node:?}"))?;
+        info!(%services, source = ?node, "installed the route for the service range");
         Ok(())
     }
 
@@ -106,7 +112,7 @@ impl Routes {
         let ranges = self.routes(Family::of(address)).await?.into_iter().filter(is_ours);
         // Copies the route of the range, with another destination.
         let mut route = ranges.into_iter().find(|route| route.header.destination_prefix_length < single);
-        let route = route.as_mut().context("find the route of the service range")?;
+        let route = route.as_mut().context("cannot find the route for the service range")?;
         route.header.destination_prefix_length = single;
         for attribute in &mut route.attributes {
             if let RouteAttribute::Destination(destination) = attribute {
@@ -115,7 +121,7 @@ impl Routes {
         }
         match self.0.route().add(route.clone()).execute().await {
             Err(rtnetlink::Error::NetlinkError(error)) if error.raw_code() == -nix::libc::EEXIST => Ok(()),
-            other => other.with_context(|| format!("make {address} local")),
+            other => other.with_context(|| format!("cannot add a local route for {address}")),
         }
     }
 
@@ -140,7 +146,8 @@ impl Routes {
     /// This node's addresses of the IP family of the Service range, without loopback, link-local ones of IPv6, and Service
     /// addresses.
     pub async fn own_addresses(&self, services: IpNet) -> anyhow::Result<BTreeSet<IpAddr>> {
-        let addresses: Vec<_> = self.0.address().get().execute().try_collect().await.context("list addresses")?;
+        let addresses: Vec<_> =
+            self.0.address().get().execute().try_collect().await.context("cannot list addresses")?;
         let all = addresses.iter().flat_map(|address| &address.attributes).filter_map(|attribute| match attribute {
             AddressAttribute::Local(ip @ IpAddr::V4(_)) => Some(*ip),
             // An interface has an IPv6 address as its only one.
@@ -160,7 +167,12 @@ impl Routes {
             if range.is_some_and(&is_kept) {
                 continue;
             }
-            self.0.route().del(route).execute().await.with_context(|| format!("remove the local route {range:?}"))?;
+            self.0
+                .route()
+                .del(route)
+                .execute()
+                .await
+                .with_context(|| format!("cannot remove the local route {range:?}"))?;
         }
         Ok(())
     }
@@ -172,7 +184,7 @@ impl Routes {
         };
         let asked = wanted.header.address_family;
         let routes: Vec<RouteMessage> =
-            self.0.route().get(wanted).execute().try_collect().await.context("list routes")?;
+            self.0.route().get(wanted).execute().try_collect().await.context("cannot list routes")?;
         // A kernel without IPv6 lists those that it has.
         Ok(routes.into_iter().filter(|route| route.header.address_family == asked).collect())
     }
@@ -194,7 +206,8 @@ impl AddressChanges {
     /// Where there is no route netlink.
     pub fn open() -> anyhow::Result<Self> {
         let groups = [MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr];
-        let (connection, _, news) = rtnetlink::new_multicast_connection(&groups).context("listen to route netlink")?;
+        let (connection, _, news) =
+            rtnetlink::new_multicast_connection(&groups).context("cannot subscribe to address changes")?;
         // Ends with the receiver.
         tokio::spawn(connection);
         Ok(Self(Box::pin(news.map(drop))))

@@ -42,7 +42,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Where the Service range is in use, the mode is not supported here, or a port is taken.
 pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow::Result<()> {
     if options.node_name.is_empty() {
-        bail!("the proxy needs the name of its node");
+        bail!("the proxy requires a node name");
     }
     let host_network = HostNetwork::prepare(&options).await?;
     let dataplane = open_dataplane(&options).await?;
@@ -195,7 +195,7 @@ async fn open_dataplane(options: &Options) -> anyhow::Result<Box<dyn Dataplane>>
         return Ok(Box::new(options.recording.clone()));
     }
     let mut ranges = Ranges::of(options.service_cidr, options.cluster_cidr).into_iter();
-    let first = ranges.next().context("read the service range")?;
+    let first = ranges.next().context("no service range is configured")?;
     let dataplane = open_mode(options.mode, first, &options.state_dir).await?;
     let dataplane: Box<dyn Dataplane> = match ranges.next() {
         None => dataplane,
@@ -203,7 +203,7 @@ async fn open_dataplane(options: &Options) -> anyhow::Result<Box<dyn Dataplane>>
             // The mode that was found for the first family.
             let mode = dataplane.name().parse().map_err(|error: String| anyhow!(error))?;
             let other = open_mode(mode, second, &options.state_dir).await;
-            let other = other.with_context(|| format!("use {} for {}", dataplane.name(), second.family()))?;
+            let other = other.with_context(|| format!("cannot use {} for {}", dataplane.name(), second.family()))?;
             Box::new(DualStack::new((first.family(), dataplane), (second.family(), other)))
         }
     };
@@ -225,10 +225,10 @@ async fn open_mode(mode: Mode, ranges: Ranges, state_dir: &Path) -> anyhow::Resu
         Mode::Nftables => Box::new(Nftables::probe(ranges).await?),
         Mode::Ipvs => {
             let dataplane = Ipvs::open(ranges, state_dir).await;
-            Box::new(dataplane.context("use IPVS for services (--proxy-mode nftables works without it)")?)
+            Box::new(dataplane.context("cannot use IPVS for services (--proxy-mode nftables works without it)")?)
         }
         Mode::Iptables => Box::new(Iptables::probe(ranges).await?),
-        Mode::Recording => bail!("the mode recording has no rules in the kernel"),
+        Mode::Recording => bail!("recording mode does not install kernel rules"),
     })
 }
 
@@ -246,7 +246,7 @@ async fn detect_dataplane(ranges: Ranges, state_dir: &Path) -> anyhow::Result<Bo
             info!(reason = format!("{error:#}"), "nftables is not available; trying iptables");
             // Report both errors: most machines lack only the package nftables.
             let dataplane = Iptables::probe(ranges).await.map_err(|other| error.context(format!("{other:#}")));
-            Ok(Box::new(dataplane.context("find a supported proxy mode")?))
+            Ok(Box::new(dataplane.context("cannot find a supported proxy mode")?))
         }
     }
 }
@@ -349,7 +349,7 @@ async fn monitor_host(host_network: Option<&HostNetwork>, options: &Options, nod
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if let Err(error) = host_network.restore(options, &nodes).await {
-            warn!(error = format!("{error:#}"), "cannot restore the routes of Services, retrying");
+            warn!(error = format!("{error:#}"), "cannot restore the Service routes; retrying");
         }
     }
 }
@@ -369,7 +369,7 @@ async fn follow_node_ip(
                 // For the routes of single addresses.
                 Ok(()) => rebuild_due.notify_one(),
                 Err(error) => {
-                    warn!(error = format!("{error:#}"), "cannot install the routes of Services, retrying");
+                    warn!(error = format!("{error:#}"), "cannot install the Service routes; retrying");
                     tokio::time::sleep(RETRY).await;
                     changes.mark_changed();
                 }

@@ -68,7 +68,7 @@ pub fn enable_forwarding(state_dir: &Path, family: Family) -> anyhow::Result<()>
         Family::IPv4 => set(state_dir, &[ipv4]),
         Family::IPv6 => {
             if read(ipv6.0).is_ok_and(|present| present == "0") {
-                netfilter::keep_advertised_routes().context("keep the routes of router advertisements")?;
+                netfilter::keep_advertised_routes().context("cannot preserve routes from router advertisements")?;
             }
             set(state_dir, &[ipv6])
         }
@@ -105,7 +105,8 @@ pub fn set(state_dir: &Path, settings: &[(&str, &str)]) -> anyhow::Result<()> {
             continue;
         }
         save_original(state_dir, name, &present)?;
-        fs::write(path(name), wanted).with_context(|| format!("set {} to {wanted} (it needs root)", dotted(name)))?;
+        fs::write(path(name), wanted)
+            .with_context(|| format!("cannot set {} to {wanted} (requires root)", dotted(name)))?;
         info!(setting = dotted(name), before = present, now = wanted, "kernel setting changed");
     }
     Ok(())
@@ -120,7 +121,7 @@ pub fn restore(state_dir: &Path) -> anyhow::Result<()> {
     let text = match fs::read_to_string(&file) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error).with_context(|| format!("read {}", file.display())),
+        Err(error) => return Err(error).with_context(|| format!("cannot read {}", file.display())),
     };
     for (name, before) in text.lines().filter_map(|line| line.split_once(' ')) {
         // Only settings of ours: the file must not allow to change others.
@@ -129,10 +130,10 @@ pub fn restore(state_dir: &Path) -> anyhow::Result<()> {
             [CONNTRACK_MAX, ESTABLISHED, CLOSE_WAIT, LIBERAL].contains(&name) || known.any(|(known, _)| *known == name);
         // Those of IPVS disappear with its module.
         if is_known && path(name).exists() {
-            fs::write(path(name), before).with_context(|| format!("set {} back to {before}", dotted(name)))?;
+            fs::write(path(name), before).with_context(|| format!("cannot set {} back to {before}", dotted(name)))?;
         }
     }
-    fs::remove_file(&file).with_context(|| format!("remove {}", file.display()))
+    fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))
 }
 
 fn save_original(state_dir: &Path, name: &str, before: &str) -> anyhow::Result<()> {
@@ -142,8 +143,8 @@ fn save_original(state_dir: &Path, name: &str, before: &str) -> anyhow::Result<(
     if known.lines().any(|line| line.split_once(' ').is_some_and(|(held, _)| held == name)) {
         return Ok(());
     }
-    fs::create_dir_all(state_dir).with_context(|| format!("create {}", state_dir.display()))?;
-    fs::write(&file, format!("{known}{name} {before}\n")).with_context(|| format!("write {}", file.display()))
+    fs::create_dir_all(state_dir).with_context(|| format!("cannot create {}", state_dir.display()))?;
+    fs::write(&file, format!("{known}{name} {before}\n")).with_context(|| format!("cannot write {}", file.display()))
 }
 
 fn originals_file(state_dir: &Path) -> PathBuf {
@@ -151,7 +152,7 @@ fn originals_file(state_dir: &Path) -> PathBuf {
 }
 
 fn read(name: &str) -> anyhow::Result<String> {
-    let text = fs::read_to_string(path(name)).with_context(|| format!("read {}", dotted(name)))?;
+    let text = fs::read_to_string(path(name)).with_context(|| format!("cannot read {}", dotted(name)))?;
     Ok(text.trim().to_owned())
 }
 

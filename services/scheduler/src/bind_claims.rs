@@ -117,7 +117,7 @@ impl ClaimBinder {
             Some(selected) if **selected == **node => return Ok(version(claim.meta())),
             Some(selected) => {
                 let name = &claim.meta().name;
-                return Err(Failure::Taken(format!("claim {name:?} gets its volume on node {selected:?}")));
+                return Err(Failure::Taken(format!("claim {name:?} is being provisioned on node {selected:?}")));
             }
             None => {}
         }
@@ -169,7 +169,7 @@ impl ClaimBinder {
             let is_current = version(claim.meta()) >= *written;
             let is_provisioned = binding.volume == ClaimVolume::Provisioned;
             if is_current && is_provisioned && selected.is_none_or(|selected| **selected != **node) {
-                return Err(format!("claim {name:?} got no volume on node {node:?}"));
+                return Err(format!("no volume was provisioned for claim {name:?} on node {node:?}"));
             }
             return Ok(false);
         }

@@ -59,7 +59,8 @@ impl DeviceReserver {
         for binding in bindings.iter_mut() {
             if let Some(extended) = binding.extended.clone() {
                 let created = self.client.fence_if_unknown(self.client.create(&extended.claim).await).await;
-                let created = created.map_err(|error| format!("create claim for extended resources: {error}"))?;
+                let created =
+                    created.map_err(|error| format!("cannot create the claim for extended resources: {error}"))?;
                 binding.uid.clone_from(&created.meta().uid);
             }
             let claim = self.write(binding, |claim| reserved(claim, pod, binding, self.now())).await?;
@@ -208,7 +209,7 @@ fn reserved(claim: &ResourceClaim, pod: &PodInfo, binding: &DeviceBinding, now: 
         return Ok(Write::Nothing);
     }
     if status.reserved_for.len() >= CONSUMERS_MAX {
-        return Err(format!("claim {name:?} is used by {CONSUMERS_MAX} pods already"));
+        return Err(format!("claim {name:?} is already used by {CONSUMERS_MAX} pods"));
     }
     status.reserved_for.push(ResourceClaimConsumerReference {
         api_group: String::new(),

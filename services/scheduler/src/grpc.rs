@@ -50,9 +50,9 @@ impl Scheduler for SchedulerService {
 
     async fn simulate(&self, request: Request<SimulateRequest>) -> Result<Response<SimulateResponse>, Status> {
         let SimulateRequest { pod, copies } = request.into_inner();
-        let pod = pod.ok_or_else(|| Status::invalid_argument("pod: name the pod to simulate"))?;
+        let pod = pod.ok_or_else(|| Status::invalid_argument("pod: specify the pod to simulate"))?;
         if copies > COPIES_MAX {
-            return Err(Status::invalid_argument(format!("copies: {copies} is above the maximum, {COPIES_MAX}")));
+            return Err(Status::invalid_argument(format!("copies: {copies} exceeds the maximum of {COPIES_MAX}")));
         }
         let requirements = self.configuration.requirements(&pod);
         // On a copy: the simulation must not block the scheduling loop.

@@ -187,10 +187,10 @@ async fn serve(
     shutdown: &Shutdown,
 ) -> anyhow::Result<()> {
     let Some(address) = options.listen else { return Ok(()) };
-    let tls = options.tls.clone().context("the scheduler's --listen needs a certificate to serve with")?;
+    let tls = options.tls.clone().context("the scheduler's --listen requires a serving certificate")?;
     let listener = tokio::net::TcpListener::bind(address)
         .await
-        .with_context(|| format!("listen on {address} for forestay.scheduler.v1"))?;
+        .with_context(|| format!("cannot listen on {address} for forestay.scheduler.v1"))?;
     let (health, health_service) = tonic_health::server::health_reporter();
     let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
     let service = SchedulerService {
@@ -207,7 +207,7 @@ async fn serve(
     let shutdown = shutdown.clone();
     tasks.spawn("scheduler gRPC server", async move {
         if let Err(error) = process_runtime::grpc::serve(listener, tls, routes, shutdown).await {
-            tracing::error!(%error, "the gRPC server of the scheduler failed");
+            tracing::error!(%error, "the scheduler's gRPC server failed");
         }
     });
     Ok(())

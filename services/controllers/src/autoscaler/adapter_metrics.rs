@@ -164,7 +164,7 @@ impl Adapters<'_> {
             Some(Ok(values)) if !values.is_empty() => Ok(values),
             Some(Ok(_)) => Err(format!("no metrics returned from {api} metrics API")),
             Some(Err(error)) => Err(unfetched(api, error)),
-            None => Err(unfetched(api, "the metric is new, and was not read yet")),
+            None => Err(unfetched(api, "the metric has not been fetched yet")),
         }
     }
 }

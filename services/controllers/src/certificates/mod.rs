@@ -39,7 +39,7 @@ impl CertificateRequests {
     /// Without an authority requests are approved and not signed.
     pub fn new(client: Client, authority: Option<Arc<Ca>>, lifetime: Duration) -> Self {
         if authority.is_none() {
-            info!("certificate requests are not signed here: this machine lacks the key of the cluster's authority");
+            info!("certificate signing is disabled: this machine does not have the cluster CA key");
         }
         Self { client, authority, lifetime, answers: Mutex::default() }
     }
@@ -110,7 +110,7 @@ impl Controller for CertificateRequests {
         let spec = request.spec.clone().unwrap_or_default();
         let answer = match next_step(&request) {
             Step::Approve(approvals) => self.review(&spec, approvals).await.unwrap_or_else(|error| {
-                warn!(%error, "cannot ask whether a certificate request may be approved");
+                warn!(%error, "cannot check whether a certificate request may be approved");
                 None
             }),
             Step::Sign(checked) => self.sign(&checked, &spec),

@@ -62,7 +62,8 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let template = spec(job).template.as_ref().and_then(|template| template.spec.as_ref());
     if !template.is_some_and(|pod| matches!(pod.restart_policy.as_str(), "OnFailure" | "Never")) {
         // It was stored before the API refused it.
-        let message = "Its pods would never end: delete the Job, and create it with restartPolicy OnFailure or Never";
+        let message =
+            "The Job's pods would never finish: delete the Job and recreate it with restartPolicy OnFailure or Never";
         return vec![Action::event(&**job, "Warning", "InvalidRestartPolicy", message)];
     }
     let members = match claim_pods(job, pods) {

@@ -501,7 +501,7 @@ fn a_job_whose_pods_would_never_end_is_not_run() {
         job,
         vec![],
         expect![[r#"
-            event job/work Warning InvalidRestartPolicy: Its pods would never end: delete the Job, and create it with restartPolicy OnFailure or Never
+            event job/work Warning InvalidRestartPolicy: The Job's pods would never finish: delete the Job and recreate it with restartPolicy OnFailure or Never
         "#]],
     );
 }

@@ -24,7 +24,7 @@ const SHARING_KEY: [&str; 2] = ["metallb.io/allow-shared-ip", "metallb.universe.
 
 /// Without a pool, another load balancer has this long to give a new Service its address.
 const PATIENCE: SignedDuration = SignedDuration::from_secs(10);
-const NO_POOL: &str = "no load balancer has given this Service an address: start the masters with \
+const NO_POOL: &str = "no load balancer has assigned an address to this Service: start the masters with \
                        --load-balancer-addresses, or install a load balancer such as MetalLB";
 
 /// The address of one family that a Service has or needs.
@@ -149,7 +149,7 @@ impl<'a> Allocation<'a> {
             Some(holder) => {
                 let holder = holder.meta();
                 Err(format!(
-                    "{address} belongs to the Service {}/{}: choose another one, or let both share it by the \
+                    "{address} belongs to the Service {}/{}: choose another address, or share it using the \
                      annotation {}",
                     holder.namespace, holder.name, SHARING_KEY[0]
                 ))
@@ -185,10 +185,10 @@ impl<'a> Allocation<'a> {
             let name = family.name();
             match self.snapshot.pool.iter().any(|range| range.family() == family) {
                 true => format!(
-                    "all {name} addresses of --load-balancer-addresses are in use: add more there, or delete a Service \
+                    "all {name} addresses of --load-balancer-addresses are in use: add more addresses, or delete a Service \
                      of type LoadBalancer"
                 ),
-                false => format!("--load-balancer-addresses has no {name} addresses: add some there"),
+                false => format!("--load-balancer-addresses has no {name} addresses: add a range of that family"),
             }
         })
     }
@@ -230,7 +230,7 @@ fn wished_address(service: &Service, family: Family) -> Result<Option<IpAddr>, S
     // The Service may have an address of the other family, too.
     let is_for_other = wished.iter().any(|address| families.iter().any(|name| name == Family::of(*address).name()));
     let problem =
-        || format!("{source}: {text:?} is of another IP family than the Service: choose an {} address", family.name());
+        || format!("{source}: {text:?} does not match the Service's IP family: choose an {} address", family.name());
     if is_for_other { Ok(None) } else { Err(problem()) }
 }
 

@@ -68,14 +68,14 @@ impl FromStr for AddressRange {
             return Err("use a range such as 192.168.1.240-192.168.1.250, or a CIDR such as 10.0.0.0/28".to_owned());
         };
         if Family::of(first) != Family::of(last) {
-            return Err(format!("{first} and {last} are of two IP families"));
+            return Err(format!("{first} and {last} belong to different IP families"));
         }
         if first > last {
             return Err(format!("{first} comes after {last}"));
         }
         let range = Self { first, last };
         match UNUSABLE.into_iter().find(|network| range.overlaps(*network)) {
-            Some(network) => Err(format!("addresses of {network} cannot be a load balancer's")),
+            Some(network) => Err(format!("addresses in {network} cannot be used for load balancers")),
             None => Ok(range),
         }
     }
@@ -119,11 +119,11 @@ mod tests {
             ("fd00::1-fd00::9", "fd00::1-fd00::9"),
             ("fd00::7/128", "fd00::7"),
             ("10.0.0.9-10.0.0.7", "10.0.0.9 comes after 10.0.0.7"),
-            ("10.0.0.9-fd00::7", "10.0.0.9 and fd00::7 are of two IP families"),
+            ("10.0.0.9-fd00::7", "10.0.0.9 and fd00::7 belong to different IP families"),
             ("10.0.0", "use a range such as 192.168.1.240-192.168.1.250, or a CIDR such as 10.0.0.0/28"),
-            ("0.0.0.0/0", "addresses of 0.0.0.0/8 cannot be a load balancer's"),
-            ("127.0.0.1-127.0.0.9", "addresses of 127.0.0.0/8 cannot be a load balancer's"),
-            ("fe80::/64", "addresses of fe80::/10 cannot be a load balancer's"),
+            ("0.0.0.0/0", "addresses in 0.0.0.0/8 cannot be used for load balancers"),
+            ("127.0.0.1-127.0.0.9", "addresses in 127.0.0.0/8 cannot be used for load balancers"),
+            ("fe80::/64", "addresses in fe80::/10 cannot be used for load balancers"),
         ] {
             let shown = text.parse::<AddressRange>().map_or_else(|error| error, |range| range.to_string());
             assert_eq!(shown, expected, "{text}");

@@ -89,8 +89,8 @@ fn the_oldest_get_the_lowest_addresses_and_the_last_hears_that_there_are_none_le
             event service/web Normal IPAllocated: Assigned IP 10.0.0.7
             status service/a Assigned IP 10.0.0.1
             event service/a Normal IPAllocated: Assigned IP 10.0.0.1
-            status service/b all IPv4 addresses of --load-balancer-addresses are in use: add more there, or delete a Service of type LoadBalancer
-            event service/b Warning AllocationFailed: all IPv4 addresses of --load-balancer-addresses are in use: add more there, or delete a Service of type LoadBalancer
+            status service/b all IPv4 addresses of --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
+            event service/b Warning AllocationFailed: all IPv4 addresses of --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
         "#]],
     );
 }
@@ -108,7 +108,7 @@ fn an_address_is_free_again_once_its_service_is_gone_or_no_longer_of_this_type()
     // Nobody gets the address before its former holder's status is written.
     expect![[r#"
         status service/b released
-        status service/d all IPv4 addresses of --load-balancer-addresses are in use: add more there, or delete a Service of type LoadBalancer
+        status service/d all IPv4 addresses of --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
         --
         status service/d Assigned IP 10.0.0.2
     "#]]
@@ -136,7 +136,7 @@ fn a_wished_address_is_given_if_it_is_free() {
             status service/a Assigned IP 10.0.0.3
             status service/b Assigned IP 10.0.0.2
             status service/c Assigned IP 10.0.0.1
-            status service/d 10.0.0.2 belongs to the Service default/b: choose another one, or let both share it by the annotation metallb.io/allow-shared-ip
+            status service/d 10.0.0.2 belongs to the Service default/b: choose another address, or share it using the annotation metallb.io/allow-shared-ip
             status service/e 10.0.9.1 is not in --load-balancer-addresses: choose one of 10.0.0.1-10.0.0.9, or add it there
             status service/f spec.loadBalancerIP: "web.example" is not an IP address
             status service/g 10.0.0.5 is the address of node n1: choose another one
@@ -222,8 +222,8 @@ fn without_a_pool_each_service_hears_so_once_unless_another_load_balancer_is_qui
         plan(&snapshot("", &fake_objects)),
         expect![[r#"
             wake at 1970-01-12T13:46:47Z
-            status service/old no load balancer has given this Service an address: start the masters with --load-balancer-addresses, or install a load balancer such as MetalLB
-            event service/old Warning AllocationFailed: no load balancer has given this Service an address: start the masters with --load-balancer-addresses, or install a load balancer such as MetalLB
+            status service/old no load balancer has assigned an address to this Service: start the masters with --load-balancer-addresses, or install a load balancer such as MetalLB
+            event service/old Warning AllocationFailed: no load balancer has assigned an address to this Service: start the masters with --load-balancer-addresses, or install a load balancer such as MetalLB
         "#]],
     );
     written("", &mut fake_objects);
@@ -249,16 +249,16 @@ fn a_service_gets_an_address_of_each_of_its_families_that_the_pool_has() {
     expect![[r#"
         status service/a Assigned IP fd00::1, 10.0.0.1
         status service/b Assigned IP 10.0.0.2
-        status service/c all IPv6 addresses of --load-balancer-addresses are in use: add more there, or delete a Service of type LoadBalancer
-        status service/d spec.loadBalancerIP: "fd00::9" is of another IP family than the Service: choose an IPv4 address
+        status service/c all IPv6 addresses of --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
+        status service/d spec.loadBalancerIP: "fd00::9" does not match the Service's IP family: choose an IPv4 address
     "#]]
     .assert_eq(&written("10.0.0.1-10.0.0.9 fd00::1", &mut fake_objects));
     let mut fake_objects = FakeObjects::default().with(services);
     expect![[r#"
         status service/a Assigned IP 10.0.0.1
         status service/b Assigned IP 10.0.0.2
-        status service/c --load-balancer-addresses has no IPv6 addresses: add some there
-        status service/d spec.loadBalancerIP: "fd00::9" is of another IP family than the Service: choose an IPv4 address
+        status service/c --load-balancer-addresses has no IPv6 addresses: add a range of that family
+        status service/d spec.loadBalancerIP: "fd00::9" does not match the Service's IP family: choose an IPv4 address
     "#]]
     .assert_eq(&written("10.0.0.1-10.0.0.9", &mut fake_objects));
 }

@@ -61,7 +61,7 @@ impl Controller for Nodes {
                 if !affected.is_empty() {
                     let (zone, state) = health.zone_state(name).unzip();
                     let is_disrupted = health.is_disrupted();
-                    info!(zone, ?state, is_disrupted, "the pace of evictions from nodes that are not ready changes");
+                    info!(zone, ?state, is_disrupted, "the eviction rate for NotReady nodes changed");
                 }
                 affected.iter().chain([name]).map(|name| Key::new("", name)).collect()
             })

@@ -110,7 +110,7 @@ pub fn plan(Snapshot { network, prefix, nodes, refusals }: &Snapshot) -> Vec<Act
                 break;
             }
             Err(all) => {
-                let message = format!("Node {} cannot get a pod network: all of {all} is given out", node.meta().name);
+                let message = format!("Node {} cannot be assigned a pod CIDR: {all} is exhausted", node.meta().name);
                 actions.push(Action::event(node.as_ref(), WARNING, "CIDRNotAvailable", message));
             }
         }
@@ -217,7 +217,7 @@ mod tests {
         check(
             plan(&snapshot("10.244.0.0/24", nodes)),
             expect![[r#"
-            event node/b Warning CIDRNotAvailable: Node b cannot get a pod network: all of 10.244.0.0/24 is given out
+            event node/b Warning CIDRNotAvailable: Node b cannot be assigned a pod CIDR: 10.244.0.0/24 is exhausted
         "#]],
         );
     }

@@ -28,7 +28,7 @@ pub enum Verdict {
 /// One that may pass; the same page is to be tried again.
 pub async fn page(client: &Client, page: Page) -> Result<Progress, Error> {
     let listed = tokio::time::timeout(LIST_TIMEOUT, list(client, page)).await;
-    let listed = listed.map_err(|_| Error::from_status(failure(504, "Timeout", "the list took too long")))?;
+    let listed = listed.map_err(|_| Error::from_status(failure(504, "Timeout", "the list request timed out")))?;
     let (objects, continue_token) = match listed {
         Ok(listed) => listed,
         // The list's revision is compacted. The error has a token for the same place at the newest one, which serves as well.

@@ -65,12 +65,12 @@ pub fn provision(
         None => choose(sites, class),
     };
     let Some(site) = site else {
-        let mut actions = fail("no node is ready to hold the volume".to_owned());
+        let mut actions = fail("no ready node can host the volume".to_owned());
         actions.push(Action::WakeAt(later(now, RETRY)));
         return actions;
     };
     let Some(folders) = site.node.meta().annotations.get(local::FOLDERS) else {
-        return fail(format!("node {} offers no folder for volumes: upgrade its kubelet", site.node.meta().name));
+        return fail(format!("node {} reports no directory for volumes: upgrade its kubelet", site.node.meta().name));
     };
     let volume = local_volume(claim, class, &site.node, folders);
     let remark = format!("of StorageClass {:?} on node {}", class.meta().name, site.node.meta().name);

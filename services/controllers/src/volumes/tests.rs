@@ -240,7 +240,7 @@ fn without_a_consumer_the_node_with_the_fewest_volumes_gets_it() {
     check(
         immediate(local::PROVISIONER, Vec::new()),
         expect![[r#"
-            event persistentvolumeclaim/data Warning ProvisioningFailed: no node is ready to hold the volume
+            event persistentvolumeclaim/data Warning ProvisioningFailed: no ready node can host the volume
             wake at 1970-01-12T13:46:50Z
         "#]],
     );

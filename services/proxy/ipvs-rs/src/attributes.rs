@@ -95,7 +95,7 @@ impl<'a> Incoming<'a> {
         let bytes = self.bytes(number)?;
         bytes.get(..N).and_then(|bytes| bytes.try_into().ok()).ok_or_else(|| {
             let (of, length) = (self.of, bytes.len());
-            Error::Malformed(format!("{of} with {length} bytes in attribute {number}, which takes {N}"))
+            Error::Malformed(format!("{of} with {length} bytes in attribute {number}, expected {N}"))
         })
     }
 

@@ -67,7 +67,7 @@ impl Ipvs {
         let sequence = ipvs.next();
         message::write(request, 0, NLM_F_REQUEST, sequence, &mut datagram);
         ipvs.socket.send(&datagram).await?;
-        let answer = ipvs.answer(sequence, "find the family IPVS").await.map_err(|error| match error {
+        let answer = ipvs.answer(sequence, "find the IPVS netlink family").await.map_err(|error| match error {
             Error::Refused(_) => Error::Missing,
             other => other,
         })?;

@@ -140,7 +140,7 @@ impl Forward {
             2 => Tunnel::read(attributes).map(Self::Tunnel),
             3 => Ok(Self::Direct),
             4 => Ok(Self::Bypass),
-            other => Err(Error::Malformed(format!("a destination of the unknown forwarding method {other}"))),
+            other => Err(Error::Malformed(format!("a destination with unknown forwarding method {other}"))),
         }
     }
 }
@@ -160,7 +160,7 @@ impl Tunnel {
             0 => Ok(Self::Ipip),
             1 => Ok(Self::Gue { port: attributes.port(number::TUNNEL_PORT)?, checksum }),
             2 => Ok(Self::Gre { checksum }),
-            other => Err(Error::Malformed(format!("a destination behind a tunnel of the unknown type {other}"))),
+            other => Err(Error::Malformed(format!("a destination with unknown tunnel type {other}"))),
         }
     }
 }

@@ -8,20 +8,20 @@ use crate::{attributes::Incoming, change::Change};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("this kernel has no IPVS: its module ip_vs is missing, or cannot be loaded from here")]
+    #[error("this kernel has no IPVS: the ip_vs module is missing or cannot be loaded")]
     Missing,
-    #[error("talk to the kernel over netlink: {0}")]
+    #[error("cannot communicate with the kernel over netlink: {0}")]
     Socket(#[from] io::Error),
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// A bug in the kernel, or in this crate.
-    #[error("malformed answer from the kernel: {0}")]
+    #[error("malformed response from the kernel: {0}")]
     Malformed(String),
 }
 
 /// A change or query that the kernel rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what}: {reason}{}", .says.as_ref().map(|says| format!(" ({says})")).unwrap_or_default())]
+#[error("cannot {what}: {reason}{}", .says.as_ref().map(|says| format!(" ({says})")).unwrap_or_default())]
 pub struct Refusal {
     /// The rejected operation as a verb phrase.
     pub what: String,

@@ -263,9 +263,9 @@ fn refusals_say_what_is_wrong() {
         writeln!(text, "{refusal}").unwrap();
     }
     expect![[r#"
-        add the service 10.96.0.1:80 TCP (rr): it already exists
-        add the service 10.96.0.9:80 TCP (nosuch): the kernel has no module ip_vs_* for this scheduler or persistence engine
-        delete the service 10.96.0.1:80 TCP: there is no such service
+        cannot add the service 10.96.0.1:80 TCP (rr): it already exists
+        cannot add the service 10.96.0.9:80 TCP (nosuch): the kernel has no module ip_vs_* for this scheduler or persistence engine
+        cannot delete the service 10.96.0.1:80 TCP: there is no such service
     "#]]
     .assert_eq(&text);
 }

@@ -216,7 +216,7 @@ impl Announcing<'_> {
     fn fail(&mut self, fault: &str) {
         self.segment = None;
         if self.fault != fault {
-            warn!(reason = fault, "this node announces no load balancer addresses");
+            warn!(reason = fault, "this node cannot announce load balancer addresses");
             self.fault = fault.to_owned();
         }
     }
@@ -239,7 +239,7 @@ impl Announcing<'_> {
         self.addresses.retain(|address, known| {
             let is_wanted = services.contains_key(address);
             if !is_wanted && known.claim.is_held() {
-                info!(%address, "no longer announcing an address: no Service has it");
+                info!(%address, "no longer announcing an address: no Service uses it");
             }
             is_wanted
         });
@@ -349,14 +349,14 @@ impl Announcing<'_> {
                 match known.claim.hear_claim(machine, is_current, now) {
                     Reaction::None => {}
                     Reaction::Yielded => {
-                        info!(%address, %machine, "no longer announcing an address: another node does");
+                        info!(%address, %machine, "no longer announcing an address: another node took it over");
                         self.follow_held();
                     }
                     Reaction::Conflict => {
                         warn!(%address, %machine, "another machine uses a load balancer's address");
                         let message = format!(
-                            "{address} is also the address of the machine {machine}, which is no node: give that machine \
-                             another one, or take this one out of --load-balancer-addresses"
+                            "{address} is also used by {machine}, which is not a node: change that machine's address, \
+                 or remove the address from --load-balancer-addresses"
                         );
                         for service in &known.services {
                             self.recorder.event(service.as_ref(), WARNING, "AddressConflict", &message);

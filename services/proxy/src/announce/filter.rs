@@ -47,7 +47,7 @@ impl Filter {
                     warn!(reason, "this node also answers for load balancer addresses of other nodes")
                 }
                 Rules::RefuseOtherPorts => {
-                    warn!(reason, "cannot refuse connections to unused ports of load balancer addresses")
+                    warn!(reason, "cannot reject connections to unused ports of load balancer addresses")
                 }
             }
         }

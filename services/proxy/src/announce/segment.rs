@@ -54,7 +54,7 @@ impl Interface {
     /// # Errors
     /// Where no interface has the address, or its network has no address resolution.
     pub fn with_address(address: IpAddr) -> anyhow::Result<Self> {
-        let interfaces: Vec<_> = getifaddrs().context("list interfaces")?.collect();
+        let interfaces: Vec<_> = getifaddrs().context("cannot list interfaces")?.collect();
         let has_address = |found: &&nix::ifaddrs::InterfaceAddress| {
             let Some(found) = &found.address else { return false };
             let ipv4 = found.as_sockaddr_in().map(|found| IpAddr::V4(found.ip()));
@@ -66,7 +66,7 @@ impl Interface {
         let name = found.interface_name.split(':').next().unwrap_or_default().to_owned();
         ensure!(
             !found.flags.intersects(InterfaceFlags::IFF_NOARP | InterfaceFlags::IFF_LOOPBACK),
-            "the interface {name} of this node's address {address} is not on a network segment"
+            "the interface {name}, which has this node's address {address}, is not on a network segment"
         );
         let mut named = interfaces.iter().filter(|interface| interface.interface_name == name);
         let link = named.find_map(|interface| interface.address.as_ref()?.as_link_addr());
@@ -93,7 +93,7 @@ impl Segment {
     pub fn open(interface: Interface) -> anyhow::Result<Self> {
         let arp = open_socket(&interface.link, libc::ETH_P_ARP, &[]);
         let neighbor_discovery = open_socket(&interface.link, libc::ETH_P_IPV6, &NEIGHBOR_DISCOVERY);
-        let context = || format!("open a packet socket on {} (it needs root or CAP_NET_RAW)", interface.name);
+        let context = || format!("cannot open a packet socket on {} (requires root or CAP_NET_RAW)", interface.name);
         let (arp, neighbor_discovery) = (arp.with_context(context)?, neighbor_discovery.with_context(context)?);
         // There is none on machines without IPv6.
         let membership = Socket::new(Domain::IPV6, Type::DGRAM, None).ok();
@@ -124,7 +124,7 @@ impl Segment {
     pub fn send(&self, address: IpAddr, frame: &[u8]) {
         let socket = if address.is_ipv4() { &self.arp } else { &self.neighbor_discovery };
         if let Err(error) = socket.get_ref().send(frame) {
-            debug!(interface = self.interface.name, %address, %error, "cannot send a packet of address resolution");
+            debug!(interface = self.interface.name, %address, %error, "cannot send an ARP or NDP packet");
         }
     }
 

@@ -39,7 +39,7 @@ impl Candidate {
     /// There is no such interface, or the process cannot send raw packets or use nftables.
     pub async fn new(address: IpAddr, server: SocketAddr) -> Result<Self> {
         let segment = Segment::open(Interface::with_address(server.ip())?)?;
-        nft(&["--check", "--file", "-"], &script(address, server)).await.context("use nftables")?;
+        nft(&["--check", "--file", "-"], &script(address, server)).await.context("cannot use nftables")?;
         Ok(Self { address, server, segment })
     }
 
@@ -82,8 +82,8 @@ impl Candidate {
             if is_held.send_if_modified(|was| std::mem::replace(was, claim.is_held()) != claim.is_held()) {
                 segment.follow(claim.is_held().then_some(address).into_iter());
                 match claim.is_held() {
-                    true => info!(%address, interface = segment.interface().name, "took the virtual address"),
-                    false => info!(%address, "gave up the virtual address"),
+                    true => info!(%address, interface = segment.interface().name, "acquired the virtual address"),
+                    false => info!(%address, "released the virtual address"),
                 }
             }
             if check_at <= now {
@@ -95,7 +95,7 @@ impl Candidate {
                 // After a pause of this process, the answers that have come count before the time that has passed.
                 biased;
                 messages = segment.receive() => {
-                    for message in messages.context("receive packets")? {
+                    for message in messages.context("cannot receive packets")? {
                         hear(segment, &mut claim, address, message);
                     }
                 }

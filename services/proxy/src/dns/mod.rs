@@ -83,7 +83,7 @@ pub fn start(
 ) -> anyhow::Result<DnsServer> {
     let Options { address, listen, .. } = *options;
     let mut domain = Name::from_ascii(options.domain.to_ascii_lowercase())
-        .with_context(|| format!("read the cluster domain {:?}", options.domain))?;
+        .with_context(|| format!("invalid cluster domain {:?}", options.domain))?;
     domain.set_fqdn(true);
     let (tcp, tcp_at) = bind(listen, server::bind_tcp, |listener| listener.local_addr())?;
     // The same port for UDP and TCP if possible: clients repeat a truncated query over TCP.
@@ -135,8 +135,8 @@ fn bind<S>(
         io::ErrorKind::AddrInUse => bind(any),
         _ => Err(error),
     });
-    let socket = socket.with_context(|| format!("listen on {wanted} for DNS"))?;
-    let port = local_address(&socket).context("read the DNS server's port")?.port();
+    let socket = socket.with_context(|| format!("cannot listen on {wanted} for DNS"))?;
+    let port = local_address(&socket).context("cannot read the DNS server's port")?.port();
     Ok((socket, SocketAddr::new(wanted.ip(), port)))
 }
 

@@ -174,7 +174,7 @@ impl Upstream {
                 name_servers(&text).into_iter().filter(|server| !self.own.contains(server)).collect();
             let file = self.resolv_conf.display();
             match servers.is_empty() {
-                true => warn!(%file, "this node has no DNS resolver: pods can only resolve names of the cluster"),
+                true => warn!(%file, "this node has no DNS resolver: pods can only resolve cluster names"),
                 false => info!(%file, ?servers, "forwarding external DNS names to the node's resolvers"),
             }
             configured.resolvers = Resolvers::of(&servers);
@@ -242,7 +242,7 @@ impl Resolvers {
         // Its cache limits the number of entries, ours their size.
         options.cache_size = 0;
         options.max_active_requests = super::FORWARDS_MAX;
-        builder.build().inspect_err(|error| warn!(%server, %error, "cannot use a resolver of the node")).ok()
+        builder.build().inspect_err(|error| warn!(%server, %error, "cannot use one of the node's DNS resolvers")).ok()
     }
 
     fn are_down(&self) -> bool {
@@ -339,7 +339,7 @@ fn name_servers(text: &str) -> Vec<SocketAddr> {
         let (key, server) = line.trim().split_once(char::is_whitespace)?;
         let server = server.split_whitespace().next().filter(|_| key == "nameserver")?;
         let found = server.parse().map(|ip: IpAddr| SocketAddr::new(ip, PORT)).or_else(|_| server.parse());
-        found.inspect_err(|_| warn!(server, "ignoring a name server that is no IP address")).ok()
+        found.inspect_err(|_| warn!(server, "ignoring a name server that is not an IP address")).ok()
     };
     text.lines().filter_map(server).collect()
 }

@@ -54,13 +54,13 @@ impl Dataplane for Iptables {
     async fn rebuild(&mut self, rules: &RuleSet) -> anyhow::Result<()> {
         self.rules.clone_from(rules);
         let present = self.tool.current(NAMES).await?;
-        self.program(&present).await.context("build the service chains")
+        self.program(&present).await.context("cannot build the service chains")
     }
 
     async fn apply(&mut self, changes: &Changes) -> anyhow::Result<()> {
         changes.apply_to(&mut self.rules);
         let present = std::mem::replace(&mut self.programmed, Chains::new(NAMES));
-        self.program(&present).await.context("change the service chains")
+        self.program(&present).await.context("cannot change the service chains")
     }
 
     async fn maintenance_due(&mut self) {

@@ -71,8 +71,8 @@ impl Ipvs {
         }
         nft(&["--check", "--file", "-"], &nft_table::base(&ranges))
             .await
-            .context("try nftables, which the IPVS mode needs too (Debian: apt-get install nftables)")?;
-        fs::create_dir_all(state_dir).with_context(|| format!("create {}", state_dir.display()))?;
+            .context("cannot use nftables, which IPVS mode also requires (Debian: apt-get install nftables)")?;
+        fs::create_dir_all(state_dir).with_context(|| format!("cannot create {}", state_dir.display()))?;
         let timeouts = timeouts::raise(&mut kernel, &marker).await?;
         sysctl::set(state_dir, &sysctl::ipvs(&sysctl::release()))?;
         Ok(Self {
@@ -102,7 +102,7 @@ impl Ipvs {
         let (added, deleted) = (nft_table::routed(family, "add", &come), nft_table::routed(family, "delete", &gone));
         let script = [script, &added, &deleted].concat();
         if !script.is_empty() {
-            nft(&["--file", "-"], &script).await.context("change the nftables table of the IPVS mode")?;
+            nft(&["--file", "-"], &script).await.context("cannot change the nftables table for IPVS mode")?;
         }
         if let Some((_, refusal)) = self.kernel.change_all(steps).await?.into_iter().next() {
             return Err(refusal.into());
@@ -203,7 +203,7 @@ impl Dataplane for Ipvs {
         if self.next_check <= Instant::now() {
             self.next_check = Instant::now() + CHECK_INTERVAL;
             if !nftables::table_exists(self.ranges.family()).await {
-                return Ok(Maintenance::RebuildNeeded("the nftables table of the IPVS mode was deleted"));
+                return Ok(Maintenance::RebuildNeeded("the nftables table for IPVS mode was deleted"));
             }
             let present = self.routes.single_addresses(self.ranges.family()).await?;
             for ip in &self.routed - &present {
@@ -250,9 +250,9 @@ pub async fn remove(state_dir: &Path) -> anyhow::Result<()> {
             timeouts::restore(&mut kernel, &marker).await?;
         }
         Err(Error::Missing) => warn!("this kernel no longer has IPVS; nothing to remove"),
-        Err(error) => return Err(error).context("remove the virtual services from IPVS"),
+        Err(error) => return Err(error).context("cannot remove the virtual services from IPVS"),
     }
-    fs::remove_file(&marker).with_context(|| format!("remove {}", marker.display()))
+    fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))
 }
 
 /// Whether the last proxy was in this mode.

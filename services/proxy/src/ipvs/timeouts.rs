@@ -20,9 +20,9 @@ pub async fn raise(kernel: &mut Ipvs, file: &Path) -> anyhow::Result<Timeouts> {
     let present = kernel.timeouts().await?;
     // After a crash the current values may be ours.
     let before = read_saved(file).unwrap_or(present);
-    fs::write(file, text(before)).with_context(|| format!("write {}", file.display()))?;
+    fs::write(file, text(before)).with_context(|| format!("cannot write {}", file.display()))?;
     if let Some(wanted) = wanted(present) {
-        kernel.change(Change::SetTimeouts(wanted)).await.context("raise IPVS timeouts")?;
+        kernel.change(Change::SetTimeouts(wanted)).await.context("cannot raise IPVS timeouts")?;
         info!(before = present.tcp_seconds, now = wanted.tcp_seconds, "raised the IPVS timeout for idle connections");
     }
     Ok(before)
@@ -35,7 +35,7 @@ pub async fn raise(kernel: &mut Ipvs, file: &Path) -> anyhow::Result<Timeouts> {
 pub async fn restore(kernel: &mut Ipvs, file: &Path) -> anyhow::Result<()> {
     // Earlier builds did not change them, and left the file empty.
     if let Some(before) = read_saved(file) {
-        kernel.change(Change::SetTimeouts(before)).await.context("restore IPVS timeouts")?;
+        kernel.change(Change::SetTimeouts(before)).await.context("cannot restore IPVS timeouts")?;
     }
     Ok(())
 }

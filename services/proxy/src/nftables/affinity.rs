@@ -64,14 +64,15 @@ impl AffinityEntries {
     pub fn parse(listings: &[Vec<u8>]) -> anyhow::Result<Self> {
         let (mut entries, mut ports) = (Vec::new(), BTreeMap::new());
         for json in listings {
-            let listing: Value = serde_json::from_slice(json).context("read nft's list of remembered clients")?;
-            let objects =
-                listing["nftables"].as_array().context("read nft's list of remembered clients: no `nftables`")?;
+            let listing: Value = serde_json::from_slice(json).context("cannot parse nft's session affinity entries")?;
+            let objects = listing["nftables"]
+                .as_array()
+                .context("cannot parse nft's session affinity entries: the key `nftables` is missing")?;
             for map in objects.iter().map(|object| &object["map"]).filter(|map| map["table"] == TABLE) {
                 let (name, elements) = (map["name"].as_str().unwrap_or_default(), map["elem"].as_array());
                 let of = |prefix| name.strip_prefix(prefix).and_then(client_maps::frontend);
                 for element in elements.into_iter().flatten() {
-                    let malformed = || format!("read a remembered client from {element}");
+                    let malformed = || format!("cannot parse the session affinity entry {element}");
                     if name == "affinity" {
                         entries.push(entry(element).with_context(malformed)?);
                     } else if let Some(asked) = of(client_maps::ADDRESS_MAP) {

@@ -45,7 +45,7 @@ impl Nftables {
         let (script, _) = script::rebuild(&ranges, &RuleSet::new());
         nft(&["--check", "--file", "-"], &script)
             .await
-            .context("try nftables (Debian: apt-get install nftables; it needs root or CAP_NET_ADMIN)")?;
+            .context("cannot use nftables (Debian: apt-get install nftables; requires root or CAP_NET_ADMIN)")?;
         let table_state = TableState::for_all(ranges.family());
         Ok(Self { ranges, table_state, next_check: Instant::now() + CHECK_INTERVAL })
     }
@@ -69,7 +69,7 @@ impl Dataplane for Nftables {
         let affinity = self.table_state.affinity(family, changes).await?;
         let script = self.table_state.change(&self.ranges, changes, &affinity);
         if !script.is_empty() {
-            nft(&["--file", "-"], &script).await.context("change the service table")?;
+            nft(&["--file", "-"], &script).await.context("cannot change the service table")?;
         }
         delete_late_affinity(&self.table_state, family, changes).await
     }
@@ -117,7 +117,7 @@ pub(crate) async fn build_table(script: &str, ranges: &Ranges, rules: &RuleSet) 
             }
         }
     }
-    nft(&["--file", "-"], script).await.context("build the service table")?;
+    nft(&["--file", "-"], script).await.context("cannot build the service table")?;
     Ok(())
 }
 
@@ -130,7 +130,7 @@ async fn list_affinity(family: Family, frontends: impl Iterator<Item = &Frontend
     let mut listings = Vec::new();
     for map in maps {
         let listing = nft(&["--json", "list", "map", header(family), TABLE, &map], "").await;
-        listings.push(listing.context("list session affinity")?);
+        listings.push(listing.context("cannot list session affinity")?);
     }
     AffinityEntries::parse(&listings)
 }
@@ -163,7 +163,7 @@ pub(crate) async fn delete_late_affinity(
     let affinity = table_state.affinity(family, changes).await?;
     let script = balancer::delete_stale_affinity(family, changes, &affinity);
     if !script.is_empty() {
-        nft(&["--file", "-"], &script).await.context("delete session affinity of removed backends")?;
+        nft(&["--file", "-"], &script).await.context("cannot delete session affinity of removed backends")?;
     }
     Ok(())
 }

@@ -92,13 +92,13 @@ impl Enforcer {
             return;
         }
         if let Err(error) = async { Table::probe(self.hook).await?.block_all().await }.await {
-            warn!(error = format!("{error:#}"), "pods are open until their network policies have been read");
+            warn!(error = format!("{error:#}"), "pod traffic is unrestricted until network policies are loaded");
         }
     }
 
     async fn remove_table(&self) {
         if let Err(error) = remove(&self.state_dir).await {
-            warn!(error = format!("{error:#}"), "cannot remove the table of network policies");
+            warn!(error = format!("{error:#}"), "cannot remove the network policy table");
         }
     }
 
@@ -141,7 +141,7 @@ impl Enforcer {
 
     async fn report_unsupported(&self, error: &anyhow::Error, tasks: &Tasks, shutdown: &Shutdown) {
         let reason = format!("{error:#}");
-        warn!(reason, "network policies are not enforced on this node: all traffic of its pods is allowed");
+        warn!(reason, "network policies are not enforced on this node: all pod traffic is allowed");
         let recorder = Recorder::start(self.client.clone(), "kube-proxy", &self.node_name, tasks, shutdown.clone());
         match self.client.get::<Node>("", &self.node_name).await {
             Ok(node) => recorder.event(
@@ -149,10 +149,10 @@ impl Enforcer {
                 WARNING,
                 "NetworkPoliciesNotEnforced",
                 format!(
-                    "All traffic of this node's pods is allowed: network policies need nftables (Debian: apt-get install nftables): {reason}"
+                    "All pod traffic on this node is allowed: network policies need nftables (Debian: apt-get install nftables): {reason}"
                 ),
             ),
-            Err(error) => debug!(%error, "cannot read the node for an event about it"),
+            Err(error) => debug!(%error, "cannot get the Node to record an event"),
         }
     }
 }
@@ -165,7 +165,7 @@ pub async fn remove(state_dir: &Path) -> anyhow::Result<()> {
     table::remove().await?;
     match fs::remove_file(marker(state_dir)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).context("remove the record of policies")
+            Err(error).context("cannot remove the network policy marker file")
         }
         _ => Ok(()),
     }
@@ -274,7 +274,9 @@ impl Enforcement {
         self.table.rebuild(&mut self.index).await?;
         if !self.marker.exists() {
             let created = self.marker.parent().map_or(Ok(()), fs::create_dir_all);
-            created.and_then(|()| fs::write(&self.marker, "")).context("record that policies are in force")?;
+            created
+                .and_then(|()| fs::write(&self.marker, ""))
+                .context("cannot write the network policy marker file")?;
         }
         Ok(())
     }

@@ -30,7 +30,7 @@ impl Table {
     /// Where nft rejects it; nothing has changed then.
     pub async fn rebuild(&self, index: &mut Index) -> anyhow::Result<()> {
         let script = script::rebuild(self.hook, index.elements());
-        nft(&["--file", "-"], &script).await.context("build the table of network policies")?;
+        nft(&["--file", "-"], &script).await.context("cannot build the network policy table")?;
         index.commit();
         Ok(())
     }
@@ -42,7 +42,7 @@ impl Table {
     pub async fn apply(&self, index: &mut Index) -> anyhow::Result<()> {
         let script = script::change(index.elements());
         if !script.is_empty() {
-            nft(&["--file", "-"], &script).await.context("change the table of network policies")?;
+            nft(&["--file", "-"], &script).await.context("cannot change the network policy table")?;
         }
         index.commit();
         Ok(())
@@ -53,7 +53,7 @@ impl Table {
     /// # Errors
     /// Where nft rejects the table.
     pub async fn block_all(&self) -> anyhow::Result<()> {
-        nft(&["--file", "-"], &script::base(self.hook)).await.context("build an empty table of network policies")?;
+        nft(&["--file", "-"], &script::base(self.hook)).await.context("cannot build an empty network policy table")?;
         Ok(())
     }
 

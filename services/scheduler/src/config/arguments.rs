@@ -119,7 +119,7 @@ pub fn apply(file: &ConfigurationFile, path: &str, configs: &[Value], profile: &
         let path = format!("{path}[{at}]");
         let PluginConfig { name, args } = file.read(&path, config)?;
         if names.contains(&name) {
-            return Err(file.wrong(&path, format!("the arguments of {name} are given twice")));
+            return Err(file.wrong(&path, format!("the arguments of {name} are specified twice")));
         }
         let args = Arguments { file, path: format!("{path}.args"), value: args };
         args.without_kind(&name)?.apply(&name, profile)?;
@@ -145,7 +145,7 @@ impl Arguments<'_> {
         for (field, expected) in [("apiVersion", API_VERSION), ("kind", kind.as_str())] {
             let found = self.value.as_object_mut().and_then(|fields| fields.shift_remove(field));
             if found.is_some_and(|found| found != expected) {
-                return Err(self.wrong(field, format!("write {expected:?}, or leave it out")));
+                return Err(self.wrong(field, format!("must be {expected:?} or omitted")));
             }
         }
         Ok(self)
@@ -181,7 +181,7 @@ impl Arguments<'_> {
             Some(Plugin::NodeResourcesBalancedAllocation) => {
                 let args: BalancedAllocationArgs = self.file.read(&self.path, &self.value)?;
                 if args.resources.iter().any(|resource| resource.weight.unwrap_or(1) > 1) {
-                    return Err(self.wrong("resources", "all resources count alike: leave out their weights"));
+                    return Err(self.wrong("resources", "all resources are weighted equally: omit the weights"));
                 }
                 if !args.resources.is_empty() {
                     let resources = self.resources("resources", &args.resources)?;
@@ -199,7 +199,7 @@ impl Arguments<'_> {
             }
             Some(_) if self.value == json!({}) => Ok(()),
             Some(_) => Err(self.file.wrong(&self.path, format!("{plugin} takes no arguments"))),
-            None => Err(self.file.wrong(&self.path, format!("there is no plugin {plugin:?}"))),
+            None => Err(self.file.wrong(&self.path, format!("unknown plugin {plugin:?}"))),
         }
     }
 
@@ -210,7 +210,8 @@ impl Arguments<'_> {
         let min = args.min_candidate_nodes_absolute;
         let min = self.number("minCandidateNodesAbsolute", min, 100, 0, i64::from(i32::MAX))?;
         if share == 0 && min == 0 {
-            let why = "this and minCandidateNodesPercentage are both 0, so no node could be chosen: raise one of them";
+            let why =
+                "this field and minCandidateNodesPercentage are both 0, so no node could be chosen: raise one of them";
             return Err(self.wrong("minCandidateNodesAbsolute", why));
         }
         (profile.preemption_nodes_percentage, profile.preemption_nodes_min) = (share as usize, min as usize);
@@ -235,7 +236,9 @@ impl Arguments<'_> {
     fn fit(&self, profile: &mut Profile) -> Result<()> {
         let args: FitArgs = self.file.read(&self.path, &self.value)?;
         if let Some(group) = args.ignored_resource_groups.iter().find(|group| group.contains('/')) {
-            return Err(self.wrong("ignoredResourceGroups", format!("{group:?}: write what is before the slash only")));
+            return Err(
+                self.wrong("ignoredResourceGroups", format!("{group:?}: specify only the part before the slash"))
+            );
         }
         profile.ignored_resources =
             IgnoredResources { names: args.ignored_resources, groups: args.ignored_resource_groups };
@@ -244,12 +247,12 @@ impl Arguments<'_> {
         let field = "scoringStrategy.requestedToCapacityRatio";
         let chosen = match (strategy.r#type.as_deref(), shape) {
             (Some("RequestedToCapacityRatio"), Some(shape)) => self.shape(&format!("{field}.shape"), &shape)?,
-            (Some("RequestedToCapacityRatio"), None) => return Err(self.wrong(field, "give the shape of the function")),
-            (_, Some(_)) => return Err(self.wrong(field, "is only for the type RequestedToCapacityRatio")),
+            (Some("RequestedToCapacityRatio"), None) => return Err(self.wrong(field, "a shape is required")),
+            (_, Some(_)) => return Err(self.wrong(field, "is only valid for type RequestedToCapacityRatio")),
             (None | Some("LeastAllocated"), None) => ScoringStrategy::LeastAllocated,
             (Some("MostAllocated"), None) => ScoringStrategy::MostAllocated,
             (Some(other), None) => {
-                let why = format!("{other:?} is none of LeastAllocated, MostAllocated and RequestedToCapacityRatio");
+                let why = format!("{other:?} must be LeastAllocated, MostAllocated or RequestedToCapacityRatio");
                 return Err(self.wrong("scoringStrategy.type", why));
             }
         };
@@ -263,7 +266,7 @@ impl Arguments<'_> {
 
     fn shape(&self, field: &str, shape: &[Point]) -> Result<ScoringStrategy> {
         if shape.is_empty() {
-            return Err(self.wrong(field, "give at least one point"));
+            return Err(self.wrong(field, "at least one point is required"));
         }
         let mut points: Vec<(i64, i64)> = Vec::new();
         for (at, point) in shape.iter().enumerate() {
@@ -285,7 +288,7 @@ impl Arguments<'_> {
             Some(other) => return Err(self.wrong("defaultingType", format!("{other:?} is neither System nor List"))),
         };
         if !is_list && !args.default_constraints.is_empty() {
-            return Err(self.wrong("defaultConstraints", "write `defaultingType: List` for these to count"));
+            return Err(self.wrong("defaultConstraints", "requires `defaultingType: List`"));
         }
         let constraints = self.constraints(&args.default_constraints)?;
         profile.default_spread = if is_list { DefaultSpread::List(constraints) } else { DefaultSpread::System };
@@ -302,10 +305,14 @@ impl Arguments<'_> {
             });
             let is_effect = [DO_NOT_SCHEDULE, SCHEDULE_ANYWAY].contains(&constraint.when_unsatisfiable.as_str());
             for (field, is_wrong, why) in [
-                ("maxSkew", constraint.max_skew <= 0, "it has to be above 0"),
-                ("topologyKey", constraint.topology_key.is_empty(), "name a label of the nodes"),
-                ("whenUnsatisfiable", !is_effect, "write DoNotSchedule or ScheduleAnyway"),
-                ("labelSelector", constraint.label_selector.is_some(), "leave it out: each pod has its own"),
+                ("maxSkew", constraint.max_skew <= 0, "must be greater than 0"),
+                ("topologyKey", constraint.topology_key.is_empty(), "must be a node label key"),
+                ("whenUnsatisfiable", !is_effect, "must be DoNotSchedule or ScheduleAnyway"),
+                (
+                    "labelSelector",
+                    constraint.label_selector.is_some(),
+                    "must be omitted: the selector is derived from each pod",
+                ),
                 ("topologyKey", is_repeated, "another constraint has the same key and whenUnsatisfiable"),
             ] {
                 if is_wrong {

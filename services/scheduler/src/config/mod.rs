@@ -44,12 +44,12 @@ const PUBLISHED_BYTES_MAX: usize = 32 << 10;
 
 /// Fields of other parts of kube-scheduler, and why they change nothing.
 const WITHOUT_EFFECT: [(&str, &str); 6] = [
-    ("parallelism", "one thread finds the nodes of all pods"),
-    ("leaderElection", "the schedulers of all masters elect one by the lease kube-system/kube-scheduler"),
-    ("clientConnection", "the scheduler finds the API server by the flags of forestay"),
-    ("enableProfiling", "there are no profiling pages"),
-    ("enableContentionProfiling", "there are no profiling pages"),
-    ("delayCacheUntilActive", "every scheduler is ready to take over"),
+    ("parallelism", "scheduling is single-threaded"),
+    ("leaderElection", "leader election always uses the lease kube-system/kube-scheduler"),
+    ("clientConnection", "the API server connection is configured by forestay's flags"),
+    ("enableProfiling", "profiling endpoints are not supported"),
+    ("enableContentionProfiling", "profiling endpoints are not supported"),
+    ("delayCacheUntilActive", "standby schedulers always keep their caches in sync"),
 ];
 
 #[derive(Deserialize)]
@@ -81,7 +81,7 @@ impl Configuration {
     /// # Errors
     /// Names the file, the position and the field of what is wrong.
     pub fn read(path: &Path) -> Result<Self> {
-        let text = user_files::text::read(path).with_context(|| format!("read {}", path.display()))?;
+        let text = user_files::text::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         let (configuration, without_effect) = Self::parse(&text, &path.display().to_string())?;
         for (field, why) in without_effect {
             warn!(file = %path.display(), field, why, "a field of the scheduler's configuration has no effect");
@@ -98,7 +98,7 @@ impl Configuration {
         let without_effect = WITHOUT_EFFECT.into_iter().filter(|(field, _)| file.take(field)).collect();
         let fields: Fields = file.read("", file.root())?;
         if !fields.extenders.is_empty() {
-            let why = "no other program is asked about nodes: remove the extenders";
+            let why = "extenders are not supported: remove them";
             return Err(file.wrong("extenders", why));
         }
         let percentage = percentage(&file, "percentageOfNodesToScore", fields.percentage_of_nodes_to_score)?;
@@ -107,7 +107,7 @@ impl Configuration {
             let path = format!("profiles[{at}]");
             let profile = profile(&file, &path, value, percentage, fields.profiles.len())?;
             if profiles.iter().any(|other| other.scheduler_name == profile.scheduler_name) {
-                let why = format!("another profile is named {:?}, too: rename one", profile.scheduler_name);
+                let why = format!("duplicate profile name {:?}: rename one profile", profile.scheduler_name);
                 return Err(file.wrong(&format!("{path}.schedulerName"), why));
             }
             profiles.push(Arc::new(profile));
@@ -120,7 +120,7 @@ impl Configuration {
         let initial = seconds(fields.pod_initial_backoff_seconds, default.initial);
         let max = seconds(fields.pod_max_backoff_seconds, default.max);
         if initial <= 0 {
-            return Err(file.wrong("podInitialBackoffSeconds", format!("{initial} is not above 0")));
+            return Err(file.wrong("podInitialBackoffSeconds", format!("{initial} must be greater than 0")));
         }
         if max < initial {
             let why = format!("{max} is less than podInitialBackoffSeconds, {initial}: raise it");
@@ -159,7 +159,7 @@ fn profile(
     // Kubernetes' default is for a single profile only.
     let name = fields.scheduler_name.or_else(|| (profiles == 1).then(|| DEFAULT_SCHEDULER_NAME.to_owned()));
     let name = name.filter(|name| !name.is_empty());
-    let name = name.ok_or_else(|| file.wrong(path, "schedulerName is missing: pods choose the profile by it"))?;
+    let name = name.ok_or_else(|| file.wrong(path, "schedulerName is missing: pods use it to select a profile"))?;
     let own = percentage(file, &format!("{path}.percentageOfNodesToScore"), fields.percentage_of_nodes_to_score)?;
     let mut profile =
         Profile { scheduler_name: name, percentage_of_nodes: own.or(percentage_of_all), ..Profile::default() };
@@ -175,6 +175,6 @@ fn percentage(file: &ConfigurationFile, path: &str, given: Option<i64>) -> Resul
     match given.map(|given| checked(given).ok_or(given)) {
         None => Ok(None),
         Some(Ok(percentage)) => Ok(Some(percentage)),
-        Some(Err(given)) => Err(file.wrong(path, format!("{given} is no percentage from 0 to 100"))),
+        Some(Err(given)) => Err(file.wrong(path, format!("{given} is not a percentage from 0 to 100"))),
     }
 }

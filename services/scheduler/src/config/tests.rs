@@ -137,12 +137,12 @@ fn what_is_wrong_is_named_with_its_position() {
     refused(
         "profiles:\n- plugins: {score: {enabled: [{name: Fit}]}}",
         expect![[
-            r#"s.yaml:4:31: profiles[0].plugins.score.enabled[0]: there is no plugin "Fit": there are SchedulingGates, PrioritySort, NodeUnschedulable, NodeName, TaintToleration, NodeAffinity, NodePorts, NodeResourcesFit, VolumeRestrictions, NodeVolumeLimits, VolumeBinding, VolumeZone, PodTopologySpread, InterPodAffinity, DynamicResources, DefaultPreemption, NodeResourcesBalancedAllocation, NodeResourcesLeastUsed, ImageLocality, DefaultBinder"#
+            r#"s.yaml:4:31: profiles[0].plugins.score.enabled[0]: unknown plugin "Fit"; valid plugins: SchedulingGates, PrioritySort, NodeUnschedulable, NodeName, TaintToleration, NodeAffinity, NodePorts, NodeResourcesFit, VolumeRestrictions, NodeVolumeLimits, VolumeBinding, VolumeZone, PodTopologySpread, InterPodAffinity, DynamicResources, DefaultPreemption, NodeResourcesBalancedAllocation, NodeResourcesLeastUsed, ImageLocality, DefaultBinder"#
         ]],
     );
     refused(
         "profiles:\n- plugins: {score: {enabled: [{name: NodeName}]}}",
-        expect!["s.yaml:4:31: profiles[0].plugins.score.enabled[0]: NodeName does nothing at score"],
+        expect!["s.yaml:4:31: profiles[0].plugins.score.enabled[0]: NodeName does not implement score"],
     );
     refused(
         "profiles:\n- plugins: {bind: {disabled: [{name: '*'}]}}",
@@ -152,19 +152,21 @@ fn what_is_wrong_is_named_with_its_position() {
     );
     refused(
         "profiles:\n- plugins: {preFilter: {disabled: [{name: NodePorts}]}}",
-        expect!["s.yaml:4:13: profiles[0].plugins.preFilter: NodePorts works as a whole: disable it in filter, too"],
+        expect![
+            "s.yaml:4:13: profiles[0].plugins.preFilter: NodePorts cannot be partly disabled: also disable it in filter"
+        ],
     );
     refused(
         "profiles: [{schedulerName: a}, {schedulerName: a}]",
-        expect![[r#"s.yaml:3:33: profiles[1].schedulerName: another profile is named "a", too: rename one"#]],
+        expect![[r#"s.yaml:3:33: profiles[1].schedulerName: duplicate profile name "a": rename one profile"#]],
     );
     refused(
         "profiles: [{schedulerName: a}, {}]",
-        expect!["s.yaml:3:32: profiles[1]: schedulerName is missing: pods choose the profile by it"],
+        expect!["s.yaml:3:32: profiles[1]: schedulerName is missing: pods use it to select a profile"],
     );
     refused(
         "percentageOfNodesToScore: 101",
-        expect!["s.yaml:3:1: percentageOfNodesToScore: 101 is no percentage from 0 to 100"],
+        expect!["s.yaml:3:1: percentageOfNodesToScore: 101 is not a percentage from 0 to 100"],
     );
     refused(
         "podInitialBackoffSeconds: 20",
@@ -172,7 +174,7 @@ fn what_is_wrong_is_named_with_its_position() {
     );
     refused(
         "extenders: [{urlPrefix: 'http://a'}]",
-        expect!["s.yaml:3:1: extenders: no other program is asked about nodes: remove the extenders"],
+        expect!["s.yaml:3:1: extenders: extenders are not supported: remove them"],
     );
     let args = |name: &str, args: &str| format!("profiles:\n- pluginConfig:\n  - name: {name}\n    args: {args}");
     refused(
@@ -182,14 +184,12 @@ fn what_is_wrong_is_named_with_its_position() {
     refused(
         &args("NodeResourcesFit", "{scoringStrategy: {type: Best}}"),
         expect![[
-            r#"s.yaml:6:30: profiles[0].pluginConfig[0].args.scoringStrategy.type: "Best" is none of LeastAllocated, MostAllocated and RequestedToCapacityRatio"#
+            r#"s.yaml:6:30: profiles[0].pluginConfig[0].args.scoringStrategy.type: "Best" must be LeastAllocated, MostAllocated or RequestedToCapacityRatio"#
         ]],
     );
     refused(
         &args("PodTopologySpread", "{defaultConstraints: [{}]}"),
-        expect![
-            "s.yaml:6:12: profiles[0].pluginConfig[0].args.defaultConstraints: write `defaultingType: List` for these to count"
-        ],
+        expect!["s.yaml:6:12: profiles[0].pluginConfig[0].args.defaultConstraints: requires `defaultingType: List`"],
     );
     refused(
         &args("NodeAffinity", "{addedAffinity: {required: 1}}"),

@@ -13,7 +13,7 @@ export class ApiError extends Error {
    * @param {K8s.Status} status
    */
   constructor(code, status) {
-    super(status.message || `the server answered with the code ${code}`);
+    super(status.message || `the server responded with status ${code}`);
     this.code = code;
     this.reason = status.reason ?? "";
     this.causes = status.details?.causes ?? [];
@@ -58,7 +58,7 @@ export class Api {
       response = await fetch(address(path, query), options);
     } catch (error) {
       if (signal?.aborted) throw error;
-      throw new ApiError(0, { message: "The server does not answer.", reason: "Unreachable" });
+      throw new ApiError(0, { message: "The server is not responding.", reason: "Unreachable" });
     }
     if (response.ok) return response;
     // A refusal comes in the format that was asked for.

@@ -29,7 +29,7 @@ export const troubles = ({ status }) =>
 /** @param {K8s.Node} node */
 export function nodeState(node) {
   const words = [isReady(node) ? "Ready" : "Not ready"];
-  if (node.spec?.unschedulable) words.push("no new pods");
+  if (node.spec?.unschedulable) words.push("cordoned");
   const others = troubles(node).filter(({ type }) => type !== ConditionType.Ready);
   words.push(...others.map(({ type }) => type));
   const mood = !isReady(node) ? "bad" : words.length > 1 ? "busy" : "good";
@@ -56,11 +56,11 @@ export function fullDisks(node, { fs = {}, runtime: { imageFs = fs } = {} } = {}
     const found = [];
     const used = (capacityBytes - availableBytes) / capacityBytes;
     if (hasDiskPressure(node) || used >= (availableBytes < LITTLE_BYTES ? NEARLY_FULL_IF_SMALL : NEARLY_FULL)) {
-      found.push(`Its ${disk} is ${percent(used)} full: ${bytes(availableBytes)} of ${bytes(capacityBytes)} are left.`);
+      found.push(`The ${disk} is ${percent(used)} full: ${bytes(availableBytes)} of ${bytes(capacityBytes)} are left.`);
     }
     // Some file systems have no fixed number of them, and report 0.
     const usedInodes = inodes && (inodes - inodesFree) / inodes;
-    if (usedInodes >= NEARLY_FULL) found.push(`Its ${disk} has room for few more files: ${percent(usedInodes)} of the inodes are in use.`);
+    if (usedInodes >= NEARLY_FULL) found.push(`The ${disk} is running out of inodes: ${percent(usedInodes)} are in use.`);
     return found;
   });
 }

@@ -24,9 +24,9 @@ export function pageFor(command) {
   const { group, version, plural } = resource;
   switch (verb) {
     case "logs":
-      return { text: "Read it here", path: ["logs"], query: { namespace, pod: name, container: valueOf("-c"), previous: words.includes("--previous") ? "yes" : "" } };
+      return { text: "View here", path: ["logs"], query: { namespace, pod: name, container: valueOf("-c"), previous: words.includes("--previous") ? "yes" : "" } };
     case "edit": case "patch": case "set":
-      return { text: "Edit it here", path: ["yaml", group || "core", version, plural, namespace || "-", name], query: {} };
+      return { text: "Edit here", path: ["yaml", group || "core", version, plural, namespace || "-", name], query: {} };
     case "scale": case "rollout":
       return { text: "Do it here", path: ["workloads", plural, namespace, name], query: {} };
     default:
@@ -45,5 +45,5 @@ function pageToCreate([what, first = "", second = "", ...rest], namespace) {
   const keys = [second, ...rest].flatMap((word) => /^--from-literal=([^=]+)=/.exec(word)?.[1] ?? []);
   const entries = (keys.length > 0 ? keys : ["KEY"]).map((key) => `  ${JSON.stringify(key)}: VALUE\n`).join("");
   const text = `apiVersion: v1\nkind: ${kind}\nmetadata:\n  name: ${name}\n  namespace: ${namespace}\n${field}:\n${entries}`;
-  return { text: "Create it here", path: ["apply"], query: { text } };
+  return { text: "Create here", path: ["apply"], query: { text } };
 }

@@ -22,7 +22,7 @@ export function route(service, slices, pods, ingresses) {
   if (entries.length > 0) steps.push({ title: "From outside", text: entries.join(", "), problem: "" });
   const names = `${name}.${namespace}.svc`;
   if (spec.type === "ExternalName") {
-    steps.push({ title: "Name", text: `${names} is another name of ${spec.externalName ?? ""}`, problem: "" });
+    steps.push({ title: "Name", text: `${names} is an alias for ${spec.externalName ?? ""}`, problem: "" });
     return { steps, backends: [] };
   }
   const answer = isHeadless ? "the addresses of the ready pods" : (spec.clusterIP ?? "");
@@ -30,7 +30,7 @@ export function route(service, slices, pods, ingresses) {
   steps.push(rule(service));
 
   if (isApi(service) || isDns(service)) {
-    const text = isApi(service) ? "Each node forwards connections to an API server that answers" : "Each node answers the queries of its pods itself";
+    const text = isApi(service) ? "Each node forwards connections to an available API server" : "Each node answers its own pods' queries";
     steps.push({ title: "Endpoints", text, problem: "" });
     return { steps, backends: [] };
   }
@@ -82,12 +82,12 @@ function rule({ spec = {}, status }) {
     return `${port}/${protocol}${outside} → port ${targetPort ?? port} of a pod`;
   });
   const notes = [];
-  if (spec.sessionAffinity === "ClientIP") notes.push("each client stays with its pod");
-  if (spec.internalTrafficPolicy === "Local") notes.push("only pods of the client's own node");
-  if (spec.externalTrafficPolicy === "Local") notes.push("from outside only pods of the node that was called");
+  if (spec.sessionAffinity === "ClientIP") notes.push("each client is routed to the same pod");
+  if (spec.internalTrafficPolicy === "Local") notes.push("only pods on the client's node");
+  if (spec.externalTrafficPolicy === "Local") notes.push("external traffic goes only to pods on the receiving node");
   const balancers = (status?.loadBalancer?.ingress ?? []).map(({ ip, hostname }) => ip ?? hostname ?? "");
   if (balancers.length > 0) notes.push(`load balancer at ${balancers.join(", ")}`);
-  else if (spec.type === "LoadBalancer") notes.push("no load balancer has given it an address yet");
+  else if (spec.type === "LoadBalancer") notes.push("no load balancer address is assigned yet");
   return { title: "Rule", text: [ports.join("; ") || "no port", ...notes].join("; "), problem: "" };
 }
 
@@ -119,7 +119,7 @@ function backendsOf({ endpoints, ports }, pods) {
  */
 function whyNone({ spec = {} }, selected) {
   const labels = Object.entries(spec.selector ?? {}).map(([key, value]) => `${key}=${value}`).join(", ");
-  if (!labels) return "The Service has no selector, and nobody has given it endpoints: connections are refused.";
+  if (!labels) return "The Service has no selector and no endpoints: connections are refused.";
   if (selected.length === 0) return `No pod has the labels ${labels}: connections are refused.`;
   const names = (spec.ports ?? []).map(({ targetPort }) => targetPort).filter((port) => typeof port === "string");
   const known = selected.flatMap(({ spec }) => spec?.containers ?? []).flatMap(({ ports }) => ports ?? []);

@@ -54,7 +54,7 @@ export function ofEvent(event) {
 export function ofChange({ revision, time, user, program, verb, object: { kind, namespace = "", name }, diff }) {
   const reason = verb.charAt(0).toUpperCase() + verb.slice(1);
   const lines = verb === "changed" ? diff.filter((line) => /^[-+].*[^:]$/.test(line)).map((line) => `${line[0] === "-" ? "−" : "+"}${line.slice(1).trim()}`) : [];
-  const text = `${reason} by ${user || "somebody"}${program && ` with ${program}`}${lines.length > 0 ? `: ${lines.slice(0, DIFF_LINES).join(" ")}` : ""}`;
+  const text = `${reason} by ${user || "an unknown user"}${program && ` with ${program}`}${lines.length > 0 ? `: ${lines.slice(0, DIFF_LINES).join(" ")}` : ""}`;
   return { key: `${revision} ${kind} ${namespace} ${name}`, time, type: "Change", kind, namespace, name, reason, text, count: 1, program, revision };
 }
 
@@ -68,7 +68,7 @@ export function rolloutOf(set) {
   const { uid = "", namespace = "", creationTimestamp, ownerReferences } = set.metadata;
   const owner = ownerReferences?.find(({ controller, kind }) => controller && kind === "Deployment");
   if (!owner) return [];
-  const [time, text] = [Date.parse(creationTimestamp ?? "") || 0, `Began to roll out ${images(set).join(", ")}`];
+  const [time, text] = [Date.parse(creationTimestamp ?? "") || 0, `Started rolling out ${images(set).join(", ")}`];
   return [{ key: uid, time, type: EventType.Normal, kind: owner.kind, namespace, name: owner.name, reason: "Rollout", text, count: 1 }];
 }
 
@@ -97,7 +97,7 @@ export function changesOf(kind, { metadata }) {
       namespace: metadata.namespace ?? "",
       name: metadata.name,
       reason: verb,
-      text: `${verb} with ${manager ? `the program ${manager}` : "a program that gave no name"}${cause ? `. Its last change-cause: ${cause}` : ""}`,
+      text: `${verb} with ${manager ? `the program ${manager}` : "an unnamed program"}${cause ? `. Its last change-cause: ${cause}` : ""}`,
       count: 1,
       program: manager,
     };

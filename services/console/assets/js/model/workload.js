@@ -46,11 +46,11 @@ export function progress(resource, { metadata, spec = {}, status = {} }) {
   const isSeen = (status.observedGeneration ?? 0) >= (metadata.generation ?? 0);
   if (!isSeen) return { ...counts, text: "Waiting for its controller", mood: "busy" };
   if (resource !== REPLICA_SETS && resource !== REPLICATION_CONTROLLERS && updated < desired) {
-    return { ...counts, text: `${updated} of ${desired} pods are of the new revision`, mood: "busy" };
+    return { ...counts, text: `${updated} of ${desired} pods are updated`, mood: "busy" };
   }
   const old = (status.replicas ?? 0) - updated;
   if (resource === DEPLOYMENTS && old > 0) {
-    return { ...counts, text: `${old} pods of old revisions are left`, mood: "busy" };
+    return { ...counts, text: `${old} old pods remain`, mood: "busy" };
   }
   if (ready < desired) return { ...counts, text: `${desired - ready} of ${desired} pods are not ready`, mood: "busy" };
   return { ...counts, text: desired ? "All pods are ready" : "Scaled to 0", mood: desired ? "good" : "done" };

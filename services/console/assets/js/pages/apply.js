@@ -95,7 +95,7 @@ export function applyPage(app) {
     const text = editor.text;
     [outcomes, isApplied] = [[], false];
     if (documents(text).length === 0) {
-      app.notify("There is no object in this text: each begins with apiVersion and kind", true);
+      app.notify("No objects found: each object needs apiVersion and kind", true);
       return;
     }
     // In their order: a namespace comes before what is in it.
@@ -128,12 +128,12 @@ export function applyPage(app) {
           "div",
           { class: "actions" },
           isApplied && loaded && h("a", { class: "button primary", href: link("services", app.namespace || "default", loaded) }, `Go to the ${loaded}`),
-          h("button", { class: mayApply || isApplied ? "" : "primary", disabled: !hasText, onclick: () => void applyAll(true) }, "Show what changes"),
+          h("button", { class: mayApply || isApplied ? "" : "primary", disabled: !hasText, onclick: () => void applyAll(true) }, "Preview changes"),
           h("button", { class: mayApply ? "primary" : "", disabled: !mayApply, onclick: () => void applyAll(false) }, "Apply"),
-          action(outcomes.some(({ isConflict }) => isConflict), "Take over the fields of others", () => applyAll(false, true), "danger"),
+          action(outcomes.some(({ isConflict }) => isConflict), "Force conflicts", () => applyAll(false, true), "danger"),
           h("label", { class: "button" }, "Open files", h("input", { class: "hidden", type: "file", accept: ".yaml,.yml,.json", multiple: true, onchange: opened })),
           !hasText && Object.entries(EXAMPLES).map(([name, title]) => h("button", { key: name, onclick: () => void load(name) }, `Example: ${title}`)),
-          h("span", { class: "quiet" }, hasText && !mayApply && !isApplied && "First see what changes, then apply it. ", `Objects without a namespace go to ${app.namespace || "default"}.`),
+          h("span", { class: "quiet" }, hasText && !mayApply && !isApplied && "Preview the changes, then apply them. ", `Objects without a namespace go to ${app.namespace || "default"}.`),
         ),
         outcomes.map((outcome, at) => h("div", { key: `${at}` }, outcomeView(outcome, isApplied, outcomes.length > 1))),
         planView(plan),

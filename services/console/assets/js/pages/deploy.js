@@ -15,7 +15,7 @@ export function deployPage(app) {
   };
   const field = (/** @type {string} */ label, /** @type {Dom.Props} */ props) =>
     h("label", null, h("span", null, label), h("input", { autocomplete: "off", autocapitalize: "off", ...props }));
-  const rule = "Small letters, digits and hyphens; a letter first";
+  const rule = "Lowercase letters, digits and hyphens, starting with a letter";
   return {
     title: "Deploy an image",
     view: () =>
@@ -25,8 +25,8 @@ export function deployPage(app) {
         field("Image", { name: "image", required: true, placeholder: "nginx:1.29" }),
         field("Name", { name: "name", required: true, placeholder: "web", pattern: "[a-z]([a-z0-9\\-]{0,61}[a-z0-9])?", title: rule }),
         field("Pods", { name: "replicas", type: "number", min: 0, required: true, value: 1 }),
-        field("Port that it listens on, if any", { name: "port", type: "number", min: 1, max: 65_535 }),
-        h("p", { class: "quiet" }, `The next page has the YAML, to change and to apply in the namespace ${app.namespace || "default"}.`),
+        field("Container port (optional)", { name: "port", type: "number", min: 1, max: 65_535 }),
+        h("p", { class: "quiet" }, `On the next page, you can edit the YAML and apply it in the namespace ${app.namespace || "default"}.`),
         h("div", { class: "actions" }, h("button", { class: "primary" }, "Continue")),
       ),
   };

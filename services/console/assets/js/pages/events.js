@@ -114,7 +114,7 @@ export function eventsPage(app) {
           h("span", { class: "quiet", role: "status" }, count(rows.length, "entry", "entries")),
         ),
         hasHistory && Boolean(history.value?.next) && h("p", { class: "quiet" }, "Earlier changes are in the ", h("a", { href: link("history") }, "history"), "."),
-        history.error && h("p", { class: "quiet" }, `Without the history, only the last change of each program is known: ${history.error.message}`),
+        history.error && h("p", { class: "quiet" }, `Without the history, only the last change by each program is known: ${history.error.message}`),
         table.view(rows),
       ];
     },

@@ -21,7 +21,7 @@ export function historyPage(app) {
       return [
         problem(error),
         value.changes.length === 0 && h("p", { class: "quiet" }, "Nothing has changed here."),
-        value.changes.map((one) => change(one, query.namespace, h("button", { onclick: () => showBefore(app, one) }, "As it was before"))),
+        value.changes.map((one) => change(one, query.namespace, h("button", { onclick: () => showBefore(app, one) }, "View before this change"))),
         value.next > 0 && h("p", null, h("a", { class: "button", href: withQuery(link("history"), { ...object, before: `${value.next}` }) }, "Earlier changes")),
       ];
     },
@@ -101,8 +101,8 @@ export function undoPage(app, revision) {
           "div",
           { class: "actions" },
           isPossible && h("button", { key: "undo", class: "primary", onclick: undo }, "Undo"),
-          choice("wholeCommand", "With all changes of the same command"),
-          (hasConflicts || query.force) && choice("force", "Overwrite what was changed since"),
+          choice("wholeCommand", "Include all changes from the same command"),
+          (hasConflicts || query.force) && choice("force", "Overwrite later changes"),
         ),
         plan?.steps.map((step, at) =>
           h("article", { key: `${at}` }, h("h2", null, `${step.object.kind} ${step.object.name} will be ${step.verb}`), changeDetails(step)),

@@ -121,7 +121,7 @@ export function logsPage(app) {
           !isFollowing && h("button", { onclick: toEnd }, "Follow"),
           lines.length > 0 && h("button", { onclick: () => save(lines, pod || "pods") }, "Download"),
         ),
-        found > STREAMS_MAX && h("p", { class: "busy box" }, `These are ${found} containers. The first ${STREAMS_MAX} are shown: name fewer pods for the others.`),
+        found > STREAMS_MAX && h("p", { class: "busy box" }, `Showing the first ${STREAMS_MAX} of ${found} containers. Select fewer pods to see the others.`),
         found === 0 && pods.state === "live" && h("p", { class: "quiet" }, isPrevious ? "None of these containers was restarted." : "None of these containers has been started yet."),
         errors.length > 0 &&
           h(
@@ -130,7 +130,7 @@ export function logsPage(app) {
             h("summary", null, `${count(errors.length, "log")} cannot be read: ${errors[0]?.error}`),
             errors.map(({ source, container, error }) => h("p", { key: source || container }, `${source || container}: ${error}`)),
           ),
-        isWrapped && lines.length > WRAPPED_MAX && h("p", { class: "quiet" }, `The last ${count(WRAPPED_MAX, "line")} are shown while they are wrapped.`),
+        isWrapped && lines.length > WRAPPED_MAX && h("p", { class: "quiet" }, `The last ${count(WRAPPED_MAX, "line")} are shown when line wrapping is on.`),
         lineList(isWrapped ? lines.slice(-WRAPPED_MAX) : lines, search, isWrapped, box, (node) => (box = node), scrolled),
       ];
     },

@@ -25,7 +25,7 @@ export function mastersPage(app) {
       return [
         problem(error),
         h("div", { class: "cards" }, value.map((master) => card(master, partOf(members, master.name), newest))),
-        missing.map(({ name, silence }) => h("p", { key: name }, badge("bad", `${name}: ${silence || "its API server does not answer"}`))),
+        missing.map(({ name, silence }) => h("p", { key: name }, badge("bad", `${name}: ${silence || "the API server is not responding"}`))),
         backup(app),
       ];
     },
@@ -39,7 +39,7 @@ export function mastersPage(app) {
 function partOf(members, name) {
   const member = members.find((member) => member.name === name);
   if (!member) return "";
-  return member.leads ? "Leader" : member.votes ? "Follower" : "Learner, does not vote yet";
+  return member.leads ? "Leader" : member.votes ? "Follower" : "Learner (non-voting)";
 }
 
 /**
@@ -53,7 +53,7 @@ function card({ name, address, silence, version, kernel, certificates = [], stor
   const now = clock.now() / 1000;
   const ends = certificates.map(({ name, ends }) => {
     const days = Math.floor((ends - now) / DAY_SECONDS);
-    return h("li", { key: name }, badge(days < 0 ? "bad" : days < SOON_DAYS ? "busy" : "good", days < 0 ? `${name} has ended` : `${name}: ${days} days`));
+    return h("li", { key: name }, badge(days < 0 ? "bad" : days < SOON_DAYS ? "busy" : "good", days < 0 ? `${name} has expired` : `${name}: ${days} days`));
   });
   const lag = store ? newest - store.appliedIndex : 0;
   return h(
@@ -85,6 +85,6 @@ function backup(app) {
     const { data } = await app.api.json(pathOf(CONFIG_MAPS, "kube-system", "last-backup"));
     return data?.finished ?? "";
   });
-  const none = error?.code === 404 || value === "" ? badge("busy", "There is none. forestay backup --to FOLDER makes one.") : problem(error);
+  const none = error?.code === 404 || value === "" ? badge("busy", "No backup exists. Create one with forestay backup --to DIRECTORY.") : problem(error);
   return section("Last backup", value ? h("p", null, since(value), " ago") : none);
 }

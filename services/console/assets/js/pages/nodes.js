@@ -85,13 +85,13 @@ export function nodePage(app, name) {
       const pods = app.cluster.watch(PODS, "", { fieldSelector: `spec.nodeName=${name}` });
       /** @type {K8s.Node | undefined} */
       const node = nodes.get("", name);
-      if (!node) return [state(nodes), nodes.state === "live" && h("p", null, "There is no such node any more.")];
+      if (!node) return [state(nodes), nodes.state === "live" && h("p", null, "This node no longer exists.")];
       const { spec = {}, status = {} } = node;
       const info = status.nodeInfo ?? {};
       const cordon = () => {
         const body = { spec: { unschedulable: spec.unschedulable ? null : true } };
         const request = { method: "PATCH", type: "application/merge-patch+json", body, query: { fieldManager: "console" } };
-        const done = spec.unschedulable ? `${name} gets new pods again` : `${name} gets no new pods`;
+        const done = spec.unschedulable ? `${name} is uncordoned` : `${name} is cordoned`;
         return app.act(done, () => app.api.fetch(pathOf(NODES, "", name), request));
       };
       return [
@@ -99,7 +99,7 @@ export function nodePage(app, name) {
           "div",
           { class: "actions" },
           stateBadge(node),
-          action(app.cluster.may("patch", NODES), spec.unschedulable ? "Allow new pods" : "No new pods", cordon),
+          action(app.cluster.may("patch", NODES), spec.unschedulable ? "Uncordon" : "Cordon", cordon),
           yamlLink(NODES, "", name),
         ),
         why(app.cluster.why(NODES, node)),

@@ -61,15 +61,15 @@ export function overviewPage(app) {
           nodes.items.length > 0 && card("Nodes", link("nodes"), [["good", ready, "ready"], ["bad", nodes.items.length - ready, "not ready"]]),
           card("Pods", link("pods"), [
             ["good", good, "running"],
-            ["busy", busy, "starting or ending"],
-            ["bad", bad, "in trouble"],
+            ["busy", busy, "starting or terminating"],
+            ["bad", bad, "unhealthy"],
             ["done", done, "done"],
           ]),
           nodes.items.length > 0 && resources,
         ),
         !hasProblems && found,
         graphs(app.cluster.usage(app.namespace), () => true),
-        disks.unmeasured > 0 && h("p", { class: "quiet" }, `The disks of ${count(disks.unmeasured, "node")} were not measured: a warning comes only once pods are evicted.`),
+        disks.unmeasured > 0 && h("p", { class: "quiet" }, `The disks of ${count(disks.unmeasured, "node")} were not measured: no warning appears until pods are evicted.`),
       ];
     },
   };
@@ -85,13 +85,13 @@ function firstSteps(app) {
   return h(
     "div",
     { class: "card" },
-    h("h2", null, `Nothing runs here yet${place}`),
-    h("p", null, "A guestbook shows how it goes: a few pods, and a page in your browser."),
+    h("h2", null, `Nothing is running yet${place}`),
+    h("p", null, "Try the sample guestbook: a few pods that serve a web page."),
     h(
       "div",
       { class: "actions" },
       h("a", { class: "button primary", href: withQuery(link("apply"), { example: "guestbook" }) }, "Set up the guestbook"),
-      h("a", { class: "button", href: link("deploy") }, "Start something of your own"),
+      h("a", { class: "button", href: link("deploy") }, "Deploy your own application"),
     ),
   );
 }
@@ -112,9 +112,9 @@ function nodeDisks(app, nodes) {
     const figures = fullDisks(node, stats.get(name));
     const isShort = hasDiskPressure(node);
     if (figures.length === 0 && !isShort) return [];
-    const effect = isShort ? "It is short of disk space: it accepts no new pods, and evicts some." : "When space runs short, the node evicts pods.";
+    const effect = isShort ? "The node is low on disk space, so it rejects new pods and evicts running ones." : "When space runs short, the node evicts pods.";
     return warning(`Node ${name}`, objectLink("Node", "", name, `Node ${name}`), isShort, [...figures, effect].join(" "), [
-      h("p", null, "Delete files on the machine, or enlarge its disk. Images that no container uses can go with ", h("code", null, "stay image remove"), ". To list its images:"),
+      h("p", null, "Delete files on the machine, or enlarge its disk. Remove unused images with ", h("code", null, "stay image remove"), ". To list its images:"),
       commandLine(`stay image list --node=${name}`),
     ]);
   });
@@ -134,8 +134,8 @@ function storeWarnings(app) {
     const { sizeBytes, quotaBytes, errors } = store;
     const isFull = errors.some((error) => error.includes("NOSPACE"));
     if (!isFull && !(quotaBytes > 0 && sizeBytes >= quotaBytes * STORE_NEARLY_FULL)) return [];
-    const size = `Its store takes ${bytes(sizeBytes)}${quotaBytes > 0 ? `, and has a quota of ${bytes(quotaBytes)}` : ""}.`;
-    const effect = isFull ? "It is full: only reads and deletes succeed." : "Once its data exceed that, only reads and deletes succeed.";
+    const size = `The store uses ${bytes(sizeBytes)}${quotaBytes > 0 ? `, and has a quota of ${bytes(quotaBytes)}` : ""}.`;
+    const effect = isFull ? "The store is full: only reads and deletes succeed." : "Once the store exceeds its quota, only reads and deletes succeed.";
     const remedy = h("p", null, "Delete objects that are not needed, such as finished Jobs and large ConfigMaps. The next compaction frees their space.");
     return warning(`Master ${name}`, h("a", { href: link("masters") }, `Master ${name}`), isFull, `${size} ${effect}`, remedy);
   });
@@ -158,7 +158,7 @@ const warning = (key, machine, isBad, text, remedy) =>
 function problems(app, hasWarnings) {
   const { value, error, readAt } = app.cluster.problems(app.namespace);
   if (error) return section("Problems", problem(error));
-  if (!value) return section("Problems", h("p", { class: "quiet", role: "status" }, "Looking for them…"));
+  if (!value) return section("Problems", h("p", { class: "quiet", role: "status" }, "Checking…"));
   const age = [since(new Date(readAt).toISOString()), " ago."];
   if (value.problems.length === 0) return section("Problems", h("p", { class: "quiet" }, hasWarnings ? "No others were found " : "None were found ", age));
   return section(

@@ -57,7 +57,7 @@ export function podsPage(app) {
     title: "Pods",
     view() {
       const pods = app.cluster.watch(PODS, app.namespace);
-      const logs = h("a", { class: "button", href: withQuery(link("logs"), { pods: filter.text }) }, "Their logs");
+      const logs = h("a", { class: "button", href: withQuery(link("logs"), { pods: filter.text }) }, "View logs");
       return [state(pods), filter.view(pods.items, logs), tables[app.namespace ? 0 : 1]?.view(filter.rows(pods.items))];
     },
   };
@@ -76,7 +76,7 @@ export function podPage(app, namespace, name) {
       const pods = app.cluster.watch(PODS, namespace, { fieldSelector: `metadata.name=${name}` });
       /** @type {K8s.Pod | undefined} */
       const pod = pods.get(namespace, name);
-      if (!pod) return [state(pods), pods.state === "live" && h("p", null, "There is no such pod any more.")];
+      if (!pod) return [state(pods), pods.state === "live" && h("p", null, "This pod no longer exists.")];
       const { metadata, spec, status = {} } = pod;
       const { word, mood } = summary(pod);
       const owner = metadata.ownerReferences?.find(({ controller }) => controller);

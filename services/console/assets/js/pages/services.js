@@ -30,8 +30,8 @@ export function servicesPage(app) {
    */
   const endpoints = (service) => {
     const { metadata, spec } = service;
-    if (spec?.type === "ExternalName") return { mood: "done", text: "Another name" };
-    if (app.past) return { mood: "done", text: "Not kept" };
+    if (spec?.type === "ExternalName") return { mood: "done", text: "Alias" };
+    if (app.past) return { mood: "done", text: "Not recorded" };
     if (isApi(service)) return { mood: "good", text: "API servers" };
     if (isDns(service)) return { mood: "good", text: "Every node" };
     const slices = app.cluster.watch(ENDPOINT_SLICES, app.namespace);
@@ -80,7 +80,7 @@ export function servicePage(app, namespace, name) {
       const others = [ENDPOINT_SLICES, PODS, INGRESSES].map((resource) => app.cluster.watch(resource, namespace));
       /** @type {K8s.Service | undefined} */
       const service = services.get(namespace, name);
-      if (!service) return [state(services), services.state === "live" && h("p", null, app.past ? "There was no such Service then." : "There is no such Service any more.")];
+      if (!service) return [state(services), services.state === "live" && h("p", null, app.past ? "This Service did not exist at that time." : "This Service no longer exists.")];
       const [slices = [], pods = [], ingresses = []] = others.map(({ items }) => items);
       const { steps, backends } = route(service, slices, pods, ingresses);
       const pathSteps = steps.filter(({ title }) => !app.past || title !== "Endpoints").map(({ title, text, problem }) =>
@@ -93,7 +93,7 @@ export function servicePage(app, namespace, name) {
         h("div", { class: "actions" }, mapLink(SERVICES, namespace, name), yamlLink(SERVICES, namespace, name), historyLink(SERVICES, namespace, name), deleteButton(app, SERVICES, service)),
         why(app.cluster.why(SERVICES, service, JSON.stringify([steps, backends]))),
         !app.past && addresses(app, service, forwarded),
-        section("The path of a request", state(...others), h("ol", { class: "path" }, pathSteps), h("ul", { class: "ends" }, ends)),
+        section("Request path", state(...others), h("ol", { class: "path" }, pathSteps), h("ul", { class: "ends" }, ends)),
         facts([
           ["Type", service.spec?.type],
           ["Selector", Object.entries(service.spec?.selector ?? {}).map(([key, value]) => `${key}=${value}`).join(", ")],
@@ -127,7 +127,7 @@ function addresses(app, service, forwarded) {
   });
   const [first] = ports;
   return section(
-    "Open it",
+    "Access",
     h("ul", { class: "revisions" }, rows),
     !canForward() && first && commandLine(`stay port-forward service/${metadata.name} -n ${metadata.namespace} 8080:${first.port}`),
   );

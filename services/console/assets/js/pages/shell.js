@@ -35,7 +35,7 @@ export function shellPage(app, namespace, name) {
       const pod = pods.get(namespace, name);
       const containers = [...(pod?.spec?.containers ?? []), ...(pod?.spec?.ephemeralContainers ?? [])].map(({ name }) => name);
       container ||= containers[0] ?? "";
-      if (!container) return pods.state === "live" ? h("p", null, "There is no such pod any more.") : h("p", { class: "quiet" }, "Loading…");
+      if (!container) return pods.state === "live" ? h("p", null, "This pod no longer exists.") : h("p", { class: "quiet" }, "Loading…");
       terminal ??= new Terminal(app, pathOf(PODS, namespace, name, "exec"), container);
       const choose = (/** @type {{ target: HTMLSelectElement }} */ { target }) => {
         container = target.value;
@@ -50,7 +50,7 @@ export function shellPage(app, namespace, name) {
           { class: "actions" },
           containers.length > 1 && h("label", null, h("span", null, "Container"), h("select", { value: container, onchange: choose }, options)),
           terminal.result && badge(terminal.isFailed ? "bad" : "done", terminal.result),
-          terminal.result && h("button", { onclick: () => terminal?.open() }, "Start again"),
+          terminal.result && h("button", { onclick: () => terminal?.open() }, "Reconnect"),
           h("span", { class: "quiet" }, "Shift+Tab leaves the terminal."),
         ),
         terminal.view(),
@@ -132,8 +132,8 @@ class Terminal {
       else if (channel === RESULT && bytes.length > 1) this.finish(new TextDecoder().decode(bytes.subarray(1)));
     };
     socket.onclose = () => {
-      if (!wasOpen) [this.result, this.isFailed] = ["The shell cannot be started: see whether the container runs", true];
-      else if (!this.result) this.result = "The connection has ended";
+      if (!wasOpen) [this.result, this.isFailed] = ["The shell cannot be started: check that the container is running", true];
+      else if (!this.result) this.result = "The connection was closed";
       this.app.update();
     };
   }
@@ -143,7 +143,7 @@ class Terminal {
     /** @type {K8s.Status & { status?: K8s.Outcome }} */
     const { status, message = "" } = JSON.parse(text);
     this.isFailed = status !== Outcome.Success;
-    this.result = this.isFailed ? message : "The shell has ended";
+    this.result = this.isFailed ? message : "The shell has exited";
     this.app.update();
   }
 

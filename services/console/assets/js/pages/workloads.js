@@ -92,7 +92,7 @@ export function workloadPage(app, plural, namespace, name) {
       const workloads = app.cluster.watch(resource, namespace);
       /** @type {K8s.Workload | undefined} */
       const workload = workloads.get(namespace, name);
-      if (!workload) return [state(workloads), workloads.state === "live" && h("p", null, app.past ? `There was no such ${resource.kind} then.` : `There is no such ${resource.kind} any more.`)];
+      if (!workload) return [state(workloads), workloads.state === "live" && h("p", null, app.past ? `This ${resource.kind} did not exist at that time.` : `This ${resource.kind} no longer exists.`)];
       const all = app.cluster.watch(PODS, namespace);
       const { metadata, status = {} } = workload;
       const pods = own(all.items, made ? app.cluster.watch(made, namespace).items : NONE, metadata.uid);
@@ -176,10 +176,10 @@ function actions(app, resource, workload) {
       change(app, resource, workload, `The pods of ${name} are being replaced`, restart(new Date().toISOString())),
     ),
     action(mayPatch && ACTIONS.pause.has(resource), spec.paused ? "Resume rollouts" : "Pause rollouts", () =>
-      change(app, resource, workload, spec.paused ? `${name} is rolled out again` : `Changes of ${name} wait`, pause(!spec.paused)),
+      change(app, resource, workload, spec.paused ? `Rollouts of ${name} are resumed` : `Rollouts of ${name} are paused`, pause(!spec.paused)),
     ),
     action(mayPatch && ACTIONS.suspend.has(resource), spec.suspend ? "Resume" : "Suspend", () =>
-      change(app, resource, workload, spec.suspend ? `${name} runs again` : `${name} is suspended`, suspend(!spec.suspend)),
+      change(app, resource, workload, spec.suspend ? `${name} is resumed` : `${name} is suspended`, suspend(!spec.suspend)),
     ),
   ];
 }

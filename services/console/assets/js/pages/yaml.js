@@ -60,8 +60,8 @@ export function yamlPage(app, group, version, plural, namespace, name) {
     const { text, conflicts } = merge(base, editor.text, theirs);
     [base, editor.text, preview] = [theirs, text, undefined];
     merged = conflicts
-      ? `Somebody has changed the same lines. Both versions stand between marks, ${conflicts} times: choose one each.`
-      : "Somebody has changed the object meanwhile. Your changes were put on top: look at them again.";
+      ? `Someone else changed the same lines. Resolve the marked conflicts (${conflicts}).`
+      : "Someone else changed the object. Your changes were merged: review them again.";
   };
   /** @param {() => Promise<void>} attempt */
   const attempt = async (attempt) => {
@@ -102,21 +102,21 @@ export function yamlPage(app, group, version, plural, namespace, name) {
       const mayWrite = app.cluster.may("update", resource, place);
       const isChanged = editor.text !== base;
       const kind = documents(base)[0]?.kind ?? "";
-      const own = objectLink(kind, place, name, "Its page");
+      const own = objectLink(kind, place, name, "Details");
       return [
         h(
           "div",
           { class: "actions" },
-          action(mayWrite && isChanged, "Show what changes", look),
+          action(mayWrite && isChanged, "Preview changes", look),
           action(mayWrite && isChanged && preview !== undefined, "Save", save, "primary"),
-          h("button", { onclick: () => void load() }, isChanged ? "Discard my changes" : "Read again"),
-          !mayWrite && h("span", { class: "quiet" }, "You may only read it."),
+          h("button", { onclick: () => void load() }, isChanged ? "Discard my changes" : "Reload"),
+          !mayWrite && h("span", { class: "quiet" }, "You have read-only access."),
           !OTHERS.some((one) => one.kind === kind) && own.tag === "a" && own,
           historyLink(resource, place, name),
         ),
         problem(error),
         merged && h("p", { class: "busy box", role: "alert" }, merged),
-        preview && section("What changes", diffView(preview), planView(plan)),
+        preview && section("Preview", diffView(preview), planView(plan)),
         editor.view(!mayWrite),
       ];
     },

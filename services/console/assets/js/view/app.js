@@ -145,7 +145,7 @@ export class App {
       return;
     }
     saveToken(token);
-    api.onrefused = () => this.logout("The server does not accept the token any more. Log in again.");
+    api.onrefused = () => this.logout("The server no longer accepts the token. Log in again.");
     this.api = api;
     this.present.stop();
     this.present = new Cluster(api, () => this.changed());
@@ -310,7 +310,7 @@ export class App {
       return h("li", { key: path }, h("a", { href: `#/${path}`, "aria-current": isCurrent ? "page" : false }, shapes && icon(shapes), name));
     });
     return [
-      h("button", { class: "skip", onclick: () => this.root.querySelector("h1")?.focus() }, "Skip to the content"),
+      h("button", { class: "skip", onclick: () => this.root.querySelector("h1")?.focus() }, "Skip to content"),
       h(
         "header",
         { class: "top" },
@@ -329,7 +329,7 @@ export class App {
           "Menu",
         ),
         this.namespaceChooser(),
-        h("button", { title: "Show the cluster as it was", onclick: () => this.toggleTimeChooser() }, "Earlier"),
+        h("button", { title: "Show the cluster as it was", onclick: () => this.toggleTimeChooser() }, "View at a time"),
         h("span", { class: "user", title: this.user }, this.user),
         h("button", { onclick: () => this.logout("You have logged out.") }, "Log out"),
       ),
@@ -340,7 +340,7 @@ export class App {
         (this.past !== undefined || this.choosingSince > 0) && timeChooser(this),
         this.trail(),
         h("h1", { tabindex: -1 }, this.page.title),
-        this.past && this.isTimeless && h("p", { class: "quiet" }, "This page also shows what came later."),
+        this.past && this.isTimeless && h("p", { class: "quiet" }, "This page also shows later changes."),
         this.present.isSilent() && h("p", { class: "bad box", role: "alert" }, "No connection to the cluster: this may be out of date."),
         this.page.view(),
       ),

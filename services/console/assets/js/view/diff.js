@@ -7,7 +7,7 @@ const WORDS = { same: "", removed: "removed: ", added: "added: " };
 
 /** @param {import("../model/diff.js").Line[][]} groups */
 export function diffView(groups) {
-  if (groups.length === 0) return h("p", { class: "quiet" }, "Nothing changes.");
+  if (groups.length === 0) return h("p", { class: "quiet" }, "No changes.");
   return h(
     "div",
     { class: "diff", tabindex: 0, role: "group", "aria-label": "Changes" },
@@ -38,5 +38,5 @@ export function changeDetails({ verb, diff, note }) {
   /** @type {import("../model/diff.js").Line[]} */
   const lines = diff.map((line) => ({ kind: line.startsWith("-") ? "removed" : line.startsWith("+") ? "added" : "same", text: line.slice(2) }));
   const shown = lines.length > 0 && diffView([lines]);
-  return [shown && verb !== "changed" ? h("details", null, h("summary", null, "The object"), shown) : shown, note && h("p", { class: "quiet" }, `Note: ${note}.`)];
+  return [shown && verb !== "changed" ? h("details", null, h("summary", null, "YAML"), shown) : shown, note && h("p", { class: "quiet" }, `Note: ${note}.`)];
 }

@@ -69,7 +69,7 @@ export class Editor {
 
   help() {
     const resource = this.resource();
-    if (!resource) return h("p", { class: "quiet" }, "Write apiVersion and kind first.");
+    if (!resource) return h("p", { class: "quiet" }, "Enter apiVersion and kind first.");
     const { group, version, kind } = resource;
     const name = `schema ${group}/${version}`;
     const { value: schemas, error } = this.app.cluster.document(name, 600_000, () => Schemas.load(this.app.api, resource));
@@ -91,7 +91,7 @@ export class Editor {
           h(
             "div",
             { key: name },
-            h("dt", null, exact ? h("code", null, name) : h("button", { class: "field", title: "Write it", onclick: () => this.write(word, name) }, name), ` ${type}${isRequired ? ", required" : ""}`),
+            h("dt", null, exact ? h("code", null, name) : h("button", { class: "field", title: "Insert", onclick: () => this.write(word, name) }, name), ` ${type}${isRequired ? ", required" : ""}`),
             h("dd", null, description.split(/(?<=\.)\s/)[0]),
           ),
         ),

@@ -47,9 +47,9 @@ export class Filter {
     return h(
       "div",
       { class: "actions" },
-      h("label", null, h("span", null, "Find"), h("input", { type: "search", value: this.text, oninput: search, title: "The key / leads here" })),
+      h("label", null, h("span", null, "Find"), h("input", { type: "search", value: this.text, oninput: search, title: "Press / to search" })),
       this.isTroubled &&
-        h("label", null, h("input", { type: "checkbox", checked: this.onlyTroubled, onchange: choose }), "Only those in trouble"),
+        h("label", null, h("input", { type: "checkbox", checked: this.onlyTroubled, onchange: choose }), "Only unhealthy"),
       more,
       h("span", { class: "quiet", role: "status" }, `${shown} of ${total}`),
     );

@@ -24,7 +24,7 @@ export function graphs({ samples, error }, isMeant) {
     return points.length > 0 && graph(title, resource, points);
   });
   if (!lines.some(Boolean) && (!error || error.code === 403)) return null;
-  return section("Use over time", error && h("p", { class: "quiet" }, `It cannot be measured now: ${error.message}`), h("div", { class: "graphs" }, lines));
+  return section("Resource usage", error && h("p", { class: "quiet" }, `Metrics are unavailable: ${error.message}`), h("div", { class: "graphs" }, lines));
 }
 
 /**

@@ -22,6 +22,6 @@ export function loginPage(app) {
       h("button", { class: "primary" }, "Log in"),
     ),
     h("p", null, "With a kubeconfig, ", h("code", null, "stay ui"), " logs you in without a token."),
-    h("p", null, h("code", null, "stay create token NAME"), " makes a token of a service account."),
+    h("p", null, h("code", null, "stay create token NAME"), " creates a service account token."),
   );
 }

@@ -98,7 +98,7 @@ export const problem = (error) => error && h("p", { class: "bad box", role: "ale
 export function state(...collections) {
   const broken = collections.find(({ error }) => error);
   if (broken?.error?.code === 403) {
-    return h("p", { class: "bad box", role: "alert" }, broken.error.message, ". Choose a namespace in which you may read them.");
+    return h("p", { class: "bad box", role: "alert" }, broken.error.message, ". Choose a namespace that you have permission to read.");
   }
   if (broken?.error?.code === 400) return problem(broken.error);
   if (broken) return h("p", { class: "bad box", role: "alert" }, `${broken.error?.message} This may be out of date; trying again.`);
@@ -176,7 +176,7 @@ export const yamlLink = (resource, namespace, name) => h("a", { class: "button",
  * @param {string} name
  */
 export function historyLink({ group, plural }, namespace, name) {
-  return h("a", { class: "button", href: withQuery(link("history"), { group, resource: plural, namespace, name }) }, "Its history");
+  return h("a", { class: "button", href: withQuery(link("history"), { group, resource: plural, namespace, name }) }, "View history");
 }
 
 /**
@@ -184,7 +184,7 @@ export function historyLink({ group, plural }, namespace, name) {
  * @param {string} namespace
  * @param {string} name
  */
-export const mapLink = ({ kind }, namespace, name) => h("a", { class: "button", href: withQuery(link("map"), { namespace, of: `${kind}/${name}` }) }, "Its map");
+export const mapLink = ({ kind }, namespace, name) => h("a", { class: "button", href: withQuery(link("map"), { namespace, of: `${kind}/${name}` }) }, "View map");
 
 /**
  * @param {K8s.Resource} resource
@@ -220,7 +220,7 @@ export function diagnosis({ cause, steps, remedies, unreadable, changes = [], re
         null,
         h("summary", null, "How this was found"),
         h("ul", null, steps.map(step)),
-        unreadable.length > 0 && h("p", null, `You may not read: ${unreadable.join(", ")}. The cause may lie there.`),
+        unreadable.length > 0 && h("p", null, `You do not have permission to read: ${unreadable.join(", ")}. The cause may lie there.`),
       ),
   );
 }
@@ -243,7 +243,7 @@ export function change(one, namespace, more) {
     h(
       "div",
       { class: "actions" },
-      h("p", null, h("strong", null, user || "Somebody"), ` ${verb} `, h("strong", null, name), `${place}, `, since(new Date(time).toISOString()), " ago"),
+      h("p", null, h("strong", null, user || "An unknown user"), ` ${verb} `, h("strong", null, name), `${place}, `, since(new Date(time).toISOString()), " ago"),
       more,
       h("a", { class: "button", href, "aria-label": `Undo change ${revision} of ${name}` }, "Undo…"),
     ),

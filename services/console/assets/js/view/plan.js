@@ -40,7 +40,7 @@ export function planView(plan) {
         return h("li", { key: outcome }, badge(isProblem ? "bad" : "good", text));
       }),
       replaced > 0 && h("li", null, `They replace ${count(replaced, "pod")}.`),
-      evicted.length > 0 && h("li", null, badge("bad", `For them would be evicted: ${evicted.join(", ")}`)),
+      evicted.length > 0 && h("li", null, badge("bad", `These pods would be evicted: ${evicted.join(", ")}`)),
     );
   });
 }

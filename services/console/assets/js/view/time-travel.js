@@ -32,7 +32,7 @@ export const withoutPast = () =>
   h(
     "p",
     null,
-    "This page has no past: the history keeps what people declare, not how it ran. See the ",
+    "This page is not available for past times: the history records configuration, not runtime state. See the ",
     h("a", { href: link("workloads") }, "workloads"),
     " or the ",
     h("a", { href: link("map") }, "map"),

@@ -3,7 +3,7 @@ description: Something that Forestay should support
 body:
   - type: markdown
     attributes:
-      value: docs/status.md lists what works and what is known to be missing.
+      value: docs/reference/features.md lists what works and what is known to be missing.
   - type: textarea
     id: goal
     attributes:

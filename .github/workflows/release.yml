@@ -1,4 +1,4 @@
-# Creates a draft release from a tag; see docs/releasing.md.
+# Creates a draft release from a tag; see docs/dev/releasing.md.
 name: Release
 
 on:
@@ -102,7 +102,7 @@ jobs:
         run: |
           key=$(mktemp)
           trap 'rm -f "$key"' EXIT
-          printf '%s\n' "${RELEASE_SIGNING_KEY:?is not set; see docs/releasing.md}" >"$key"
+          printf '%s\n' "${RELEASE_SIGNING_KEY:?is not set; see docs/dev/releasing.md}" >"$key"
           deploy/release packages "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME" "$key"
       - name: Create the draft
         env:

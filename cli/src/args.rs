@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn the_flag_reference_is_current() {
-        expect_test::expect_file!["../../docs/flags-stay.md"].assert_eq(&manual::flag_reference(&grammar()));
+        expect_test::expect_file!["../../docs/reference/flags-stay.md"].assert_eq(&manual::flag_reference(&grammar()));
     }
 
     #[test]

@@ -637,7 +637,7 @@ mod tests {
 
     #[test]
     fn the_flag_reference_is_current() {
-        expect_test::expect_file!["../../docs/flags-raft-store.md"]
+        expect_test::expect_file!["../../docs/reference/flags-raft-store.md"]
             .assert_eq(&manual::flag_reference(&Flags::command()));
     }
 

@@ -1,7 +1,7 @@
 //! Benchmarks of the control plane: `tests/bench/run [BENCHMARK]... [--runs N]`
 //!
 //! Each figure is the median of five runs, each on a new cluster of one `forestay up` process from `bin/`. A slow
-//! result is no failure. `docs/benchmarks.md` has the results.
+//! result is no failure. `docs/reference/benchmarks.md` has the results.
 #![allow(clippy::unwrap_used)]
 
 mod allocations;

@@ -65,7 +65,7 @@ struct Flags {
     /// Build and run optimized programs
     #[arg(long)]
     release: bool,
-    /// Replace the results in docs/conformance.md with those of this run. Implies --with-serial, unless --serial is given
+    /// Replace the results in docs/reference/tested.md with those of this run. Implies --with-serial, unless --serial is given
     #[arg(long)]
     record: bool,
     /// Keep logs, results and the registry of images here
@@ -91,7 +91,7 @@ fn main() -> anyhow::Result<()> {
     for program in ["ginkgo", "e2e.test", "kubectl"].map(|name| flags.programs.join(name)) {
         ensure!(
             program.exists(),
-            "--programs: {} is missing; docs/conformance.md says how to get it",
+            "--programs: {} is missing; docs/reference/tested.md says how to get it",
             program.display()
         );
     }
@@ -136,7 +136,7 @@ fn main() -> anyhow::Result<()> {
             flags.clusters,
         );
         fs::write(table, results.table())?;
-        let page = Path::new("docs/conformance.md");
+        let page = Path::new("docs/reference/tested.md");
         fs::write(page, results.in_page(&fs::read_to_string(page)?, &run, &known, &left_out))?;
         println!("recorded in {} and {}", table.display(), page.display());
     }

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from client import Failure
 
 HERE = pathlib.Path(__file__).resolve().parent
-PAGE = HERE.parent.parent / "docs/differences.md"
+PAGE = HERE.parent.parent / "docs/reference/differences.md"
 
 
 @dataclass(frozen=True)

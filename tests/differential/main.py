@@ -113,7 +113,7 @@ def replay(arguments: argparse.Namespace) -> int:
         print(render(sorted(total.findings, key=lambda finding: finding.suite)), end="")
     if not (arguments.suites or arguments.only or arguments.brief):
         problems += [f"{entry.place}: no such difference" for entry in entries if entry.place not in total.known]
-    problems += [f"{entry.place}: docs/differences.md has no row `{entry.id}`" for entry in known.without_reason(entries)]
+    problems += [f"{entry.place}: differences.md has no row `{entry.id}`" for entry in known.without_reason(entries)]
     for problem in problems:
         print(f"error: {problem}")
     cases = len({(finding.suite, finding.case) for finding in total.findings})

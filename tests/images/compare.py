@@ -1,4 +1,4 @@
-"""Compares Forestay's handling of images with containerd's. See docs/testing.md.
+"""Compares Forestay's handling of images with containerd's. See docs/dev/testing.md.
 
 compare.py record | pulls | archives STAY DATA_DIR | builders STAY DATA_DIR
 """

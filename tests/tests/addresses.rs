@@ -360,7 +360,7 @@ fn the_virtual_address_leaves_a_master_that_is_cut_off_or_killed() {
     });
 }
 
-/// The capabilities of the systemd unit, and those that docs/addresses.md adds.
+/// The capabilities of the systemd unit, and those that docs/operate/addresses.md adds.
 #[test]
 fn a_master_holds_the_virtual_address_with_two_capabilities_and_says_when_it_lacks_them() {
     in_testbed(async |bed| {

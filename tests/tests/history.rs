@@ -1,4 +1,4 @@
-//! History, undo and atomic apply, as docs/history.md and docs/atomic-apply.md say.
+//! History, undo and atomic apply, as docs/use/undo.md and docs/use/atomic-apply.md say.
 
 mod undo;
 
@@ -204,7 +204,7 @@ async fn the_history_needs_its_own_right_and_that_to_read_and_an_undo_that_to_wr
     claim["metadata"] = json!({"name": "other", "annotations": {restore: "old"}});
     shell.with(&claim.to_string(), "stay create -f - --as bob", &refused).await;
     shell.with(&claim.to_string(), "stay create -f - && stay label pvc/other a=b --as bob", &["labeled"]).await;
-    let role = include_str!("../../docs/history.md").split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
+    let role = include_str!("../../docs/use/undo.md").split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
     shell
         .with(
             role,

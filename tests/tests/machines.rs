@@ -434,7 +434,7 @@ mod many_machines {
         .await;
     }
 
-    /// Runs all commands of docs/three-masters.md in order. Processes are started directly instead of by
+    /// Runs all commands of docs/operate/high-availability.md in order. Processes are started directly instead of by
     /// `deploy/install` and systemd.
     #[test]
     fn the_commands_of_three_masters_md_work() {

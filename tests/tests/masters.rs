@@ -377,7 +377,7 @@ fn store_of(master: &Master) -> u32 {
     number.and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("no build in {said}"))
 }
 
-/// Upgrades one master after another, as described in docs/three-masters.md. The older build is this one, or the
+/// Upgrades one master after another, as described in docs/operate/high-availability.md. The older build is this one, or the
 /// `forestay` of a release that `FORESTAY_OLDER` names.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_of_two_builds_work_together_during_an_upgrade() {

@@ -1,4 +1,4 @@
-//! Times, files and names as users write them (docs/input.md).
+//! Times, files and names as users write them (docs/reference/input.md).
 
 use std::fs;
 

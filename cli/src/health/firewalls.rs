@@ -16,7 +16,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
                 false => lost_at(cluster, name).map(|lost| format!("may be what blocks {lost}")),
             };
             let remedy = format!(
-                "`{}` there prints its rules; let them pass packets from and to --pod-cidr, and the ports in docs/three-masters.md",
+                "`{}` there prints its rules; let them pass packets from and to --pod-cidr, and the ports in docs/operate/high-availability.md",
                 firewall.list_command
             );
             problems.extend(

@@ -33,7 +33,7 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
     for alarm in store.errors.iter().filter(|alarm| has_leader || !alarm.contains("no leader")) {
         let remedy = match alarm.contains("NOSPACE") || alarm.contains("disk is full") {
             true => "delete what is not needed, or make room on the disk: writes are taken again by themselves",
-            false => "docs/running-a-store.md says what each alarm means and how it clears",
+            false => "docs/store/run.md says what each alarm means and how it clears",
         };
         problems.push(error(format!("the store of {name} says: {}", alarm.trim()), remedy));
     }

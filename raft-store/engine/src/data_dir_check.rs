@@ -24,7 +24,7 @@ const NAMES_MAX: usize = 5;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotADataDir {
     #[error(
-        "{0} has data of etcd (in {0}/member), which this store cannot open; nothing was changed. Start with another --data-dir and, while etcd still runs, copy its keys with etcdctl make-mirror (docs/running-a-store.md)"
+        "{0} has data of etcd (in {0}/member), which this store cannot open; nothing was changed. Start with another --data-dir and, while etcd still runs, copy its keys with etcdctl make-mirror (docs/store/run.md)"
     )]
     Etcd(String),
     #[error(

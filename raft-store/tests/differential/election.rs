@@ -91,7 +91,7 @@ async fn locks_and_elections_work_as_in_etcd() {
     member.shutdown().await.unwrap();
 }
 
-/// Accepted difference of docs/etcd.md: etcd tells such a candidate that it leads.
+/// Accepted difference of docs/store/etcd-compatibility.md: etcd tells such a candidate that it leads.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_candidate_whose_lease_has_ended_does_not_win() {
     let (member, _folder, channel) = ours(Engine::Memory).await;
@@ -110,7 +110,7 @@ async fn a_candidate_whose_lease_has_ended_does_not_win() {
     member.shutdown().await.unwrap();
 }
 
-/// Accepted difference of docs/etcd.md: in etcd the call that is given up deletes the key of the one that repeats it.
+/// Accepted difference of docs/store/etcd-compatibility.md: in etcd the call that is given up deletes the key of the one that repeats it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_call_keeps_its_place_when_the_earlier_one_is_given_up() {
     let (member, _folder, channel) = ours(Engine::Memory).await;

@@ -1,7 +1,7 @@
 //! The same random requests to real etcds and to this store. All responses are compared, field by field.
 //!
 //! `SEED=<number>` repeats a run, `SEED=random` makes a new one, `REQUESTS=<number>` makes it longer. By default, all
-//! runs are the same. `ETCD=<program>` adds an etcd to the tests of Auth, Lock, Election and files. Accepted differences are listed in `docs/etcd.md`.
+//! runs are the same. `ETCD=<program>` adds an etcd to the tests of Auth, Lock, Election and files. Accepted differences are listed in `docs/store/etcd-compatibility.md`.
 
 mod auth;
 mod counts;

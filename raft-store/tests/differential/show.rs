@@ -180,7 +180,7 @@ async fn watch(channel: &Channel, create: WatchCreateRequest, compacted: i64) ->
         let mut is_last = false;
         for event in response.events {
             let kv = event.kv.as_ref().unwrap();
-            // Accepted difference 2 of docs/etcd.md.
+            // Accepted difference 2 of docs/store/etcd-compatibility.md.
             let previous = event.prev_kv.as_ref().filter(|_| kv.mod_revision > compacted).map(show_kv);
             lines.push(format!("{:?} {} prev={previous:?}", event.r#type(), show_kv(kv)));
             is_last |= kv.mod_revision == last;

@@ -337,7 +337,8 @@ mod tests {
 
     #[test]
     fn the_flag_reference_is_current() {
-        expect_test::expect_file!["../../../docs/flags-forestay.md"].assert_eq(&manual::flag_reference(&grammar()));
+        expect_test::expect_file!["../../../docs/reference/flags-forestay.md"]
+            .assert_eq(&manual::flag_reference(&grammar()));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Benchmarks of a node and its network: `tests/bench/node/run [BENCHMARK]... [--proxy-modes nftables,ipvs]`
 //!
 //! Each benchmark creates its own networks or machines, and removes them. A slow result is no failure.
-//! `docs/benchmarks.md` has the results.
+//! `docs/reference/benchmarks.md` has the results.
 #![allow(clippy::unwrap_used)]
 
 mod clusters;

@@ -1,6 +1,6 @@
 """A client of Forestay's typed gRPC door: list, create, watch and delete pods over mTLS.
 
-The code it imports is generated from proto/ (see docs/clients.md):
+The code it imports is generated from proto/ (see docs/use/clients.md):
 
     pods.py --kubeconfig admin.kubeconfig list
     pods.py --server 127.0.0.1:6443 --ca ca.crt --cert admin.crt --key admin.key list

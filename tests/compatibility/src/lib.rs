@@ -1,5 +1,5 @@
 //! What others build on, held to what the releases had: a program, a script or a manifest that was written against one
-//! goes on working (`docs/compatibility.md`).
+//! goes on working (`docs/reference/compatibility.md`).
 //!
 //! A folder named after the commit of a release holds what it added to those before: the commands with their flags
 //! ([`commands`]), the protobuf packages ([`messages`]), the public paths of the crates (`tests/`), and resources and

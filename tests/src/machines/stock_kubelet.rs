@@ -1,4 +1,4 @@
-//! Kubernetes' own kubelet on a machine of a testbed, set up as docs/stock-kubelet.md says.
+//! Kubernetes' own kubelet on a machine of a testbed, set up as docs/operate/stock-kubelet.md says.
 
 use std::{
     env, fs,
@@ -13,7 +13,7 @@ use process_runtime::ports_and_paths::DATA_DIR;
 use super::{Testbed, containerd};
 use crate::{TIMEOUT, cluster::binary, eventually, within};
 
-const GUIDE: &str = include_str!("../../../docs/stock-kubelet.md");
+const GUIDE: &str = include_str!("../../../docs/operate/stock-kubelet.md");
 /// The kubelet sets these for the whole kernel, so it gets files in their place.
 pub const ISOLATE: &str = r#"
     for name in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on_oops kernel/keys/root_maxkeys kernel/keys/root_maxbytes; do

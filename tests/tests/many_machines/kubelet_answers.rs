@@ -32,7 +32,7 @@ const VARYING: [(&str, &str); 7] = [
     (r"used: \d+, capacity: \d+", "used: SOME, capacity: ALL"),
     (r"(?m)[ \t]+$", ""),
 ];
-/// What differs on purpose: see docs/differences.md.
+/// What differs on purpose: see docs/reference/differences.md.
 const INTENDED: [(&str, &str); 5] = [
     (r"\(combined from similar events\): ", ""),
     ("(resulted in unknown state).*", "$1"),

@@ -1,4 +1,4 @@
-//! A cluster of kubeadm moves to Forestay and back, as docs/migrating.md says. Kubernetes' programs are processes here, with
+//! A cluster of kubeadm moves to Forestay and back, as docs/operate/migrate.md says. Kubernetes' programs are processes here, with
 //! the commands of kubeadm's static pods.
 
 use std::{collections::BTreeMap, fs, path::Path};

@@ -1,4 +1,4 @@
-//! Kubernetes' own kubelet joins as docs/stock-kubelet.md says, and is used like any other node.
+//! Kubernetes' own kubelet joins as docs/operate/stock-kubelet.md says, and is used like any other node.
 
 use std::net::Ipv4Addr;
 

@@ -1,4 +1,4 @@
-//! A Forestay cluster on a testbed, installed with the commands of `docs/three-masters.md`.
+//! A Forestay cluster on a testbed, installed with the commands of `docs/operate/high-availability.md`.
 
 use std::{
     env,

@@ -1,4 +1,4 @@
-//! Runs every command of `docs/three-masters.md` on new machines.
+//! Runs every command of `docs/operate/high-availability.md` on new machines.
 #![allow(clippy::unwrap_used)]
 
 /// `tests/run` selects tests by this name.
@@ -13,7 +13,7 @@ mod whole_clusters {
         testbed,
     };
 
-    const PAGE: &str = include_str!("../../../docs/three-masters.md");
+    const PAGE: &str = include_str!("../../../docs/operate/high-availability.md");
     const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
     const POD: &str = "
 apiVersion: v1

@@ -156,7 +156,7 @@ impl Findings {
         let what =
             "k3s cannot start without a server of its own, and is the kubelet, kube-proxy and flannel of these nodes";
         self.add(
-            warning(what, "plan a restart of their pods, and never run k3s-uninstall.sh: see docs/migrating.md"),
+            warning(what, "plan a restart of their pods, and never run k3s-uninstall.sh: see docs/operate/migrate.md"),
             name,
         );
         let server = k3s::Server::parse(arguments).unwrap_or_default();

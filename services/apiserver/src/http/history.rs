@@ -1,4 +1,4 @@
-//! The history over REST, in JSON or YAML: `/apis/forestay.dev/v1/[namespaces/NAMESPACE/]changes`. See docs/history.md.
+//! The history over REST, in JSON or YAML: `/apis/forestay.dev/v1/[namespaces/NAMESPACE/]changes`. See docs/use/undo.md.
 
 use apiserver_request::{
     Target,

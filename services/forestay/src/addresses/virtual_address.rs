@@ -114,7 +114,7 @@ pub async fn problem(context: &ProcessContext) -> Option<Problem> {
     if let Err(error) = candidate(context, address).await {
         return Some(Problem {
             what: format!("master {name} cannot hold the virtual address {address}: {error:#}"),
-            remedy: "it needs an address on that network segment, the program nft, and the capabilities that docs/addresses.md names".to_owned(),
+            remedy: "it needs an address on that network segment, the program nft, and the capabilities that docs/operate/addresses.md names".to_owned(),
         });
     }
     let (mut through, servers) = (context.clone(), Servers::default());

@@ -1,4 +1,4 @@
-//! `forestay import` and `forestay export`: a cluster moves between Kubernetes and Forestay. See docs/migrating.md.
+//! `forestay import` and `forestay export`: a cluster moves between Kubernetes and Forestay. See docs/operate/migrate.md.
 
 mod definition;
 mod export;

@@ -1,6 +1,6 @@
 //! Clusters for tests: `forestay sandbox`, and the programs that controller-runtime's envtest starts.
 //!
-//! They run as any user, and read none of the machine's configuration. See docs/test-clusters.md.
+//! They run as any user, and read none of the machine's configuration. See docs/use/test-clusters.md.
 
 mod assets;
 mod clock;

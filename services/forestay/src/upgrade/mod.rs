@@ -1,4 +1,4 @@
-//! Rolling upgrades (docs/upgrading.md, design 0029).
+//! Rolling upgrades (docs/operate/upgrade.md, design 0029).
 //!
 //! The cluster's side: [`record`] keeps the upgrade in the store, [`plan`] decides its next step, [`coordinator`] takes it on
 //! the store's leader, and [`service`] is the API. A machine's side: [`agent`] does what its task says, with [`staging`] and

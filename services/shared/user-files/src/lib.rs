@@ -1,4 +1,4 @@
-//! Reads the YAML, JSON and text files that users write (docs/input.md).
+//! Reads the YAML, JSON and text files that users write (docs/reference/input.md).
 //!
 //! Request bodies go directly to [`objects::yaml`], so that the API accepts what Kubernetes' API accepts.
 

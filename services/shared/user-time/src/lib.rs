@@ -1,4 +1,4 @@
-//! Parses the times and durations of flags and settings (docs/input.md).
+//! Parses the times and durations of flags and settings (docs/reference/input.md).
 //!
 //! Fields of Kubernetes' API types keep Go's syntax, which [`proto::duration`] parses.
 

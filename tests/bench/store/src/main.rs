@@ -1,7 +1,7 @@
 //! Benchmarks that compare raft-store with etcd: `tests/bench/store/run [BENCHMARK]...`
 //!
 //! The runs of both stores alternate, so that noise affects both. A slow result is no failure. A wrong response voids
-//! the run, and the exit code is not 0. `docs/benchmarks.md` has the results.
+//! the run, and the exit code is not 0. `docs/reference/benchmarks.md` has the results.
 
 mod cluster;
 mod failover;

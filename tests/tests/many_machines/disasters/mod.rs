@@ -1,4 +1,4 @@
-//! A model-based test of procedures and faults in combination. See "Disasters" in docs/testing.md.
+//! A model-based test of procedures and faults in combination. See "Disasters" in docs/dev/testing.md.
 
 mod advice;
 mod application;

@@ -1,4 +1,4 @@
-//! The history of what people declare, and the way back: docs/history.md, and design 0045.
+//! The history of what people declare, and the way back: docs/use/undo.md, and design 0045.
 //!
 //! A record has the fields that its write changed, before and after. The past is the present with later records reverted.
 

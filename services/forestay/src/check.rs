@@ -122,6 +122,7 @@ fn check_node(settings: &Settings) -> Vec<Finding> {
     let (facts, runtime, mode) = (Facts::gather(), runtime_flags::choose(settings), proxy_mode(settings));
     let needs = Needs {
         builtin_runtime: matches!(runtime, RuntimeChoice::Builtin(_)),
+        custom_oci_runtime: matches!(&runtime, RuntimeChoice::Builtin(builtin) if builtin.handlers.contains_key("")),
         builtin_network: has_builtin_network(settings),
         wireguard: settings.remote.wireguard,
         is_service: facts::has_systemd(),

@@ -39,6 +39,7 @@ pub fn log_findings(options: &Options) {
 fn needs(options: &Options) -> Needs {
     Needs {
         builtin_runtime: matches!(options.runtime, RuntimeChoice::Builtin(_)),
+        custom_oci_runtime: matches!(&options.runtime, RuntimeChoice::Builtin(builtin) if builtin.handlers.contains_key("")),
         builtin_network: options.pod_network == PodNetwork::Builtin,
         wireguard: options.wireguard,
         is_service: facts::is_service(),

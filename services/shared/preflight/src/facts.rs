@@ -1,6 +1,11 @@
 //! Gathers the facts that [`crate::node`] checks.
 
-use std::{cell::LazyCell, env, fs, os::fd::AsRawFd, path::Path};
+use std::{
+    cell::LazyCell,
+    env, fs,
+    os::fd::AsRawFd,
+    path::{Path, PathBuf},
+};
 
 use nix::{
     errno::Errno,
@@ -35,6 +40,8 @@ pub struct Facts {
     /// systemd runs, but nothing listens on the socket of the D-Bus system bus.
     pub lacks_system_bus: bool,
     pub has_app_armor: bool,
+    /// The default OCI runtime, if SELinux would deny it access to containers.
+    pub confined_oci_runtime: Option<PathBuf>,
 }
 
 impl Facts {
@@ -56,6 +63,7 @@ impl Facts {
                 && !CA_BUNDLES.iter().any(|path| Path::new(path).exists()),
             lacks_system_bus: has_systemd() && has_no_listener(Path::new("/run/dbus/system_bus_socket")),
             has_app_armor: read("/sys/module/apparmor/parameters/enabled") == "Y",
+            confined_oci_runtime: confined_oci_runtime(),
         }
     }
 
@@ -84,6 +92,17 @@ pub fn has_no_listener(path: &Path) -> bool {
     let connected = socket(AddressFamily::Unix, SockType::Stream, flags, None)
         .and_then(|client| connect(client.as_raw_fd(), &UnixAddr::new(path)?));
     matches!(connected, Err(Errno::ENOENT | Errno::ECONNREFUSED))
+}
+
+/// The label belongs to the reference policy, which Debian uses. Fedora's policy has another one.
+fn confined_oci_runtime() -> Option<PathBuf> {
+    if read("/sys/fs/selinux/enforce") != "1" {
+        return None;
+    }
+    let path = programs::find("crun").or_else(|| programs::find("runc"))?.canonicalize().ok()?;
+    let mut label = [0_u8; 256];
+    rustix::fs::getxattr(&path, "security.selinux", &mut label[..]).ok()?;
+    String::from_utf8_lossy(&label).contains(":container_engine_exec_t").then_some(path)
 }
 
 fn read(path: impl AsRef<Path>) -> String {

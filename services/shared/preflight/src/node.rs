@@ -13,6 +13,8 @@ const BUILTIN_KERNEL_MIN: (u32, u32) = (5, 6);
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Needs {
     pub builtin_runtime: bool,
+    /// `--oci-runtime` replaces crun or runc.
+    pub custom_oci_runtime: bool,
     pub builtin_network: bool,
     pub wireguard: bool,
     /// The kubelet runs as a systemd service.
@@ -40,6 +42,15 @@ pub fn check(facts: &Facts, needs: Needs) -> Vec<Finding> {
         let problem = "the D-Bus system bus is not running, so systemd cannot start containers";
         let fix = "install the package dbus, and run `systemctl start dbus`";
         findings.push(Finding::error(problem, fix).reported_as(SYSTEM_BUS));
+    }
+    if let Some(path) =
+        facts.confined_oci_runtime.as_ref().filter(|_| needs.builtin_runtime && !needs.custom_oci_runtime)
+    {
+        let path = path.display();
+        let problem =
+            format!("the SELinux policy confines {path} to container_engine_t, so it cannot start containers");
+        let fix = format!("to run it unconfined, run `semanage fcontext -a -t bin_t {path} && restorecon {path}`");
+        findings.push(Finding::error(problem, fix).reported_as("SELinuxPermissions"));
     }
     if needs.builtin_runtime && facts.lacks_ca_certificates {
         let problem = "no CA certificates are installed, so images cannot be pulled from public registries";
@@ -78,7 +89,7 @@ pub fn check_builtin_runtime(facts: &Facts, has_custom_oci_runtime: bool) -> Vec
 /// Checks that the service proxy can program the kernel.
 pub fn check_proxy(facts: &Facts, mode: ProxyMode) -> Option<Finding> {
     let lacks_iptables = facts.lacks_program("iptables-restore") && facts.lacks_program("iptables-legacy-restore");
-    let needs_nftables = mode == ProxyMode::Nftables || lacks_iptables;
+    let needs_nftables = matches!(mode, ProxyMode::Nftables | ProxyMode::Ipvs) || lacks_iptables;
     let effect = "Services do not work";
     let program = |name: &str, package: &str| {
         Finding::error(format!("{name} is not installed, so {effect}"), format!("install the package {package}"))
@@ -158,7 +169,13 @@ mod tests {
     use super::*;
     use crate::cgroups::Cgroups;
 
-    const ALL: Needs = Needs { builtin_runtime: true, builtin_network: true, wireguard: true, is_service: true };
+    const ALL: Needs = Needs {
+        builtin_runtime: true,
+        custom_oci_runtime: false,
+        builtin_network: true,
+        wireguard: true,
+        is_service: true,
+    };
 
     fn summary(facts: &Facts, needs: Needs) -> String {
         let line = |finding: &Finding| format!("{} {}", finding.severity, finding.feature.unwrap_or(&finding.fix));
@@ -194,6 +211,13 @@ mod tests {
         assert_eq!(summary(&facts, ALL), "error DBus, warning install the package ca-certificates");
         assert_eq!(summary(&facts, Needs { is_service: false, ..ALL }), "warning install the package ca-certificates");
         assert_eq!(summary(&facts, Needs { builtin_runtime: false, ..ALL }), "");
+    }
+
+    #[test]
+    fn oci_runtime_confined_by_selinux_is_an_error_unless_replaced() {
+        let facts = Facts { confined_oci_runtime: Some("/usr/bin/crun".into()), ..Facts::default() };
+        assert_eq!(summary(&facts, ALL), "error SELinuxPermissions");
+        assert_eq!(summary(&facts, Needs { custom_oci_runtime: true, ..ALL }), "");
     }
 
     #[test]

@@ -355,7 +355,7 @@ fn the_virtual_address_leaves_a_master_that_is_cut_off_or_killed() {
         start(bed, first, "master");
         api_at(bed, "10.88.1.1").await;
         forestay(bed, "m1", "settings set virtual-address=10.88.1.4").await;
-        until_doctor_names(bed, "does not reach the API at the virtual address 10.88.1.4").await;
+        until_doctor_names(bed, "cannot reach the API at the virtual address 10.88.1.4").await;
         eventually("no master holds one", || ready(holders(bed).is_empty().then_some(()))).await;
     });
 }

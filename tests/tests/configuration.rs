@@ -125,7 +125,7 @@ async fn one_file_serves_up_and_its_commands_and_the_later_change_wins() {
     fs::write(path("c.yaml.d/grace.yaml"), "node-grace-seconds: 60").unwrap();
     let _process = up();
     until_grace(&client, 60).await;
-    assert_has(&fs::read_to_string(path("log")).unwrap(), "going back to the earlier ones");
+    assert_has(&fs::read_to_string(path("log")).unwrap(), "rolling back to the previous ones");
     until_has("node-grace-seconds by restart API 60", || run("settings list")).await;
 }
 
@@ -146,8 +146,8 @@ async fn a_setting_reaches_all_machines_and_never_costs_the_quorum() {
     fs::write(path("m2.yaml"), "max-pod: 1").unwrap();
     m1.run(&["settings", "set", "node-grace-seconds=50", "store-election-timeout=1s"]);
     let list = || printed(&mut m1.command(&["settings", "list"]));
-    until_has("master m1 is pending: it waits for m3", list).await;
-    until_has("master m2 keeps its earlier settings: it would not start again", list).await;
+    until_has("master m1 is pending: waiting for m3", list).await;
+    until_has("master m2 keeps its earlier settings: a restart would fail", list).await;
     assert_has(&m1.stay(&["doctor"]).0, "master m2 does not run with the cluster's settings");
     assert_has(&fs::read_to_string(path("audit")).unwrap(), "/apis/forestay.dev/v1/settings/node-grace-seconds");
     let _node = start_node();
@@ -223,11 +223,11 @@ async fn manifests_are_kept_applied_by_masters_that_do_not_fight() {
     write_map(&second, "edited", "old");
     write_map(&second, "same", "one");
     let _m2 = join(&m1, folder.path(), "m2", &flag(&second)).await;
-    until_event(&client, "ConfigMap edited differs from that of master m1").await;
+    until_event(&client, "ConfigMap edited differs from the version on master m1").await;
     assert_eq!(until_map(&client, "edited", "one").await, repaired);
     write_map(&second, "edited", "two");
     let edited = until_map(&client, "edited", "two").await;
-    until_event(&client, "ConfigMap edited differs from that of master m2").await;
+    until_event(&client, "ConfigMap edited differs from the version on master m2").await;
 
     fs::remove_file(first.join("widget.yaml")).unwrap();
     write_map(&first, "deleted", "[");

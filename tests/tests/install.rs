@@ -144,7 +144,7 @@ async fn a_refused_join_names_the_reason_and_the_remedy() {
     let last = for_nodes.chars().last().unwrap();
     let of_others = format!("{}{}", &for_nodes[..for_nodes.len() - 1], if last == '0' { '1' } else { '0' });
     let said = refused("node", &of_others);
-    assert!(said.contains("is no master of the token's cluster"), "{said}");
+    assert!(said.contains("is not a master of the token's cluster"), "{said}");
     let short = create(&["--ttl=1s"]);
     eventually("the token expires", || async { first.run(&["token", "list"]).contains("expired").then_some(()) }).await;
     let said = refused("node", &short);

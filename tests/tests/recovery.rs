@@ -164,7 +164,7 @@ async fn a_running_survivor_continues_with_every_write_and_old_masters_are_refus
     let started = Timestamp::now().as_second();
     let _node = start_node("n1-again.log");
     eventually("the node refuses both", || async {
-        (fs::read_to_string(folder.join("n1-again.log")).ok()?.matches("refusing a master").count() == 2).then_some(())
+        (fs::read_to_string(folder.join("n1-again.log")).ok()?.matches("rejecting a master").count() == 2).then_some(())
     })
     .await;
     assert!(eventually("the old masters answer", || renewal(&old)).await <= started);

@@ -275,7 +275,7 @@ async fn a_build_runs_until_another_program_is_installed() {
     machine.command("members", &["--of-the-new-build"], 42, "");
 
     assert_eq!(machine.process.terminate(), Some(0));
-    machine.command("reset", &[], 0, "kept the build");
+    machine.command("reset", &[], 0, "kept the binary");
     assert!(!settings.directories().store().exists());
     machine.process = Machine::run(machine.folder.path(), settings, &[]).await;
     assert_eq!(build_of(machine.process.id()), Some(build.program_sha256));

@@ -120,7 +120,7 @@ async fn two_masters_and_a_witness_without_data_survive_the_loss_of_any_one() {
 
     let mut written = kill_under_writes(&mut witness, &a).await;
     until_stay_says(&a, "doctor", 1, "witness w does not answer").await;
-    assert!(refusal(&witness, &["master", "--init"]).contains("holds a witness"));
+    assert!(refusal(&witness, &["master", "--init"]).contains("contains a witness"));
     restart("witness", &mut witness);
     let (mut first, mut second) = if leader_of_three(&a).await == "a" { (a, b) } else { (b, a) };
     written.extend(kill_under_writes(&mut first, &second).await);

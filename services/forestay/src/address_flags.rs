@@ -6,13 +6,13 @@ use clap::Args;
 
 #[derive(Clone, Debug, Args)]
 pub struct AddressFlags {
-    /// Further DNS names and IP addresses for the API's certificate, separated by commas: those of a load balancer or
-    /// of NAT in front of the masters
+    /// Additional DNS names and IP addresses for the API server's certificate, separated by commas, such as those of a
+    /// load balancer or NAT
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = alternative_name)]
     pub tls_san: Vec<String>,
 
-    /// A free address of the masters' network segment, at which one running master serves the API. Masters need nft,
-    /// CAP_NET_RAW and CAP_NET_ADMIN for it
+    /// Unused address on the masters' network segment at which one running master serves the API. Requires nft,
+    /// CAP_NET_RAW and CAP_NET_ADMIN on the masters
     #[arg(long, value_name = "ADDRESS", value_parser = unicast_address)]
     pub virtual_address: Option<IpAddr>,
 }
@@ -45,7 +45,7 @@ pub(crate) fn alternative_name(text: &str) -> Result<String, String> {
     let has_long_label = domain.split('.').any(|label| label.len() > 63);
     if is_mistyped_address || has_long_label || !objects::validate::dns_subdomain(domain).is_empty() {
         return Err(format!(
-            "{text:?} is no DNS name or IP address: write k8s.example.com or 203.0.113.7, without a port"
+            "{text:?} is not a DNS name or IP address: use a value such as k8s.example.com or 203.0.113.7, without a port"
         ));
     }
     Ok(name)
@@ -59,7 +59,7 @@ pub(crate) fn unicast_address(text: &str) -> Result<IpAddr, String> {
             IpAddr::V4(address) => !address.is_broadcast(),
             IpAddr::V6(address) => !address.is_unicast_link_local(),
         })
-        .ok_or_else(|| format!("{text:?} is no address of a network segment, such as 192.168.1.10"))
+        .ok_or_else(|| format!("{text:?} is not a unicast address such as 192.168.1.10"))
 }
 
 #[cfg(test)]

@@ -25,8 +25,8 @@ const REVIEW_VERSION: &str = "v1beta1";
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Authentication")]
 pub struct AuthenticationFlags {
-    /// Issuers of service-account tokens, separated by commas. The first issues new tokens; those of all are accepted
-    /// [default: https://kubernetes.default.svc.<cluster domain>]
+    /// Issuers of service account tokens, separated by commas. The first issues new tokens; tokens from all are
+    /// accepted [default: https://kubernetes.default.svc.<cluster domain>]
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub service_account_issuer: Vec<String>,
 
@@ -34,19 +34,19 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub api_audiences: Vec<String>,
 
-    /// Where others find the public keys of service-account tokens [default: /openid/v1/jwks of the Service kubernetes]
+    /// URL of the public keys for service account tokens [default: /openid/v1/jwks of the Service kubernetes]
     #[arg(long, value_name = "URL")]
     pub service_account_jwks_uri: Option<String>,
 
-    /// File with tokens of users, on every master: lines of token,user,uid,"group1,group2". Read at the start
+    /// Static token file, required on every master and read at startup. Each line is token,user,uid,"group1,group2"
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub token_auth_file: Option<PathBuf>,
 
-    /// OpenID Connect issuer outside of the cluster whose users may log in: https://accounts.example.com
+    /// URL of an external OpenID Connect issuer whose users may log in, such as https://accounts.example.com
     #[arg(long, value_name = "URL", requires = "oidc_client_id")]
     pub oidc_issuer_url: Option<String>,
 
-    /// Client id: the audience that the issuer's tokens must have
+    /// Client ID: the audience that the issuer's tokens must have
     #[arg(long, value_name = "ID", requires = "oidc_issuer_url")]
     pub oidc_client_id: Option<String>,
 
@@ -54,8 +54,8 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "CLAIM", requires = "oidc_issuer_url")]
     pub oidc_username_claim: Option<String>,
 
-    /// Prefix for the names of the issuer's users; - for none [default: the issuer's URL and #, but none for
-    /// mail addresses]
+    /// Prefix for the names of the issuer's users; - for none [default: the issuer's URL and #, but none for email
+    /// addresses]
     #[arg(long, value_name = "TEXT", requires = "oidc_issuer_url")]
     pub oidc_username_prefix: Option<String>,
 
@@ -63,7 +63,7 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "CLAIM", requires = "oidc_issuer_url")]
     pub oidc_groups_claim: Option<String>,
 
-    /// Prefix for the names of the issuer's groups, so that they cannot be those of the cluster
+    /// Prefix for the issuer's group names, to prevent clashes with the cluster's groups
     #[arg(long, value_name = "TEXT", requires = "oidc_groups_claim")]
     pub oidc_groups_prefix: Option<String>,
 
@@ -75,11 +75,11 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "oidc_issuer_url")]
     pub oidc_signing_algs: Vec<String>,
 
-    /// File with the authority of the issuer's certificate, on every master [default: those that the machine trusts]
+    /// CA file for the issuer's certificate, required on every master [default: the system's CAs]
     #[arg(long, value_name = "PATH", value_parser = absolute(), requires = "oidc_issuer_url")]
     pub oidc_ca_file: Option<PathBuf>,
 
-    /// File in kubeconfig format with a webhook that says whose other tokens are, on every master
+    /// Kubeconfig file of the token authentication webhook, required on every master
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub authentication_token_webhook_config_file: Option<PathBuf>,
 
@@ -87,15 +87,15 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "VERSION", requires = "authentication_token_webhook_config_file")]
     pub authentication_token_webhook_version: Option<String>,
 
-    /// How long an answer of the webhook is valid, as in 30s [default: 2m]
+    /// How long to cache the webhook's responses, such as 30s [default: 2m]
     #[arg(long, value_name = "DURATION", requires = "authentication_token_webhook_config_file")]
     pub authentication_token_webhook_cache_ttl: Option<String>,
 
-    /// Who decides what users may do, in this order, separated by commas: Node, RBAC and Webhook [default: Node,RBAC]
+    /// Authorization modes in order, separated by commas: Node, RBAC and Webhook [default: Node,RBAC]
     #[arg(long, value_name = "MODES", value_delimiter = ',', help_heading = "Authorization")]
     pub authorization_mode: Vec<String>,
 
-    /// File in kubeconfig format with the webhook of the mode Webhook, on every master
+    /// Kubeconfig file of the authorization webhook, required on every master
     #[arg(long, value_name = "PATH", value_parser = absolute(), help_heading = "Authorization")]
     pub authorization_webhook_config_file: Option<PathBuf>,
 
@@ -103,11 +103,11 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "VERSION", help_heading = "Authorization")]
     pub authorization_webhook_version: Option<String>,
 
-    /// How long it is valid that the webhook allows something, as in 30s [default: 5m]
+    /// How long to cache the webhook's authorized responses, such as 30s [default: 5m]
     #[arg(long, value_name = "DURATION", help_heading = "Authorization")]
     pub authorization_webhook_cache_authorized_ttl: Option<String>,
 
-    /// How long it is valid that the webhook does not allow something [default: 30s]
+    /// How long to cache the webhook's unauthorized responses [default: 30s]
     #[arg(long, value_name = "DURATION", help_heading = "Authorization")]
     pub authorization_webhook_cache_unauthorized_ttl: Option<String>,
 }
@@ -191,13 +191,14 @@ impl AuthenticationFlags {
         let service = format!("https://kubernetes.default.svc.{cluster_domain}");
         let or = |values: &[String], default: &[String]| if values.is_empty() { default } else { values }.to_vec();
         let issuers = or(&self.service_account_issuer, std::slice::from_ref(&service));
-        ensure!(issuers.iter().all(|issuer| !issuer.is_empty()), "--service-account-issuer names an empty issuer");
+        ensure!(issuers.iter().all(|issuer| !issuer.is_empty()), "--service-account-issuer contains an empty issuer");
         let static_tokens = match &self.token_auth_file {
             Some(path) => {
                 let text = user_files::text::read(path).map_err(|error| error.to_string());
                 let tokens = text.and_then(|text| StaticTokens::parse(&text)).map_err(anyhow::Error::msg);
-                tokens
-                    .with_context(|| format!("read --token-auth-file {}, which every master needs", path.display()))?
+                tokens.with_context(|| {
+                    format!("cannot read --token-auth-file {}, which every master needs", path.display())
+                })?
             }
             None => StaticTokens::default(),
         };
@@ -221,7 +222,10 @@ impl AuthenticationFlags {
             version: version("--authentication-token-webhook-version", &self.authentication_token_webhook_version)?,
             cache_ttl: ttl_or("--authentication-token-webhook-cache-ttl", ttl, Duration::from_secs(120))?,
         };
-        TokenWebhook::new(options).map(Arc::new).map(Some).with_context(|| format!("read {flag} {}", path.display()))
+        TokenWebhook::new(options)
+            .map(Arc::new)
+            .map(Some)
+            .with_context(|| format!("cannot read {flag} {}", path.display()))
     }
 
     /// Who decides what users may do.
@@ -234,7 +238,7 @@ impl AuthenticationFlags {
         let has_webhook = has("Webhook");
         ensure!(
             has_webhook || self.authorization_webhook_config_file.is_none(),
-            "--authorization-webhook-config-file has no effect without the webhook's mode: write --authorization-mode=Node,RBAC,Webhook"
+            "--authorization-webhook-config-file has no effect without the Webhook mode: set --authorization-mode=Node,RBAC,Webhook"
         );
         if names.is_empty() {
             return Ok(DEFAULT_MODES.to_vec());
@@ -242,7 +246,7 @@ impl AuthenticationFlags {
         let is_complete = has("Node") && has("RBAC") && names.len() == 2 + usize::from(has_webhook);
         ensure!(
             is_complete,
-            "--authorization-mode={}: the cluster's own parts need Node and RBAC; the only other mode is Webhook, and each counts once",
+            "--authorization-mode={}: cluster components need Node and RBAC; the only other mode is Webhook, and no mode may be repeated",
             names.join(",")
         );
         let mode = |name: &String| {
@@ -271,7 +275,7 @@ impl AuthenticationFlags {
                 Duration::from_secs(30),
             )?,
         };
-        AccessWebhook::new(options).with_context(|| format!("read {flag} {}", path.display()))
+        AccessWebhook::new(options).with_context(|| format!("cannot read {flag} {}", path.display()))
     }
 
     fn oidc_options(&self) -> Result<Option<OidcOptions>> {
@@ -284,7 +288,7 @@ impl AuthenticationFlags {
         });
         let read = |path: &PathBuf| {
             fs::read_to_string(path)
-                .with_context(|| format!("read --oidc-ca-file {}, which every master needs", path.display()))
+                .with_context(|| format!("cannot read --oidc-ca-file {}, which every master needs", path.display()))
         };
         let text = |value: &Option<String>, default: &str| value.clone().unwrap_or_else(|| default.to_owned());
         let options = OidcOptions {
@@ -308,7 +312,7 @@ impl AuthenticationFlags {
 
 fn version(flag: &str, value: &Option<String>) -> Result<String> {
     let version = value.as_deref().unwrap_or(REVIEW_VERSION);
-    ensure!(matches!(version, "v1" | "v1beta1"), "{flag} {version:?} is not supported: write v1 or v1beta1");
+    ensure!(matches!(version, "v1" | "v1beta1"), "{flag} {version:?} is not supported: use v1 or v1beta1");
     Ok(version.to_owned())
 }
 
@@ -363,7 +367,7 @@ mod tests {
             (&["--authorization-mode=RBAC"][..], "need Node and RBAC"),
             (&["--authorization-mode=Node,RBAC,AlwaysAllow"], "the only other mode is Webhook"),
             (&["--authorization-mode=Node,RBAC,Webhook"], "needs --authorization-webhook-config-file"),
-            (&["--authorization-webhook-config-file=/x"], "write --authorization-mode=Node,RBAC,Webhook"),
+            (&["--authorization-webhook-config-file=/x"], "set --authorization-mode=Node,RBAC,Webhook"),
         ] {
             let error = modes(flags).unwrap_err();
             assert!(error.contains(expected), "{error}");

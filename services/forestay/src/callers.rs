@@ -20,7 +20,7 @@ pub(crate) fn certified<T>(request: &Request<T>, group: &str) -> Option<String> 
 pub(crate) fn administrator<T>(request: &Request<T>) -> Result<String, Status> {
     certified(request, SYSTEM_MASTERS).ok_or_else(|| {
         Status::permission_denied(format!(
-            "only the group {SYSTEM_MASTERS} may do this: you need a client certificate of that group, as in admin.kubeconfig"
+            "only the group {SYSTEM_MASTERS} may do this: you need a client certificate for that group, such as the one in admin.kubeconfig"
         ))
     })
 }

@@ -32,8 +32,7 @@ const ADMIN_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 const AUTHORITIES: [&str; 4] = ["ca.key", "ca.crt", "store-ca.key", "store-ca.crt"];
 /// On a node: the authorities that it has trusted before. Its flags may still have a token of one.
 const FORMER_AUTHORITIES: &str = "former-ca.crt";
-const HOW_TO_MAKE: &str =
-    "a certificate is missing: `forestay init` creates those of a master, joining a cluster those of a node";
+const HOW_TO_MAKE: &str = "a certificate is missing: run `forestay init` on a master, or join a cluster on a node";
 const END_OF_CERTIFICATE: &str = "-----END CERTIFICATE-----";
 const BUNDLE_HEAD: &str = "forestay master bundle 1";
 const BUNDLE_FILE: &str = "file: ";
@@ -238,7 +237,7 @@ impl Certificates {
     /// # Errors
     /// Where the directory cannot be read.
     pub(crate) fn clients(&self) -> Result<Vec<Holder>> {
-        let files = fs::read_dir(&self.folder).with_context(|| format!("read {}", self.folder.display()))?;
+        let files = fs::read_dir(&self.folder).with_context(|| format!("cannot read {}", self.folder.display()))?;
         let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
         let nodes = names.filter_map(|name| Some(name.strip_prefix("node-")?.strip_suffix(".crt")?.to_owned()));
         Ok(CLIENTS.into_iter().chain(nodes.map(Holder::Node)).collect())
@@ -275,7 +274,7 @@ impl Certificates {
     /// # Errors
     /// As [`Certificates::write_identity`].
     pub fn write_cluster_ca(&self, cert_pem: &str) -> Result<()> {
-        fs::create_dir_all(&self.folder).with_context(|| format!("create {}", self.folder.display()))?;
+        fs::create_dir_all(&self.folder).with_context(|| format!("cannot create {}", self.folder.display()))?;
         match self.cluster_ca() {
             Ok(present) if present == cert_pem => return Ok(()),
             Ok(present) => {
@@ -308,7 +307,8 @@ impl Certificates {
     /// Where it is missing: this machine is no master.
     pub(crate) fn cluster_key(&self) -> Result<String> {
         let path = self.folder.join("ca.key");
-        fs::read_to_string(&path).with_context(|| format!("read {} (only masters have the CA keys)", path.display()))
+        fs::read_to_string(&path)
+            .with_context(|| format!("cannot read {} (only masters have the CA keys)", path.display()))
     }
 
     /// The CAs with their keys, and the keys of Secrets, as one text: what a machine needs to become a master of this cluster.
@@ -334,7 +334,7 @@ impl Certificates {
             let present = fs::read_to_string(&path).ok();
             ensure!(
                 present.is_none_or(|present| present == *text),
-                "{} belongs to another cluster than the bundle: choose another --data-dir, or empty this one",
+                "{} belongs to another cluster: choose another --data-dir, or empty this one",
                 path.display()
             );
         }
@@ -396,7 +396,7 @@ impl Certificates {
         if !["ca.key", "ca.crt"].iter().all(|name| self.folder.join(name).exists()) {
             return Ok(None);
         }
-        Ok(Some(Ca::load_or_create(&self.folder, "ca", "forestay").context("open the cluster CA")?))
+        Ok(Some(Ca::load_or_create(&self.folder, "ca", "forestay").context("cannot open the cluster CA")?))
     }
 
     /// The CA that signs for the store and its clients.
@@ -412,7 +412,7 @@ impl Certificates {
     }
 
     fn read(&self, path: PathBuf) -> Result<String> {
-        fs::read_to_string(&path).with_context(|| format!("read {}", path.display())).context(HOW_TO_MAKE)
+        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display())).context(HOW_TO_MAKE)
     }
 }
 
@@ -425,7 +425,7 @@ pub(crate) fn keyring_in(bundle: &str) -> Result<Option<Keyring>> {
 /// The files of a bundle, in the order they must be written.
 fn parse_bundle(bundle: &str) -> Result<Vec<(&'static str, String)>> {
     let mut lines = bundle.lines();
-    ensure!(lines.next() == Some(BUNDLE_HEAD), "this is no bundle of a master's CAs");
+    ensure!(lines.next() == Some(BUNDLE_HEAD), "the data is not a master's CA bundle");
     let mut texts: BTreeMap<&str, String> = BTreeMap::new();
     let mut current = None;
     for line in lines {
@@ -441,7 +441,7 @@ fn parse_bundle(bundle: &str) -> Result<Vec<(&'static str, String)>> {
     }
     let files = AUTHORITIES.map(|name| texts.remove(name).map(|text| (name, text)).with_context(|| name.to_owned()));
     let saved = texts.remove(keyring::FILE).map(|text| Ok((keyring::FILE, text)));
-    saved.into_iter().chain(files).collect::<Result<_>>().context("the bundle lacks a file")
+    saved.into_iter().chain(files).collect::<Result<_>>().context("the bundle is missing a file")
 }
 
 #[cfg(test)]

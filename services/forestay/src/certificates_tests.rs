@@ -83,10 +83,10 @@ fn a_bundle_carries_the_authorities_to_another_machine_and_not_over_another_clus
     let error = stranger.import_bundle(&bundle).unwrap_err().to_string();
     assert!(error.contains("another cluster"), "{error}");
     let error = second.import_bundle("nothing").unwrap_err().to_string();
-    assert!(error.contains("is no bundle"), "{error}");
+    assert!(error.contains("is not a master's CA bundle"), "{error}");
     let cut = &bundle[..bundle.find("file: store-ca.crt").unwrap()];
     let error = format!("{:#}", second.import_bundle(cut).unwrap_err());
-    assert!(error.contains("lacks a file: store-ca.crt"), "{error}");
+    assert!(error.contains("is missing a file: store-ca.crt"), "{error}");
 }
 
 #[test]

@@ -123,7 +123,7 @@ impl Settings {
         let path = self.directories().cluster_flags();
         let text = match fs::read_to_string(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            text => text.with_context(|| format!("read {}", path.display()))?,
+            text => text.with_context(|| format!("cannot read {}", path.display()))?,
         };
         // A restore leaves no kubeconfig; the first start writes it.
         let is_restored = self.directories().known_stores().exists() && !self.directories().admin_kubeconfig().exists();
@@ -133,7 +133,7 @@ impl Settings {
                 if is_restored {
                     warn!(
                         flag = saved,
-                        "the backup has a flag that this command line lacks: pass it to keep it, unless it was set with `forestay settings`"
+                        "the backup has a flag that is missing from this command line: pass the flag to keep it, unless it was set with `forestay settings`"
                     );
                 }
                 continue;
@@ -150,7 +150,7 @@ impl Settings {
             );
         }
         self.apply_cluster_flags(applied.iter().map(String::as_str))
-            .with_context(|| format!("read {}", path.display()))?;
+            .with_context(|| format!("cannot read {}", path.display()))?;
         Ok(applied)
     }
 
@@ -175,21 +175,21 @@ impl Settings {
         match fs::read_to_string(&path) {
             Ok(flags) => {
                 let given = self.cluster_flags();
-                self.apply_cluster_flags(flags.lines()).with_context(|| format!("read {}", path.display()))?;
+                self.apply_cluster_flags(flags.lines()).with_context(|| format!("cannot read {}", path.display()))?;
                 for (flag, used) in replaced(&given, &default_flags(), &self.cluster_flags()) {
                     let file = path.display();
-                    warn!(%file, flag, used, "a flag has no effect, since the cluster has another value: change it with `forestay settings set`");
+                    warn!(%file, flag, used, "a flag has no effect because the cluster has a different value: change it with `forestay settings set`");
                 }
                 for flag in added(&given, &flags) {
                     warn!(
                         flag,
-                        "this machine joined without this flag, and the other machines do not learn it from here: use `forestay settings set` instead"
+                        "this flag was added after the machine joined and does not reach other machines: use `forestay settings set` instead"
                     );
                 }
                 Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(error).with_context(|| format!("read {}", path.display())),
+            Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
         }
     }
 }

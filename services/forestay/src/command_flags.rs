@@ -15,11 +15,11 @@ pub struct UpFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Number of masters, each a process of its own; with 1, and without --nodes, one process runs everything
+    /// Number of masters, each in its own process. With 1 and no --nodes, one process runs everything
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub masters: usize,
 
-    /// Number of nodes, each a process of its own [default: 1]
+    /// Number of nodes, each in its own process [default: 1]
     #[arg(long, value_name = "N")]
     pub nodes: Option<usize>,
 }
@@ -30,7 +30,7 @@ pub struct MasterFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Create a new cluster, and print the commands with which other machines join it; ignored once it exists
+    /// Create a new cluster and print the join commands for other machines. Ignored if the cluster exists
     #[arg(long, conflicts_with = "join")]
     pub init: bool,
 
@@ -48,7 +48,7 @@ pub struct MasterFlags {
 /// How a machine joins a cluster.
 #[derive(Clone, Debug, Args)]
 pub struct JoinFlags {
-    /// Join the cluster of the master at this address, as in 10.0.0.1 or 10.0.0.1:6443; ignored once joined
+    /// Join the cluster of the master at this address, such as 10.0.0.1 or 10.0.0.1:6443; ignored once joined
     #[arg(long, value_name = "ADDRESS")]
     pub join: Option<String>,
 
@@ -66,7 +66,7 @@ impl JoinFlags {
         match (&self.join, &self.token) {
             (Some(address), Some(token)) => Ok(Some((address, token))),
             (Some(_), None) => {
-                bail!("--join needs a --token: `forestay token create` on that master creates one")
+                bail!("--join needs a --token: create one with `forestay token create` on that master")
             }
             // The environment may set a token for good.
             (None, _) => Ok(None),
@@ -117,11 +117,11 @@ pub enum TokenAction {
         #[command(flatten)]
         settings: Settings,
 
-        /// What a machine can join as with it
+        /// Role in which a machine can join with the token
         #[arg(long = "for", value_enum, value_name = "PART", default_value_t = MachineKind::Node)]
         kind: MachineKind,
 
-        /// How long the token is valid, as in 90m; 0s: for ever [default: 24h for a node, 2h for a master or witness]
+        /// Lifetime of the token, such as 90m; 0s never expires [default: 24h for a node, 2h for a master or witness]
         #[arg(long, value_name = "DURATION", value_parser = user_time::duration::signed)]
         ttl: Option<SignedDuration>,
 
@@ -138,7 +138,7 @@ pub enum TokenAction {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Delete tokens: no machine can join with them any more
+    /// Delete tokens, so that machines can no longer join with them
     Delete {
         #[command(flatten)]
         settings: Settings,
@@ -155,21 +155,21 @@ pub struct ResetFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Reset even if this may be the last copy of the cluster's data, the other masters lose their quorum, or the runtime does
-    /// not answer and containers are left behind
+    /// Reset even if this may be the last copy of the cluster's data, the other masters lose their quorum, or the
+    /// runtime does not respond and containers are left behind
     #[arg(long)]
     pub force: bool,
 
-    /// Only remove containers, pod network and service rules. The machine remains a part of its cluster, and continues when
-    /// it is started again
+    /// Only remove containers, the pod network and Service rules. The machine stays in its cluster and can be started
+    /// again
     #[arg(long)]
     pub keep_data: bool,
-    /// Only remove the witness of this machine; a node beside it may keep running
+    /// Only remove this machine's witness. A node on the same machine can keep running
     #[arg(long, conflicts_with = "keep_data")]
     pub witness: bool,
 
-    /// Only remove the master of this machine, after saving its state in backups/replaced of --data-dir. A node beside it may
-    /// keep running
+    /// Only remove this machine's master, after saving its state in backups/replaced under --data-dir. A node on the
+    /// same machine can keep running
     #[arg(long, conflicts_with_all = ["keep_data", "witness"])]
     pub master_only: bool,
 
@@ -184,8 +184,8 @@ pub struct RecoverFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Recover even if other masters answer, the witness does not, or the cluster was recovered elsewhere. The other masters
-    /// stop serving, and writes that only they have are left out
+    /// Recover even if other masters respond, the witness does not, or the cluster was recovered elsewhere. The other
+    /// masters stop serving, and writes that only they have are excluded
     #[arg(long)]
     pub force: bool,
 }
@@ -196,7 +196,7 @@ pub struct MembersFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// The address of the master to ask, as for `master --join` [default: this machine's]
+    /// Address of the master to query, as for `master --join` [default: this machine's]
     #[arg(long, value_name = "ADDRESS")]
     pub at: Option<String>,
 

@@ -77,7 +77,7 @@ async fn others(context: &ProcessContext) -> Vec<Value> {
         match tokio::time::timeout(STATUS_TIMEOUT, status_of(context, &address)).await {
             Ok(Ok(status)) => describe(&status),
             Ok(Err(error)) => json!({ "address": address, "silence": format!("{error:#}") }),
-            Err(_) => json!({ "address": address, "silence": format!("no answer within {STATUS_TIMEOUT:?}") }),
+            Err(_) => json!({ "address": address, "silence": format!("no response within {STATUS_TIMEOUT:?}") }),
         }
     });
     join_all(asked).await

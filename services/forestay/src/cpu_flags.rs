@@ -10,21 +10,21 @@ use objects::resources::Amount;
 
 #[derive(Clone, Debug, Args)]
 pub struct CpuFlags {
-    /// Which containers get CPUs for themselves
+    /// Which containers get exclusive CPUs
     #[arg(long, value_enum, value_name = "POLICY", default_value_t = CpuPolicy::None)]
     pub cpu_manager_policy: CpuPolicy,
 
-    /// CPUs that no container gets for itself, as in 0-1,8. Their number replaces the cpu of --system-reserved and
-    /// --kube-reserved
-    #[arg(long, value_name = "CPUS", value_parser = |text: &str| topology::parse(text).ok_or("write numbers and ranges, as in 0-1,8"))]
+    /// CPUs that are never assigned exclusively, such as 0-1,8. Their count replaces the cpu value of --system-reserved
+    /// and --kube-reserved
+    #[arg(long, value_name = "CPUS", value_parser = |text: &str| topology::parse(text).ok_or("expected numbers and ranges, such as 0-1,8"))]
     pub reserved_cpus: Option<CpuSet>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum CpuPolicy {
-    /// None: all share all CPUs
+    /// All containers share all CPUs
     None,
-    /// Those of Guaranteed pods that request whole CPUs
+    /// Containers of Guaranteed pods that request whole CPUs
     Static,
 }
 
@@ -40,7 +40,7 @@ impl CpuFlags {
         let count = amount.and_then(|amount| usize::try_from(Amount::parse(amount)?.value()).ok()).unwrap_or(0);
         ensure!(
             count > 0,
-            "--cpu-manager-policy static needs a CPU for the containers that share: set --reserved-cpus"
+            "--cpu-manager-policy static needs at least one CPU for the shared pool: set --reserved-cpus"
         );
         Ok(Some(self.reserved_cpus.clone().map_or(ReservedCpus::Count(count), ReservedCpus::Listed)))
     }

@@ -51,7 +51,7 @@ async fn elected(context: &ProcessContext, lease: &str) -> ElectedComponent {
     let error = match timeout(TIMEOUT, find_leader(context, lease, &mut holder)).await {
         Ok(Ok(())) => String::new(),
         Ok(Err(error)) => format!("{error:#}"),
-        Err(_) => format!("no answer within {} s", TIMEOUT.as_secs()),
+        Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
     };
     ElectedComponent { lease: lease.to_owned(), holder, error }
 }
@@ -62,25 +62,29 @@ async fn find_leader(context: &ProcessContext, lease: &str, holder: &mut String)
         *holder = own;
         return Ok(());
     }
-    let lease =
-        context.client_as(&Holder::Admin)?.get::<Lease>("kube-system", lease).await.context("read its lease")?;
+    let lease = context
+        .client_as(&Holder::Admin)?
+        .get::<Lease>("kube-system", lease)
+        .await
+        .context("cannot read the leader lease")?;
     let identity = lease.spec.and_then(|spec| spec.holder_identity).unwrap_or_default();
     // As `ProcessContext::candidate` writes it.
     let mut parts = identity.split('_');
-    let (name, address) = parts.next().zip(parts.next()).context("nobody holds its lease")?;
+    let (name, address) = parts.next().zip(parts.next()).context("the leader lease has no holder")?;
     name.clone_into(holder);
     let members = context.store.as_ref().and_then(|store| store.members().ok()).unwrap_or_default();
     // Another master speaks for itself: this port need not be open between masters.
     let is_master = name == own || members.iter().any(|member| member.name == name);
-    ensure!(leads.is_none() || !is_master, "{name} holds its lease, and does not lead");
-    let address: std::net::SocketAddr = address.parse().with_context(|| format!("{identity:?} holds its lease"))?;
+    ensure!(leads.is_none() || !is_master, "{name} holds the leader lease but is not leading");
+    let address: std::net::SocketAddr =
+        address.parse().with_context(|| format!("{identity:?} holds the leader lease"))?;
     let certificates = context.certificates();
     let tls = ClientTls { ca_pem: certificates.cluster_ca()?, identity: Some(certificates.identity(&Holder::Admin)?) };
     // A process of its own. That it refuses a method shows that it runs.
     let answer =
         ClusterClient::new(tls::channel(&[format!("https://{address}")], &tls)?).status(StatusRequest {}).await;
     let runs = answer.is_err_and(|status| status.code() == Code::Unimplemented);
-    ensure!(runs, "{name} holds its lease, and does not answer at {address}");
+    ensure!(runs, "{name} holds the leader lease but does not respond at {address}");
     Ok(())
 }
 

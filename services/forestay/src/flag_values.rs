@@ -13,9 +13,9 @@ pub fn check(flag: &Arg, value: &str) -> Result<(), String> {
     let command = Command::new("").no_binary_name(true).arg(alone.value_delimiter(flag.get_value_delimiter()));
     let Err(error) = command.try_get_matches_from([format!("--value={value}")]) else { return Ok(()) };
     Err(match (error.source(), choices(flag)) {
-        (_, choices) if !choices.is_empty() => format!("write one of {}", choices.join(", ")),
+        (_, choices) if !choices.is_empty() => format!("expected one of {}", choices.join(", ")),
         (Some(cause), _) => cause.to_string(),
-        (None, _) => "it needs a value".to_owned(),
+        (None, _) => "a value is required".to_owned(),
     })
 }
 

@@ -28,8 +28,8 @@ const HISTORY_SUFFIX: &str = "-history";
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Keys")]
 pub struct KeyFlags {
-    /// Encrypt Secrets in the store, present ones too, with a key that the cluster makes. It holds for all masters, and stays on.
-    /// This is the default for a new cluster without --encryption-provider-config
+    /// Encrypt new and existing Secrets in the store with a generated key. Applies to all masters and cannot be turned
+    /// off. This is the default for a new cluster without --encryption-provider-config
     #[arg(long)]
     pub secrets_encryption: bool,
 
@@ -41,8 +41,8 @@ pub struct KeyFlags {
     #[arg(long, conflicts_with = "history_secret_values")]
     pub no_history_secret_values: bool,
 
-    /// Your own authority for a new cluster or for `keys rotate-authorities`: a root, or an intermediate followed by its
-    /// issuers, in PEM format [default: the cluster makes one]
+    /// Your own CA for a new cluster or for `keys rotate-authorities`: a root, or an intermediate followed by its
+    /// issuers, in PEM format [default: a generated CA]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub cluster_ca_file: Option<PathBuf>,
 
@@ -119,7 +119,7 @@ impl Settings {
             let is_used = || Some(flags.given().ok()?.is_in(&Keyring::load(pki).ok()?));
             if flags.names_authority() && is_used() != Some(true) {
                 warn!(
-                    "--cluster-ca-file and --store-ca-file have no effect, since the cluster has its authorities: `forestay keys rotate-authorities` replaces them"
+                    "--cluster-ca-file and --store-ca-file have no effect because the cluster already has CAs: replace them with `forestay keys rotate-authorities`"
                 );
             }
             if flags.no_secrets_encryption && Keyring::saved(pki)?.is_some_and(|saved| !saved.secrets_keys.is_empty()) {
@@ -154,11 +154,11 @@ fn read(flag: &str, certificate: Option<&Path>, key: Option<&Path>) -> Result<Op
     let (certificate, key) = match (certificate, key) {
         (None, None) => return Ok(None),
         (Some(certificate), Some(key)) => (certificate, key),
-        _ => bail!("{flag}-file and {flag}-key-file belong together: pass both"),
+        _ => bail!("{flag}-file and {flag}-key-file must be used together: pass both"),
     };
     let named = [format!("{flag}-file {}", certificate.display()), format!("{flag}-key-file {}", key.display())];
-    let cert_pem = fs::read_to_string(certificate).with_context(|| format!("read {}", named[0]))?;
-    let key_pem = fs::read_to_string(key).with_context(|| format!("read {}", named[1]))?;
+    let cert_pem = fs::read_to_string(certificate).with_context(|| format!("cannot read {}", named[0]))?;
+    let key_pem = fs::read_to_string(key).with_context(|| format!("cannot read {}", named[1]))?;
     Ok(Some(Ca::import(&cert_pem, &key_pem, Timestamp::now()).with_context(|| named.join(" with "))?.into()))
 }
 

@@ -204,7 +204,7 @@ impl KnownMasters {
                     revision,
                     seen = self.trust.revision,
                     file = %self.trust_file().display(),
-                    "refusing a master from before the cluster was recovered or restored: reset it; to follow it all the same, stop this node and delete the file"
+                    "rejecting a master from before the cluster was recovered or restored: reset that master; to use it anyway, stop this node and delete the file"
                 );
                 self.reported.push(master);
             }
@@ -238,7 +238,7 @@ impl KnownMasters {
             if fs::read_to_string(&path).ok().as_ref() != Some(&text)
                 && let Err(error) = write_private(&path, &text)
             {
-                warn!(%error, "cannot save the list of masters: after a restart an older one is used");
+                warn!(%error, "cannot save the list of masters; an older list will be used after a restart");
             }
         }
     }

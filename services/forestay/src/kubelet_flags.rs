@@ -30,51 +30,52 @@ pub struct KubeletFlags {
     #[command(flatten)]
     pub cpus: CpuFlags,
 
-    /// How long a shutdown of the machine waits for pods to end, as in 30s. Needs systemd-logind
+    /// How long to delay the machine's shutdown while pods terminate, such as 30s. Requires systemd-logind
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub shutdown_grace_period: Duration,
 
-    /// The last part of that time, in which the critical pods end
+    /// Part of --shutdown-grace-period that is reserved for critical pods
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub shutdown_grace_period_critical_pods: Duration,
 
-    /// Folder or file with manifests of static pods, which the node runs with or without an API server
+    /// Directory or file with manifests of static pods, which the node runs with or without an API server
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub pod_manifest_path: Option<PathBuf>,
 
-    /// Pods that this node runs at most
+    /// Maximum number of pods on this node
     #[arg(long, value_name = "N", default_value_t = 110)]
     pub max_pods: u32,
 
-    /// Processes and threads that a pod may have [default: any number]
+    /// Maximum number of processes and threads per pod [default: unlimited]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub pod_max_pids: Option<u32>,
 
-    /// Images that are pulled at the same time
+    /// Maximum number of parallel image pulls
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub max_parallel_image_pulls: u32,
 
-    /// Share of the disk from which on unused images are removed, in percent
+    /// Disk usage, in percent, at which removal of unused images starts
     #[arg(long, value_name = "PERCENT", default_value_t = 85, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub image_gc_high_threshold: u8,
 
-    /// Share of the disk down to which unused images are removed, in percent
+    /// Disk usage, in percent, at which removal of unused images stops
     #[arg(long, value_name = "PERCENT", default_value_t = 80, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub image_gc_low_threshold: u8,
 
-    /// Age of images that are not removed yet, as in 2m
+    /// Minimum age of an image before it can be removed, such as 2m
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = duration::parse)]
     pub minimum_image_ttl_duration: Duration,
 
-    /// Remove images that were unused for this time, as in 168h; 0s: never
+    /// Remove images that have been unused for this long, such as 7d; 0s disables this
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub image_maximum_gc_age: Duration,
 
-    /// How long the files of a deleted built-in volume stay for `stay undo`, even on a full disk; 0s: not at all
+    /// How long to keep the files of a deleted built-in volume for `stay undo`, even on a full disk; 0s deletes them
+    /// immediately
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration::parse)]
     pub deleted_volume_retention: Duration,
 
-    /// Which images need the pod's credentials although they are present
+    /// Which images require the pod's credentials even if they are already on the node
     #[arg(long, value_enum, value_name = "POLICY", default_value_t = VerificationChoice::NeverVerifyPreloadedImages)]
     pub image_pull_credentials_verification_policy: VerificationChoice,
 
@@ -82,56 +83,57 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub preloaded_images_verification_allowlist: Vec<String>,
 
-    /// File or folder with a CredentialProviderConfig: the plugins that give credentials for registries
+    /// File or directory with a CredentialProviderConfig, which lists the plugins that provide registry credentials
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub image_credential_provider_config: Option<PathBuf>,
 
-    /// Folder with the programs of these plugins
+    /// Directory with the credential provider binaries
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub image_credential_provider_bin_dir: Option<PathBuf>,
 
-    /// Evict pods at once when less than this is left [default: memory.available<100Mi,nodefs.available<10%,
-    /// nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%,pid.available<10%; of disks at most 5Gi]
+    /// Thresholds that trigger immediate pod eviction [default: memory.available<100Mi,nodefs.available<10%,
+    /// nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%,pid.available<10%; at most 5Gi for disks]
     #[arg(long, value_name = "SIGNAL<LEVEL,...")]
     pub eviction_hard: Option<String>,
 
-    /// Evict pods when less than this is left for a time, as in memory.available<500Mi
+    /// Thresholds that trigger pod eviction after a grace period, such as memory.available<500Mi
     #[arg(long, value_name = "SIGNAL<LEVEL,...", default_value = "", hide_default_value = true)]
     pub eviction_soft: String,
 
-    /// How long, for each signal of --eviction-soft, as in memory.available=1m30s
+    /// Grace period for each signal of --eviction-soft, such as memory.available=1m30s
     #[arg(long, value_name = "SIGNAL=DURATION,...", default_value = "", hide_default_value = true)]
     pub eviction_soft_grace_period: String,
 
-    /// How much more must be left before evictions end, as in nodefs.available=2Gi
+    /// Amount to reclaim beyond the threshold before evictions stop, such as nodefs.available=2Gi
     #[arg(long, value_name = "SIGNAL=AMOUNT,...", default_value = "", hide_default_value = true)]
     pub eviction_minimum_reclaim: String,
 
-    /// The longest time that --eviction-soft gives a pod to end, in seconds
+    /// Maximum termination grace period for soft evictions, in seconds
     #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u32>, default_value_t = 0)]
     pub eviction_max_pod_grace_period: u32,
 
-    /// How long the node's condition outlasts a shortage, as in 5m
+    /// How long the node keeps a pressure condition after the pressure ends, such as 5m
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
     pub eviction_pressure_transition_period: Duration,
 
-    /// What the system needs for itself, as in cpu=200m,memory=500Mi,ephemeral-storage=1Gi
+    /// Resources reserved for the operating system, such as cpu=200m,memory=500Mi,ephemeral-storage=1Gi
     #[arg(long, value_name = "RESOURCE=AMOUNT,...", default_value = "", hide_default_value = true)]
     pub system_reserved: String,
 
-    /// What Forestay and the container runtime need, in addition to --system-reserved
+    /// Resources reserved for Forestay and the container runtime, in addition to --system-reserved
     #[arg(long, value_name = "RESOURCE=AMOUNT,...", default_value = "", hide_default_value = true)]
     pub kube_reserved: String,
 
-    /// When a container's memory runs out, end one of its processes, not all. On cgroup v1 it is always one
+    /// Kill only one process when a container runs out of memory. This is always the case on cgroup v1
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub single_process_oom_kill: bool,
 
-    /// Sysctls that pods may set besides the safe ones, as in kernel.msg*,net.core.somaxconn; empty for none
+    /// Sysctls that pods may set besides the safe ones, such as kernel.msg*,net.core.somaxconn; empty for none
     #[arg(long, value_name = "NAMES", value_delimiter = ',', default_value = "*")]
     pub allowed_unsafe_sysctls: Vec<String>,
 
-    /// A folder on the disk of images, which eviction and image collection watch. Default: the one that the runtime names
+    /// Directory on the image file system, which eviction and image garbage collection monitor. By default the runtime
+    /// reports it
     #[arg(long, value_name = "FOLDER")]
     pub image_fs_dir: Option<PathBuf>,
 
@@ -152,7 +154,7 @@ pub struct KubeletFlags {
 pub enum LogDriverChoice {
     /// Keeps every byte
     Local,
-    /// For log collectors that read Docker's files. Bytes that are no UTF-8 are replaced
+    /// For log collectors that read Docker's files. Invalid UTF-8 is replaced
     JsonFile,
 }
 
@@ -161,10 +163,10 @@ pub enum VerificationChoice {
     /// None
     #[value(name = "NeverVerify")]
     NeverVerify,
-    /// Those that the kubelet has pulled
+    /// Images that the kubelet has pulled
     #[value(name = "NeverVerifyPreloadedImages")]
     NeverVerifyPreloadedImages,
-    /// All but those of --preloaded-images-verification-allowlist
+    /// All images except those in --preloaded-images-verification-allowlist
     #[value(name = "NeverVerifyAllowlistedImages")]
     NeverVerifyAllowlistedImages,
     /// All
@@ -185,11 +187,10 @@ impl KubeletFlags {
             self.image_pull_credentials_verification_policy == VerificationChoice::NeverVerifyAllowlistedImages;
         ensure!(
             has_list == needs_list,
-            "--preloaded-images-verification-allowlist and --image-pull-credentials-verification-policy \
-             NeverVerifyAllowlistedImages need each other"
+            "--preloaded-images-verification-allowlist and --image-pull-credentials-verification-policy NeverVerifyAllowlistedImages must be used together"
         );
         if let Some(folder) = self.image_fs_dir.as_ref().filter(|folder| !folder.is_absolute() || !folder.is_dir()) {
-            anyhow::bail!("--image-fs-dir {}: give the absolute path of a folder that exists", folder.display());
+            anyhow::bail!("--image-fs-dir {}: expected the absolute path of an existing directory", folder.display());
         }
         self.registration.parse()?;
         self.credential_providers()?;
@@ -197,7 +198,7 @@ impl KubeletFlags {
         let ShutdownGrace { total, critical_pods } = self.shutdown_grace();
         ensure!(
             critical_pods <= total,
-            "--shutdown-grace-period-critical-pods {critical_pods:?} is a part of --shutdown-grace-period {total:?}: raise that"
+            "--shutdown-grace-period-critical-pods {critical_pods:?} must not exceed --shutdown-grace-period {total:?}, which includes it"
         );
         self.exclusive_cpus().map(drop)
     }
@@ -221,7 +222,7 @@ impl KubeletFlags {
                 CredentialProviders::load(config, programs).context("--image-credential-provider-config")
             }
             _ => Err(anyhow!(
-                "--image-credential-provider-config and --image-credential-provider-bin-dir need each other"
+                "--image-credential-provider-config and --image-credential-provider-bin-dir must be used together"
             )),
         }
     }
@@ -236,7 +237,7 @@ impl KubeletFlags {
             reclaim: self.eviction_minimum_reclaim.clone(),
         };
         Ok(EvictionOptions {
-            thresholds: thresholds.parse().map_err(|problem| anyhow!("the --eviction flags: {problem}"))?,
+            thresholds: thresholds.parse().map_err(|problem| anyhow!("invalid --eviction flags: {problem}"))?,
             pod_grace_seconds_max: i64::from(self.eviction_max_pod_grace_period),
             transition: self.eviction_pressure_transition_period,
             ..EvictionOptions::default()

@@ -68,38 +68,38 @@ enum Command {
     Master(Box<MasterFlags>),
     /// Run a node: kubelet, service proxy, and a local API proxy with failover between the masters
     Node(Box<NodeFlags>),
-    /// Run a witness: a third vote beside two masters, without their data
+    /// Run a witness, which adds a third vote to two masters without storing their data
     Witness(Box<WitnessFlags>),
     /// Check whether this machine can run Forestay, and print each problem with its fix
     Check(Box<CheckFlags>),
-    /// Create, list and delete the tokens with which machines join this cluster
+    /// Create, list and delete join tokens
     Token(Box<TokenFlags>),
-    /// Show the values with which a command starts on this machine, and where each comes from
+    /// Show a command's effective configuration on this machine, and the source of each value
     Config(Box<ConfigFlags>),
     /// List and change the settings that all machines of the cluster share
     Settings(Box<SettingsFlags>),
     /// Show and rotate the certificate authorities and the key that encrypts Secrets
     Keys(Box<KeysFlags>),
-    /// Revoke client certificates, list the revocations, or take one back
+    /// Revoke client certificates, and list or remove revocations
     Revocations(Box<RevocationsFlags>),
     /// List, rotate and remove the keys that sign service-account tokens
     SigningKeys(Box<SigningKeysFlags>),
-    /// Back up the cluster to a new directory or S3: its objects, certificate authorities and flags. Also without a
-    /// majority of masters, and on a stopped one
+    /// Back up the cluster's objects, CAs and flags to a new directory or S3. Also works without a quorum and on a
+    /// stopped master
     Backup(Box<BackupFlags>),
-    /// List the backups in a folder or in S3
+    /// List the backups in a directory or in S3
     Backups(Box<ListFlags>),
-    /// Continue a cluster that has lost its majority on this master, running or stopped, with every write that it has
+    /// Recover a cluster that has lost its quorum from the data of this master, which may be running or stopped
     Recover(Box<RecoverFlags>),
-    /// Restore a cluster from a backup, with this machine as its first master; or the data of claims
+    /// Restore a cluster from a backup with this machine as its first master, or restore the data of claims
     Restore(Box<RestoreFlags>),
-    /// Take over a cluster of kubeadm or k3s, with this machine as its first master: its objects, authorities and keys
+    /// Import the objects, CAs and keys of a kubeadm or k3s cluster, with this machine as its first master
     Import(Box<ImportFlags>),
-    /// Write the cluster as a snapshot of etcd and a pki folder, on which Kubernetes carries on
+    /// Export the cluster as an etcd snapshot and a pki directory for use with Kubernetes
     Export(Box<ExportFlags>),
     /// List the masters and the witness, or remove one from the cluster
     Members(Box<MembersFlags>),
-    /// Tell the master, node or witness of this machine, running or stopped, the new addresses of the masters
+    /// Give the masters' new addresses to this machine's master, node or witness, which may be running or stopped
     Reconnect(Box<ReconnectFlags>),
     /// Create this machine's certificates, for roles that run as separate processes
     Init(Box<Settings>),
@@ -128,7 +128,7 @@ fn grammar() -> clap::Command {
 fn main() {
     match forestay::async_runtime::builder().build() {
         Ok(runtime) => runtime.block_on(async { shutdown::exit(run().await) }),
-        Err(error) => shutdown::exit(Err(anyhow::Error::new(error).context("start the threads"))),
+        Err(error) => shutdown::exit(Err(anyhow::Error::new(error).context("cannot start the threads"))),
     }
 }
 
@@ -207,7 +207,7 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         Command::Kubelet(settings) => settings.remote.behind_nat,
         _ => false,
     };
-    anyhow::ensure!(!is_misplaced, "--behind-nat works only with `forestay node`: leave it out here");
+    anyhow::ensure!(!is_misplaced, "--behind-nat works only with `forestay node`: remove the flag");
     let (role, settings) = match command {
         Command::Up(flags) if flags.masters == 1 && flags.nodes.is_none() => {
             return up::up(flags.settings, shutdown).await;

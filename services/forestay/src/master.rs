@@ -112,7 +112,7 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
             // writes.
             tokio::time::sleep(SHUTDOWN_GRACE).await;
         }
-        let closed = store.shutdown().await.context("close the store");
+        let closed = store.shutdown().await.context("cannot close the store");
         drop(control);
         info!("stopped");
         if let (Ending::StartAgain, ()) = (ended?, closed?) {
@@ -196,7 +196,7 @@ async fn start_mode(
     let folder = settings.data_dir.display();
     ensure!(
         init,
-        "{folder} holds no master: create a cluster with --init, or join one with the command that `forestay token create --for master --print-join-command` prints on one of its masters"
+        "{folder} contains no master: create a cluster with --init, or run `forestay token create --for master --print-join-command` on an existing master to get a join command"
     );
     Ok(StartMode::NewCluster)
 }
@@ -205,7 +205,7 @@ async fn start_mode(
 async fn print_join_commands(context: ProcessContext, shutdown: Shutdown) {
     // Other users may read the journal: no tokens there.
     if std::env::var_os("JOURNAL_STREAM").is_some() {
-        info!("`forestay token create --print-join-command` prints the command with which other machines join");
+        info!("to add machines, run `forestay token create --print-join-command`");
         return;
     }
     let commands = async {
@@ -244,7 +244,7 @@ async fn open_store(context: &ProcessContext, start_mode: &StartMode) -> Result<
     // The first line is its own name.
     let known = fs::read_to_string(settings.directories().known_stores()).unwrap_or_default();
     options.other_peer_urls = known.lines().skip(1).map(str::to_owned).collect();
-    let store = Member::start(options).await.context("open the store")?;
+    let store = Member::start(options).await.context("cannot open the store")?;
     if context.is_supervised || !settings.directories().cluster_flags().exists() {
         up::save_cluster_flags(settings, &store).await?;
     }
@@ -263,7 +263,7 @@ fn own_cluster(options: &raft_store::Options) -> Cluster {
 /// Asks the stores to add this one as a member, until one does or the error is permanent.
 async fn join_stores(stores: &[String], options: &raft_store::Options) -> Result<Cluster> {
     let ask = || async {
-        let mut error = Status::unavailable("no address of a store to join");
+        let mut error = Status::unavailable("no store address to join");
         for store in stores {
             match membership_requests::join(store, options).await {
                 Ok(cluster) => return Ok(cluster),
@@ -272,7 +272,7 @@ async fn join_stores(stores: &[String], options: &raft_store::Options) -> Result
         }
         Err(error)
     };
-    join::retry_until_accepted(ask).await.with_context(|| format!("join the stores at {}", stores.join(", ")))
+    join::retry_until_accepted(ask).await.with_context(|| format!("cannot join the stores at {}", stores.join(", ")))
 }
 
 #[cfg(test)]

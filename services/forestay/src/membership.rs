@@ -120,18 +120,18 @@ pub async fn leave(settings: &Settings) -> Result<()> {
         let reason = join::status_text(&status);
         ensure!(
             membership_requests::list(store, &peering).await.is_err(),
-            "the other masters have no quorum without this one ({reason}), and may lack writes that it has: start it again, remove it with `forestay members --remove {name}`, then reset it; --force resets it anyway"
+            "the other masters have no quorum without this one ({reason}) and may be missing its writes: start this master again, remove it with `forestay members --remove {name}`, then reset it; --force resets it anyway"
         );
-        warn!(store, reason, "another master does not answer");
+        warn!(store, reason, "another master does not respond");
     }
-    bail!("no other master answers any more: run this again")
+    bail!("the other masters stopped responding: run this command again")
 }
 
 /// This master's name as a member, and the peer URLs of the other members.
 pub(crate) fn other_stores(settings: &Settings, own: &StoredMember) -> Result<(String, Vec<String>)> {
     let read = |path: &Path| match fs::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        text => text.with_context(|| format!("read the addresses of the other masters in {}", path.display())),
+        text => text.with_context(|| format!("cannot read the addresses of the other masters in {}", path.display())),
     };
     let (known, joined) = (read(&settings.directories().known_stores())?, read(&settings.directories().joined())?);
     let name = known.lines().next().map_or_else(|| settings.node_name(), str::to_owned);
@@ -166,8 +166,9 @@ pub async fn members(flags: &MembersFlags) -> Result<String> {
         Some(name) => membership_requests::remove(&address, &peering, name).await,
         None => membership_requests::list(&address, &peering).await,
     };
-    let members =
-        members.map_err(|status| anyhow::anyhow!("ask the master at {address}: {}", join::status_text(&status)))?;
+    let members = members.map_err(|status| {
+        anyhow::anyhow!("request to the master at {address} failed: {}", join::status_text(&status))
+    })?;
     let mut text = String::new();
     for member in members {
         let part = match (member.leads, member.votes) {

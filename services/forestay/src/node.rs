@@ -73,7 +73,7 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         let NodeFlags { mut settings, joining, supervision } = flags;
         ensure!(
             !settings.remote.behind_nat || settings.ports.kubelet_port != 0,
-            "--behind-nat cannot find a kubelet with --kubelet-port 0: choose a port"
+            "--behind-nat cannot be used with --kubelet-port 0: choose a fixed port"
         );
         let _lock = if supervision.supervised { None } else { Some(reset::lock_to_run(&settings)?) };
         if supervision.supervised {
@@ -111,7 +111,7 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         let servers = masters.servers();
         ensure!(
             !servers.all().is_empty(),
-            "this machine has not joined a cluster: run `forestay token create --print-join-command` on a master, and the command it prints here"
+            "this machine has not joined a cluster: run `forestay token create --print-join-command` on a master, then run the printed command here"
         );
         context.servers = Some(servers.clone());
 
@@ -119,7 +119,7 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         let listener = TcpListener::bind(address).await.with_context(|| {
             let api_proxy = ports_and_paths::API_PROXY;
             format!(
-                "listen on {address} for the {}: free the port, or choose another with {}",
+                "cannot listen on {address} for the {}: free the port, or choose another with {}",
                 api_proxy.name, api_proxy.flag
             )
         })?;
@@ -155,7 +155,7 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         let proxying = async {
             let ended = api_proxy::run(listeners, servers, &tls, stop.clone()).await;
             stop.trigger();
-            ended.context("run the API proxy")
+            ended.context("cannot run the API proxy")
         };
         let running = async {
             let ended = up::run_until_first_exit(&context, roles, &stop).await;

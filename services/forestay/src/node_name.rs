@@ -32,16 +32,12 @@ pub fn settle(settings: &mut Settings) -> Result<()> {
         // The first master of `up --masters` shares its directory with a node, and has another name.
         ensure!(
             used.contains(&name) || member_name(&directories).as_ref() == Some(&name),
-            "--node-name is {name}, and {} belongs to {known}: start without the flag, or with --node-name {known}; for another name, remove the machine from its cluster with `forestay reset` first",
+            "--node-name is {name}, but {} belongs to {known}: start without the flag, or with --node-name {known}; to rename the machine, first remove it from its cluster with `forestay reset`",
             settings.data_dir.display()
         );
     }
     if settings.node_name.is_none() && name != host::host_name() {
-        info!(
-            node = name,
-            host = host::host_name(),
-            "this machine keeps its name in the cluster, whatever its host name"
-        );
+        info!(node = name, host = host::host_name(), "this machine keeps its node name although its host name differs");
     }
     settings.node_name = Some(name);
     Ok(())
@@ -69,7 +65,8 @@ pub fn remember(settings: &Settings) -> Result<()> {
     if saved_name(&settings.directories()).is_some() {
         return Ok(());
     }
-    write_private(&settings.data_dir.join(FILE), &format!("{}\n", settings.node_name())).context("save the node name")
+    write_private(&settings.data_dir.join(FILE), &format!("{}\n", settings.node_name()))
+        .context("cannot save the node name")
 }
 
 fn first_line(text: std::io::Result<String>) -> Option<String> {

@@ -14,11 +14,11 @@ pub struct RegistrationFlags {
     #[arg(long, value_name = "KEY[=VALUE]:EFFECT,...", value_delimiter = ',')]
     pub register_with_taints: Vec<String>,
 
-    /// The machine's id in its cloud, for `spec.providerID` of the Node when it is created
+    /// Cloud provider ID of the machine, set as `spec.providerID` when the Node is created
     #[arg(long, value_name = "ID")]
     pub provider_id: Option<String>,
 
-    /// Keep pods off a new Node until a cloud controller manager has initialized it, and leave its addresses to that
+    /// Keep pods off a new Node until a cloud controller manager has initialized it and set its addresses
     #[arg(long, value_name = "NAME", value_parser = ["external"])]
     pub cloud_provider: Option<String>,
 }

@@ -21,8 +21,8 @@ pub(crate) const ADMISSION_PLUGINS: [&str; 5] =
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Requests")]
 pub struct RequestFlags {
-    /// Requests that an API server runs at once, without watches and the like. Priority levels share these and those of
-    /// --max-mutating-requests-inflight
+    /// Maximum number of concurrent requests per API server, excluding long-running requests such as watches. Priority
+    /// levels share the sum of this and --max-mutating-requests-inflight
     #[arg(long, value_name = "N", default_value_t = 400)]
     pub max_requests_inflight: u32,
 
@@ -30,12 +30,12 @@ pub struct RequestFlags {
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub max_mutating_requests_inflight: u32,
 
-    /// Admission plugins to turn on. DenyServiceExternalIPs refuses new externalIPs of Services; the others are always on. The
-    /// same on all masters
+    /// Admission plugins to enable. DenyServiceExternalIPs rejects new externalIPs in Services; the others are always
+    /// enabled. Must be the same on all masters
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = ADMISSION_PLUGINS)]
     pub enable_admission_plugins: Vec<String>,
 
-    /// File for the audit log, one event a line; - for the standard output [default: no audit log]
+    /// Audit log file, with one event per line; - for standard output [default: no audit log]
     #[arg(long, value_name = "PATH")]
     pub audit_log_path: Option<PathBuf>,
 
@@ -60,39 +60,40 @@ pub struct RequestFlags {
     #[arg(long, value_name = "MIB", default_value_t = TENANT_MIB_PER_HOUR)]
     pub audit_tenant_budget: u32,
 
-    /// File in kubeconfig format with a webhook that gets the audit events, many at once
+    /// Kubeconfig file of a webhook that receives batches of audit events
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub audit_webhook_config_file: Option<PathBuf>,
 
-    /// Pause before events are sent to the webhook again
+    /// Delay before retrying a failed request to the audit webhook
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration::parse)]
     pub audit_webhook_initial_backoff: Duration,
 
-    /// Events that may wait for the webhook; more are lost
+    /// Maximum number of events buffered for the webhook; further events are dropped
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
     pub audit_webhook_batch_buffer_size: usize,
 
-    /// Most events that are sent to the webhook at once
+    /// Maximum number of events per batch
     #[arg(long, value_name = "N", default_value_t = 400, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
     pub audit_webhook_batch_max_size: usize,
 
-    /// How long an event waits at most for others that are sent with it
+    /// Maximum time to wait before sending an incomplete batch
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration::parse)]
     pub audit_webhook_batch_max_wait: Duration,
 
-    /// How long changes stay in the history; 0s: none is kept. The same on all masters
+    /// How long to keep changes in the history, such as 30d; 0s disables the history. Must be the same on all masters
     #[arg(long, value_name = "DURATION", default_value = "720h", value_parser = duration::parse)]
     pub history_retention: Duration,
 
-    /// Size in MiB beyond which the oldest changes leave the history. The same on all masters
+    /// Maximum size of the history in MiB; the oldest changes are removed first. Must be the same on all masters
     #[arg(long, value_name = "MIB", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub history_max_size: u16,
 
-    /// Keep the values of Secrets in the history, while Secrets are encrypted. The same on all masters
+    /// Keep the values of Secrets in the history, while Secrets are encrypted. Must be the same on all masters
     #[arg(long)]
     pub history_secret_values: bool,
 
-    /// File that says which resources the store holds encrypted, and with which keys. The same on all masters
+    /// EncryptionConfiguration file, which selects the resources to encrypt and their keys. Must be the same on all
+    /// masters
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub encryption_provider_config: Option<PathBuf>,
 }

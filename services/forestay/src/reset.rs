@@ -42,7 +42,7 @@ const ISOLATED: &str = "isolated";
 pub fn lock_to_run(settings: &Settings) -> Result<Flock<File>> {
     let lock = up::lock_data_dir(settings)?;
     unfinished::check_usable(&settings.data_dir)?;
-    record_isolation(settings).with_context(|| format!("write to {}", settings.data_dir.display()))?;
+    record_isolation(settings).with_context(|| format!("cannot write to {}", settings.data_dir.display()))?;
     Ok(lock)
 }
 
@@ -88,7 +88,7 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     }
     let of_witness = Files::of(settings);
     if *witness || (of_witness.exist() && fs::read_dir(folder)?.count() == 1) {
-        anyhow::ensure!(of_witness.exist(), "{} holds no witness", folder.display());
+        anyhow::ensure!(of_witness.exist(), "{} contains no witness", folder.display());
         return if *keep_data { Ok(()) } else { of_witness.remove(settings) };
     }
     let witness_lock = (of_witness.exist() && !keep_data).then(|| of_witness.lock(settings)).transpose()?;
@@ -107,24 +107,24 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     } else if data_dir.exists() {
         let settings = Settings { data_dir, ..settings.clone() };
         let beside = ResetFlags { settings, ..flags.clone() };
-        Box::pin(reset(&beside)).await.context("remove the node of this machine (--master-only leaves it alone)")?;
+        Box::pin(reset(&beside)).await.context("cannot remove this machine's node (--master-only keeps it)")?;
     }
     let is_isolated = is_isolated(folder);
     let kubelet = (settings.runtime.runs_containers() && !is_isolated).then(|| kubelet_options(settings));
     let unreachable = if *force { UnreachableRuntime::LeaveContainers } else { UnreachableRuntime::Fail };
     if let Some(kubelet) = &kubelet {
         // Check before anything is removed.
-        kubelet::find_runtime(kubelet, unreachable).await.context("find this machine's pods")?;
+        kubelet::find_runtime(kubelet, unreachable).await.context("cannot find this machine's pods")?;
     }
     if membership == Membership::Replaced {
         match save_master(settings, membership).await {
             Err(error) if *force => warn!(error = format!("{error:#}"), "deleting this master's data without a backup"),
-            saved => saved.context("save this master's data (--force deletes it anyway)")?,
+            saved => saved.context("cannot save this master's data (--force deletes it anyway)")?,
         }
     }
     let _maintenance = maintenance::lock(folder).await?;
     if membership == Membership::Member {
-        membership::leave(settings).await.context("remove this master from the cluster")?;
+        membership::leave(settings).await.context("cannot remove this master from the cluster")?;
     }
     let directories = settings.directories();
     if let Some(kubelet) = &kubelet {
@@ -132,13 +132,13 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
             true => kubelet::remove_containers(kubelet, unreachable).await,
             false => kubelet::clean_up(kubelet, unreachable).await,
         };
-        removed.context("remove pods and their network")?;
+        removed.context("cannot remove pods and their network")?;
     }
     if has_proxy_rules(settings) && !is_isolated {
-        proxy::cleanup(&directories.proxy()).await.context("remove service rules")?;
+        proxy::cleanup(&directories.proxy()).await.context("cannot remove service rules")?;
     }
     if *keep_data {
-        info!(folder = %folder.display(), "removed what ran; the data remains");
+        info!(folder = %folder.display(), "removed containers and network rules; the data is kept");
         return Ok(());
     }
     if let Some(lock) = witness_lock {
@@ -160,7 +160,7 @@ async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
     master_state::check_stopped(settings)?;
     let membership = find_membership(settings, force).await?;
     if membership == Membership::Member {
-        membership::leave(settings).await.context("remove this master from the cluster")?;
+        membership::leave(settings).await.context("cannot remove this master from the cluster")?;
     }
     save_master(settings, membership).await?;
     let _maintenance = maintenance::lock(data_dir).await?;
@@ -194,11 +194,11 @@ fn remove_data(settings: &Settings, volumes: OnReset) -> Result<()> {
     master_state::remove(settings)?;
     let mut kept = upgrade::settle_for_reset(folder)?;
     for build in &kept {
-        warn!(folder = %build.display(), "kept the build of `stay upgrade`: delete it to run the installed program");
+        warn!(folder = %build.display(), "kept the binary from `stay upgrade`: delete it to run the installed binary");
     }
     let backups = folder.join(DEFAULT_FOLDER);
     if backups.is_dir() && fs::remove_dir(&backups).is_err() {
-        warn!(folder = %backups.display(), "removed all but the backups, which hold the cluster's keys and Secrets: delete them once they are not needed");
+        warn!(folder = %backups.display(), "removed everything except the backups, which contain the cluster's keys and Secrets: delete them when they are no longer needed");
         kept.push(backups);
     }
     let encryption = folder.join(crate::migration::ENCRYPTION_CONFIG);
@@ -220,7 +220,7 @@ fn remove_data(settings: &Settings, volumes: OnReset) -> Result<()> {
     match kubelet::file_tree::remove(folder) {
         // A mount point cannot be removed, but is empty now.
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy && fs::read_dir(folder)?.next().is_none() => {}
-        removed => removed.with_context(|| format!("remove {}", folder.display()))?,
+        removed => removed.with_context(|| format!("cannot remove {}", folder.display()))?,
     }
     info!(folder = %folder.display(), "removed");
     Ok(())
@@ -236,7 +236,7 @@ fn reset_kubelets(directories: &Directories, volumes: OnReset) -> Result<Vec<Pat
         }
     }
     for root in &roots {
-        let kept = volume_data::reset(root, volumes).with_context(|| format!("clean up {}", root.display()))?;
+        let kept = volume_data::reset(root, volumes).with_context(|| format!("cannot clean up {}", root.display()))?;
         if !kept.is_empty() {
             println!("Kept these volumes; `forestay reset --delete-volumes` deletes them:");
         }
@@ -249,10 +249,10 @@ fn reset_kubelets(directories: &Directories, volumes: OnReset) -> Result<Vec<Pat
 }
 
 fn remove_except(directory: &Path, kept: &[PathBuf]) -> Result<()> {
-    for entry in fs::read_dir(directory).with_context(|| format!("read {}", directory.display()))? {
+    for entry in fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))? {
         let path = entry?.path();
         if !kept.iter().any(|kept| kept.starts_with(&path)) {
-            kubelet::file_tree::remove(&path).with_context(|| format!("remove {}", path.display()))?;
+            kubelet::file_tree::remove(&path).with_context(|| format!("cannot remove {}", path.display()))?;
         } else if !kept.contains(&path) && !path.is_symlink() {
             remove_except(&path, kept)?;
         }
@@ -277,18 +277,14 @@ async fn find_membership(settings: &Settings, force: bool) -> Result<Membership>
     }
     master_state::check_stopped(settings)?;
     let copies = membership::other_copies(settings).await;
-    match copies.context("ask the other masters (--force resets this one without them)")? {
+    match copies.context("cannot query the other masters (--force resets this one without them)")? {
         Copies::NoOtherMembers => Ok(Membership::None),
         Copies::Replaced => Ok(Membership::Replaced),
         Copies::Elsewhere => Ok(Membership::Member),
         // `up --masters`: the others are in this directory, and are removed with it.
         Copies::MayBeLast(_) if settings.directories().master("m2").root.exists() => Ok(Membership::None),
         Copies::MayBeLast(stores) => bail!(
-            "no other master answers ({}), so {} may hold the last copy of the cluster's data and keys; nothing was removed\n  \
-             to continue the cluster on this master:  forestay recover\n  \
-             to save its data:                        forestay backup --to FOLDER\n  \
-             to save it and remove only the master:   forestay reset --master-only --force\n  \
-             to delete it anyway:                     forestay reset --force",
+            "no other master responds ({}), so {} may hold the last copy of the cluster's data and keys; nothing was removed\n  to continue the cluster on this master:  forestay recover\n  to save its data:                        forestay backup --to FOLDER\n  to save it and remove only the master:   forestay reset --master-only --force\n  to delete it anyway:                     forestay reset --force",
             stores.join(", "),
             settings.data_dir.display()
         ),

@@ -38,12 +38,12 @@ pub struct RevocationsFlags {
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum RevocationsAction {
-    /// Revoke certificates: every master refuses them from now on
+    /// Revoke certificates, so that every master rejects them
     Create {
         #[command(flatten)]
         caller: Caller,
 
-        /// user:NAME for all certificates that this user has got so far, serial:HEX or a file in PEM format for one
+        /// user:NAME for all certificates issued to that user so far, or serial:HEX or a PEM file for one certificate
         #[arg(value_name = "CERTIFICATE")]
         name: String,
 
@@ -56,12 +56,12 @@ pub enum RevocationsAction {
         #[command(flatten)]
         caller: Caller,
     },
-    /// Take a revocation back: its certificates are valid again
+    /// Remove a revocation, so that its certificates are valid again
     Delete {
         #[command(flatten)]
         caller: Caller,
 
-        /// As in the list, or a file in PEM format
+        /// Name from the list of revocations, or a PEM file
         #[arg(value_name = "CERTIFICATE")]
         name: String,
     },
@@ -73,7 +73,7 @@ pub struct Caller {
     #[command(flatten)]
     settings: Settings,
 
-    /// Ask the server of this kubeconfig as its user [default: this master, as administrator]
+    /// Kubeconfig with the server and credentials to use [default: this master, as administrator]
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
 }
@@ -88,7 +88,7 @@ impl Caller {
             Some(path) => api_client::Config::from_kubeconfig(path)?.channel()?,
             None => ProcessContext::new(self.settings)
                 .channel_as(&Holder::Admin)
-                .context("run this on a master, or pass --kubeconfig")?,
+                .context("cannot run this on a master, or pass --kubeconfig")?,
         })
     }
 }
@@ -98,7 +98,7 @@ impl Caller {
 /// # Errors
 /// Where the argument names no certificate, no master answers, or it refuses.
 pub async fn run(flags: RevocationsFlags) -> Result<String> {
-    let refused = |status: Status| anyhow!("ask the master: {}", join::status_text(&status));
+    let refused = |status: Status| anyhow!("request to the master failed: {}", join::status_text(&status));
     match flags.action {
         RevocationsAction::Create { caller, name, reason } => {
             let name = name_of(&name)?;
@@ -140,7 +140,7 @@ fn name_of(argument: &str) -> Result<Name> {
     };
     let text = fs::read_to_string(argument).with_context(|| format!("{invalid}, or the path of a file"))?;
     let serial = PeerCertificate::from_pem(&text).ok().and_then(|certificate| certificate.serial_number());
-    serial.map(Name::Serial).with_context(|| format!("{argument} holds no certificate in PEM format"))
+    serial.map(Name::Serial).with_context(|| format!("{argument} contains no certificate in PEM format"))
 }
 
 fn table(revocations: &[wire::Revocation]) -> Result<String> {
@@ -213,7 +213,7 @@ impl revocations_server::Revocations for RevocationsService {
         let reason = request.into_inner().reason;
         if reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
             return Err(Status::invalid_argument(format!(
-                "reason: write one line of {REASON_BYTES_MAX} bytes at most"
+                "reason: must be one line of at most {REASON_BYTES_MAX} bytes"
             )));
         }
         let revocation = Revocation::new(self.api.now_seconds(), reason);
@@ -237,7 +237,7 @@ impl revocations_server::Revocations for RevocationsService {
     ) -> Result<Response<wire::DeleteRevocationResponse>, Status> {
         let (name, user) = self.authorize_name(&request, "delete", &request.get_ref().name).await?;
         self.api.revocations().delete(&name).await.map_err(grpc_status)?;
-        info!(%name, user, "took a revocation back");
+        info!(%name, user, "removed a revocation");
         Ok(Response::new(wire::DeleteRevocationResponse {}))
     }
 }

@@ -195,7 +195,7 @@ impl ProcessContext {
                 Role::Proxy => Box::pin(self.proxy(shutdown)).await,
                 Role::HollowKubelet(node) => self.hollow_kubelet(node, shutdown).await,
             };
-            ended.with_context(|| format!("run {}", role.name()))
+            ended.with_context(|| format!("cannot run {}", role.name()))
         })
     }
 
@@ -204,7 +204,7 @@ impl ProcessContext {
     /// # Errors
     /// Where its files are in use, damaged, or of a format this build does not know.
     pub async fn open_store(&self) -> Result<raft_store::Member> {
-        raft_store::Member::start(self.store_options()).await.context("open the store")
+        raft_store::Member::start(self.store_options()).await.context("cannot open the store")
     }
 
     /// Options of a store with a single member.
@@ -539,7 +539,10 @@ impl ProcessContext {
         let (port, number) = role.port(&self.settings).context("this role has no port")?;
         let address = self.settings.listen(number);
         TcpListener::bind(address).await.with_context(|| {
-            format!("listen on {address} for the {}: free the port, or choose another with {}", port.name, port.flag)
+            format!(
+                "cannot listen on {address} for the {}: free the port, or choose another with {}",
+                port.name, port.flag
+            )
         })
     }
 }
@@ -595,7 +598,7 @@ fn take_over_volumes(settings: &Settings) {
     for former in outer.into_iter().chain([own.node_beside_master()]).map(|former| former.kubelet()) {
         if let Err(error) = kubelet::volume_data::take_over(&former, &own.kubelet()) {
             let (from, to) = (former.join("volumes"), own.kubelet().join("volumes"));
-            tracing::error!(%error, ?from, ?to, "cannot move the volumes that a reset kept: move them by hand");
+            tracing::error!(%error, ?from, ?to, "cannot move the volumes that a reset kept: move them manually");
         }
     }
 }

@@ -21,7 +21,7 @@ pub async fn add(context: ProcessContext, is_in_process: bool, since: Timestamp)
         if let Some(name) = is_in_process.then(|| context.settings.node_name()).or_else(beside) {
             match add_if_new(&context, &name, since).await {
                 Ok(()) => return,
-                Err(error) => debug!(node = name, error = format!("{error:#}"), "cannot give the node its role yet"),
+                Err(error) => debug!(node = name, error = format!("{error:#}"), "cannot set the node's role label yet"),
             }
         }
         tokio::time::sleep(backoff.wait()).await;

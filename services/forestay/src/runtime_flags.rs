@@ -36,22 +36,22 @@ pub struct RuntimeFlags {
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub registry_certs_dir: Option<PathBuf>,
 
-    /// Who connects the pods. The same on all nodes
+    /// Provider of the pod network. Must be the same on all nodes
     #[arg(long, value_enum, value_name = "NETWORK", default_value_t = PodNetworkChoice::Builtin)]
     pub pod_network: PodNetworkChoice,
 
-    /// Folders with CNI plugins, for --pod-network cni without containerd [default: /opt/cni/bin,/usr/lib/cni]
+    /// Directories with CNI plugins, for --pod-network cni without containerd [default: /opt/cni/bin,/usr/lib/cni]
     #[arg(long, value_name = "PATHS", value_delimiter = ',', value_parser = absolute())]
     pub cni_bin_dir: Vec<PathBuf>,
 
-    /// Folder with their configuration [default: /etc/cni/net.d]
+    /// Directory with the CNI configuration [default: /etc/cni/net.d]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub cni_conf_dir: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum PodNetworkChoice {
-    /// Forestay's own
+    /// Forestay's built-in network
     Builtin,
     /// The CNI plugins that are installed on the node
     Cni,
@@ -59,14 +59,18 @@ pub enum PodNetworkChoice {
 
 fn socket(text: &str) -> Result<PathBuf, String> {
     let path = PathBuf::from(text.strip_prefix("unix://").unwrap_or(text));
-    if path.is_absolute() { Ok(path) } else { Err(format!("name a Unix socket, as in unix://{CONTAINERD_SOCKET}")) }
+    if path.is_absolute() {
+        Ok(path)
+    } else {
+        Err(format!("expected a Unix socket, such as unix://{CONTAINERD_SOCKET}"))
+    }
 }
 
 fn oci_runtime(text: &str) -> Result<(String, PathBuf), String> {
     let (handler, path) = text.split_once('=').filter(|_| !text.starts_with('/')).unwrap_or(("", text));
     match path.starts_with('/') {
         true => Ok((handler.to_owned(), path.into())),
-        false => Err("name a program by its absolute path, as in /usr/bin/runc or other=/usr/bin/runc".into()),
+        false => Err("expected the absolute path of a binary, such as /usr/bin/runc or other=/usr/bin/runc".into()),
     }
 }
 
@@ -133,7 +137,7 @@ impl RuntimeFlags {
         let runtime = if beside.is_cri { "cri" } else { "builtin" };
         ensure!(
             !(beside.is_cri || beside.is_builtin) || for_docker.is_empty(),
-            "{for_docker}: only for Docker: leave it out with --runtime {runtime}"
+            "{for_docker}: only for Docker, not for --runtime {runtime}"
         );
         ensure!(
             beside.is_builtin

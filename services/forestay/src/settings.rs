@@ -43,8 +43,9 @@ pub struct Settings {
     #[arg(long, value_name = "ADDRESS", default_value_t = IpAddr::V4(Ipv4Addr::UNSPECIFIED))]
     pub bind_address: IpAddr,
 
-    /// Address by which other machines reach this one, or one of each IP family, as in 10.0.0.7,fd00::7 [default:
-    /// --bind-address, or the source address of the default route; that of the second family is looked up on its interface]
+    /// Address by which other machines reach this one, or one of each IP family, such as 10.0.0.7,fd00::7 [default:
+    /// --bind-address, or the source address of the default route; that of the second family is looked up on its
+    /// interface]
     #[arg(long, value_name = "ADDRESS[,ADDRESS]")]
     pub advertise_address: Option<NodeAddresses>,
 
@@ -66,17 +67,17 @@ pub struct Settings {
     #[command(flatten)]
     pub ports: Ports,
 
-    /// Address range of Services. With one of each IP family, as in 10.96.0.0/16,fd00:10:96::/112, Services can have two
-    /// addresses; the first family is the default
+    /// Address range of Services. With one of each IP family, such as 10.96.0.0/16,fd00:10:96::/112, Services can have
+    /// two addresses; the first family is the default
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.96.0.0/16")]
     pub service_cidr: Cidrs,
 
-    /// Address range of pods; each node gets a part of it. With one of each IP family, as in
-    /// 10.244.0.0/16,fd00:10:244::/56, pods have two addresses; each node gets a /64 of that of IPv6
+    /// Address range of pods; each node gets a part of it. With one range per IP family, such as
+    /// 10.244.0.0/16,fd00:10:244::/56, pods have two addresses and each node gets a /64 of the IPv6 range
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.244.0.0/16")]
     pub pod_cidr: Cidrs,
 
-    /// Prefix length of a new node's part of the IPv4 range of pods: 24 is for about 250 pods, 23 for 500
+    /// Prefix length of a new node's IPv4 pod range: 24 allows about 250 pods, and 23 about 500
     #[arg(long, value_name = "BITS", default_value_t = NODE_CIDR_MASK_SIZE)]
     pub node_cidr_mask_size: u8,
 
@@ -84,8 +85,9 @@ pub struct Settings {
     #[arg(long, value_name = "FIRST-LAST", default_value_t = PortRange::NODE_PORTS)]
     pub service_node_port_range: PortRange,
 
-    /// Addresses for Services of type LoadBalancer, as in 192.168.1.240-192.168.1.250,fd00::/120: free ones of the
-    /// nodes' network segment, where the nodes announce them [default: another load balancer gives the addresses]
+    /// Unused addresses on the nodes' network segment for LoadBalancer Services, such as
+    /// 192.168.1.240-192.168.1.250,fd00::/120. The nodes announce them [default: an external load balancer assigns
+    /// addresses]
     #[arg(long, value_name = "RANGES", value_delimiter = ',')]
     pub load_balancer_addresses: Vec<AddressRange>,
 
@@ -93,8 +95,8 @@ pub struct Settings {
     #[arg(long, value_name = "DOMAIN", default_value = ports_and_paths::CLUSTER_DOMAIN)]
     pub cluster_domain: String,
 
-    /// DNS servers for pods, separated by commas. Every node itself answers at an address of --service-cidr; any
-    /// other is a server of yours [default: the tenth address of --service-cidr, if this machine has a proxy]
+    /// DNS servers for pods, separated by commas. Each node serves an address within --service-cidr itself; any other
+    /// address must be your own server [default: the tenth address of --service-cidr, if this machine has a proxy]
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     pub cluster_dns: Vec<IpAddr>,
 
@@ -111,7 +113,7 @@ pub struct Settings {
     #[arg(long, value_name = "PATH", default_value = runtime_flags::DOCKER_SOCKET, value_parser = absolute())]
     pub docker_socket: PathBuf,
 
-    /// Static program to hold a pod's namespaces open, instead of the built-in one
+    /// Static binary that holds a pod's namespaces open, instead of the built-in one
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub pause_binary: Option<PathBuf>,
 
@@ -119,8 +121,8 @@ pub struct Settings {
     #[arg(long, visible_alias = "mode", value_enum, default_value_t = ProxyChoice::Auto)]
     pub proxy_mode: ProxyChoice,
 
-    /// Always send traffic between pods of different nodes through VXLAN, even between neighbours: for clouds that
-    /// drop packets with addresses they did not assign. The same on all nodes
+    /// Always send traffic between pods of different nodes through VXLAN, even between neighbors: for clouds that drop
+    /// packets with addresses they did not assign. Must be the same on all nodes
     #[arg(long)]
     pub always_tunnel: bool,
 
@@ -128,7 +130,7 @@ pub struct Settings {
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, value_name = "BOOL")]
     pub keep_rules: bool,
 
-    /// Enforce NetworkPolicies for the pods of this node; without, all their traffic is allowed
+    /// Enforce NetworkPolicies for this node's pods. If disabled, all their traffic is allowed
     #[arg(long, env = "FORESTAY_NETWORK_POLICIES", default_value_t = true, action = clap::ArgAction::Set, value_name = "BOOL")]
     pub network_policies: bool,
 
@@ -136,8 +138,9 @@ pub struct Settings {
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub hollow_nodes: usize,
 
-    /// A node is not ready once its lease is older than this; it renews the lease four times as often. The same on
-    /// masters and nodes. With several masters at least 12: failover from a master that lost power takes that long
+    /// Lease age at which a node becomes NotReady; nodes renew their lease four times per period. Must be the same on
+    /// masters and nodes. With several masters use at least 12, the time needed to fail over from a master that lost
+    /// power
     #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u64>, default_value_t = 40)]
     pub node_grace_seconds: u64,
 
@@ -149,7 +152,8 @@ pub struct Settings {
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub scheduler_config: Option<PathBuf>,
 
-    /// Folder whose YAML and JSON files are kept applied, with an administrator's rights. Removing a file deletes no object
+    /// Directory whose YAML and JSON files are kept applied, with an administrator's rights. Removing a file deletes no
+    /// object
     #[arg(long, value_name = "FOLDER", value_parser = absolute())]
     pub manifests_dir: Option<PathBuf>,
 
@@ -161,13 +165,13 @@ pub struct Settings {
     #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u32).range(1..=i64::from(raft_store::state_machine::MACHINE_VERSION)))]
     pub machine_version_max: Option<u32>,
 
-    /// How long to wait, once all masters run a newer build, before the store upgrades its state machine, as in 24h;
+    /// How long to wait, once all masters run a newer build, before the store upgrades its state machine, such as 24h;
     /// 0s: immediately. Until then a downgrade to the previous build is possible
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration::parse)]
     pub finalize_upgrade_after: Duration,
 
-    /// Silence after which masters replace the store's leader, 320ms to 5s. Raise it for slow or distant machines; heartbeats
-    /// slow down with it
+    /// Time without a heartbeat after which masters elect a new store leader, from 320ms to 5s. Increase it for slow or
+    /// distant machines; the heartbeat interval scales with it
     #[arg(long, value_name = "DURATION", default_value = "320ms", value_parser = election_timeout)]
     pub store_election_timeout: Duration,
 
@@ -206,7 +210,7 @@ pub struct Ports {
     /// Port of the node's API proxy, on loopback, with failover between the masters
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::API_PROXY.default)]
     pub failover_port: u16,
-    /// Port of the store, if it runs as a process of its own
+    /// Port of the store, if it runs as a separate process
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::STORE_CLIENT.default)]
     pub store_port: u16,
     /// Port of a master's store, for its peers
@@ -221,17 +225,17 @@ pub struct Ports {
     /// Port for health checks of the service proxy, in plain HTTP for load balancers: /healthz
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::PROXY_HEALTH.default)]
     pub proxy_health_port: u16,
-    /// Port at which the controllers explain their decisions
+    /// Diagnostics port of the controllers
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::CONTROLLERS.default)]
     pub controllers_port: u16,
-    /// Port at which the scheduler explains its decisions
+    /// Diagnostics port of the scheduler
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::SCHEDULER.default)]
     pub scheduler_port: u16,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum RuntimeChoice {
-    /// The one that this node had last; for a new node Docker if it is installed, or else builtin
+    /// The runtime that this node last used. A new node uses Docker if it is installed, and builtin otherwise
     Auto,
     /// Docker Engine
     Docker,
@@ -275,7 +279,7 @@ impl FromStr for NodeAddresses {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut addresses: Vec<IpAddr> = Vec::new();
         for part in text.split(',') {
-            let address = part.parse().map_err(|_| format!("{part:?} is no IP address, such as 10.0.0.7"))?;
+            let address = part.parse().map_err(|_| format!("{part:?} is not an IP address such as 10.0.0.7"))?;
             if let Some(other) = addresses.iter().find(|other| Family::of(**other) == Family::of(address)) {
                 return Err(format!("{other} and {address} are of the same IP family: use one of each"));
             }
@@ -477,29 +481,29 @@ impl Settings {
             let shortest = network.prefix_len().max(16);
             ensure!(
                 (shortest..=28).contains(&mask_size),
-                "--node-cidr-mask-size {mask_size} does not suit --pod-cidr {network}: use {shortest} to 28"
+                "--node-cidr-mask-size {mask_size} does not fit --pod-cidr {network}: use {shortest} to 28"
             );
         }
         ensure!(
             pods.of(Family::IPv4).is_some() || mask_size == NODE_CIDR_MASK_SIZE,
-            "--node-cidr-mask-size is for IPv4, and --pod-cidr {pods} has no such range: leave it out"
+            "--node-cidr-mask-size is for IPv4, but --pod-cidr {pods} has no IPv4 range: remove the flag"
         );
         for family in services.families() {
             ensure!(
                 pods.of(family).is_some(),
-                "--service-cidr has {family} addresses, and --pod-cidr {pods} has none: add a network for pods"
+                "--service-cidr has {family} addresses, but --pod-cidr {pods} has none: add a network for pods"
             );
         }
         ensure!(
             self.own_dns().is_none_or(|address| Some(address) != nth_address(services.first(), 1)),
-            "--cluster-dns is the address of the kubernetes Service: choose another address of {services}"
+            "--cluster-dns is the address of the kubernetes Service: choose another address in {services}"
         );
         for range in &self.load_balancer_addresses {
             let networks = services.iter().map(|network| ("--service-cidr", network));
             for (flag, network) in networks.chain(pods.iter().map(|network| ("--pod-cidr", network))) {
                 ensure!(
                     !range.overlaps(network),
-                    "--load-balancer-addresses {range} and {flag} {network} overlap: choose free addresses of the nodes' network"
+                    "--load-balancer-addresses {range} and {flag} {network} overlap: choose free addresses on the nodes' network"
                 );
             }
         }
@@ -518,14 +522,14 @@ impl Settings {
             for (owner, has_it) in owners {
                 ensure!(
                     !has_it,
-                    "--virtual-address {address} belongs to {owner}: choose a free address of the masters' network"
+                    "--virtual-address {address} belongs to {owner}: choose a free address on the masters' network"
                 );
             }
         }
         let problems = objects::validate::dns_subdomain(&self.cluster_domain);
         ensure!(
             problems.is_empty(),
-            "--cluster-domain {:?} is no valid domain: {}",
+            "--cluster-domain {:?} is not a valid domain: {}",
             self.cluster_domain,
             problems.join("; ")
         );
@@ -573,7 +577,7 @@ impl Settings {
     pub fn pause_binary(&self) -> Option<PathBuf> {
         let path = self.pause_binary.clone()?;
         if !path.is_file() {
-            warn!(path = %path.display(), "--pause-binary does not exist: using the built-in pause program");
+            warn!(path = %path.display(), "--pause-binary does not exist; using the built-in pause binary");
             return None;
         }
         Some(path)
@@ -587,7 +591,7 @@ impl Settings {
 pub fn election_timeout(text: &str) -> Result<Duration, String> {
     let allowed = raft_store::consensus::Timing::default().election_max..=Duration::from_secs(5);
     let timeout = duration::parse(text).map_err(|error| error.to_string())?;
-    if allowed.contains(&timeout) { Ok(timeout) } else { Err("choose 320ms to 5s".to_owned()) }
+    if allowed.contains(&timeout) { Ok(timeout) } else { Err("must be between 320ms and 5s".to_owned()) }
 }
 
 /// Makes a path absolute. Docker and child processes, which have other working directories, get it too.

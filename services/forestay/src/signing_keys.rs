@@ -20,7 +20,7 @@ pub struct SigningKeysFlags {
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum SigningKeysAction {
-    /// List the keys, the one that signs first
+    /// List the keys, starting with the current signing key
     List {
         #[command(flatten)]
         settings: Settings,
@@ -30,12 +30,12 @@ pub enum SigningKeysAction {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Remove a key that does not sign any more: its tokens end at once
+    /// Remove a key that no longer signs. Its tokens become invalid immediately
     Remove {
         #[command(flatten)]
         settings: Settings,
 
-        /// The id of the key
+        /// ID of the key
         #[arg(value_name = "ID")]
         id: String,
     },
@@ -53,7 +53,8 @@ pub async fn run(flags: SigningKeysFlags) -> Result<String> {
     };
     let mut master = ClusterClient::new(ProcessContext::new(settings).channel_as(&Holder::Admin)?);
     let answer = master.signing_keys(SigningKeysRequest { change }).await;
-    let answer = answer.map_err(|status| anyhow::anyhow!("ask the master: {}", join::status_text(&status)))?;
+    let answer =
+        answer.map_err(|status| anyhow::anyhow!("request to the master failed: {}", join::status_text(&status)))?;
     Ok(table(&answer.into_inner().keys))
 }
 

@@ -90,7 +90,7 @@ async fn member_status(member: etcdserverpb::Member, leads: bool, peering: Optio
             match tokio::time::timeout(MEMBER_TIMEOUT, membership_requests::list(url, peering)).await {
                 Ok(Ok(_)) => String::new(),
                 Ok(Err(status)) => join::status_text(&status),
-                Err(_) => format!("no answer within {} s", MEMBER_TIMEOUT.as_secs()),
+                Err(_) => format!("no response within {} s", MEMBER_TIMEOUT.as_secs()),
             }
         }
         _ => String::new(),

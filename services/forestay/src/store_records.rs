@@ -82,7 +82,7 @@ impl Changes {
     /// Waits for the next change. Cancel safe.
     pub async fn changed(&mut self) -> Result<(), Status> {
         let response = self.0.next().await.transpose()?.filter(|response| !response.canceled);
-        response.map(drop).ok_or_else(|| Status::unavailable("the store has ended the watch"))
+        response.map(drop).ok_or_else(|| Status::unavailable("the store closed the watch"))
     }
 }
 

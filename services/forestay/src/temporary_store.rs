@@ -57,7 +57,7 @@ impl TemporaryStore {
         let folder = TempDir { path: data_dir.clone() };
         let options =
             Options { data_dir, request_bytes_max: STORE_REQUEST_BYTES_MAX, quota_bytes: None, ..Options::default() };
-        Ok(Self { member: Member::start(options).await.context("open a temporary store")?, _folder: folder })
+        Ok(Self { member: Member::start(options).await.context("cannot open a temporary store")?, _folder: folder })
     }
 
     /// With the providers of an `--encryption-provider-config`, and a cluster's own keys.

@@ -122,7 +122,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         let masters = store.members()?.into_iter().map(|member| member.name);
         let names: Vec<String> = masters.chain(store.witness().map(|witness| witness.name)).collect();
         if names.len() > 1 {
-            store.shutdown().await.context("close the store")?;
+            store.shutdown().await.context("cannot close the store")?;
             bail!(
                 "the store of this master has {} members ({}): start it with `up --masters` or `forestay master` as before, or remove the other members with `forestay members --remove`; if they are lost, run `forestay recover`",
                 names.len(),
@@ -143,7 +143,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         };
         api_proxy_shutdown.trigger();
         tasks.join(SHUTDOWN_TIMEOUT).await;
-        let closed = store.shutdown().await.context("close the store");
+        let closed = store.shutdown().await.context("cannot close the store");
         info!("stopped");
         ended.and(closed)
     })
@@ -162,7 +162,7 @@ pub(crate) fn prepare_data_dir(settings: &mut Settings) -> Result<()> {
 pub(crate) async fn save_cluster_flags(settings: &Settings, store: &raft_store::Member) -> Result<()> {
     let saved = settings.save_cluster_flags();
     if saved.is_err() {
-        store.shutdown().await.context("close the store")?;
+        store.shutdown().await.context("cannot close the store")?;
     }
     saved
 }
@@ -279,7 +279,7 @@ pub(crate) async fn run_until_first_exit(
     let is_node = roles.iter().any(|role| matches!(role, Role::Kubelet | Role::Proxy));
     let is_hollow = |role: &Role| matches!(role, Role::HollowKubelet(_));
     let hollow = roles.iter().any(is_hollow).then(HollowThreads::start).transpose();
-    let hollow = hollow.context("start the threads of hollow nodes")?;
+    let hollow = hollow.context("cannot start the threads of hollow nodes")?;
     let mut running: FuturesUnordered<_> = roles
         .into_iter()
         .map(|role| {
@@ -361,12 +361,15 @@ fn make_private(data_dir: &Path, lock: &Path) -> io::Result<()> {
 pub fn lock_data_dir(settings: &Settings) -> Result<Flock<File>> {
     let path = settings.directories().lock();
     make_private(&settings.data_dir, &path)
-        .with_context(|| format!("restrict {} to this user", settings.data_dir.display()))?;
-    let file =
-        File::options().create(true).append(true).open(&path).with_context(|| format!("open {}", path.display()))?;
+        .with_context(|| format!("cannot restrict {} to this user", settings.data_dir.display()))?;
+    let file = File::options()
+        .create(true)
+        .append(true)
+        .open(&path)
+        .with_context(|| format!("cannot open {}", path.display()))?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| {
         anyhow::anyhow!(
-            "{} is in use by another forestay: stop that one, or choose another --data-dir",
+            "{} is in use by another forestay process: stop it, or choose another --data-dir",
             settings.data_dir.display()
         )
     })

@@ -13,7 +13,7 @@ pub struct UpgradeFlags {
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, value_name = "BOOL")]
     pub allow_upgrades: bool,
 
-    /// Take only builds that one of the Ed25519 public keys in this PEM file has signed
+    /// Accept only builds signed with one of the Ed25519 keys whose public keys are in this PEM file
     #[arg(long, value_name = "FILE")]
     pub upgrade_public_key: Option<PathBuf>,
 }
@@ -24,7 +24,7 @@ impl UpgradeFlags {
     pub fn public_keys(&self) -> Result<Option<PublicKeys>> {
         let Some(path) = &self.upgrade_public_key else { return Ok(None) };
         let keys = fs::read(path).map_err(anyhow::Error::from).and_then(|text| PublicKeys::from_pem(&text));
-        keys.map(Some).with_context(|| format!("read --upgrade-public-key {}", path.display()))
+        keys.map(Some).with_context(|| format!("cannot read --upgrade-public-key {}", path.display()))
     }
 
     /// The same flags for a child process.

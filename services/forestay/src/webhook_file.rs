@@ -11,9 +11,9 @@ use apiserver::WebhookServer;
 /// # Errors
 /// Names the flag, the file and what it lacks.
 pub fn read(flag: &str, path: &Path) -> Result<WebhookServer> {
-    let failed = || format!("read {flag} {}, which every master needs", path.display());
+    let failed = || format!("cannot read {flag} {}, which every master needs", path.display());
     let Config { servers, ca_pem, identity, .. } = Config::from_kubeconfig(path).with_context(failed)?;
-    let url = servers.into_iter().next().context("it names no server").with_context(failed)?;
+    let url = servers.into_iter().next().context("the file specifies no server").with_context(failed)?;
     if identity.as_ref().is_some_and(|identity| identity.transport().is_some()) {
         tracing::warn!(flag, "proxy-url, tls-server-name and insecure-skip-tls-verify have no effect on webhooks");
     }
@@ -29,7 +29,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("webhook.yaml");
         let read = || read("--audit-webhook-config-file", &path).map_err(|error| format!("{error:#}"));
-        assert!(read().unwrap_err().starts_with("read --audit-webhook-config-file /"));
+        assert!(read().unwrap_err().starts_with("cannot read --audit-webhook-config-file /"));
         let text = "
 clusters: [{name: hook, cluster: {server: 'https://hook.example.com/a/b'}}]
 users: [{name: apiserver, user: {token: abc}}]

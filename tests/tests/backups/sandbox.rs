@@ -48,7 +48,10 @@ async fn a_sandbox_from_a_backup_runs_its_pods_without_its_secrets_and_webhooks(
         (output.status.success(), String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
     };
     let (has_succeeded, found, said) = sandbox();
-    assert!(has_succeeded && said.contains("calls no webhook") && !said.contains("k8s.io/guard"), "{said}");
+    assert!(
+        has_succeeded && said.contains("does not call the backup's webhooks") && !said.contains("k8s.io/guard"),
+        "{said}"
+    );
     assert!(!found.contains("hunter2") && !found.contains("aHVudGVyMg"), "{found}");
     let found: Value = serde_json::from_str(&found).unwrap();
     let [secret, pod, node, service] = &found["items"].as_array().unwrap()[..] else { panic!("{found}") };

@@ -130,7 +130,7 @@ fn move_to(next: IpAddr, settings: &Settings, kind: &ProcessKind) {
     if matches!(kind, ProcessKind::Node(_)) {
         reconnect::follow_master_beside(settings);
     }
-    info!(%before, now = %next, connections, "this machine has a new address; ended the connections at the old one");
+    info!(%before, now = %next, connections, "this machine has a new address; closed the connections on the old address");
 }
 
 /// The flag that fixes this machine's address.
@@ -178,7 +178,7 @@ async fn annotate(client: Client, name: String, mut lost: watch::Receiver<Option
         };
         let outcome = timeout(REPORT_TIMEOUT, write).await;
         if !matches!(outcome, Ok(Ok(()))) {
-            debug!(?outcome, "cannot note on the Node whether it has its address");
+            debug!(?outcome, "cannot record the address status on the Node");
             tokio::time::sleep(REPORT_TIMEOUT).await;
         } else if lost.changed().await.is_err() {
             return;

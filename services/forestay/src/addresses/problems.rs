@@ -53,17 +53,17 @@ fn of_own_address(context: &ProcessContext) -> Option<Problem> {
     }
     let (before, now) = (context.store.as_ref()?.outdated_peer_urls()?.join(", "), settings.peer_url());
     Some(Problem {
-        what: format!("master {} has moved from {before} to {now}, where the others have not found it", settings.node_name()),
-        remedy: "if they have moved too, run `forestay reconnect` with their new addresses on it; otherwise they must run, have a build that follows addresses, and reach this one".to_owned(),
+        what: format!("master {} has moved from {before} to {now}, and the other masters have not found it", settings.node_name()),
+        remedy: "if the other masters have moved too, run `forestay reconnect` on this master with their new addresses; otherwise check that they are running, support address changes, and can reach this master".to_owned(),
     })
 }
 
 pub fn lost(settings: &Settings) -> Problem {
     let remedy = match follow::pinning_flag(settings) {
         Some(flag) => {
-            format!("{flag} pins it: give the machine that address back, or change or remove the flag and restart")
+            format!("{flag} pins the address: restore it on the machine, or change or remove the flag and restart")
         }
-        None => "it follows by itself once it has a new address with a default route".to_owned(),
+        None => "the machine recovers automatically once it has a new address with a default route".to_owned(),
     };
     Problem {
         what: format!("{} no longer has its address {}", settings.node_name(), settings.advertise_address()),

@@ -44,7 +44,7 @@ pub fn run(ReconnectFlags { settings, masters }: &ReconnectFlags) -> Result<Stri
         .collect();
     ensure!(
         !folders.is_empty(),
-        "{} holds no master, node or witness, or you may not read it: run this as root, with their --data-dir",
+        "{} contains no master, node or witness, or is not readable: run this command as root with the correct --data-dir",
         settings.data_dir.display()
     );
     for folder in folders {
@@ -52,7 +52,7 @@ pub fn run(ReconnectFlags { settings, masters }: &ReconnectFlags) -> Result<Stri
     }
     let listed: Vec<String> = masters.iter().map(|(host, port)| authority(host, *port)).collect();
     Ok(format!(
-        "This machine looks for masters at {}: within seconds if it runs, or at its next start. `stay status` shows the result.\n",
+        "This machine will look for masters at {} within seconds, or at its next start if it is stopped. Run `stay status` to check.\n",
         listed.join(", ")
     ))
 }
@@ -62,7 +62,7 @@ fn parse(text: &str, port: u16) -> Result<Master> {
     let master = endpoints(std::slice::from_ref(&url)).ok().and_then(|mut masters| masters.pop());
     let master = master.filter(|(host, port)| url == url_of(host, *port) && !host.contains('*'));
     let master = master.and_then(|(host, port)| Some((alternative_name(&host).ok()?, port)));
-    master.ok_or_else(|| anyhow::anyhow!("{text:?} is no address of a master, such as 10.0.0.1 or 10.0.0.1:6443"))
+    master.ok_or_else(|| anyhow::anyhow!("{text:?} is not a master address such as 10.0.0.1 or 10.0.0.1:6443"))
 }
 
 fn url_of(host: &str, port: u16) -> String {
@@ -125,7 +125,7 @@ mod tests {
         let tell = |second: &str| {
             run(&ReconnectFlags { settings: settings.clone(), masters: vec!["10.0.0.1".into(), second.into()] })
         };
-        assert!(tell("m2").unwrap_err().to_string().contains("holds no master, node or witness"));
+        assert!(tell("m2").unwrap_err().to_string().contains("contains no master, node or witness"));
         let node = settings.directories().node_beside_master();
         fs::create_dir_all(node.pki()).unwrap();
         for bad in ["", "10.0.0.256", "http://a", "a:port", "a:1/b", "10.0.0.0/24"] {

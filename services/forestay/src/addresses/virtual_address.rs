@@ -71,7 +71,7 @@ async fn candidate(context: &ProcessContext, address: IpAddr) -> Result<Candidat
     let settings = &context.settings;
     ensure!(!context.is_supervised, "the masters of `up --masters` share one machine");
     let own = settings.advertise_addresses().into_iter().find(|own| own.is_ipv4() == address.is_ipv4());
-    let own = own.context("it advertises no address of this IP family")?;
+    let own = own.context("the master advertises no address of this IP family")?;
     Candidate::new(address, SocketAddr::new(own, settings.ports.api_port)).await
 }
 
@@ -93,14 +93,14 @@ async fn give_up() {
 
 /// Refuses the address of a master or node, which could not start with that setting.
 pub async fn check_is_free(context: &ProcessContext, address: IpAddr) -> Result<()> {
-    const REMEDY: &str = "choose a free address of the masters' network";
+    const REMEDY: &str = "choose a free address on the masters' network";
     let text = address.to_string();
     for member in context.store.as_ref().map(Member::members).transpose()?.unwrap_or_default() {
         let has_it = endpoints(&member.peer_ur_ls).unwrap_or_default().iter().any(|(host, _)| *host == text);
         ensure!(!has_it, "--virtual-address {address} belongs to master {}: {REMEDY}", member.name);
     }
     let client = context.client_as(&Holder::Admin)?;
-    let (nodes, _) = client.list::<Node>("", Selection::default()).await.context("list the nodes")?;
+    let (nodes, _) = client.list::<Node>("", Selection::default()).await.context("cannot list the nodes")?;
     for node in nodes {
         let has_it = node.status.iter().flat_map(|status| &status.addresses).any(|known| known.address == text);
         ensure!(!has_it, "--virtual-address {address} belongs to node {}: {REMEDY}", node.meta().name);
@@ -114,7 +114,7 @@ pub async fn problem(context: &ProcessContext) -> Option<Problem> {
     if let Err(error) = candidate(context, address).await {
         return Some(Problem {
             what: format!("master {name} cannot hold the virtual address {address}: {error:#}"),
-            remedy: "it needs an address on that network segment, the program nft, and the capabilities that docs/operate/addresses.md names".to_owned(),
+            remedy: "the master needs an address on that network segment, the nft command, and the capabilities listed in docs/operate/addresses.md".to_owned(),
         });
     }
     let (mut through, servers) = (context.clone(), Servers::default());
@@ -123,8 +123,10 @@ pub async fn problem(context: &ProcessContext) -> Option<Problem> {
     // If the API answers nowhere, the address is not the cause.
     let (there, here) = tokio::join!(answers(&through), answers(context));
     (here && !there).then(|| Problem {
-        what: format!("master {name} does not reach the API at the virtual address {address}"),
-        remedy: "choose an address of the masters' network segment that no machine has: `forestay settings set virtual-address=ADDRESS`".to_owned(),
+        what: format!("master {name} cannot reach the API at the virtual address {address}"),
+        remedy:
+            "choose an unused address on the masters' network segment: `forestay settings set virtual-address=ADDRESS`"
+                .to_owned(),
     })
 }
 

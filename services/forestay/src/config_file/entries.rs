@@ -88,7 +88,9 @@ impl File<'_> {
         match value {
             Value::Null => Ok(Vec::new()),
             Value::Object(pairs) => Ok(pairs.iter().collect()),
-            _ => Err(self.document.error(self.document.value_position_of(field), "write lines of `FLAG: VALUE` here")),
+            _ => Err(self
+                .document
+                .error(self.document.value_position_of(field), "expected lines of the form `FLAG: VALUE`")),
         }
     }
 
@@ -98,11 +100,11 @@ impl File<'_> {
         let Some(flag) = found.filter(|flag| !flag.is_hide_set()) else {
             let flags = commands.iter().flat_map(Command::get_arguments).filter(|flag| !flag.is_hide_set());
             let nearest = flag_values::nearest(key, flags.filter_map(Arg::get_long));
-            return Err(self.document.error(position, format!("unknown key {field:?}: the nearest is {nearest:?}")));
+            return Err(self.document.error(position, format!("unknown key {field:?}: did you mean {nearest:?}?")));
         };
         let key = flag.get_long().unwrap_or(key).to_owned();
         let values = self.values(flag, field, value).map_err(|why| {
-            self.document.error(self.document.value_position_of(field), format!("wrong value of {field:?}: {why}"))
+            self.document.error(self.document.value_position_of(field), format!("invalid value for {field:?}: {why}"))
         })?;
         let negation = format!("no-{key}");
         let has_negation = || commands.iter().any(|command| flag_values::find(command, &negation).is_some());
@@ -130,7 +132,7 @@ impl File<'_> {
         };
         if values.len() > 1 && !matches!(flag.get_action(), ArgAction::Append) {
             if !is_comma_separated(flag) {
-                return Err("write one value, not a list".to_owned());
+                return Err("expected one value, not a list".to_owned());
             }
             values = vec![values.join(",")];
         }
@@ -150,7 +152,7 @@ impl File<'_> {
             Value::Bool(_) | Value::Number(_) => {
                 documents::as_written(self.text, self.document, field).map_or_else(|| value.to_string(), str::to_owned)
             }
-            _ => return Err("write it as on the command line, or as a list of such values".to_owned()),
+            _ => return Err("expected a value as on the command line, or a list of such values".to_owned()),
         };
         // Commands are run in any directory, and must all mean the same file. `-` is standard output.
         if flag_values::is_path(flag) && !matches!(text.as_str(), "" | "-") {

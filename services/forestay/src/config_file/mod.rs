@@ -35,8 +35,8 @@ static GRAMMAR: OnceLock<fn() -> Command> = OnceLock::new();
 
 #[derive(Clone, Debug, Args)]
 pub struct ConfigFileFlag {
-    /// YAML file whose keys are flags; the files of the folder FILE.d follow it. Flags and environment variables win over
-    /// both [default: /etc/forestay/config.yaml, if it exists]
+    /// YAML file whose keys are flag names. Drop-ins in the directory FILE.d are read after it. Flags and environment
+    /// variables override both [default: /etc/forestay/config.yaml, if it exists]
     #[arg(short, long, global = true, value_name = "FILE", env = "FORESTAY_CONFIG")]
     pub config: Option<PathBuf>,
 }
@@ -137,8 +137,9 @@ fn missing_entries(grammar: &Command, given: &ArgMatches) -> Result<Vec<Entry>> 
     };
     let (keys, mut latest) = (Keys::new(), BTreeMap::new());
     for path in paths {
-        let text = read(&path)
-            .with_context(|| format!("read the configuration {}; --config names another one", path.display()))?;
+        let text = read(&path).with_context(|| {
+            format!("cannot read the configuration {} (use --config to choose another file)", path.display())
+        })?;
         latest.extend(keys.entries(&text, &path, name)?.into_iter().map(|entry| (entry.key.clone(), entry)));
     }
     let excludes = |one: &Arg, other: &Arg| command.get_arg_conflicts_with(one).contains(&other);
@@ -153,15 +154,15 @@ fn read(path: &Path) -> Result<String> {
     // A pipe would be empty then, or never end.
     ensure!(
         found.is_file() || path.canonicalize().is_ok_and(|real| real == Path::new("/dev/null")),
-        "it must be a regular file, since a running process reads it again"
+        "the path must be a regular file, because a running process reads it again"
     );
-    ensure!(found.len() <= FILE_BYTES_MAX, "it has over {} KiB", FILE_BYTES_MAX >> 10);
+    ensure!(found.len() <= FILE_BYTES_MAX, "the file is larger than {} KiB", FILE_BYTES_MAX >> 10);
     Ok(user_files::text::read(path)?)
 }
 
 /// The file, then its drop-ins by name. One that was named must exist, unless it has drop-ins.
 fn files(named: Option<&Path>) -> Result<Vec<PathBuf>> {
-    let file = std::path::absolute(named.unwrap_or(Path::new(DEFAULT_PATH))).context("find --config")?;
+    let file = std::path::absolute(named.unwrap_or(Path::new(DEFAULT_PATH))).context("cannot find --config")?;
     let folder = file.with_added_extension("d");
     let mut paths = Vec::new();
     // What is out of reach must not pass for absent: a link to a disk that is not mounted, or another user's folder for a
@@ -172,7 +173,7 @@ fn files(named: Option<&Path>) -> Result<Vec<PathBuf>> {
         Err(error) => is_required && !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
     };
     if may_exist(&folder) {
-        let failed = || format!("read the drop-ins in {}", folder.display());
+        let failed = || format!("cannot read the drop-ins in {}", folder.display());
         for entry in fs::read_dir(&folder).with_context(failed)? {
             let entry = entry.with_context(failed)?;
             if !entry.file_name().as_encoded_bytes().starts_with(b".") && is_drop_in(&entry.path()) {

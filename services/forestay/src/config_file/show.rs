@@ -24,11 +24,11 @@ pub struct ConfigFlags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Shown {
-    /// For `forestay up`, whose flags it takes
+    /// Show the values for `forestay up`; accepts the same flags
     Up(Box<UpFlags>),
-    /// For `forestay master`, whose flags it takes
+    /// Show the values for `forestay master`; accepts the same flags
     Master(Box<MasterFlags>),
-    /// For `forestay node`, whose flags it takes
+    /// Show the values for `forestay node`; accepts the same flags
     Node(Box<NodeFlags>),
 }
 
@@ -45,7 +45,7 @@ impl ConfigFlags {
         };
         let (keys, name) = (Keys::new(), machine.command());
         let matches = line.matches.subcommand().and_then(|(_, config)| config.subcommand_matches(name));
-        let (command, matches) = keys.service(name).zip(matches).context("name up, master or node")?;
+        let (command, matches) = keys.service(name).zip(matches).context("specify up, master or node")?;
         let (mut shared, used) = (from_cluster(&mut settings, machine)?, help::used_by(name));
         settings.check(&[])?;
         let mut rows = Vec::new();
@@ -85,7 +85,7 @@ pub(crate) fn from_cluster(settings: &mut Settings, machine: Machine) -> Result<
     let text = match fs::read_to_string(&path) {
         _ if machine == Machine::Up => settings.load_fixed_flags()?.join("\n"),
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        text => text.with_context(|| format!("read {}", path.display()))?,
+        text => text.with_context(|| format!("cannot read {}", path.display()))?,
     };
     settings.apply_cluster_flags(text.lines())?;
     for (key, value) in text.lines().filter_map(|line| line.strip_prefix("--")?.split_once('=')) {

@@ -107,19 +107,19 @@ fn a_flag_may_need_one_that_the_file_has() {
 #[test]
 fn errors_name_the_file_the_key_and_the_remedy() {
     for (text, expected) in [
-        ("\nmaxPod: 1", r#"c.yaml:2:1: unknown key "maxPod": the nearest is "max-pods""#),
+        ("\nmaxPod: 1", r#"c.yaml:2:1: unknown key "maxPod": did you mean "max-pods""#),
         ("force: true", r#"unknown key "force""#),
         ("reset: {force: true}", r#"unknown key "reset""#),
         ("supervised: true", r#"unknown key "supervised""#),
         ("node: {init: true}", r#"unknown key "node.init""#),
         (
             "runtime: rkt",
-            r#"c.yaml:1:10: wrong value of "runtime": "rkt": write one of auto, docker, cri, builtin, fake, none"#,
+            r#"c.yaml:1:10: invalid value for "runtime": "rkt": expected one of auto, docker, cri, builtin, fake, none"#,
         ),
-        ("init: 1", "write one of true, false"),
+        ("init: 1", "expected one of true, false"),
         ("api-port: 70000", "is not in 0..=65535"),
         ("node-name: [a, b]", "not a list"),
-        ("token: hunter2", r#"wrong value of "token": copy the whole secret"#),
+        ("token: hunter2", r#"invalid value for "token": copy the whole secret"#),
         ("- a", "FLAG: VALUE"),
         ("init: true\njoin: m1", "c.yaml:2: join"),
     ] {
@@ -151,7 +151,7 @@ fn every_flag_is_a_key_that_takes_its_default() {
 fn files_that_are_out_of_reach_or_cannot_be_read_twice_are_errors() {
     let files = Fixture::new(&"#".repeat(1 << 20));
     let (file, drop_ins) = (files.0.path().join("c.yaml"), files.0.path().join("c.yaml.d"));
-    assert!(files.parse("master").unwrap_err().contains("over 256 KiB"));
+    assert!(files.parse("master").unwrap_err().contains("larger than 256 KiB"));
     fs::remove_file(&file).unwrap();
     nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
     assert!(files.parse("master").unwrap_err().contains("regular file"));

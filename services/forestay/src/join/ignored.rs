@@ -5,24 +5,24 @@ use tracing::warn;
 use crate::{command_flags::JoinFlags, settings::Settings};
 
 const WAYS_ON: &str =
-    "if the masters have moved, run `forestay reconnect ADDRESS`; before it joins another cluster, `forestay reset`";
+    "if the masters have moved, run `forestay reconnect ADDRESS`; to join another cluster, run `forestay reset` first";
 
 /// For a master that has a store.
 pub fn on_master(settings: &Settings, init: bool, flags: &JoinFlags) {
     let data = settings.data_dir.display();
     if init {
-        warn!(%data, "ignoring --init: this master has a cluster already; `forestay reset` deletes it");
+        warn!(%data, "ignoring --init: this master already has a cluster; `forestay reset` deletes it");
     }
     if let Some(given) = given(flags) {
-        warn!(%data, "ignoring {given}: this master has a cluster already; {WAYS_ON}");
+        warn!(%data, "ignoring {given}: this master already has a cluster; {WAYS_ON}");
     }
 }
 
 /// For a node that has certificates.
 pub(super) fn on_node(flags: &JoinFlags) {
-    let unless = if flags.join.is_some() { " unless the masters refuse its certificate" } else { "" };
+    let unless = if flags.join.is_some() { " unless the masters reject this node's certificate" } else { "" };
     if let Some(given) = given(flags) {
-        warn!("ignoring {given}{unless}: this node has joined before; {WAYS_ON}");
+        warn!("ignoring {given}{unless}: this node has already joined; {WAYS_ON}");
     }
 }
 

@@ -56,7 +56,8 @@ impl JoinedNodes<'_> {
     ) -> Result<(), Status> {
         let (kubelet, proxy) = (parse(issued_pem[0])?, parse(issued_pem[1])?);
         // The proxy's certificate is signed last.
-        let validity = proxy.validity().ok_or_else(|| Status::internal("the new certificate has no valid dates"))?;
+        let validity =
+            proxy.validity().ok_or_else(|| Status::internal("the new certificate has an invalid validity period"))?;
         let (key, name) = (format!("{PREFIX}{node}"), Name::of_node(node));
         let certificates = [&kubelet, &proxy].map(Certificate::of);
         let is_new_name = !self.revocations.may_concern(&format!("{NODE_USER}{node}"));
@@ -117,5 +118,6 @@ impl Credential<'_> {
 }
 
 fn parse(pem: &str) -> Result<PeerCertificate, Status> {
-    PeerCertificate::from_pem(pem).map_err(|error| Status::internal(format!("parse a node certificate: {error}")))
+    PeerCertificate::from_pem(pem)
+        .map_err(|error| Status::internal(format!("cannot parse a node certificate: {error}")))
 }

@@ -97,7 +97,7 @@ async fn watch_for_other_ca(context: &ProcessContext, target: Option<(&str, &Tok
         if let Some((address, token)) = target
             && rejoin::is_needed(&context.settings, &master_url(address, API.default), token).await
         {
-            restart::request("the masters use another CA, so the node joins again with its token");
+            restart::request("the masters use another CA; rejoining with the node's token");
         } else if !is_logged && let Some(master) = master_with_other_ca(context, target).await {
             error!(
                 master,
@@ -152,12 +152,12 @@ pub(crate) async fn renew(context: &ProcessContext) -> Result<()> {
     let own = context.certificates().identity(&Holder::Node(context.settings.node_name()))?;
     ensure!(
         !context.settings.remote.behind_nat || own.is_valid_for(&context.settings.certified_host()),
-        "the master's build does not know --behind-nat: upgrade the masters"
+        "the master's version does not support --behind-nat: upgrade the masters"
     );
     let validity = own.validity()?;
     ensure!(
         !validity.is_due(Timestamp::now()),
-        "the master has dated the new certificate {}: correct its clock, or this machine's",
+        "the new certificate is dated {}: correct the clock of the master or of this machine",
         validity.issued
     );
     Ok(())
@@ -175,14 +175,14 @@ async fn ask(context: &ProcessContext, token: Option<&Token>) -> Result<Result<(
         request.metadata_mut().insert(WITHOUT_KUBELET, MetadataValue::from_static("true"));
     }
     let mut master = ClusterClient::new(context.channel_as(&Holder::Node(name.clone()))?);
-    let answer = tokio::time::timeout(JOIN_TIMEOUT, master.join_node(request)).await.context("no master answers")?;
+    let answer = tokio::time::timeout(JOIN_TIMEOUT, master.join_node(request)).await.context("no master responds")?;
     let answer = match answer {
         Ok(answer) => answer.into_inner(),
         Err(status) => return Ok(Err(status)),
     };
     // A master that shares this directory keeps the authorities itself.
     if let Some(terms) = answer.terms.filter(|_| context.certificates().cluster_key().is_err()) {
-        fingerprints(&terms.authority).context("read the authorities that the master sent")?;
+        fingerprints(&terms.authority).context("cannot read the CAs that the master sent")?;
         context.certificates().write_cluster_ca(&terms.authority)?;
     }
     keys.save(&context.certificates(), &name, [answer.kubelet_certificate, answer.proxy_certificate]).map(Ok)

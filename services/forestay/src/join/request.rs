@@ -73,7 +73,7 @@ pub(super) async fn request_certificates(
         async move {
             client.join_node(request).await.map_err(|status| match (status.code(), if_ready) {
                 (Code::AlreadyExists, IfNodeIsReady::Wait) => {
-                    Status::unavailable("waiting for the Node of this name to become NotReady")
+                    Status::unavailable("waiting for the existing Node with this name to become NotReady")
                 }
                 _ => status,
             })
@@ -108,7 +108,7 @@ pub(crate) async fn as_witness(
         async move {
             client.join_witness(request).await.map_err(|status| match (status.code(), status.message()) {
                 (Code::Unimplemented, "") => {
-                    Status::unimplemented("its build cannot use a witness: upgrade the masters")
+                    Status::unimplemented("the master's version does not support a witness: upgrade the masters")
                 }
                 _ => status,
             })
@@ -124,7 +124,7 @@ fn has_joined(certificates: &Certificates, holder: &Holder, token: &Token) -> Re
     }
     ensure!(
         certificates.has_trusted(&token.authority)?,
-        "this machine belongs to another cluster than the token: `forestay reset` takes it out of that one; if it is the same cluster after a CA rotation or a restore, delete pki/ca.crt in the data directory instead"
+        "this machine belongs to another cluster, not the token's: run `forestay reset` to leave that cluster; if it is the same cluster after a CA rotation or a restore, delete pki/ca.crt in the data directory instead"
     );
     let has_expired =
         |identity: process_runtime::tls::Identity| identity.validity().is_ok_and(|time| time.has_expired());
@@ -166,7 +166,7 @@ fn verified_terms(answered: Option<Terms>, token: &Token) -> Result<Terms> {
     let terms = answered.unwrap_or_default();
     ensure!(
         fingerprints(&terms.authority)?.contains(&token.authority),
-        "the master sent another CA certificate than the token's"
+        "the master sent a CA certificate that does not match the token"
     );
     Ok(terms)
 }
@@ -188,8 +188,9 @@ where
     let url = master_url(address, API.default);
     let pin = Pinned { authority: token.authority, common_name: MASTER.to_owned() };
     let client = ClusterClient::new(channel_pinned(std::slice::from_ref(&url), pin)?);
-    let answer =
-        retry_until_accepted(|| ask(client.clone())).await.with_context(|| format!("join the cluster at {url}"))?;
+    let answer = retry_until_accepted(|| ask(client.clone()))
+        .await
+        .with_context(|| format!("cannot join the cluster at {url}"))?;
     Ok(answer.into_inner())
 }
 
@@ -205,7 +206,7 @@ pub async fn retry_until_accepted<T, F: Future<Output = Result<T, Status>>>(ask:
                 Ok(answer) => return Ok(answer),
                 Err(status) if is_untrusted_server(&status) => {
                     bail!(
-                        "the server at this address is no master of the token's cluster: check the address, and copy the whole token; after a rotation of the authorities, create a new one"
+                        "the server at this address is not a master of the token's cluster: check the address, and copy the whole token; after a CA rotation, create a new token"
                     )
                 }
                 Err(status) if is_final(&status) => bail!("{}", status.message()),
@@ -222,7 +223,7 @@ pub async fn retry_until_accepted<T, F: Future<Output = Result<T, Status>>>(ask:
     };
     match tokio::time::timeout(JOIN_TIMEOUT, asking).await {
         Ok(answer) => answer,
-        Err(_) => bail!("no success within {JOIN_TIMEOUT:?}: {last_reason}"),
+        Err(_) => bail!("timed out after {JOIN_TIMEOUT:?}: {last_reason}"),
     }
 }
 

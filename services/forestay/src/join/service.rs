@@ -44,7 +44,7 @@ use crate::{
 };
 
 const JOIN_AGAIN: &str =
-    "run `forestay token create --print-join-command` on a master, and the command that it prints on the node";
+    "run `forestay token create --print-join-command` on a master, then run the printed command on the node";
 
 /// The cluster service of one master.
 pub struct ClusterService {
@@ -77,7 +77,7 @@ impl ClusterService {
         let kept = match client.get::<Secret>(token::NAMESPACE, &token::object_name(&token.id)).await {
             Ok(secret) => TokenRecord::read(&secret).map(|record| (record, secret)),
             Err(Error::NotFound(_) | Error::Invalid(_)) => None,
-            Err(error) => return Err(Status::unavailable(format!("look up the token: {error}"))),
+            Err(error) => return Err(Status::unavailable(format!("cannot look up the token: {error}"))),
         };
         let (record, secret) = kept.ok_or_else(|| rejected(TokenError::Unknown(kind)))?;
         record.validate(&token.secret, kind, Timestamp::now()).map_err(rejected)?;
@@ -160,7 +160,7 @@ impl ClusterService {
             return Ok(());
         }
         Err(Status::permission_denied(format!(
-            "{address} is an address of the API (--tls-san, --virtual-address), and no node gets a certificate for it: pass another one with --advertise-address"
+            "{address} is an address of the API (--tls-san, --virtual-address) and cannot be in a node's certificate: pass another address with --advertise-address"
         )))
     }
 
@@ -208,7 +208,7 @@ fn is_own_address(address: IpAddr, source: IpAddr, renewed: Option<&PeerCertific
         Err(Status::permission_denied(format!("this machine connects from {source} and advertises {address}: {why}")))
     };
     if address.is_unspecified() || address.is_multicast() || (address.is_loopback() && !source.is_loopback()) {
-        return refused("pass an address that the masters reach with --advertise-address");
+        return refused("pass an address that the masters can reach with --advertise-address");
     }
     if !address.is_loopback() && renewed.is_some_and(|present| !present.is_valid_for(&address.to_string())) {
         return refused(&format!("for a new address that the master cannot see, {JOIN_AGAIN}"));
@@ -249,7 +249,7 @@ fn internal(error: anyhow::Error) -> Status {
 }
 
 fn api_unavailable(error: Error) -> Status {
-    Status::unavailable(format!("call the API server: {error}"))
+    Status::unavailable(format!("cannot call the API server: {error}"))
 }
 
 /// # Errors
@@ -276,7 +276,7 @@ impl Cluster for ClusterService {
         }
         let address: IpAddr = address
             .parse()
-            .map_err(|_| Status::invalid_argument(format!("the node's address {address:?} is no IP address")))?;
+            .map_err(|_| Status::invalid_argument(format!("the node's address {address:?} is not an IP address")))?;
         let address = address.to_canonical();
         let client = self.admin_client()?;
         let is_itself = info.peer.as_ref().is_some_and(|peer| peer.common_name == format!("{NODE_USER}{name}"));
@@ -305,8 +305,8 @@ impl Cluster for ClusterService {
             self.check_address(&client, &name, address, source).await?;
         }
         let authority = self.context.certificates().cluster_authority().map_err(internal)?;
-        let authority =
-            authority.ok_or_else(|| Status::unimplemented("this API server has no CA key: ask a master"))?;
+        let authority = authority
+            .ok_or_else(|| Status::unimplemented("this API server has no CA key: send the request to a master"))?;
         let lifetime = self.context.settings.certificate_lifetime();
         // Other machines, masters too, may have the address of a node behind NAT.
         let host = if behind_nat { apiserver::tunnels::SERVER_NAME.to_owned() } else { address.to_string() };
@@ -359,7 +359,7 @@ impl Cluster for ClusterService {
         self.check_token(&self.admin_client()?, &token.unwrap_or_default(), MachineKind::Witness).await?;
         let address = address
             .parse()
-            .map_err(|_| Status::invalid_argument(format!("{address:?} is no IP address with a port")))?;
+            .map_err(|_| Status::invalid_argument(format!("{address:?} is not an IP address with a port")))?;
         witness::on_master::admit(&self.context, &name, (address, source), &signing_request).await.map(Response::new)
     }
 
@@ -377,7 +377,8 @@ impl Cluster for ClusterService {
     ) -> Result<Response<api::FetchKeyringResponse>, Status> {
         let keyring = self.context.certificates().keyring().ok();
         let keyring = keyring.filter(|keyring| keyring.accepts(&request.get_ref().credential));
-        let keyring = keyring.ok_or_else(|| Status::unauthenticated("only masters of this cluster get its keyring"))?;
+        let keyring =
+            keyring.ok_or_else(|| Status::unauthenticated("only masters of this cluster may fetch its keyring"))?;
         let address = request.extensions().get::<ConnectInfo>().map(|info| info.address.ip().to_string());
         info!(generation = keyring.generation, address, "sent the keyring to another master");
         Ok(Response::new(api::FetchKeyringResponse { keyring: keyring.to_json() }))

@@ -30,7 +30,7 @@ pub enum MachineKind {
     Node,
     /// Runs the store and the control plane; receives the cluster's CA keys
     Master,
-    /// Votes beside two masters; receives neither data nor keys
+    /// Adds a third vote to two masters; receives neither data nor keys
     Witness,
 }
 
@@ -112,14 +112,14 @@ pub struct TokenRecord {
 /// Why a token was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    #[error("this cluster has no such token, or it was deleted: `forestay token create{}` on a master creates one", flag(.0))]
+    #[error("this cluster has no such token, or it was deleted: create one with `forestay token create{}` on a master", flag(.0))]
     Unknown(MachineKind),
-    #[error("the token {id} expired at {at}: `forestay token create{}` on a master creates a new one", flag(.kind))]
+    #[error("the token {id} expired at {at}: create a new one with `forestay token create{}` on a master", flag(.kind))]
     Expired { id: String, at: Timestamp, kind: MachineKind },
-    #[error("the token {id} is for a {expected}, and this machine joins as a {kind}: `forestay token create{}` on a master creates one for that", flag(.kind))]
+    #[error("the token {id} is for a {expected}, but this machine is joining as a {kind}: create a matching token with `forestay token create{}` on a master", flag(.kind))]
     WrongKind { id: String, expected: MachineKind, kind: MachineKind },
     #[error(
-        "the token {0} was changed, or not created by a master of version 0.3 or later with the present authority: `forestay token create --for {1}` on such a master creates one"
+        "the token {0} was modified, or was not created by a master of version 0.3 or later with the current CA: create a new one with `forestay token create --for {1}` on such a master"
     )]
     Unsealed(String, MachineKind),
     #[error(

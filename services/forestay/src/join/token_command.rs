@@ -48,7 +48,7 @@ pub async fn run(flags: TokenFlags) -> Result<String> {
             for id in ids {
                 // Accept the whole token too.
                 let id = id.split('.').next().unwrap_or_default();
-                remove(&client, id).await.with_context(|| format!("delete the token {id}"))?;
+                remove(&client, id).await.with_context(|| format!("cannot delete the token {id}"))?;
                 writeln!(text, "token {id} deleted")?;
             }
             Ok(text)
@@ -69,7 +69,10 @@ pub async fn create(
     let (client, now) = (admin_client(context)?, Timestamp::now());
     let hours = if kind == MachineKind::Node { NODE_HOURS } else { MASTER_HOURS };
     let ttl = ttl.unwrap_or(SignedDuration::from_hours(hours));
-    ensure!(!ttl.is_negative(), "--ttl {ttl:#} is in the past: give the token's lifetime, as in 24h, or 0s for ever");
+    ensure!(
+        !ttl.is_negative(),
+        "--ttl {ttl:#} is negative: specify the token's lifetime, such as 24h, or 0s for no expiration"
+    );
     let expires = if ttl.is_zero() { None } else { Some(now.checked_add(ttl).context("--ttl is too long")?) };
     let authority = match Keyring::saved(&context.settings.directories().pki())? {
         Some(keyring) => keyring.api_authority().certificate.clone(),
@@ -78,12 +81,12 @@ pub async fn create(
     let token = Token::create(fingerprint(&authority)?);
     let record = TokenRecord::of(&token, kind, expires, description);
     let key = (kind != MachineKind::Node).then(|| context.certificates().cluster_key()).transpose()?;
-    let created = client.create(&record.to_secret()).await.context("store the token")?;
+    let created = client.create(&record.to_secret()).await.context("cannot store the token")?;
     if let Some(key) = key {
         // The data as it was sent: a webhook may have changed what was stored.
         let mut signed = Secret { metadata: created.metadata, ..record.to_secret() };
         HmacKey::of(&key).sign(&mut signed);
-        client.update(&signed).await.context("sign the token")?;
+        client.update(&signed).await.context("cannot sign the token")?;
     }
     for old in list(&client).await?.iter().filter(|record| record.is_expired(now)) {
         // Another master may have deleted it already.
@@ -108,7 +111,7 @@ pub async fn join_commands(context: &ProcessContext) -> Result<String> {
             join_command(&context.settings, kind, &token)
         )?;
     }
-    text.push_str("\n`forestay token create` creates new tokens later.\n");
+    text.push_str("\nRun `forestay token create` to create more tokens.\n");
     Ok(text)
 }
 
@@ -118,7 +121,7 @@ pub(crate) async fn delete_untrusted_tokens(client: &Client, trusted_pem: &str) 
     for record in list(client).await?.iter().filter(|record| record.ca.is_none_or(|ca| !trusted.contains(&ca))) {
         match remove(client, &record.id).await {
             Ok(()) | Err(Error::NotFound(_)) => {}
-            Err(error) => return Err(error).with_context(|| format!("delete the join token {}", record.id)),
+            Err(error) => return Err(error).with_context(|| format!("cannot delete the join token {}", record.id)),
         }
     }
     Ok(())
@@ -135,7 +138,7 @@ fn admin_client(context: &ProcessContext) -> Result<Client> {
 
 async fn list(client: &Client) -> Result<Vec<TokenRecord>> {
     let all = client.list::<Secret>(token::NAMESPACE, Selection::default());
-    let (secrets, _) = all.await.context("list the tokens")?;
+    let (secrets, _) = all.await.context("cannot list the tokens")?;
     Ok(secrets.iter().filter_map(TokenRecord::read).collect())
 }
 

@@ -92,13 +92,13 @@ impl Stage {
 
     pub fn describe(self) -> &'static str {
         match self {
-            Self::Idle => "no rotation is under way",
-            Self::KeyAdded => "1/3: giving the new key to all masters",
+            Self::Idle => "no rotation is in progress",
+            Self::KeyAdded => "1/3: distributing the new key to all masters",
             Self::KeyEncrypts => "2/3: encrypting with the new key",
             Self::Rewriting => "3/3: rewriting all Secrets",
-            Self::BothTrusted => "1/3: trusting the new authorities beside the old ones",
+            Self::BothTrusted => "1/3: trusting both the old and the new CAs",
             Self::NewSigns => "2/3: replacing all certificates",
-            Self::OldDropped => "3/3: dropping the old authorities",
+            Self::OldDropped => "3/3: removing the old CAs",
         }
     }
 }
@@ -169,11 +169,11 @@ impl Authorities {
         let (old, new) = (self.signer.open()?, successor.open()?);
         let name = new.name();
         // Clients find issuers by name.
-        ensure!(name != old.name(), "the present authority is named {name} too: give one with another subject");
+        ensure!(name != old.name(), "the current CA is also named {name}: provide a CA with another subject");
         // Its key has cross-signed its successor, which would be trusted again.
         ensure!(
             !self.dropped.iter().any(|dropped| is_signed_by(dropped, &successor.certificate)),
-            "{name} has the key of an authority that was dropped: give a new one"
+            "{name} has the key of a retired CA: provide a CA with a new key"
         );
         let earlier = self.signer.cross_signed.iter().cloned();
         successor.cross_signed = [old.cross_sign(&new)?].into_iter().chain(earlier).take(CROSS_SIGNED_MAX).collect();
@@ -208,7 +208,7 @@ impl Keyring {
         let voucher = clients.open()?;
         ensure!(
             voucher.may_cross_sign(),
-            "{} has the path length 0, so kubelets would refuse the masters: replace it with `k3s certificate rotate-ca`",
+            "{} has the path length 0, so kubelets would reject the masters: replace it with `k3s certificate rotate-ca`",
             voucher.name()
         );
         self.cluster.signer.cross_signed = vec![voucher.cross_sign(&self.cluster.signer.open()?)?];
@@ -257,7 +257,7 @@ impl Keyring {
         for (index, one) in all.iter().enumerate() {
             ensure!(
                 !all[..index].iter().any(|other| other.has_key_of(one)),
-                "{} has the key of another authority: the cluster's and the store's, old and new, each need their own",
+                "{} has the key of another CA: the old and new cluster and store CAs each need their own key",
                 one.name()
             );
         }
@@ -266,7 +266,7 @@ impl Keyring {
             let is_of_store = |link: &str| self.store.trusted().any(|store| is_signed_by(link, &store.certificate));
             ensure!(
                 !links.any(is_of_store),
-                "the store's authority is an issuer of the cluster's, so every node could read the store: give it another one"
+                "the store CA is an issuer of the cluster CA, so every node could read the store: use a separate CA for the store"
             );
         }
         Ok(self)
@@ -318,7 +318,7 @@ impl Keyring {
 
     pub fn from_json(text: &str) -> Result<Self> {
         // The error of serde could quote a key.
-        serde_json::from_str(text).ok().context("the keyring is damaged, or of a later build")
+        serde_json::from_str(text).ok().context("the keyring is corrupt, or was written by a newer version")
     }
 }
 

@@ -111,7 +111,8 @@ fn make_certificates(settings: &Settings, plan: &Plan) -> Result<()> {
     own.keep_or_issue_all(&servers, &names, lifetime)?;
     for process in plan.processes.iter().filter(|process| process.directories != settings.directories()) {
         let theirs = Certificates::of(&process.directories);
-        fs::create_dir_all(&process.directories.root).with_context(|| format!("create {}", process.directories))?;
+        fs::create_dir_all(&process.directories.root)
+            .with_context(|| format!("cannot create {}", process.directories))?;
         match process.kind {
             MachineKind::Master => {
                 // Once it has joined, it follows rotations by itself.

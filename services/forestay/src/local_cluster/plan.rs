@@ -43,9 +43,9 @@ impl Plan {
     pub fn new(settings: &Settings, masters: usize, nodes: usize) -> Result<Self> {
         ensure!(
             (1..=MASTERS_MAX).contains(&masters) && masters % 2 == 1,
-            "--masters {masters} is not 1, 3, 5 or 7: an even number tolerates no more failures than one less"
+            "--masters {masters} is not 1, 3, 5 or 7: an even number adds no fault tolerance"
         );
-        ensure!(nodes <= NODES_MAX, "--nodes {nodes} is too many: one machine can have {NODES_MAX}");
+        ensure!(nodes <= NODES_MAX, "--nodes {nodes} is too many: one machine can run at most {NODES_MAX}");
         let shares_kernel = settings.runtime.runs_containers()
             || !matches!(settings.proxy_mode, ProxyChoice::Recording | ProxyChoice::None);
         ensure!(
@@ -121,7 +121,10 @@ fn node_settings(settings: &Settings, index: usize, hollow_only: bool) -> Result
 fn shift_ports(ports: &Ports, index: usize) -> Result<Ports> {
     let by = u16::try_from(index).unwrap_or(u16::MAX).saturating_mul(PORT_STRIDE);
     let shift = |port: u16| {
-        ensure!(port != 0, "port 0 is not possible with several processes: they need to know each other's ports");
+        ensure!(
+            port != 0,
+            "port 0 cannot be used with several processes, because they need to know each other's ports"
+        );
         let shifted = port.checked_add(by);
         shifted.ok_or_else(|| anyhow::anyhow!("port {port} plus {by} is above 65535: choose a lower one"))
     };

@@ -45,7 +45,7 @@ impl Supervisor {
     /// # Errors
     /// Where this process may not install a signal handler.
     pub fn new() -> Result<Self> {
-        let sighup = signal(SignalKind::hangup()).context("listen for SIGHUP")?;
+        let sighup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
         Ok(Self { children: Vec::new(), sighup })
     }
 
@@ -74,7 +74,7 @@ impl Supervisor {
                 self.restart_exited()?;
                 continue;
             };
-            self.children[index].ended = Some(ended.context("wait for a process")?);
+            self.children[index].ended = Some(ended.context("cannot wait for a process")?);
             self.report_exit(index)?;
         }
     }
@@ -100,7 +100,7 @@ impl Supervisor {
             bail!("{kind} {name} exited ({how}), and {left} of {all} are too few to continue");
         }
         let restart = format!("kill -HUP {}", std::process::id());
-        info!(left, of = all, restart, "the cluster continues");
+        info!(left, of = all, restart, "the cluster keeps running");
         Ok(())
     }
 
@@ -130,7 +130,7 @@ impl Supervisor {
 
 impl ChildProcess {
     fn start(spec: &ProcessSpec) -> Result<Self> {
-        let program = env::current_exe().context("find this program")?;
+        let program = env::current_exe().context("cannot find the forestay binary")?;
         let mut child = Command::new(&program)
             .args(&spec.arguments)
             .stdin(Stdio::piped())
@@ -138,7 +138,7 @@ impl ChildProcess {
             // A separate process group: Ctrl-C reaches only this process, which stops the others in order.
             .process_group(0)
             .spawn()
-            .with_context(|| format!("start {} ({})", spec.name, program.display()))?;
+            .with_context(|| format!("cannot start {} ({})", spec.name, program.display()))?;
         info!(kind = %spec.kind, name = spec.name, pid = child.id(), "started");
         // Taken out of the child, since waiting for a child closes its standard input.
         let lifeline = child.stdin.take();

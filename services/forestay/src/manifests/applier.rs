@@ -96,7 +96,7 @@ impl Applier {
         };
         let mut server = self.client.raw();
         let answer = tokio::time::timeout(APPLY_TIMEOUT, server.patch(request)).await;
-        let object = answer.map_err(|_| Status::deadline_exceeded("the API server does not answer"))??.into_inner();
+        let object = answer.map_err(|_| Status::deadline_exceeded("the API server does not respond"))??.into_inner();
         Ok(Partial::of(&object)?.metadata.resource_version.parse().unwrap_or_default())
     }
 
@@ -143,7 +143,9 @@ impl Applier {
 /// The server's errors quote values, and many more may read Events than Secrets.
 fn explain(error: &Error, manifest: &Manifest) -> String {
     match manifest.group.is_empty() && manifest.kind == "Secret" && !error.is_not_found() {
-        true => format!("refused with the code {}; `stay apply --server-side -f FILE` says why", error.status().code),
+        true => {
+            format!("rejected with status {}; run `stay apply --server-side -f FILE` for details", error.status().code)
+        }
         false => error.to_string(),
     }
 }

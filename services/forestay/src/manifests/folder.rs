@@ -78,7 +78,9 @@ fn list_one(root: &Path, folder: &Path, listing: &mut Listing, entries_left: &mu
     let mut inner = Vec::new();
     for entry in fs::read_dir(root.join(folder))? {
         if *entries_left == 0 || folder.components().count() > DEPTH_MAX {
-            return Err(io::Error::other(format!("the folder has over {ENTRIES_MAX} entries or {DEPTH_MAX} levels")));
+            return Err(io::Error::other(format!(
+                "the directory has more than {ENTRIES_MAX} entries or {DEPTH_MAX} levels"
+            )));
         }
         *entries_left -= 1;
         let name = entry?.file_name();
@@ -106,7 +108,7 @@ fn stamp(file: &fs::Metadata) -> Result<Stamp, String> {
         return Err("not a regular file".to_owned());
     }
     if file.len() > FILE_BYTES_MAX {
-        return Err(format!("it has over {} MiB: split it", FILE_BYTES_MAX >> 20));
+        return Err(format!("the file is larger than {} MiB: split it", FILE_BYTES_MAX >> 20));
     }
     Ok(Stamp { inode: file.ino(), bytes: file.len(), changed: (file.ctime(), file.ctime_nsec()) })
 }
@@ -131,12 +133,14 @@ fn read_within(root: &Path, listing: &Listing, bytes_max: usize) -> Content {
         let text = text.map_err(|why| format!("{file}: {why}"));
         match text.and_then(|text| parse(&text, &file).map_err(|error| error.to_string())) {
             Ok(found) if content.manifests.len() + found.len() > OBJECTS_MAX => {
-                content.problems.push(format!("{file}: with it the folder has over {OBJECTS_MAX} objects"));
+                content
+                    .problems
+                    .push(format!("{file}: this file would exceed the directory's limit of {OBJECTS_MAX} objects"));
             }
             Ok(found) if bytes(&content.manifests) + bytes(&found) > bytes_max => {
                 content
                     .problems
-                    .push(format!("{file}: with it the folder's objects have over {} MiB", bytes_max >> 20));
+                    .push(format!("{file}: this file would exceed the directory's limit of {} MiB", bytes_max >> 20));
             }
             Ok(found) => content.manifests.extend(found),
             Err(problem) => content.problems.push(problem),
@@ -170,7 +174,7 @@ fn manifest(document: &Document) -> Result<Manifest, yaml::Error> {
     let text = |field: &str| {
         let found = field.split('.').fold(&document.value, |value, name| &value[name]).as_str();
         let found = found.filter(|text| (1..=NAME_BYTES_MAX).contains(&text.len()));
-        found.map(str::to_owned).ok_or_else(|| wrong(field, &format!("a text of 1 to {NAME_BYTES_MAX} bytes")))
+        found.map(str::to_owned).ok_or_else(|| wrong(field, &format!("a string of 1 to {NAME_BYTES_MAX} bytes")))
     };
     let (api_version, kind, name) = (text("apiVersion")?, text("kind")?, text("metadata.name")?);
     let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
@@ -187,7 +191,7 @@ fn manifest(document: &Document) -> Result<Manifest, yaml::Error> {
     }
     insert(&mut object["metadata"]["labels"], LABEL, "true").ok_or_else(|| wrong("metadata.labels", "a map"))?;
     if group.is_empty() && kind == "Secret" {
-        encode_string_data(&mut object).ok_or_else(|| wrong("stringData", "a map of texts, and data too"))?;
+        encode_string_data(&mut object).ok_or_else(|| wrong("stringData", "a map of strings, and so must data"))?;
     }
     // Manifests often have `rules: []` there, which would take the rules away again each time that they are aggregated.
     if kind == "ClusterRole"
@@ -276,7 +280,7 @@ mod tests {
     #[test]
     fn a_namespace_that_yaml_reads_as_no_text_is_not_taken_for_the_default() {
         let error = parse(&MAP.replace("a}", "a, namespace: no}"), "").unwrap_err();
-        assert!(error.message.starts_with("metadata.namespace must be a text"), "{error}");
+        assert!(error.message.starts_with("metadata.namespace must be a string"), "{error}");
     }
 
     #[test]
@@ -292,7 +296,7 @@ mod tests {
             fs::write(folder.path().join(name), MAP).unwrap();
         }
         let Content { manifests, problems } = read_within(folder.path(), &list(folder.path()), 200);
-        assert!(manifests.len() == 1 && problems[0].contains("b.yaml: with it"), "{problems:?}");
+        assert!(manifests.len() == 1 && problems[0].contains("b.yaml: this file would exceed"), "{problems:?}");
     }
 
     #[test]

@@ -24,26 +24,27 @@ pub struct SettingsFlags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
-    /// List the settings, and the machines that do not run with them
+    /// List the settings, and the machines that have not applied them
     List {
         #[command(flatten)]
         caller: Caller,
     },
-    /// Change settings on all machines. Where that takes a restart, the masters restart one at a time, and pods keep running
+    /// Change settings on all machines. If a restart is required, the masters restart one at a time and pods keep
+    /// running
     Set {
         #[command(flatten)]
         caller: Caller,
 
-        /// The name of a flag and its value, as in eviction-seconds=60
+        /// The name of a flag and its value, such as eviction-seconds=60
         #[arg(value_name = "NAME=VALUE", required = true)]
         pairs: Vec<String>,
     },
-    /// Give settings their default values on all machines
+    /// Reset settings to their defaults on all machines
     Unset {
         #[command(flatten)]
         caller: Caller,
 
-        /// As in the list
+        /// Names of the settings
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
     },
@@ -66,10 +67,10 @@ pub async fn run(flags: SettingsFlags) -> Result<String> {
 fn values_of(pairs: &[String]) -> Result<Values> {
     let mut values = Values::new();
     for pair in pairs {
-        let (name, value) = pair.split_once('=').with_context(|| format!("{pair:?} has no value: write NAME=VALUE"))?;
-        ensure!(!value.is_empty(), "{name} has no value: `forestay settings unset {name}` gives it its default");
+        let (name, value) = pair.split_once('=').with_context(|| format!("{pair:?} has no value: use NAME=VALUE"))?;
+        ensure!(!value.is_empty(), "{name} has no value: run `forestay settings unset {name}` to restore the default");
         let earlier = values.insert(name.to_owned(), value.to_owned());
-        ensure!(earlier.is_none(), "{name} is named twice: separate the values of a list by commas");
+        ensure!(earlier.is_none(), "{name} is given twice: separate list values with commas");
     }
     Ok(values)
 }
@@ -104,17 +105,19 @@ async fn change(caller: Caller, values: Values) -> Result<String> {
         writeln!(text, "{name} is {}", if value.is_empty() { "unset" } else { value })?;
     }
     if changed.iter().any(|setting| setting.effect() != Effect::Live) {
-        text.push_str("Processes that use another value restart, and pods keep running. `forestay settings list` shows the progress.\n");
+        text.push_str(
+            "Affected processes will restart; pods keep running. Run `forestay settings list` to see the progress.\n",
+        );
     }
     Ok(text)
 }
 
 async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T> {
-    let answered = tokio::time::timeout(TIMEOUT, call).await.context("the master does not answer")?;
+    let answered = tokio::time::timeout(TIMEOUT, call).await.context("the master does not respond")?;
     answered.map(Response::into_inner).map_err(|status| match status.code() {
         Code::InvalidArgument => anyhow!("nothing was changed: {}", status.message()),
-        Code::Unimplemented if status.message().is_empty() => anyhow!("the master is of an earlier build: upgrade it"),
-        _ => anyhow!("ask the master: {}", join::status_text(&status)),
+        Code::Unimplemented if status.message().is_empty() => anyhow!("the master runs an older version: upgrade it"),
+        _ => anyhow!("request to the master failed: {}", join::status_text(&status)),
     })
 }
 

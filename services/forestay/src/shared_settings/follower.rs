@@ -75,10 +75,12 @@ impl Follower {
         }
         let (trial, state) = (Changed { generation: changed.generation, values: all }, &self.saved.state);
         if let Some(failure) = state.failure.as_ref().filter(|_| state.trial.as_ref() == Some(&trial)) {
-            bail!("it did not start with them, and tries again when one is set again: {failure}");
+            bail!(
+                "startup with the new settings failed, and is retried after the next `forestay settings set`: {failure}"
+            );
         }
         values::check_start(&wanted, machine)?;
-        config_file::check_again().context("it would not start again")?;
+        config_file::check_again().context("a restart would fail")?;
         Ok(Step::Restart(trial))
     }
 
@@ -92,7 +94,7 @@ impl Follower {
         self.current.send_if_modified(|current| {
             values::applied(current, changes).map(|changed| *current = Arc::new(changed)).is_ok()
         });
-        info!(?changes, "took changed settings from the cluster");
+        info!(?changes, "applied changed settings from the cluster");
         Ok(())
     }
 
@@ -127,7 +129,7 @@ impl Follower {
     pub fn refuse(&mut self, generation: u64, error: &anyhow::Error) -> Report {
         let report = Report { generation, reason: format!("{error:#}"), has_refused: true };
         if report != self.logged {
-            warn!(reason = report.reason, "cannot take the cluster's new settings; keeping the earlier ones");
+            warn!(reason = report.reason, "cannot apply the cluster's new settings; keeping the previous ones");
             self.logged = report.clone();
         }
         report
@@ -176,7 +178,13 @@ mod tests {
         assert_eq!(eviction(&start()), 9);
         let mut after_crash = start();
         assert_eq!(eviction(&after_crash), 300);
-        assert!(after_crash.take(&changed(1, "eviction-seconds=9")).unwrap_err().to_string().contains("did not start"));
+        assert!(
+            after_crash
+                .take(&changed(1, "eviction-seconds=9"))
+                .unwrap_err()
+                .to_string()
+                .contains("startup with the new settings failed")
+        );
         plan(after_crash, &changed(2, "eviction-seconds=9"));
         assert_eq!(eviction(&start()), 9);
     }

@@ -74,11 +74,14 @@ async fn take_turn(records: &Records) -> Result<Option<String>> {
     loop {
         let (own, (holder, revision)) = (records.own_id(), records.get::<String>(RESTARTING).await?);
         if let Some(name) = records.masters()?.get(&holder).filter(|_| holder != own) {
-            return Ok(Some(format!("it waits until {name} has restarted")));
+            return Ok(Some(format!("waiting for {name} to restart")));
         }
         let (voters, silent) = silent_voters(records).await?;
         if !can_be_spared(voters, silent.len()) {
-            return Ok(Some(format!("it waits for {}, or its restart would end the quorum", silent.join(", "))));
+            return Ok(Some(format!(
+                "waiting for {}, because a restart now would break the quorum",
+                silent.join(", ")
+            )));
         }
         if records.replace(RESTARTING, revision, &own).await? {
             return Ok(None);

@@ -18,7 +18,7 @@ use super::{
 use crate::{restart, settings::Settings};
 
 /// The outcome of a trial while it lasts, and so of one that a crash has ended.
-const CUT_SHORT: &str = "the process ended abruptly";
+const CUT_SHORT: &str = "the process exited unexpectedly";
 
 /// The file, if this process was started as a trial.
 static TRIAL_FILE: OnceLock<PathBuf> = OnceLock::new();
@@ -74,7 +74,7 @@ impl Saved {
         for (setting, used) in values::difference(&given, &values::of(settings)) {
             let given = given.get(&setting).filter(|given| is_final && **given != values::default_of(&setting));
             if let Some(given) = given {
-                warn!(setting, given, used, "a flag has no effect, since `forestay settings` has changed it");
+                warn!(setting, given, used, "a flag has no effect because `forestay settings` overrides it");
             }
         }
         Ok(saved)
@@ -117,8 +117,10 @@ impl Saved {
 /// To be called when the command has ended. If it failed in a trial, the process restarts with the earlier settings.
 pub fn end_trial(ended: &Result<()>) {
     match TRIAL_FILE.get().map(|path| record_end(path, ended)) {
-        Some(Ok(true)) => restart::request("the new settings do not work here: going back to the earlier ones"),
-        Some(Err(error)) => warn!(error = format!("{error:#}"), "cannot record how the new settings worked"),
+        Some(Ok(true)) => {
+            restart::request("the new settings do not work on this machine; rolling back to the previous ones")
+        }
+        Some(Err(error)) => warn!(error = format!("{error:#}"), "cannot record the result of the new settings"),
         Some(Ok(false)) | None => {}
     }
 }
@@ -137,7 +139,7 @@ fn record_end(path: &Path, ended: &Result<()>) -> Result<bool> {
 fn read(path: &Path) -> Result<State> {
     match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(State::default()),
-        Err(error) => Err(error).with_context(|| format!("read {}", path.display())),
+        Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
         Ok(bytes) => serde_json::from_slice(&bytes).with_context(|| unreadable(path)),
     }
 }
@@ -147,5 +149,5 @@ fn write(path: &Path, state: &State) -> Result<()> {
 }
 
 fn unreadable(path: &Path) -> String {
-    format!("read {}; if you delete it, the cluster sends its settings again", path.display())
+    format!("cannot read {}; if you delete it, the cluster sends its settings again", path.display())
 }

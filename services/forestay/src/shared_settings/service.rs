@@ -73,9 +73,9 @@ async fn pending(records: &Records, generation: u64) -> Result<Vec<wire::Pending
     let masters = records.masters()?.into_iter().map(|(id, name)| {
         let waiting = |reason: &str| Report { reason: reason.to_owned(), ..Report::default() };
         let report = match of_masters.remove(&id).unwrap_or_default() {
-            _ if id == restarting => waiting("it is restarting"),
+            _ if id == restarting => waiting("the master is restarting"),
             report if report.generation == generation => report,
-            _ => waiting("it has not reported yet; it may be down, or of an earlier build"),
+            _ => waiting("the master has not reported yet; it may be down or run an older version"),
         };
         (format!("master {name}"), report)
     });

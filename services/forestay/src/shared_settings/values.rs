@@ -15,9 +15,9 @@ pub(super) type Values = BTreeMap<String, String>;
 
 /// What cannot change, and why.
 const FIXED: [(&str, &str); 3] = [
-    ("service-cidr", "Services have their addresses from it"),
-    ("pod-cidr", "nodes and pods have their addresses from it"),
-    ("cluster-domain", "running pods and their tokens have it"),
+    ("service-cidr", "Service addresses are allocated from it"),
+    ("pod-cidr", "node and pod addresses are allocated from it"),
+    ("cluster-domain", "running pods and their tokens use it"),
 ];
 const VALUE_BYTES_MAX: usize = 8 << 10;
 /// Beyond these a machine starts, and does harm later.
@@ -110,22 +110,22 @@ pub(super) fn normalized(mut values: Values) -> Values {
 /// # Errors
 /// Names the setting, and what to write instead.
 pub(super) fn check_request(settings: &Settings, values: &Values) -> Result<()> {
-    ensure!(!values.is_empty(), "name a setting to change");
+    ensure!(!values.is_empty(), "specify a setting to change");
     let shared = names(settings);
     for (name, value) in values {
         let Some(flag) = flag_values::find(&GRAMMAR, name) else {
-            bail!("unknown setting {name:?}: the nearest is {:?}", flag_values::nearest(name, shared.iter().copied()));
+            bail!("unknown setting {name:?}: did you mean {:?}?", flag_values::nearest(name, shared.iter().copied()));
         };
         ensure!(
             shared.contains(&name.as_str()),
-            "{name} is a setting of each machine: write it into its configuration file"
+            "{name} is a per-machine setting: set it in each machine's configuration file"
         );
         if let Some((_, why)) = FIXED.iter().find(|(fixed, _)| *fixed == name.as_str()) {
-            bail!("{name} cannot change, since {why}: another value takes a new cluster");
+            bail!("{name} cannot change, because {why}: a different value requires a new cluster");
         }
         ensure!(
             value.len() <= VALUE_BYTES_MAX && !value.contains(char::is_control),
-            "{name}: write one line of {VALUE_BYTES_MAX} bytes at most"
+            "{name}: must be one line of at most {VALUE_BYTES_MAX} bytes"
         );
         if !value.is_empty() {
             check_value(flag, value).with_context(|| format!("{name}={value}"))?;
@@ -137,9 +137,9 @@ pub(super) fn check_request(settings: &Settings, values: &Values) -> Result<()> 
 fn check_value(flag: &Arg, value: &str) -> Result<()> {
     flag_values::check(flag, value).map_err(anyhow::Error::msg)?;
     if flag_values::is_path(flag) {
-        ensure!(Path::new(value).is_absolute(), "write the absolute path that it has on the machines");
+        ensure!(Path::new(value).is_absolute(), "must be an absolute path on the cluster's machines");
         let is_special = fs::metadata(value).is_ok_and(|found| !found.is_file() && !found.is_dir());
-        ensure!(!is_special, "it is no regular file or folder");
+        ensure!(!is_special, "not a regular file or directory");
     }
     if let Some((_, least, most)) = RANGES.iter().find(|(name, ..)| flag.get_long() == Some(*name)) {
         ensure!(value.parse::<u64>().is_ok_and(|number| (*least..=*most).contains(&number)), "write {least} to {most}");
@@ -153,7 +153,7 @@ fn check_value(flag: &Arg, value: &str) -> Result<()> {
 /// Names the flag.
 pub(super) fn check_start(settings: &Settings, machine: Machine) -> Result<()> {
     GRAMMAR.clone().try_get_matches_from(settings.cluster_flags()).map_err(|error| {
-        anyhow!("{}; change settings that need each other in one command", flag_values::summary(&error))
+        anyhow!("{}; change settings that depend on each other in one command", flag_values::summary(&error))
     })?;
     settings.check(&[])?;
     if !machine.is_node() {
@@ -201,8 +201,8 @@ pub(super) mod tests {
         };
         check("eviction-seconds=9 oidc-issuer-url=https://localhost oidc-client-id=a cluster-dns=").unwrap();
         for (pairs, expected) in [
-            ("evictionseconds=9", r#"the nearest is "eviction-seconds""#),
-            ("max-pods=9", "a setting of each machine"),
+            ("evictionseconds=9", r#"did you mean "eviction-seconds""#),
+            ("max-pods=9", "a per-machine setting"),
             ("pod-cidr=10.1.0.0/16", "pod-cidr cannot change"),
             ("service-cidr=", "service-cidr cannot change"),
             ("eviction-seconds=soon", "eviction-seconds=soon: expected a duration"),

@@ -16,7 +16,7 @@ const KUBECTL: &str = "kubectl";
 
 #[derive(Args)]
 pub struct EnvtestFlags {
-    /// Folder for the links etcd, kube-apiserver and kubectl. It is made if it is missing, and its path is printed
+    /// Directory for the etcd, kube-apiserver and kubectl links. It is created if missing, and its path is printed
     #[arg(long, value_name = "FOLDER")]
     to: PathBuf,
 }
@@ -25,12 +25,12 @@ pub struct EnvtestFlags {
 pub fn write(flags: &EnvtestFlags) -> Result<PathBuf> {
     let made = fs::create_dir_all(&flags.to).and_then(|()| flags.to.canonicalize());
     let folder = made.with_context(|| format!("make --to {}", flags.to.display()))?;
-    let program = env::current_exe().context("find this program")?;
+    let program = env::current_exe().context("cannot find the forestay binary")?;
     let is_file = |name: &str| fs::symlink_metadata(folder.join(name)).is_ok_and(|found| !found.is_symlink());
     for name in [ETCD, KUBE_APISERVER] {
         ensure!(
             !is_file(name),
-            "--to {} has a {name} already, which is no link: choose another folder",
+            "--to {} already contains {name}, which is not a symbolic link: choose another directory",
             folder.display()
         );
     }

@@ -29,7 +29,7 @@ const YEARS_MAX: u64 = 5;
 
 #[derive(Args)]
 pub struct AdvanceFlags {
-    /// How much, such as 90s or 720h
+    /// Time to skip, such as 90s or 30d
     #[arg(value_name = "DURATION", value_parser = user_time::duration::parse)]
     by: Duration,
     /// The sandbox's kubeconfig
@@ -42,12 +42,12 @@ pub async fn ask(AdvanceFlags { by, kubeconfig }: &AdvanceFlags) -> Result<Strin
     let folder = std::path::absolute(kubeconfig)?.with_file_name("");
     let stream = at_socket(&folder, SOCKET, |path| net::UnixStream::connect(path));
     let stream =
-        stream.with_context(|| format!("{} is not the kubeconfig of a sandbox that runs", kubeconfig.display()))?;
+        stream.with_context(|| format!("{} is not the kubeconfig of a running sandbox", kubeconfig.display()))?;
     stream.set_nonblocking(true)?;
     let (mut stream, mut answer) = (UnixStream::from_std(stream)?, String::new());
     stream.write_u64(by.as_millis().try_into()?).await?;
     stream.read_to_string(&mut answer).await?;
-    ensure!(!answer.is_empty(), "the sandbox has ended");
+    ensure!(!answer.is_empty(), "the sandbox has exited");
     if let Some(reason) = answer.strip_prefix(REFUSED) {
         bail!("{reason}");
     }
@@ -76,7 +76,9 @@ pub async fn serve(listener: UnixListener) -> io::Error {
 
 fn advance(by: Duration) -> String {
     if clock::ahead().unsigned_abs() + by > Duration::from_secs(YEARS_MAX * 365 * 24 * 3600) {
-        return format!("{REFUSED}a sandbox can skip {YEARS_MAX} years in all: skip less, or start another one");
+        return format!(
+            "{REFUSED}a sandbox can skip {YEARS_MAX} years in total: use a shorter duration, or start a new sandbox"
+        );
     }
     clock::advance(by);
     format!("{:.0}", clock::now())

@@ -150,7 +150,7 @@ impl Cluster {
             tokio::select! {
                 () = stop.triggered() => return Ok(()),
                 waited = tokio::time::timeout(READY_TIMEOUT, until_ready(&admin, count)) => {
-                    waited.context("the cluster did not become ready: FORESTAY_LOG=debug shows why")?;
+                    waited.context("the cluster did not become ready: set FORESTAY_LOG=debug for details")?;
                 }
             }
             // Nobody need wait for it.

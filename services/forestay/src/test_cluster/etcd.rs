@@ -17,10 +17,10 @@ const TEMPORARY: &str = "k8s_test_framework_";
 #[derive(Parser)]
 #[command(name = "etcd", version, args_override_self = true)]
 pub struct Flags {
-    /// Directory of the data. For a temporary one of envtest they stay in memory
+    /// Data directory. If it is a temporary directory of envtest, the data stays in memory
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: PathBuf,
-    /// Where to serve clients: a loopback address, as in http://127.0.0.1:2379
+    /// Where to serve clients: a loopback address, such as http://127.0.0.1:2379
     #[arg(long, value_name = "URL")]
     listen_client_urls: String,
     /// Has no effect: there is one member
@@ -29,7 +29,7 @@ pub struct Flags {
     /// Has no effect: there is one member
     #[arg(long = "listen-peer-urls", value_name = "URLS")]
     _listen_peer_urls: Option<String>,
-    /// Has no effect: data on disk are synced
+    /// Has no effect: data on disk is always synced
     #[arg(long = "unsafe-no-fsync", value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     _unsafe_no_fsync: Option<bool>,
 }
@@ -54,11 +54,12 @@ pub async fn run(flags: Flags, shutdown: Shutdown) -> Result<()> {
         addresses.iter().all(|address| address.ip().is_loopback()),
         "--listen-client-urls {url} would allow access without authentication: use a loopback address such as 127.0.0.1"
     );
-    let listener =
-        TcpListener::bind(&addresses[..]).await.with_context(|| format!("listen on --listen-client-urls {url}"))?;
+    let listener = TcpListener::bind(&addresses[..])
+        .await
+        .with_context(|| format!("cannot listen on --listen-client-urls {url}"))?;
     let is_temporary = data_dir.file_name().is_some_and(|name| name.to_string_lossy().starts_with(TEMPORARY));
     let options = if is_temporary { in_memory() } else { Options { engine: Engine::RocksDb, data_dir, ..in_memory() } };
-    let member = Member::start(options).await.context("open the store")?;
+    let member = Member::start(options).await.context("cannot open the store")?;
     let serving = async {
         // Envtest would ask for its health again only 100 ms later.
         member.until_leader_elected().await;

@@ -32,9 +32,13 @@ pub async fn load(
     let copied = async { copy(&store.encrypted(encryption, keys)?, sandbox).await }.await;
     store.close().await?;
     let Findings { nodes, disconnected } = copied?;
-    ensure!(nodes.len() as i64 <= NODES_MAX, "it has {} nodes, and a sandbox can have {NODES_MAX}", nodes.len());
+    ensure!(
+        nodes.len() as i64 <= NODES_MAX,
+        "the backup has {} nodes, but a sandbox supports at most {NODES_MAX}",
+        nodes.len()
+    );
     if !disconnected.is_empty() {
-        tracing::warn!(objects = ?disconnected, "the sandbox calls no webhook and no other API server of the backup");
+        tracing::warn!(objects = ?disconnected, "the sandbox does not call the backup's webhooks or aggregated API servers");
     }
     let (pod_cidr, prefix) = (flag(&cluster_flags, "--pod-cidr")?, flag(&cluster_flags, "--node-cidr-mask-size")?);
     Ok((Nodes { capacities: nodes, pod_cidr, prefix }, flag(&cluster_flags, "--service-cidr")?))
@@ -46,7 +50,7 @@ async fn copy(source: &EncryptedStore, sandbox: &Member) -> Result<Findings> {
         let mut puts = Vec::new();
         for stored in page {
             let key = stored.key.clone();
-            let copy = findings.copy(stored).with_context(|| format!("read {}", key.escape_ascii()))?;
+            let copy = findings.copy(stored).with_context(|| format!("cannot read {}", key.escape_ascii()))?;
             puts.extend(copy.map(|value| PutRequest { key, value, ..PutRequest::default() }));
         }
         put_all(sandbox, puts).await?;
@@ -56,5 +60,5 @@ async fn copy(source: &EncryptedStore, sandbox: &Member) -> Result<Findings> {
 
 fn flag<T: FromStr>(lines: &str, name: &str) -> Result<Option<T>> {
     let value = lines.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-    value.map(|value| value.parse().map_err(|_| anyhow!("its {name} is {value:?}: the backup is damaged"))).transpose()
+    value.map(|value| value.parse().map_err(|_| anyhow!("the backup is damaged: its {name} is {value:?}"))).transpose()
 }

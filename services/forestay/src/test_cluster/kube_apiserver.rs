@@ -39,15 +39,15 @@ const ALWAYS_ON: [&str; 5] = [
 #[derive(Parser)]
 #[command(name = "kube-apiserver", version, args_override_self = true)]
 #[command(mut_arg("enable_admission_plugins", |flag| flag.value_parser(ValueParser::string())))]
-#[command(mut_arg("authorization_mode", |flag| flag.help("Who decides what users may do: RBAC, Node, AlwaysAllow [default: AlwaysAllow]")))]
+#[command(mut_arg("authorization_mode", |flag| flag.help("Authorization modes: RBAC, Node, AlwaysAllow [default: AlwaysAllow]")))]
 pub struct Flags {
     /// URL of the store, with http://
     #[arg(long, value_name = "URL")]
     etcd_servers: String,
-    /// Folder with apiserver.crt and apiserver.key
+    /// Directory with apiserver.crt and apiserver.key
     #[arg(long, value_name = "FOLDER")]
     cert_dir: PathBuf,
-    /// Authority of the clients' certificates
+    /// CA for client certificates
     #[arg(long, value_name = "FILE")]
     client_ca_file: Option<PathBuf>,
     /// Address to listen on
@@ -71,19 +71,19 @@ pub struct Flags {
     /// Has no effect: the keys of service-account tokens are in the store, and published at /openid/v1/jwks
     #[arg(long, value_name = "FILE")]
     service_account_key_file: Vec<PathBuf>,
-    /// Has no effect, either
+    /// Has no effect: the signing key is in the store
     #[arg(long, value_name = "FILE")]
     service_account_signing_key_file: Vec<PathBuf>,
-    /// Turns nothing on or off: Forestay has one set of features
+    /// Has no effect: Forestay has a fixed set of features
     #[arg(long, value_name = "GATES")]
     feature_gates: Vec<String>,
-    /// Turns nothing on or off: Forestay serves one set of API versions
+    /// Has no effect: Forestay serves a fixed set of API versions
     #[arg(long, value_name = "VERSIONS")]
     runtime_config: Vec<String>,
     /// Has no effect: set FORESTAY_LOG
     #[arg(long, short, value_name = "LEVEL")]
     v: Vec<String>,
-    /// Also run the controllers, the scheduler, and so many fake nodes
+    /// Also run the controllers, the scheduler, and this many fake nodes
     #[arg(long, value_name = "N", env = "FORESTAY_ENVTEST_NODES", value_parser = clap::value_parser!(u16).range(..=NODES_MAX))]
     nodes: Option<u16>,
     #[command(flatten)]
@@ -118,7 +118,10 @@ impl Flags {
         };
         let mut modes = self.authentication.authorization_mode.iter().map(mode).collect::<Result<Vec<_>>>()?;
         for flag in self.authentication.to_flags() {
-            ensure!(!flag.starts_with("--authorization-webhook"), "{flag} is not supported in envtest: leave it out");
+            ensure!(
+                !flag.starts_with("--authorization-webhook"),
+                "{flag} is not supported in envtest: remove the flag"
+            );
         }
         if modes.is_empty() {
             modes.push(Mode::AlwaysAllow);
@@ -138,7 +141,7 @@ impl Flags {
         for name in &on {
             let is_known =
                 [&OPTIONAL_ADMISSION_PLUGINS[..], &ADMISSION_PLUGINS, &ALWAYS_ON].concat().contains(&name.as_str());
-            ensure!(is_known, "--enable-admission-plugins: Forestay has no plugin {name}: leave it out");
+            ensure!(is_known, "--enable-admission-plugins: Forestay has no plugin {name}: remove it from the list");
             ensure!(!off.contains(name), "{name} is in --enable-admission-plugins and in --disable-admission-plugins");
         }
         for name in &off {
@@ -155,13 +158,14 @@ impl Flags {
         self.requests.check()?;
         for (flag, values) in [("--feature-gates", &self.feature_gates), ("--runtime-config", &self.runtime_config)] {
             if let Some(off) = values.iter().flat_map(|list| list.split(',')).find(|one| one.ends_with("=false")) {
-                bail!("{flag} {off}: Forestay cannot turn that off: leave it out");
+                bail!("{flag} {off}: Forestay cannot turn that off: remove the value");
             }
         }
         let has_encryption = self.requests.encryption_provider_config.is_some();
-        ensure!(!has_encryption, "--encryption-provider-config is not supported in envtest: leave it out");
-        let read =
-            |path: &Path| fs::read_to_string(path).with_context(|| format!("read --client-ca-file {}", path.display()));
+        ensure!(!has_encryption, "--encryption-provider-config is not supported in envtest: remove the flag");
+        let read = |path: &Path| {
+            fs::read_to_string(path).with_context(|| format!("cannot read --client-ca-file {}", path.display()))
+        };
         Ok(apiserver::Options {
             service_cidr: self.service_cluster_ip_range,
             advertise: self.advertise_address.map(|address| (address, self.secure_port)),
@@ -180,14 +184,15 @@ impl Flags {
 }
 
 pub async fn run(flags: Flags, shutdown: Shutdown) -> Result<()> {
-    flags.without_effect().for_each(|flag| warn!("{flag} has no effect in Forestay: --help says why"));
+    flags.without_effect().for_each(|flag| warn!("{flag} has no effect in Forestay: see --help"));
     let [certificate, key] = ["apiserver.crt", "apiserver.key"].map(|name| flags.cert_dir.join(name));
-    let serving = Identity::read(&certificate, &key).context("read the certificate in --cert-dir")?;
+    let serving = Identity::read(&certificate, &key).context("cannot read the certificate in --cert-dir")?;
     let url = &flags.etcd_servers;
     let store = Endpoint::from_shared(url.clone()).ok().filter(|_| url.starts_with("http://") && !url.contains(','));
     let store = store.with_context(|| format!("--etcd-servers {url} must be one URL with http://"))?;
     let (options, place) = (flags.options(&serving)?, (flags.bind_address, flags.secure_port));
-    let listener = TcpListener::bind(place).await.with_context(|| format!("listen on --secure-port {}", place.1))?;
+    let listener =
+        TcpListener::bind(place).await.with_context(|| format!("cannot listen on --secure-port {}", place.1))?;
     let cluster = Cluster::new(Parts {
         options,
         store: Arc::new(EtcdStore::new([store.connect_lazy()])),

@@ -48,20 +48,21 @@ pub struct SandboxFlags {
     /// Number of fake nodes
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(..=NODES_MAX))]
     nodes: u16,
-    /// Begin with the objects and nodes of this backup, with Secrets emptied
+    /// Start with the objects and nodes of this backup, without the values of Secrets
     #[arg(long, value_name = "FOLDER", conflicts_with = "nodes")]
     from: Option<PathBuf>,
-    /// The backup's cluster had this flag: the file's keys decrypt its objects
+    /// EncryptionConfiguration of the backed-up cluster, used to decrypt its objects
     #[arg(long, value_name = "FILE", requires = "from")]
     encryption_provider_config: Option<PathBuf>,
-    /// Run this with KUBECONFIG set, and end with its exit code [default: print the kubeconfig's path, and run until a signal]
+    /// Command to run with KUBECONFIG set; the sandbox exits with its exit code [default: print the kubeconfig's path
+    /// and run until interrupted]
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
 
 #[derive(Subcommand)]
 enum Action {
-    /// Skip time in a sandbox that runs, and print its new time
+    /// Advance the clock of a running sandbox and print its new time
     Advance(clock::AdvanceFlags),
 }
 
@@ -106,9 +107,9 @@ pub async fn run(flags: SandboxFlags) -> Result<u8> {
     let mut signals = Signals::listen()?;
     let folder =
         tempfile::Builder::new().prefix("forestay-sandbox-").permissions(Permissions::from_mode(0o700)).tempdir();
-    let folder = folder.context("make a temporary folder: set TMPDIR to one that this user can write")?;
+    let folder = folder.context("cannot create a temporary directory: set TMPDIR to a writable directory")?;
     let kubeconfig = folder.path().join("kubeconfig");
-    let clock = clock::listen(folder.path()).context("listen for `forestay sandbox advance`")?;
+    let clock = clock::listen(folder.path()).context("cannot listen for `forestay sandbox advance`")?;
     let cluster = Box::pin(create(&flags, folder.path(), &kubeconfig)).await?;
     let (is_ready, ready) = oneshot::channel();
     let work = async {
@@ -125,29 +126,29 @@ pub async fn run(flags: SandboxFlags) -> Result<u8> {
         // In a pod, many programs prefer the in-cluster configuration to KUBECONFIG.
         command.env_remove("KUBERNETES_SERVICE_HOST").env_remove("KUBERNETES_SERVICE_PORT");
         let ended = wait_for(command.args(arguments).env("KUBECONFIG", &kubeconfig), &mut signals).await;
-        ended.with_context(|| format!("run {}", program.display()))
+        ended.with_context(|| format!("cannot run {}", program.display()))
     };
     tokio::select! {
         ended = Box::pin(cluster.run(is_ready, Shutdown::new())) => ended.and(Err(anyhow::anyhow!("the cluster has stopped"))),
-        failed = clock::serve(clock) => Err(failed).context("serve `forestay sandbox advance`"),
+        failed = clock::serve(clock) => Err(failed).context("cannot serve `forestay sandbox advance`"),
         code = work => code,
     }
 }
 
 async fn create(flags: &SandboxFlags, folder: &Path, kubeconfig: &Path) -> Result<Cluster> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("listen on loopback")?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("cannot listen on loopback")?;
     let (authority, server) = (Ca::create("forestay-sandbox")?, format!("https://{}", listener.local_addr()?));
     let admin = issue(&authority, &Holder::Admin)?;
     write_private(kubeconfig, &kubeconfig::render(&server, &[], authority.cert_pem(), &admin))?;
     let authentication = AuthenticationFlags::default().options(CLUSTER_DOMAIN, authority.cert_pem())?;
-    let member = Member::start(etcd::in_memory()).await.context("open the store")?;
+    let member = Member::start(etcd::in_memory()).await.context("cannot open the store")?;
     member.until_leader_elected().await;
     let mut options = apiserver::Options { authentication, ..Default::default() };
     let nodes = match &flags.from {
         None => Nodes::numbered(flags.nodes),
         Some(backup) => {
             let loaded = from_backup::load(backup, flags.encryption_provider_config.clone(), folder, &member).await;
-            let (nodes, service_cidr) = loaded.with_context(|| format!("read --from {}", backup.display()))?;
+            let (nodes, service_cidr) = loaded.with_context(|| format!("cannot read --from {}", backup.display()))?;
             options.service_cidr = service_cidr.unwrap_or(options.service_cidr);
             nodes
         }

@@ -81,7 +81,7 @@ impl TunnelClient {
         loop {
             while used.try_join_next().is_some() {}
             if used.len() >= USED_MAX {
-                warn!(master, "{USED_MAX} tunnels are in use: no other is opened until one ends");
+                warn!(master, "{USED_MAX} tunnels are in use; waiting for one to close before opening another");
                 used.join_next().await;
             }
             let opened = self.open(only.clone()).await.map_err(|error| format!("{error:#}"));
@@ -113,14 +113,15 @@ impl TunnelClient {
         let mut client = TunnelsClient::new((self.connect)(master)?).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let (mut outgoing, requests) = mpsc::channel(1);
         outgoing.try_send(TunnelMessage { node: self.node.clone(), ..TunnelMessage::default() })?;
-        let opened = tokio::time::timeout(OPEN_TIMEOUT, client.open(requests)).await.context("it does not answer")?;
+        let opened =
+            tokio::time::timeout(OPEN_TIMEOUT, client.open(requests)).await.context("the master does not respond")?;
         Ok(Tunnel { outgoing, incoming: opened.map_err(refusal)?.into_inner() })
     }
 }
 
 fn refusal(status: Status) -> anyhow::Error {
     match status.code() {
-        Code::Unimplemented => anyhow!("its build does not know --behind-nat: upgrade it"),
+        Code::Unimplemented => anyhow!("the master's version does not support --behind-nat: upgrade it"),
         _ => anyhow!("{}", status.message()),
     }
 }

@@ -30,7 +30,9 @@ impl Tunnels for TunnelsService {
         // The API server has waited for this message, to audit it.
         let node = incoming.message().await?.unwrap_or_default().node;
         if peer.common_name != format!("{NODE_USER}{node}") || !peer.organizations.iter().any(|group| group == NODES) {
-            return Err(Status::permission_denied("a tunnel for a node takes the certificate of that node's kubelet"));
+            return Err(Status::permission_denied(
+                "opening a tunnel for a node requires the certificate of that node's kubelet",
+            ));
         }
         let outgoing = self.0.connections.backends.kubelets.tunnels().accept(&node, incoming);
         Ok(Response::new(outgoing.map(Ok).boxed()))

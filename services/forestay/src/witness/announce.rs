@@ -27,7 +27,7 @@ pub async fn run(settings: &Settings, files: &Files, voter: &Witness) -> Infalli
         sleep(CHECK_INTERVAL).await;
         if voter.has_heard_leader(CHECK_INTERVAL) {
             if std::mem::take(&mut has_warned) {
-                info!("a leader contacts this witness again");
+                info!("a leader is contacting this witness again");
             }
             last = None;
             continue;
@@ -35,7 +35,7 @@ pub async fn run(settings: &Settings, files: &Files, voter: &Witness) -> Infalli
         if !has_warned && started.elapsed() > SILENCE_MAX && !voter.has_heard_leader(SILENCE_MAX) {
             has_warned = true;
             warn!(
-                "no leader contacts this witness: the masters are down, cannot reach it, or go on without it; see `stay doctor`. If they have moved, run `forestay reconnect` here"
+                "no leader is contacting this witness: the masters are down, cannot reach it, or no longer use it; see `stay doctor`. If they have moved, run `forestay reconnect` here"
             );
         }
         let WitnessSettings { mut masters, api_authorities, .. } = files.settings().unwrap_or_default();

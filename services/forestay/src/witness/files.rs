@@ -50,7 +50,7 @@ impl Files {
     pub fn check_not_joined(&self) -> Result<()> {
         ensure!(
             !self.has_joined(),
-            "{} holds a witness: start it with `forestay witness`, or remove it with `forestay members --remove` on a master and `forestay reset --witness` here",
+            "{} contains a witness: start it with `forestay witness`, or remove it with `forestay members --remove` on a master and `forestay reset --witness` here",
             self.0.display()
         );
         Ok(())
@@ -67,10 +67,13 @@ impl Files {
         let _lock = self.lock(settings)?;
         if self.has_joined() {
             // First, so that an interrupted removal leaves no vote without a certificate.
-            fs::remove_file(self.vote().0).with_context(|| format!("remove the vote in {}", self.0.display()))?;
-            warn!("a witness cannot leave by itself: if `forestay members` on a master lists it, use --remove there");
+            fs::remove_file(self.vote().0)
+                .with_context(|| format!("cannot remove the vote in {}", self.0.display()))?;
+            warn!(
+                "a witness cannot remove itself from the cluster: if `forestay members` on a master lists it, use --remove there"
+            );
         }
-        kubelet::file_tree::remove(&self.0).with_context(|| format!("remove {}", self.0.display()))
+        kubelet::file_tree::remove(&self.0).with_context(|| format!("cannot remove {}", self.0.display()))
     }
 
     pub(super) fn vote(&self) -> WitnessFile {
@@ -85,7 +88,7 @@ impl Files {
 
     pub(super) fn authorities(&self) -> Result<String> {
         let path = self.0.join(AUTHORITIES);
-        fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))
+        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
     }
 
     /// Empty until a master has brought them.
@@ -101,7 +104,8 @@ impl Files {
             return Ok(WitnessSettings::default());
         }
         let read = || anyhow::Ok(serde_json::from_slice(&fs::read(&path)?)?);
-        let Stored { flags, masters, api_authorities } = read().with_context(|| format!("read {}", path.display()))?;
+        let Stored { flags, masters, api_authorities } =
+            read().with_context(|| format!("cannot read {}", path.display()))?;
         Ok(WitnessSettings { flags, masters, api_authorities })
     }
 
@@ -135,5 +139,6 @@ impl Files {
 
 /// Only masters have client certificates of the store's authority.
 pub(super) fn server_config(identity: &Identity, authorities: &str) -> Result<Arc<ServerConfig>> {
-    tls::server_config(identity, authorities, ClientAuth::Required, &["h2"]).context("use the witness's certificate")
+    tls::server_config(identity, authorities, ClientAuth::Required, &["h2"])
+        .context("cannot use the witness's certificate")
 }

@@ -92,7 +92,7 @@ impl WitnessMaintenance for Maintenance {
             reconnect::forget(files.folder());
             voter.set_timing(&Timing::with_election_timeout(changed.store_election_timeout));
             current.send_replace(changed.into());
-            info!(flags = ?known.flags, masters = ?known.masters, "took the cluster's settings");
+            info!(flags = ?known.flags, masters = ?known.masters, "applied the cluster's settings");
             anyhow::Ok(())
         });
         saving.await.map_err(|error| failed(error.into()))?.map_err(failed)?;

@@ -48,11 +48,11 @@ pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown:
     let (files, folder) = (Files::of(&settings), settings.data_dir.display());
     ensure!(
         !master::has_store(&settings),
-        "{folder} holds a master: run the witness on a third machine, or `forestay reset` here first"
+        "{folder} contains a master: run the witness on a third machine, or run `forestay reset` here first"
     );
     ensure!(
         files.has_joined() || joining.target()?.is_some(),
-        "{folder} holds no witness: `forestay token create --for witness --print-join-command` on a master says how to join"
+        "{folder} contains no witness: run `forestay token create --for witness --print-join-command` on a master to get a join command"
     );
     let _lock = files.lock(&settings)?;
     settings.upgrades.public_keys()?;
@@ -60,13 +60,14 @@ pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown:
     let own_address = OwnAddress::settle(&mut settings);
     let address = settings.listen(settings.ports.store_peer_port);
     let listener =
-        TcpListener::bind(address).await.with_context(|| format!("listen on {address} (--store-peer-port)"))?;
+        TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address} (--store-peer-port)"))?;
     tokio::select! {
         joined = join_once(&settings, &joining, &files) => joined?,
         () = shutdown.triggered() => return Ok(()),
     }
     let voter = files.vote().open(&Timing::with_election_timeout(settings.store_election_timeout));
-    let voter = voter.with_context(|| format!("read {} (if it is lost, {REPLACE})", files.vote().0.display()))?;
+    let voter =
+        voter.with_context(|| format!("cannot read {} (if it is lost, {REPLACE})", files.vote().0.display()))?;
     let identity = files.identity()?;
     if identity.validity()?.has_expired() {
         warn!("the certificate has expired: unless this machine's clock is wrong, {REPLACE}");
@@ -85,7 +86,7 @@ pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown:
     sd_notify::ready();
     // All that it has answered is on disk, so it need not wait for connections to close.
     tokio::select! {
-        ended = grpc::serve(listener, tls, routes, shutdown.clone()) => ended.context("serve the masters"),
+        ended = grpc::serve(listener, tls, routes, shutdown.clone()) => ended.context("cannot serve the masters"),
         never = announce::run(&context.settings, &files, &voter) => match never {},
         never = upgrade::follow_as_witness(&context, upgrades) => match never {},
         () = shutdown.triggered() => Ok(()),
@@ -100,13 +101,13 @@ fn with_cluster_flags(own: Settings, files: &Files) -> Settings {
             if given != used && given != Timing::default().election_max {
                 warn!(
                     ?used,
-                    "--store-election-timeout has no effect, since the cluster has another value: change it with `forestay settings set`"
+                    "--store-election-timeout has no effect because the cluster has a different value: change it with `forestay settings set`"
                 );
             }
             settings
         }
         Err(error) => {
-            warn!(error = format!("{error:#}"), "starting without the cluster's settings, until a master brings them");
+            warn!(error = format!("{error:#}"), "starting without the cluster's settings until a master sends them");
             own
         }
     }
@@ -115,7 +116,7 @@ fn with_cluster_flags(own: Settings, files: &Files) -> Settings {
 async fn join_once(settings: &Settings, joining: &JoinFlags, files: &Files) -> Result<()> {
     if files.has_joined() {
         if joining.join.is_some() {
-            info!("--join and --token are ignored: this witness has joined before");
+            info!("--join and --token are ignored: this witness has already joined");
         }
         return Ok(());
     }
@@ -132,7 +133,7 @@ async fn join_once(settings: &Settings, joining: &JoinFlags, files: &Files) -> R
     files.save(&joined.credentials.unwrap_or_default(), &key)?;
     // Last: with this file it has joined.
     let vote = files.vote();
-    vote.create(joined.cluster_id, joined.member_id).with_context(|| format!("write {}", vote.0.display()))?;
+    vote.create(joined.cluster_id, joined.member_id).with_context(|| format!("cannot write {}", vote.0.display()))?;
     info!(witness = settings.node_name(), "joined the cluster");
     Ok(())
 }
@@ -154,6 +155,6 @@ mod tests {
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
         fs::create_dir(settings.directories().store()).unwrap();
         fs::write(settings.directories().store().join("IDENTITY"), "").unwrap();
-        assert!(refusal().await.contains("holds a master"));
+        assert!(refusal().await.contains("contains a master"));
     }
 }

@@ -97,7 +97,7 @@ pub(super) fn check_address(address: SocketAddr, source: SocketAddr, masters: &[
     };
     if is_unfit || address.port() == 0 {
         return Err(Status::invalid_argument(format!(
-            "a witness cannot be at {address}: --advertise-address and --store-peer-port must be where the masters reach a third machine"
+            "a witness cannot be at {address}: set --advertise-address and --store-peer-port to an address on a third machine that the masters can reach"
         )));
     }
     Ok(())
@@ -179,7 +179,7 @@ async fn look_after(
     };
     if !described.has_leader && is_ahead(&described, store) {
         warn!(
-            "this master lacks writes that another one has committed with the witness, and cannot lead: start that master; if it is gone for good, `forestay recover --force` continues without those writes"
+            "this master cannot lead because it lacks writes that another master committed with the witness: start that master; if it is permanently lost, `forestay recover --force` continues without those writes"
         );
     }
     let (authorities, present) =
@@ -191,14 +191,14 @@ async fn look_after(
     }
     if witness.url != witness.agreed_url {
         timeout(ANSWER_TIMEOUT, store.commit_witness_url(witness)).await.context("the store has no quorum")??;
-        info!(witness = witness.name, url = witness.url, "the membership has the witness's new address");
+        info!(witness = witness.name, url = witness.url, "updated the witness's address in the membership");
     }
     let present = described.settings.unwrap_or_default();
     let wanted = settings::wanted(&present, view, &context.certificates().cluster_ca()?);
     if wanted != present {
         answer(client.configure(wanted)).await?;
         // The other master may have written at the same time.
-        return Err(anyhow!("its settings have yet to be read back"));
+        return Err(anyhow!("the witness has not confirmed its settings yet"));
     }
     Ok(())
 }
@@ -265,7 +265,10 @@ pub(super) async fn describe(
 ) -> Result<(Client, DescribeWitnessResponse)> {
     let mut client = Client::new(connect(settings, &witness.url, expect)?);
     let described = answer(client.describe(request)).await?;
-    ensure!(described.state.unwrap_or_default().member_id == witness.id, "another witness runs at its address");
+    ensure!(
+        described.state.unwrap_or_default().member_id == witness.id,
+        "a different witness is running at that address"
+    );
     Ok((client, described))
 }
 
@@ -283,7 +286,7 @@ pub fn connect(settings: &Settings, url: &str, expect: Expect) -> Result<Channel
 /// Where the witness refuses, or is slow.
 pub async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T> {
     let answer = timeout(ANSWER_TIMEOUT, call).await.ok();
-    let answer = answer.with_context(|| format!("no answer within {} s", ANSWER_TIMEOUT.as_secs()))?;
+    let answer = answer.with_context(|| format!("no response within {} s", ANSWER_TIMEOUT.as_secs()))?;
     answer.map(Response::into_inner).map_err(|status| anyhow!("{}", join::status_text(&status)))
 }
 

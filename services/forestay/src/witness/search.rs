@@ -22,7 +22,7 @@ pub fn note(context: &ProcessContext, request: &AnnounceWitnessRequest) -> Resul
         return Err(Status::not_found("this cluster has no such witness"));
     }
     let address =
-        request.address.parse().map_err(|_| Status::invalid_argument("address: no IP address with a port"))?;
+        request.address.parse().map_err(|_| Status::invalid_argument("address: expected an IP address with a port"))?;
     context.announced_witness.send_replace(Some(address));
     Ok(())
 }
@@ -51,11 +51,15 @@ pub async fn run(context: &ProcessContext, store: &Member, witness: &WitnessMemb
         let described =
             describe(&context.settings, &there, Expect::Member(witness.id), DescribeWitnessRequest::default()).await;
         let described =
-            described.inspect_err(|error| debug!(%address, error = format!("{error:#}"), "no witness there"));
+            described.inspect_err(|error| debug!(%address, error = format!("{error:#}"), "no witness at that address"));
         Some((there, described.ok()?))
     });
-    let (found, (mut client, described)) =
-        join_all(looks).await.into_iter().flatten().next().context("it answers at no known address")?;
+    let (found, (mut client, described)) = join_all(looks)
+        .await
+        .into_iter()
+        .flatten()
+        .next()
+        .context("the witness does not respond at any known address")?;
     renew(context, &mut client, &found, &described).await?;
     store.witness_found_at(found.id, &found.url);
     info!(witness = found.name, before = witness.url, now = found.url, "witness found at a new address");

@@ -52,7 +52,7 @@ remove_files() {
 # administrator's: keys of encrypted objects, without which no backup can be read.
 remove_settings() {
     rm -f "$1"/{up,master,node,witness,raft-store}
-    [ ! -d "$1" ] || rmdir "$1" 2>/dev/null || echo "Files of yours stay: $(printf '%s ' "$1"/*)"
+    [ ! -d "$1" ] || rmdir "$1" 2>/dev/null || echo "Kept your files: $(printf '%s ' "$1"/*)"
 }
 
 # reset_machine PROGRAM ETC FLAG...: `forestay reset`. Containers bear the name of their node, which flags can have set.
@@ -68,7 +68,7 @@ reset_machine() {
 finish_package_install() {
     local unit wanted=/etc/systemd/system/multi-user.target.wants
     if [ -e /usr/local/bin/forestay ] && [ -e /etc/systemd/system/forestay-master.service ]; then
-        echo "Replacing what deploy/install has put into /usr/local. Data and flags stay."
+        echo "Replacing the installation in /usr/local. Data and flags are kept."
         remove_files /usr/local /etc/systemd/system
         for unit in "${units[@]}"; do
             if [ -L "$wanted/$unit.service" ]; then ln -sfn "$1/$unit.service" "$wanted/$unit.service"; fi
@@ -79,12 +79,12 @@ finish_package_install() {
         systemctl daemon-reload
         for unit in "${units[@]}"; do
             if systemctl --quiet is-active "$unit"; then
-                echo "$unit runs on with its previous programs until: systemctl restart $unit"
+                echo "$unit keeps running the previous version until you run: systemctl restart $unit"
             fi
         done
     fi
     if [ ! -e /var/lib/forestay ]; then
-        echo "To start a cluster of this machine alone: forestay-start up. For several machines: forestay-start --help"
+        echo "To start a single-node cluster: forestay-start up. For several machines: forestay-start --help"
     fi
 }
 
@@ -93,7 +93,7 @@ stop_machine() {
     local unit
     if [ -d /run/systemd/system ]; then systemctl stop "${units[@]}"; fi
     if [ -e /var/lib/forestay ] && ! reset_machine "$1/bin/forestay" /etc/forestay --keep-data; then
-        echo "Containers, pod network or service rules may be left, for the reason above."
+        echo "Containers, pod network or service rules may remain; see the error above."
     fi
     for unit in "${units[@]}"; do rm -f "/etc/systemd/system/multi-user.target.wants/$unit.service"; done
 }

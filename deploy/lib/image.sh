@@ -9,7 +9,7 @@ image() {
     shift 2
     layout=$work/$name-layout tree=$work/$name-tree
     archive=$to/$name-image-$version-$architecture.tar
-    say "Making $archive"
+    say "Creating $archive"
     mkdir -p "$layout/blobs/sha256"
     make_root "$tree"
     install -D -m 644 -t "$tree/usr/share/doc/forestay" "$folder"/{LICENSE,THIRD-PARTY-NOTICES,forestay.cdx.json}

@@ -48,7 +48,7 @@ choose_architecture() {
     case $architecture in
         amd64) processor=x86_64 ;;
         arm64) processor=aarch64 ;;
-        *) fail "the architecture is amd64 or arm64, not $architecture" ;;
+        *) fail "the architecture must be amd64 or arm64, not $architecture" ;;
     esac
     rust_target=$processor-unknown-linux-gnu
     [ "$processor" = "$(uname -m)" ] || cross=$processor-linux-gnu-
@@ -144,7 +144,7 @@ need_docker() {
     local pidfile=$1 log=${1%.pid}.log
     need_docker_packages
     docker_answers && return
-    [ "$(id -u)" = 0 ] || fail "Docker does not answer, and only root can start it"
+    [ "$(id -u)" = 0 ] || fail "Docker is not running, and only root can start it"
     mkdir -p "$(dirname "$pidfile")"
     say "Starting dockerd (log: $log)"
     mountpoint -q "$docker_root" || touch "${pidfile%.pid}.mount"
@@ -153,8 +153,8 @@ need_docker() {
         >"$log" 2>&1 </dev/null &
     local pid=$! waited=0
     until docker_answers; do
-        kill -0 "$pid" 2>/dev/null || { tail -n 20 "$log" >&2; fail "dockerd ended; its last words are above"; }
-        [ $waited -lt 300 ] || fail "dockerd does not answer after 60 s; see $log"
+        kill -0 "$pid" 2>/dev/null || { tail -n 20 "$log" >&2; fail "dockerd exited; see the log above"; }
+        [ $waited -lt 300 ] || fail "dockerd did not respond within 60 s; see $log"
         sleep 0.2; waited=$((waited + 1))
     done
     echo "$pid" >"$pidfile"

@@ -8,13 +8,13 @@ notices() {
     local sbom=$1 metadata=$2 name license crate file sum files
     local -A first
     shift 2
-    echo "Forestay's programs contain these libraries."
+    echo "Forestay's binaries contain these libraries."
     while IFS=$'\t' read -r name license crate; do
         printf '\n======== %s: %s\n' "$name" "$license"
         # Crates that wrap a library of C have its source, and its license, further down.
         mapfile -t files < <(cd "$crate" && find . -maxdepth 4 -type f -regextype posix-extended \
             -iregex '.*/(licen[cs]e|copying|copyright|notice)[^/]*' ! -name '*.rs' ! -path '*/.*' -printf '%P\n' | LC_ALL=C sort)
-        [ ${#files[@]} != 0 ] || echo "Its source has no file with the license's text: https://crates.io/crates/${name% *}"
+        [ ${#files[@]} != 0 ] || echo "The crate does not include a license file: https://crates.io/crates/${name% *}"
         for file in "${files[@]}"; do
             sum=$(sha256sum <"$crate/$file")
             if [ -n "${first[$sum]:-}" ]; then

@@ -16,8 +16,8 @@ groups:
         for: 15m
         labels: {severity: info}
         annotations:
-          summary: A container is slowed down by its CPU limit.
-          description: "{{ $labels.namespace }}/{{ $labels.pod }}, container {{ $labels.container }}: its limit stopped it in {{ $value | humanizePercentage }} of the periods in which it ran."
+          summary: A container is throttled by its CPU limit.
+          description: "{{ $labels.namespace }}/{{ $labels.pod }}, container {{ $labels.container }}: throttled in {{ $value | humanizePercentage }} of its CPU periods."
 
   - name: volumes
     rules:
@@ -36,7 +36,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A claim will be full within four days.
-          description: "{{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} of its space left, and loses it steadily."
+          description: "{{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} of its space left, and is filling up."
       - alert: KubePersistentVolumeInodesFillingUp
         expr: kubelet_volume_stats_inodes_free / kubelet_volume_stats_inodes < 0.03
         for: 1m
@@ -52,22 +52,22 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: No API server answers.
+          summary: No API server is responding.
           description: "Nothing can be changed in the cluster, and pods are not replaced. On a master: systemctl status forestay-master, stay doctor."
       - alert: KubeletDown
         expr: absent(up{job="kubelet"} == 1)
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: No kubelet answers.
-          description: "Port 10250 of the nodes does not answer."
+          summary: No kubelet is responding.
+          description: "The nodes are not responding on port 10250."
       - alert: TargetDown
         expr: up == 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A target does not answer.
-          description: "{{ $labels.job }} at {{ $labels.instance }} has not answered for ten minutes."
+          summary: A scrape target is down.
+          description: "{{ $labels.job }} at {{ $labels.instance }} has not responded for ten minutes."
 
   - name: apiserver
     rules:
@@ -90,21 +90,21 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The API server fails, or is slow.
+          summary: API requests are failing or slow.
           description: "{{ $value | humanizePercentage }} of the requests fail, or take longer than a second."
       - alert: KubeAggregatedAPIDown
         expr: max by (name) (aggregator_unavailable_apiservice) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Another API server does not answer.
+          summary: An aggregated API server is unavailable.
           description: "The APIService {{ $labels.name }} is unavailable. kubectl describe apiservice {{ $labels.name }} says why."
       - alert: KubeAuditEventsLost
         expr: increase(apiserver_audit_error_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: The audit log loses events.
-          description: "{{ $labels.instance }} has lost {{ $value | humanize }} events in five minutes. Its log says why."
+          summary: The audit log is dropping events.
+          description: "{{ $labels.instance }} has lost {{ $value | humanize }} events in five minutes. See its log for the cause."
 
   # In the masters' API servers.
   - name: controllers
@@ -114,15 +114,15 @@ groups:
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: No master leads the controllers.
-          description: "Nothing is done about changed or failed workloads. On the masters: journalctl -u forestay-master."
+          summary: The controllers have no leader.
+          description: "Workloads are not being reconciled. On the masters: journalctl -u forestay-master."
       - alert: KubeSchedulerDown
         expr: absent(leader_election_master_status{name="kube-scheduler"} == 1)
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: No master leads the scheduler.
-          description: "New pods get no node. On the masters: journalctl -u forestay-master."
+          summary: The scheduler has no leader.
+          description: "New pods are not being scheduled. On the masters: journalctl -u forestay-master."
       - alert: KubeClientErrors
         expr: |
           sum by (instance) (rate(rest_client_requests_total{code=~"5.."}[5m]))
@@ -130,7 +130,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Requests of controllers or the scheduler fail.
+          summary: Requests from controllers or the scheduler are failing.
           description: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of their requests to the API server fail."
 
   # In masters, and in raft-store as a program of its own.
@@ -142,34 +142,34 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A member of the store has no leader.
-          description: "{{ $labels.instance }} can write nothing. A majority of the members has to run, and to reach each other."
+          description: "{{ $labels.instance }} cannot accept writes. A majority of the members must be running and able to reach each other."
       - alert: etcdHighNumberOfLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total[15m]) >= 4
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The store often changes its leader.
-          description: "{{ $labels.instance }} has seen {{ $value | humanize }} changes in 15 minutes. Reasons are slow disks, a busy machine or a bad network."
+          summary: The store's leader changes frequently.
+          description: "{{ $labels.instance }} has seen {{ $value | humanize }} changes in 15 minutes. Common causes are slow disks, a busy machine or a bad network."
       - alert: etcdHighFsyncDurations
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The store's disk is slow.
-          description: "{{ $labels.instance }}: one of a hundred synced writes takes {{ $value | humanizeDuration }} or longer."
+          description: "{{ $labels.instance }}: 1% of synced writes take {{ $value | humanizeDuration }} or longer."
       - alert: etcdMemberCommunicationSlow
         expr: histogram_quantile(0.99, sum by (instance, To, le) (rate(etcd_network_peer_round_trip_time_seconds_bucket[5m]))) > 0.15
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Members of the store are far from each other.
+          summary: Latency between store members is high.
           description: "{{ $labels.instance }} waits {{ $value | humanizeDuration }} for the member {{ $labels.To }}."
       - alert: etcdHighNumberOfFailedProposals
         expr: rate(etcd_server_proposals_failed_total[15m]) > 5
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Writes to the store fail.
+          summary: Writes to the store are failing.
           description: "{{ $labels.instance }}: {{ $value | humanize }} a second."
       - alert: etcdDatabaseQuotaLowSpace
         expr: etcd_mvcc_db_total_size_in_use_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.95
@@ -186,5 +186,5 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Scheduled backups fail.
+          summary: Scheduled backups are failing.
           description: "The last backup of {{ $labels.instance }} failed. `stay doctor` and its log say why."

@@ -24,11 +24,11 @@ pub struct Settings {
 /// It is no YAML mapping, or etcd would behave differently with a setting that has no flag here.
 pub fn read(text: &str, is_flag: impl Fn(&str) -> bool) -> anyhow::Result<Settings> {
     let (documents, duplicates) = documents::parse_lenient(text, "YAML", usize::MAX)?;
-    ensure!(documents.len() <= 1, "it has {} YAML documents: keep one", documents.len());
+    ensure!(documents.len() <= 1, "the file has {} YAML documents: keep one", documents.len());
     let ignored = duplicates.iter().map(|key| format!("(the value that line {} replaces)", key.line)).collect();
     let mut settings = Settings { ignored, ..Settings::default() };
     let Some(document) = documents.first() else { return Ok(settings) };
-    let fields = document.value.as_object().context("it is no YAML mapping: write lines such as `name: n1`")?;
+    let fields = document.value.as_object().context("the file is not a YAML mapping: use lines such as `name: n1`")?;
     settings.case_sensitive_data_dir = case_sensitive_data_dir(fields);
     for (key, value) in in_order_of_precedence(fields) {
         let lowercase = key.to_ascii_lowercase();
@@ -51,7 +51,7 @@ pub fn read(text: &str, is_flag: impl Fn(&str) -> bool) -> anyhow::Result<Settin
             value => vec![(key.clone(), lowercase.replace("catch-up", "catchup"), value)],
         };
         for (name, flag, value) in entries {
-            let mut text = text_of(value).with_context(|| format!("read {name}"))?;
+            let mut text = text_of(value).with_context(|| format!("cannot read {name}"))?;
             if text.is_empty() {
                 continue;
             }
@@ -105,7 +105,7 @@ fn text_of(value: &Value) -> anyhow::Result<String> {
         Value::String(text) => text.clone(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
         Value::Array(values) => values.iter().map(text_of).collect::<anyhow::Result<Vec<_>>>()?.join(","),
-        Value::Object(_) => bail!("it is a mapping: write a value or a list"),
+        Value::Object(_) => bail!("expected a value or a list, but found a mapping"),
     })
 }
 
@@ -150,7 +150,7 @@ mod tests {
             ("force-new-cluster: true", "force-new-cluster is \"true\""),
             ("name: 010", "YAML reads `name: 010` as 8"),
             ("data-dir\u{a0}: a", "YAML:1:1: unexpected no-break space"),
-            ("- name", "it is no YAML mapping"),
+            ("- name", "the file is not a YAML mapping"),
         ] {
             assert!(read(file).unwrap_err().starts_with(name), "{file}");
         }

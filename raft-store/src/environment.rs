@@ -11,10 +11,9 @@ struct Refused {
 }
 
 const OFF: &[&str] = &["false", "False", "FALSE", "f", "F", "0"];
-const NAME_MEMBERS: &str = "name the members in --initial-cluster";
-const ADMITS: &str =
-    "every certificate of --trusted-ca-file is accepted: use a certificate authority for this store only";
-const ADMITS_PEERS: &str = "every certificate of --peer-trusted-ca-file that is valid for a member's host is accepted: use a certificate authority for this store only";
+const NAME_MEMBERS: &str = "list the members in --initial-cluster";
+const ADMITS: &str = "every certificate signed by --trusted-ca-file is accepted: use a dedicated CA for this store";
+const ADMITS_PEERS: &str = "every certificate signed by --peer-trusted-ca-file that is valid for a member's host is accepted: use a dedicated CA for this store";
 const ISSUE: &str = "create certificates and set --cert-file, --key-file and --trusted-ca-file";
 const ISSUE_FOR_PEERS: &str =
     "create certificates and set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file";
@@ -120,7 +119,7 @@ mod tests {
         let refused = judged(&[("ETCD_DISCOVERY_SRV", "example.com")]).unwrap_err().to_string();
         assert_eq!(
             refused,
-            "ETCD_DISCOVERY_SRV is \"example.com\", which this store does not support: name the members in --initial-cluster"
+            "ETCD_DISCOVERY_SRV is \"example.com\", which this store does not support: list the members in --initial-cluster"
         );
         for variable in ["ETCD_CLIENT_CRL_FILE", "ETCD_PEER_CERT_ALLOWED_CN", "ETCD_WAL_DIR", "ETCD_AUTO_TLS"] {
             assert!(judged(&[(variable, "true")]).is_err(), "{variable}");

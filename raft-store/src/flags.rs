@@ -24,7 +24,7 @@ use user_time::duration;
 pub struct Flags {
     #[command(subcommand)]
     pub subcommand: Option<StoreCommand>,
-    /// etcd's configuration file, YAML. As in etcd, other flags and environment variables are ignored then
+    /// etcd configuration file in YAML. If set, other flags and environment variables are ignored, as in etcd
     #[arg(long, env = "ETCD_CONFIG_FILE")]
     config_file: Option<PathBuf>,
     /// What was set, and has no effect.
@@ -42,7 +42,7 @@ pub struct Flags {
     /// Client URLs advertised to clients; default: those listened on
     #[arg(long, env = "ETCD_ADVERTISE_CLIENT_URLS")]
     advertise_client_urls: Option<Urls>,
-    /// Further URLs to listen on, for health and metrics only; over http, anybody can read them
+    /// Additional URLs to listen on, for health and metrics only; over http, anyone can read them
     #[arg(long, env = "ETCD_LISTEN_METRICS_URLS", default_value = "")]
     pub listen_metrics_urls: Urls,
     /// URLs to listen on for other members; default: the advertised peer URLs
@@ -79,7 +79,7 @@ pub struct Flags {
         value_parser = parse_bool
     )]
     enable_grpc_gateway: bool,
-    /// Take the common name of a client's certificate as its user. Certificates are required whenever --trusted-ca-file
+    /// Use the common name of a client's certificate as the user name. Certificates are required whenever --trusted-ca-file
     /// is set
     #[arg(
         long,
@@ -107,10 +107,10 @@ pub struct Flags {
     /// Accepted for compatibility with etcd: tokens are always random, and never JWTs
     #[arg(long, env = "ETCD_AUTH_TOKEN", default_value = "simple")]
     auth_token: String,
-    /// Seconds that a token may go unused; 0 is 300
+    /// Seconds until an unused token expires; 0 means 300
     #[arg(long, env = "ETCD_AUTH_TOKEN_TTL", default_value_t = 300)]
     auth_token_ttl: u64,
-    /// Cost of the hashes of new passwords, from 4 to 31
+    /// bcrypt cost for new passwords, from 4 to 31
     #[arg(long, env = "ETCD_BCRYPT_COST", default_value_t = 10)]
     bcrypt_cost: u32,
     /// Server certificate, PEM
@@ -143,7 +143,7 @@ pub struct Flags {
     /// Number of log entries kept after a snapshot for slow followers
     #[arg(long, alias = "experimental-snapshot-catchup-entries", env = "ETCD_SNAPSHOT_CATCHUP_ENTRIES")]
     snapshot_catchup_entries: Option<u64>,
-    /// Storage quota in bytes, including history; 0 is 8 GiB, a negative value means no quota. The same on all members
+    /// Storage quota in bytes, including history; 0 means 8 GiB, a negative value means no quota. The same on all members
     #[arg(long, env = "ETCD_QUOTA_BACKEND_BYTES", default_value_t = 0, allow_negative_numbers = true)]
     quota_backend_bytes: i64,
     /// Automatic compaction: keep the history by age (periodic) or by number of revisions (revision)
@@ -173,7 +173,7 @@ pub struct Flags {
     #[arg(long, env = "RAFT_STORE_MACHINE_VERSION_MAX")]
     machine_version_max: Option<u32>,
     /// How long after all members support a newer state machine version the cluster is upgraded to it, such as 24h; 0
-    /// is at once. Until then a downgrade to the previous build is possible
+    /// means immediately. Until then a downgrade to the previous build is possible
     #[arg(long, env = "RAFT_STORE_FINALIZE_UPGRADE_AFTER", default_value = "24h")]
     finalize_upgrade_after: String,
     /// How often an idle watch gets a progress notification, such as 10m
@@ -187,7 +187,7 @@ pub struct Flags {
     /// etcd's feature gates, such as InitialCorruptCheck=true; others are accepted without effect
     #[arg(long, env = "ETCD_FEATURE_GATES", default_value = "")]
     feature_gates: String,
-    /// Minimum level of log lines
+    /// Minimum log level
     #[arg(
         long,
         env = "ETCD_LOG_LEVEL",
@@ -201,7 +201,7 @@ pub struct Flags {
     /// Accepted for compatibility with etcd: log lines go to standard error
     #[arg(long = "log-outputs", env = "ETCD_LOG_OUTPUTS", default_value = "default", value_parser = ["default", "stderr"])]
     _log_outputs: String,
-    /// Accepted for compatibility with etcd: a membership change that would lose the quorum is always refused
+    /// Accepted for compatibility with etcd: a membership change that would lose the quorum is always rejected
     #[arg(
         long = "strict-reconfig-check",
         env = "ETCD_STRICT_RECONFIG_CHECK",
@@ -213,7 +213,7 @@ pub struct Flags {
         value_parser = parse_bool
     )]
     _strict_reconfig_check: bool,
-    /// More log lines; may be repeated
+    /// Increase log verbosity; may be repeated
     #[arg(short, long, action = clap::ArgAction::Count)]
     verbose: u8,
 }
@@ -327,7 +327,7 @@ impl Flags {
             let has_store = |directory: &Path| directory.join(raft_store::engine::IDENTITY).exists();
             ensure!(
                 !has_store(Path::new(&former)) || has_store(&flags.data_dir()),
-                "an earlier version ignored the keys with capitals and stored its data in {former}, not in {}: set `data-dir`, in lowercase, to the directory that you want",
+                "an earlier version ignored the keys with uppercase letters and stored its data in {former}, not in {}: set `data-dir`, in lowercase, to the directory that you want",
                 flags.data_dir().display()
             );
         }
@@ -385,7 +385,7 @@ impl Flags {
         options.request_bytes_max = self.max_request_bytes.unwrap_or(options.request_bytes_max);
         ensure!(
             options.request_bytes_max <= REQUEST_BYTES_MAX,
-            "--max-request-bytes is {}, and the maximum is {REQUEST_BYTES_MAX}: use a smaller value",
+            "--max-request-bytes is {}, but the maximum is {REQUEST_BYTES_MAX}: use a smaller value",
             options.request_bytes_max
         );
         options.grpc_gateway = self.enable_grpc_gateway;
@@ -393,7 +393,7 @@ impl Flags {
         if let Some(version) = self.machine_version_max {
             ensure!(
                 version <= options.machine_version_max,
-                "--machine-version-max is {version}, and this build supports versions up to {}",
+                "--machine-version-max is {version}, but this build supports versions up to {}",
                 options.machine_version_max
             );
             options.machine_version_max = version;
@@ -461,7 +461,7 @@ impl Flags {
         let Some(members) = &self.initial_cluster else {
             ensure!(
                 self.initial_cluster_state == State::New,
-                "--initial-cluster-state is existing, and --initial-cluster is missing: list the members to join"
+                "--initial-cluster-state is existing, but --initial-cluster is missing: list the members to join"
             );
             return Ok(Bootstrap::SingleMember);
         };
@@ -503,7 +503,7 @@ impl Flags {
                 set.with_context(|| format!("--feature-gates has {gate:?}: use <name>=true or <name>=false"))?;
             ensure!(
                 GATES.contains(&name),
-                "--feature-gates has {name:?}, which is unknown; known are {}",
+                "--feature-gates has {name:?}, which is unknown; the known gates are {}",
                 GATES.join(", ")
             );
             if name == wanted {
@@ -527,7 +527,7 @@ impl Flags {
             );
             tls::server_config_without_client_auth(&identity, &protocols)
         };
-        config.context("read the certificates")
+        config.context("cannot read the certificates")
     }
 }
 
@@ -606,7 +606,7 @@ fn parse_bool(text: &str) -> Result<bool, String> {
 
 fn read(path: &Option<PathBuf>, flag: &str) -> anyhow::Result<String> {
     let path = required_path(path, flag)?;
-    std::fs::read_to_string(path).with_context(|| format!("read {flag} {}", path.display()))
+    std::fs::read_to_string(path).with_context(|| format!("cannot read {flag} {}", path.display()))
 }
 
 /// Reads a certificate and its key. As in etcd, renewed files are used for new connections.

@@ -44,7 +44,7 @@ async fn run() -> anyhow::Result<()> {
     if let Some(subcommand) = &flags.subcommand {
         return subcommand.run(&mut std::io::stdout());
     }
-    let shutdown = Shutdown::on_signals().context("listen for signals")?;
+    let shutdown = Shutdown::on_signals().context("cannot listen for signals")?;
     tokio::spawn(sd_notify::keep_alive(shutdown.clone()));
     let options = flags.options()?;
     let mut listeners = Vec::new();
@@ -105,6 +105,6 @@ async fn listen(
     url: &str,
 ) -> anyhow::Result<(TcpListener, Option<Arc<ServerConfig>>)> {
     let tls = if address.secure { Some(flags.client_tls()?) } else { None };
-    let listener = TcpListener::bind(&address.host).await.with_context(|| format!("listen on {url}"))?;
+    let listener = TcpListener::bind(&address.host).await.with_context(|| format!("cannot listen on {url}"))?;
     Ok((listener, tls))
 }

@@ -143,7 +143,7 @@ impl Member {
                         Arc::new(startup_recovery::rebuilt_from_leader(&options, error).await?)
                     }
                     opened => {
-                        let place = || format!("open the data directory {}", options.data_dir.display());
+                        let place = || format!("cannot open the data directory {}", options.data_dir.display());
                         Arc::new(opened.with_context(place)?)
                     }
                 }
@@ -212,12 +212,15 @@ impl Member {
             let _ = raft_node.applied_state().read(|view, _| state_machine::leases(view).map(drop));
             let is_single_member = raft_node.is_single_member().await?;
             if is_single_member {
-                raft_node.wait_until_leader(FIRST_ELECTION_TIMEOUT).await.context("elect this member as the leader")?;
+                raft_node
+                    .wait_until_leader(FIRST_ELECTION_TIMEOUT)
+                    .await
+                    .context("cannot elect this member as the leader")?;
                 if raft_node.applied_state().position().cluster_id == 0 {
                     let found = Command { action: Some(Action::Found(Found { cluster_id: identity.cluster_id })) };
-                    raft_node.propose(&found).await.context("store the cluster id")?;
+                    raft_node.propose(&found).await.context("cannot store the cluster id")?;
                 }
-                raft_node.read_barrier().await.context("apply committed log entries")?;
+                raft_node.read_barrier().await.context("cannot apply committed log entries")?;
             }
             let tasks = Tasks::of(&shutdown);
             let expiry = lease::expire(lessor.clone(), raft_node.clone(), shutdown.clone());
@@ -275,8 +278,8 @@ impl Member {
                 member.inner.tasks.spawn("automatic compaction", auto_compaction::run(member.clone(), rule));
             }
             if is_single_member {
-                member.update_own_peer_urls().await.context("update this member's peer URLs")?;
-                member.maintain_state_machine().await.context("update state machine version and quota")?;
+                member.update_own_peer_urls().await.context("cannot update this member's peer URLs")?;
+                member.maintain_state_machine().await.context("cannot update state machine version and quota")?;
             }
             if member.options().peering.is_some() {
                 // Also for a single member: members that join later have to know it.
@@ -428,7 +431,7 @@ fn open(dir: &Path, state: &Tuning, has_other_members: bool) -> io::Result<Rocks
     RocksDataDir::open_if(dir, state, |data_dir| {
         if data_dir.is_marked_corrupt() {
             if has_other_members {
-                return Err(damaged("it was found to be corrupt before".to_owned()));
+                return Err(damaged("the state was previously marked as corrupt".to_owned()));
             }
             tracing::warn!(
                 "the state was found to be corrupt before; to rebuild it, name another running member in --initial-cluster"

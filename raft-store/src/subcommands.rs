@@ -11,9 +11,9 @@ use raft_store::{Cluster, Repair, Restore, RevisionBump};
 pub enum StoreCommand {
     /// Create a data directory from a snapshot or from etcd's data, on each member of a new cluster
     Restore(RestoreFlags),
-    /// Write a snapshot that `etcdutl snapshot restore` takes
+    /// Write a snapshot that `etcdutl snapshot restore` accepts
     Export(ExportFlags),
-    /// Truncate the corrupt log of a single member: prints what would be lost, and does it with --yes
+    /// Truncate the corrupt log of a single member: without --yes, only print what would be lost
     Repair(RepairFlags),
 }
 

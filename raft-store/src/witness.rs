@@ -93,7 +93,7 @@ impl Member {
         match request_members(url, self.options().peering.as_ref(), None).await {
             Ok(answer) if answer.supports_witness => Ok(()),
             Ok(_) => Err(Status::unimplemented(format!("the build of {name} cannot use a witness: upgrade it first"))),
-            Err(status) => Err(Status::unavailable(format!("{name} does not answer: {}", status.message()))),
+            Err(status) => Err(Status::unavailable(format!("{name} is not responding: {}", status.message()))),
         }
     }
 }
@@ -107,12 +107,12 @@ fn check_admission(name: &str, members: &[(u64, Peer, bool)], present: Option<&W
         )));
     }
     if members.iter().any(|(_, peer, _)| peer.name == name) {
-        return Err(Status::already_exists(format!("a member named {name} exists already: use another name")));
+        return Err(Status::already_exists(format!("a member named {name} already exists: use another name")));
     }
     let voters = members.iter().filter(|(.., is_learner)| !is_learner).count();
     if !voters.is_multiple_of(2) {
         return Err(Status::failed_precondition(format!(
-            "a witness helps an even number of voting members, and the cluster has {voters}: add or remove one first"
+            "a witness requires an even number of voting members, but the cluster has {voters}: add or remove one first"
         )));
     }
     Ok(())
@@ -158,8 +158,10 @@ fn decode(stored: &[u8]) -> io::Result<WitnessState> {
     let intact = stored.split_first_chunk::<32>().filter(|(sum, encoded)| Sha256::digest(encoded)[..] == sum[..]);
     match intact.and_then(|(_, encoded)| WitnessState::decode(encoded).ok()) {
         Some(state) if state.format == FORMAT => Ok(state),
-        Some(state) => Err(io::Error::other(format!("it has format {}, this build supports {FORMAT}", state.format))),
-        None => Err(io::Error::new(io::ErrorKind::InvalidData, "it is damaged")),
+        Some(state) => {
+            Err(io::Error::other(format!("the file has format {}, but this build supports {FORMAT}", state.format)))
+        }
+        None => Err(io::Error::new(io::ErrorKind::InvalidData, "the file is damaged")),
     }
 }
 

@@ -71,7 +71,7 @@ async fn a_log_damaged_in_the_middle_is_cut_off_only_after_saying_what_is_lost()
     command.args(alone(&cluster));
     let refused = cluster.run(command).log;
     assert!(refused.contains("opening it would lose acknowledged writes"), "{refused}");
-    assert!(refused.contains("see what raft-store repair can do"), "{refused}");
+    assert!(refused.contains("run raft-store repair"), "{refused}");
 
     let (looked, message) = repair(&cluster, 1, &[]);
     assert!(looked.status.success(), "{}", looked.log);
@@ -145,5 +145,5 @@ async fn one_of_several_members_is_not_repaired() {
     assert!(!refused.status.success());
     assert!(refused.log.contains("this member is one of 3") && refused.log.contains("remove it"), "{}", refused.log);
     let (nowhere, _) = repair(&cluster, 9, &[]);
-    assert!(nowhere.log.contains("is no member's directory"), "{}", nowhere.log);
+    assert!(nowhere.log.contains("is not a member's data directory"), "{}", nowhere.log);
 }

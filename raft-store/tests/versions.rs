@@ -175,7 +175,9 @@ async fn a_copy_without_a_whole_state_is_refused_and_left_as_it_is() {
 async fn a_directory_of_something_else_is_not_taken_for_a_new_one() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options { data_dir: dir.path().to_owned(), ..Options::default() };
-    for (path, expected) in [("member/snap/db", "data of etcd"), ("base/1/pg_filenode.map", "is not empty (base)")] {
+    for (path, expected) in
+        [("member/snap/db", "contains etcd data"), ("base/1/pg_filenode.map", "is not empty (base)")]
+    {
         let file = dir.path().join(path);
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, "theirs").unwrap();
@@ -197,7 +199,7 @@ async fn a_log_whose_identity_is_lost_is_not_founded_anew() {
     fs::remove_dir_all(dir.path().join(fs::read_link(&link).unwrap())).unwrap();
     fs::remove_file(link).unwrap();
     let message = format!("{:#}", Member::start(options).await.err().expect("a second store was founded"));
-    assert!(message.contains("has a raft log but no file IDENTITY: restore the file from a backup"), "{message}");
+    assert!(message.contains("has a raft log but no IDENTITY file: restore the file from a backup"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,7 +229,7 @@ async fn a_state_whose_identity_is_lost_is_not_founded_anew() {
     drop(member);
     std::fs::remove_file(dir.path().join("IDENTITY")).unwrap();
     let message = format!("{:#}", Member::start(options).await.err().expect("a second store was founded"));
-    assert!(message.contains("has a state but no file IDENTITY: restore the file from a backup"), "{message}");
+    assert!(message.contains("has a state but no IDENTITY file: restore the file from a backup"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

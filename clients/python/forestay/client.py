@@ -229,7 +229,7 @@ class Client:
     def _target(self, kind: type[Message], namespace: str | None, name: str = "") -> api.Target:
         resource = resource_of(kind)
         if not resource.plural:
-            raise TypeError(f"{kind.__name__} is no kind of the API")
+            raise TypeError(f"{kind.__name__} is not an API kind")
         return api.Target(
             group=resource.group,
             version=resource.version,

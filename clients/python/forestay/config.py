@@ -56,7 +56,7 @@ class Config:
         """The cluster in which this program runs as a pod, as its service account."""
         host, port = os.environ.get("KUBERNETES_SERVICE_HOST"), os.environ.get("KUBERNETES_SERVICE_PORT")
         if not host or not port:
-            raise ConfigError("KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set: this program runs in no pod")
+            raise ConfigError("KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set: not running in a pod")
         token, namespace = token_file(Path(folder, "token")), Path(folder, "namespace")
         token()
         return Config(
@@ -79,7 +79,7 @@ class Config:
                 raise ConfigError(f"server {server!r} is not of the form https://host:port")
             found.append((host, port))
         if not found:
-            raise ConfigError("no server is given")
+            raise ConfigError("no server is configured")
         return found
 
 
@@ -95,7 +95,7 @@ def token_file(path: Path) -> Callable[[], str]:
             except OSError as error:
                 # The file is being replaced: the last token is valid for a while.
                 if not token:
-                    raise ConfigError(f"read the token file {path}: {error.strerror}") from error
+                    raise ConfigError(f"cannot read the token file {path}: {error.strerror}") from error
         return token
 
     return current
@@ -105,7 +105,7 @@ def _read(path: Path) -> bytes:
     try:
         return path.read_bytes()
     except OSError as error:
-        raise ConfigError(f"read {path}: {error.strerror}") from error
+        raise ConfigError(f"cannot read {path}: {error.strerror}") from error
 
 
 class _Kubeconfig:
@@ -122,14 +122,14 @@ class _Kubeconfig:
             except yaml.YAMLError as error:
                 raise ConfigError(f"kubeconfig {path}: {error}") from error
             if not isinstance(document, dict):
-                raise ConfigError(f"kubeconfig {path}: it is no mapping")
+                raise ConfigError(f"kubeconfig {path}: the file is not a YAML mapping")
             self.documents.append((path.parent, document))
 
     def config(self, context: str | None) -> Config:
         names = (str(document["current-context"]) for _, document in self.documents if document.get("current-context"))
         name = context or next(names, None)
         if name is None:
-            raise self.problem("it has no current-context: name a context")
+            raise self.problem("current-context is not set: specify a context")
         _, chosen = self.named("context", name)
         cluster_folder, cluster = self.named("cluster", chosen.get("cluster"))
         user_folder, user = self.named("user", chosen["user"]) if chosen.get("user") else (Path(), {})
@@ -162,7 +162,7 @@ class _Kubeconfig:
             for entry in document.get(f"{kind}s") or ():
                 if entry.get("name") == name:
                     return folder, entry.get(kind) or {}
-        raise self.problem(f"it has no {kind} named {name!r}")
+        raise self.problem(f"there is no {kind} named {name!r}")
 
     def pem(self, folder: Path, entry: Mapping[str, Any], field: str) -> bytes | None:
         if entry.get(f"{field}-data"):

@@ -25,11 +25,11 @@ class Sandbox:
         try:
             self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         except OSError as error:
-            raise SandboxError(f"run {program}: {error.strerror}; install it, or set FORESTAY_PROGRAM") from error
+            raise SandboxError(f"cannot run {program}: {error.strerror}; install it, or set FORESTAY_PROGRAM") from error
         line = self._process.stdout.readline() if self._process.stdout else b""
         if not line:
             self._process.communicate()
-            raise SandboxError(f"{program} sandbox ended with {self._process.returncode}; its standard error says why")
+            raise SandboxError(f"{program} sandbox exited with code {self._process.returncode}; see its standard error")
         # The path of an administrator's kubeconfig.
         self.kubeconfig = os.fsdecode(line.removesuffix(b"\n"))
 

@@ -230,7 +230,7 @@ export class Client {
 
   private target(kind: DescMessage, namespace?: string, name = ""): Target {
     const resource = resourceOf(kind);
-    if (!resource) throw new TypeError(`${kind.typeName} is no kind of the API`);
+    if (!resource) throw new TypeError(`${kind.typeName} is not an API kind`);
     const { group, version, plural, namespaced } = resource;
     return create(TargetSchema, { group, version, resource: plural, namespace: namespaced ? (namespace ?? this.namespace) : "", name });
   }
@@ -320,7 +320,7 @@ const FIELDS = new Map(ObjectSchema.oneofs[0]?.fields.map((field) => [field.mess
 
 function fieldOf(kind: DescMessage): string {
   const field = FIELDS.get(kind.typeName);
-  if (!field) throw new TypeError(`${kind.typeName} is no kind of the API`);
+  if (!field) throw new TypeError(`${kind.typeName} is not an API kind`);
   return field;
 }
 

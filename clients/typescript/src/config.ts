@@ -44,7 +44,7 @@ export function configFromKubeconfig(file?: string, context?: string): Config {
 export function configInPod(folder = ACCOUNT_FOLDER): Config {
   const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = process.env;
   if (!host || !port) {
-    throw new ConfigError("KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set: this program runs in no pod");
+    throw new ConfigError("KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set: not running in a pod");
   }
   const token = tokenFile(path.join(folder, "token"));
   token();
@@ -59,7 +59,7 @@ export function configInPod(folder = ACCOUNT_FOLDER): Config {
 
 /** Host and port of each server. */
 export function addressesOf(config: Config): [string, number][] {
-  if (config.servers.length === 0) throw new ConfigError("no server is given");
+  if (config.servers.length === 0) throw new ConfigError("no server is configured");
   return config.servers.map((server) => {
     const address = server.includes("://") ? server : `https://${server}`;
     const url = URL.canParse(address) ? new URL(address) : undefined;
@@ -85,7 +85,7 @@ function tokenFile(file: string): () => string {
         readAt = performance.now();
       } catch (error) {
         // The file is being replaced: the last token is valid for a while.
-        if (!token) throw new ConfigError(`read the token file ${file}: ${(error as Error).message}`);
+        if (!token) throw new ConfigError(`cannot read the token file ${file}: ${(error as Error).message}`);
       }
     }
     return token;
@@ -96,7 +96,7 @@ function read(file: string): Buffer {
   try {
     return fs.readFileSync(file);
   } catch (error) {
-    throw new ConfigError(`read ${file}: ${(error as Error).message}`);
+    throw new ConfigError(`cannot read ${file}: ${(error as Error).message}`);
   }
 }
 
@@ -121,14 +121,14 @@ class Kubeconfig {
       } catch (error) {
         throw error instanceof ConfigError ? error : new ConfigError(`kubeconfig ${name}: ${(error as Error).message}`);
       }
-      if (typeof document !== "object" || Array.isArray(document)) throw new ConfigError(`kubeconfig ${name}: it is no mapping`);
+      if (typeof document !== "object" || Array.isArray(document)) throw new ConfigError(`kubeconfig ${name}: the file is not a YAML mapping`);
       return [path.dirname(name), document as Entry];
     });
   }
 
   config(context?: string): Config {
     const name = context ?? this.documents.map(([, document]) => text(document, "current-context")).find(Boolean);
-    if (!name) throw this.problem("it has no current-context: name a context");
+    if (!name) throw this.problem("current-context is not set: specify a context");
     const [, chosen] = this.named("context", name);
     const [clusterFolder, cluster] = this.named("cluster", text(chosen, "cluster"));
     const [userFolder, user] = chosen.user ? this.named("user", text(chosen, "user")) : ["", {}];
@@ -155,7 +155,7 @@ class Kubeconfig {
       const found = entries(document, `${kind}s`).find((entry) => entry.name === name);
       if (found) return [folder, (found[kind] ?? {}) as Entry];
     }
-    throw this.problem(`it has no ${kind} named ${JSON.stringify(name)}`);
+    throw this.problem(`there is no ${kind} named ${JSON.stringify(name)}`);
   }
 
   private pem(folder: string, entry: Entry, field: string): Buffer | undefined {

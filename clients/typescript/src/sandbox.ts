@@ -31,8 +31,8 @@ export class Sandbox {
     const child = spawn(program, ["sandbox", `--nodes=${nodes}`, "--", ...COMMAND], { stdio: ["pipe", "pipe", "inherit"] });
     const ended = new Promise<number | string | null>((resolve) => child.once("close", (code, signal) => resolve(code ?? signal)));
     return new Promise((resolve, reject) => {
-      child.once("error", (error) => reject(new SandboxError(`run ${program}: ${error.message}; install it, or set FORESTAY_PROGRAM`)));
-      void ended.then((code) => reject(new SandboxError(`${program} sandbox ended with ${code}; its standard error says why`)));
+      child.once("error", (error) => reject(new SandboxError(`cannot run ${program}: ${error.message}; install it, or set FORESTAY_PROGRAM`)));
+      void ended.then((code) => reject(new SandboxError(`${program} sandbox exited with code ${code}; see its standard error`)));
       createInterface({ input: child.stdout }).once("line", (kubeconfig) => resolve(new Sandbox(kubeconfig, child, ended)));
     });
   }

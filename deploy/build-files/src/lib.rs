@@ -49,7 +49,7 @@ pub fn copy(from: &mut dyn Read, to: &mut dyn Write) -> Result<Digest> {
             return Ok(Digest { sha256: hex::encode(hash.finish()), bytes });
         }
         bytes += count as u64;
-        ensure!(bytes <= BYTES_MAX, "it has more than {} MiB", BYTES_MAX >> 20);
+        ensure!(bytes <= BYTES_MAX, "the file is larger than {} MiB", BYTES_MAX >> 20);
         hash.update(&piece[..count]);
         to.write_all(&piece[..count])?;
     }
@@ -62,31 +62,31 @@ pub fn copy(from: &mut dyn Read, to: &mut dyn Write) -> Result<Digest> {
 pub fn unpack(build: &mut dyn Read, to: &mut dyn Write) -> Result<Program> {
     let mut build = BufReader::new(build);
     let start = build.fill_buf()?;
-    ensure!(!start.starts_with(b"!<arch>"), "it is a Debian package: pass the .tar.gz of the same version");
+    ensure!(!start.starts_with(b"!<arch>"), "the file is a Debian package: pass the .tar.gz of the same version");
     if !start.starts_with(b"\x1f\x8b") {
         return copy_program(&mut build, to);
     }
     let mut archive = tar::Archive::new(GzDecoder::new(build).take(2 * BYTES_MAX));
     // Raw, or long names of any length would be read into memory.
     for entry in archive.entries()?.raw(true) {
-        let mut entry = entry.context("read the archive")?;
+        let mut entry = entry.context("cannot read the archive")?;
         if entry.header().entry_type().is_file() && entry.path_bytes().ends_with(b"/bin/forestay") {
             let program = copy_program(&mut entry, to)?;
-            ensure!(program.digest.bytes == entry.size(), "the archive is cut short");
+            ensure!(program.digest.bytes == entry.size(), "the archive is truncated");
             return Ok(program);
         }
     }
-    bail!("the archive has no FOLDER/bin/forestay")
+    bail!("the archive has no DIRECTORY/bin/forestay")
 }
 
 fn copy_program(from: &mut dyn Read, to: &mut dyn Write) -> Result<Program> {
     let mut header = [0; 20];
     let is_elf = from.read_exact(&mut header).is_ok() && header.starts_with(b"\x7fELF");
-    ensure!(is_elf, "it is neither a program for Linux nor a .tar.gz with one");
+    ensure!(is_elf, "the file is neither a Linux binary nor a .tar.gz that contains one");
     let architecture = match u16::from_le_bytes([header[18], header[19]]) {
         62 => "x86_64",
         183 => "aarch64",
-        other => bail!("the program is neither for x86_64 nor for aarch64, but for ELF machine {other}"),
+        other => bail!("the binary is for ELF machine {other}; only x86_64 and aarch64 are supported"),
     };
     Ok(Program { digest: copy(&mut header.as_slice().chain(from), to)?, architecture })
 }
@@ -153,9 +153,9 @@ mod tests {
     #[test]
     fn other_files_are_refused_for_what_they_are() {
         let refusal = |mut bytes: &[u8]| unpack(&mut bytes, &mut io::sink()).unwrap_err().to_string();
-        assert!(refusal(&archive("forestay-1/bin/stay")).contains("has no FOLDER/bin/forestay"));
+        assert!(refusal(&archive("forestay-1/bin/stay")).contains("has no DIRECTORY/bin/forestay"));
         assert!(refusal(b"!<arch>\ndebian-binary").contains("Debian package"));
-        assert!(refusal(b"").contains("neither a program"));
+        assert!(refusal(b"").contains("neither a Linux binary"));
         refusal(&archive("forestay-1/bin/forestay")[..552]);
     }
 

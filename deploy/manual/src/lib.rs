@@ -53,10 +53,10 @@ fn write(mut grammar: Command, scripts: &[(Shell, &str)], share: &Path) -> anyho
             Some((_, script)) => fs::write(folder.join(shell.file_name(&name)), script),
             None => clap_complete::generate_to(shell, &mut grammar, &name, &folder).map(drop),
         };
-        written.with_context(|| format!("write into {}", folder.display()))?;
+        written.with_context(|| format!("cannot write to {}", folder.display()))?;
     }
     let folder = create(share.join("man/man1"))?;
-    clap_mangen::generate_to(grammar, &folder).with_context(|| format!("write into {}", folder.display()))
+    clap_mangen::generate_to(grammar, &folder).with_context(|| format!("cannot write to {}", folder.display()))
 }
 
 fn create(folder: PathBuf) -> anyhow::Result<PathBuf> {

@@ -149,7 +149,7 @@ impl AppliedState {
         let is_corruption = error.kind() == io::ErrorKind::InvalidData && self.has_peers.load(Ordering::Relaxed);
         let is_corruption = is_corruption && !self.is_single_member();
         if is_corruption && !self.has_corrupt_rows.send_replace(true) {
-            tracing::error!(%error, "the state of this member is corrupt; it refuses requests until the state has been rebuilt");
+            tracing::error!(%error, "the state of this member is corrupt; rejecting requests until the state has been rebuilt");
         }
         is_corruption
     }
@@ -368,8 +368,9 @@ impl StateMachine {
                 }
                 EntryPayload::Normal(Proposal(command)) => {
                     // Not reported as corruption of the state: the other members have the same log.
-                    let command = Command::decode(command.clone())
-                        .map_err(|error| io::Error::other(format!("decode a command in the raft log: {error}")))?;
+                    let command = Command::decode(command.clone()).map_err(|error| {
+                        io::Error::other(format!("cannot decode a command in the raft log: {error}"))
+                    })?;
                     let allow_bytes: state_machine::AllowBytes<'_> =
                         if is_awaited(number) { Some(&allow_bytes) } else { None };
                     let applied = if state_machine::is_wide(&command) {

@@ -59,7 +59,7 @@ fn membership_from_proto(membership: &wire::Membership) -> io::Result<Membership
     let sets: Vec<BTreeSet<u64>> =
         membership.voters.iter().map(|voters| voters.members.iter().copied().collect()).collect();
     let peers: BTreeMap<u64, wire::Peer> = membership.peers.iter().map(|(id, peer)| (*id, peer.clone())).collect();
-    Membership::new(sets, peers).map_err(|error| invalid(format!("decode a membership: {error}")))
+    Membership::new(sets, peers).map_err(|error| invalid(format!("cannot decode a membership: {error}")))
 }
 
 pub fn stored_to_proto(stored: &StoredMembershipOf<TypeConfig>) -> wire::StoredMembership {

@@ -89,10 +89,10 @@ impl DiskMonitor {
         let found = self.data_dir.check_free_space(PUTS_MIN_BYTES);
         match (space, found) {
             (DiskSpace::Low, Err(error)) => {
-                tracing::warn!(%error, "low disk space: puts are refused while this member leads, until there is space")
+                tracing::warn!(%error, "low disk space: puts are rejected while this member is the leader, until space is freed")
             }
             (DiskSpace::Exhausted, Err(error)) => {
-                tracing::error!(%error, "out of disk space: writes are refused until there is space")
+                tracing::error!(%error, "out of disk space: writes are rejected until space is freed")
             }
             _ => tracing::info!("disk space is available again"),
         }

@@ -187,7 +187,7 @@ impl Forwarder {
         {
             Ok(Ok(found)) => Ok(found),
             Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err(format!("no answer within {FINGERPRINT_TIMEOUT:?}")),
+            Err(_) => Err(format!("no response within {FINGERPRINT_TIMEOUT:?}")),
         }
     }
 
@@ -316,7 +316,7 @@ async fn ask_read_index(leader_client: &LeaderClient) -> Result<Reply<u64>, Etcd
             Err(EtcdError::MemberRemoved)
         }
         Ok(Err(status)) => {
-            tracing::debug!(%status, "the leader did not answer a ReadIndex request");
+            tracing::debug!(%status, "the leader did not respond to a ReadIndex request");
             Ok(Reply::Retry)
         }
         Err(_) => Ok(Reply::Retry),

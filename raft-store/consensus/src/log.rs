@@ -273,8 +273,9 @@ fn stopped() -> io::Error {
 }
 
 fn decode<M: Message + Default>(row: &[u8]) -> io::Result<M> {
-    M::decode(row)
-        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("decode a row of the raft log: {error}")))
+    M::decode(row).map_err(|error| {
+        io::Error::new(io::ErrorKind::InvalidData, format!("cannot decode a row of the raft log: {error}"))
+    })
 }
 
 fn row<M: Message + Default>(engine: &dyn Engine, key: &[u8]) -> io::Result<Option<M>> {

@@ -193,7 +193,7 @@ impl RaftNode {
             }
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Ok(None),
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
-                tracing::info!(%error, "membership change refused");
+                tracing::info!(%error, "membership change rejected");
                 Err(match error {
                     ChangeMembershipError::LearnerNotFound(_) => EtcdError::MemberNotFound,
                     ChangeMembershipError::EmptyMembership(_) => EtcdError::NotEnoughStarted,

@@ -190,7 +190,7 @@ impl Peers {
             return Ok(known.channel.clone());
         }
         let channel = connect(urls, witness::is_witness(peer), &self.inner)
-            .map_err(|error| format!("connect to member {to:x} ({}): {error}", peer.name))?;
+            .map_err(|error| format!("cannot connect to member {to:x} ({}): {error}", peer.name))?;
         connections.insert((to, kind), Connection { urls: urls.to_vec(), channel: channel.clone() });
         Ok(channel)
     }
@@ -198,9 +198,9 @@ impl Peers {
 
 fn connect(urls: &[String], is_witness: bool, Inner { tls, traffic, timeout, .. }: &Inner) -> Result<Channel, String> {
     let (tls, timeout) = (tls.as_ref(), *timeout);
-    let first = urls.first().ok_or("it has no peer URL")?;
+    let first = urls.first().ok_or("the member has no peer URL")?;
     let endpoint = Endpoint::from_shared(first.clone())
-        .map_err(|error| format!("parse the peer URL {first:?}: {error}"))?
+        .map_err(|error| format!("cannot parse the peer URL {first:?}: {error}"))?
         .connect_timeout(timeout)
         .http2_keep_alive_interval(timeout)
         .keep_alive_timeout(timeout)
@@ -224,7 +224,7 @@ fn connect(urls: &[String], is_witness: bool, Inner { tls, traffic, timeout, .. 
             let connection = connected?;
             let certificate = connection.inner().get_ref().1.peer_certificates().and_then(<[_]>::first);
             if !is_witness && certificate.is_some_and(|it| witness::is_of_witness(&PeerCertificate::new(it))) {
-                return Err(std::io::Error::other("a witness is at that address"));
+                return Err(std::io::Error::other("that address belongs to a witness"));
             }
             Ok(connection)
         });

@@ -175,10 +175,10 @@ impl RaftNode {
         N::Network: NetSnapshot<TypeConfig, SnapshotData = Checkpoint>,
     {
         let name = format!("{id:x}");
-        let log = Log::open(&name, data_dir.clone()).context("open the raft log")?;
-        let state = StateMachine::open(data_dir.clone(), apply_hook).context("open the state")?;
-        let config = Arc::new(config(timing).validate().context("check the timing options of consensus")?);
-        let threads = Threads::start(&name).context("start the consensus threads")?;
+        let log = Log::open(&name, data_dir.clone()).context("cannot open the raft log")?;
+        let state = StateMachine::open(data_dir.clone(), apply_hook).context("cannot open the state")?;
+        let config = Arc::new(config(timing).validate().context("invalid Raft timing options")?);
+        let threads = Threads::start(&name).context("cannot start the consensus threads")?;
         let (of_raft, applied) = (log.clone(), state.clone());
         let raft = threads.spawn(async move { Raft::new(id, config, network, of_raft, applied).await }).await??;
         let (leader_contact, (found, leader), (ending, ended)) =
@@ -226,7 +226,7 @@ impl RaftNode {
             match raft.initialize(members).await {
                 // Another member initialized the group first and has already asked this one for its vote.
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
-                Err(error) => return Err(error).context("initialize the raft group"),
+                Err(error) => return Err(error).context("cannot initialize the raft group"),
             }
         }
         if self.is_single_member().await? && !raft.is_leader() {
@@ -245,7 +245,7 @@ impl RaftNode {
         // Read from raft's own state, since its published metrics lag behind.
         let alone =
             self.inner.raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([id]));
-        alone.await.context("read the membership")
+        alone.await.context("cannot read the membership")
     }
 
     /// Spawns `task` on the consensus threads, where client requests cannot delay it.
@@ -290,19 +290,19 @@ impl RaftNode {
 
     /// Stops consensus and flushes log and state, so that the next start has nothing to replay.
     pub async fn shutdown(&self) -> anyhow::Result<()> {
-        self.inner.raft.shutdown().await.context("stop consensus")?;
+        self.inner.raft.shutdown().await.context("cannot stop consensus")?;
         self.inner.state.applied_state.stop();
         let data_dir = self.inner.data_dir.clone();
         if let Err(error) = self.inner.log.stop().await {
             data_dir.abandon();
-            return Err(error).context("flush the raft log");
+            return Err(error).context("cannot flush the raft log");
         }
         let close = move || -> io::Result<()> {
             let flushed = data_dir.state().flush();
             data_dir.close();
             flushed
         };
-        let closed = threads::run_blocking(close).await.context("flush the state");
+        let closed = threads::run_blocking(close).await.context("cannot flush the state");
         self.inner.threads.stop().await;
         closed
     }

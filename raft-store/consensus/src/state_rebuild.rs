@@ -64,7 +64,7 @@ impl RaftNode {
     /// # Errors
     /// It does not answer, or cannot compute the hash.
     pub async fn fingerprint_of(&self, member: u64, peer: &Peer, revision: i64) -> Result<FingerprintResponse, String> {
-        let forwarder = self.forwarder().ok_or("this member has no connections to others")?;
+        let forwarder = self.forwarder().ok_or("this member has no peer connections")?;
         forwarder.fingerprint(member, peer, revision).await
     }
 
@@ -115,7 +115,7 @@ impl RaftNode {
     pub async fn rebuild_state(&self) -> io::Result<u64> {
         let forwarder = self
             .forwarder()
-            .ok_or_else(|| io::Error::other("this member knows no others to rebuild its state from"))?;
+            .ok_or_else(|| io::Error::other("there is not a peer of this member to rebuild the state from"))?;
         let mut chunks = forwarder.refill().await.map_err(io::Error::other)?;
         let mut incoming = None;
         while let Some(chunk) = chunks.next().await {

@@ -131,7 +131,7 @@ pub struct RocksDataDir {
 pub const IDENTITY: &str = "IDENTITY";
 /// The state cannot be opened; the log can.
 #[derive(Debug, thiserror::Error)]
-#[error("open the state {}: {reason}", dir.display())]
+#[error("cannot open the state {}: {reason}", dir.display())]
 pub struct StateError {
     pub dir: PathBuf,
     pub reason: String,
@@ -319,7 +319,7 @@ pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
 
 fn failed_at(doing: &'static str, path: &Path) -> impl Fn(io::Error) -> io::Error {
     let path = path.display().to_string();
-    move |error| io::Error::new(error.kind(), format!("{doing} {path}: {error}"))
+    move |error| io::Error::new(error.kind(), format!("cannot {doing} {path}: {error}"))
 }
 
 impl DataDir for RocksDataDir {

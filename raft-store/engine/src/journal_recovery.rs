@@ -19,7 +19,7 @@ use super::{
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the raft log {} is corrupt at byte {offset} and has {after} readable batches after that: opening it would lose acknowledged writes. \
-     Restore the file from a backup; or, if there are other members, remove this one and add it again; or, for a single member, see what raft-store repair can do", file.display()
+     Restore the file from a backup; or, if there are other members, remove this one and add it again; or, for a single member, run raft-store repair", file.display()
 )]
 pub struct LogCorruption {
     pub file: PathBuf,

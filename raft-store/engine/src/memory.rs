@@ -139,7 +139,7 @@ impl Engine for Memory {
     fn write(&self, batch: Batch, durability: Durability) -> io::Result<()> {
         let mut disk = self.disk.lock();
         if disk.fault == Some(Fault::FailWrites) {
-            return Err(io::Error::other("write rows: injected disk fault"));
+            return Err(io::Error::other("cannot write rows: injected disk fault"));
         }
         apply(Arc::make_mut(&mut disk.visible), &batch);
         disk.unsynced.push(batch);
@@ -236,7 +236,9 @@ impl DataDir for MemoryDataDir {
 
     fn install(&self, checkpoint: Checkpoint) -> io::Result<Arc<dyn Engine>> {
         let Checkpoint::Rows(rows) = checkpoint else {
-            return Err(io::Error::other("install a snapshot: it has RocksDB files, and this member is in memory"));
+            return Err(io::Error::other(
+                "cannot install a snapshot: it has RocksDB files, and this member is in memory",
+            ));
         };
         let state = Memory::from_rows(rows);
         *self.state.lock() = state.clone();

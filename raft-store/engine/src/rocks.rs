@@ -149,7 +149,7 @@ fn options(tuning: &Tuning) -> Options {
 
 /// Corruption is reported as `InvalidData`, unlike other I/O errors: the rows can be restored from another member.
 fn failed(doing: &'static str) -> impl Fn(rocksdb::Error) -> io::Error {
-    move |error| io::Error::new(kind_of(&error), format!("{doing}: {error}"))
+    move |error| io::Error::new(kind_of(&error), format!("cannot {doing}: {error}"))
 }
 
 pub(super) fn kind_of(error: &rocksdb::Error) -> io::ErrorKind {

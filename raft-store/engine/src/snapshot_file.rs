@@ -175,13 +175,13 @@ fn read_tar_header(block: &[u8; BLOCK]) -> io::Result<Option<(String, u64)>> {
         block.iter().enumerate().map(|(at, byte)| if (148..156).contains(&at) { 32 } else { u32::from(*byte) }).sum();
     let announced = u32::from_str_radix(&text(&block[148..156]), 8);
     if announced != Ok(sum) || &block[257..262] != b"ustar" || block[156] != b'0' {
-        return Err(invalid("it is no snapshot of this store".to_owned()));
+        return Err(invalid("it is not a raft-store snapshot".to_owned()));
     }
     let size = if block[124] == 0x80 {
         block[128..136].iter().fold(0, |size, byte| size << 8 | u64::from(*byte))
     } else {
         u64::from_str_radix(&text(&block[124..135]), 8)
-            .map_err(|_| invalid("a file in it has an invalid size".to_owned()))?
+            .map_err(|_| invalid("a file in the snapshot has an invalid size".to_owned()))?
     };
     Ok(Some((text(&block[..100]), size)))
 }
@@ -211,7 +211,7 @@ pub fn open_snapshot_file(path: &Path, dir: &Path, checksum: Checksum) -> io::Re
     let has_checksum = len % BLOCK as u64 == CHECKSUM_BYTES as u64;
     if !has_checksum && checksum == Checksum::Required {
         return Err(invalid(format!(
-            "it has {len} bytes instead of a multiple of {BLOCK} plus a checksum of {CHECKSUM_BYTES}: it is truncated or no snapshot"
+            "the file has {len} bytes instead of a multiple of {BLOCK} plus a checksum of {CHECKSUM_BYTES}: it is truncated or not a snapshot"
         )));
     }
     let body = len - if has_checksum { CHECKSUM_BYTES as u64 } else { 0 };
@@ -222,7 +222,7 @@ pub fn open_snapshot_file(path: &Path, dir: &Path, checksum: Checksum) -> io::Re
         let mut announced = [0; CHECKSUM_BYTES];
         file.read_exact(&mut announced)?;
         if announced != found {
-            return Err(invalid("its SHA-256 does not match: it is damaged".to_owned()));
+            return Err(invalid("SHA-256 mismatch: the file is damaged".to_owned()));
         }
     }
     fs::create_dir(dir)?;
@@ -238,18 +238,20 @@ pub fn open_snapshot_file(path: &Path, dir: &Path, checksum: Checksum) -> io::Re
             (&mut archive).take(size).read_to_end(&mut bytes)?;
             header = Some(decode_header(&bytes)?);
         } else if header.is_none() || !is_plain(&name) {
-            return Err(invalid(format!("it has an unexpected file {name:?}: it is no snapshot of this store")));
+            return Err(invalid(format!(
+                "the archive has an unexpected file {name:?}: it is not a raft-store snapshot"
+            )));
         } else {
             has_rows |= name == ROWS;
             let mut file = fs::OpenOptions::new().write(true).create_new(true).open(dir.path.join(&name))?;
             let copied = io::copy(&mut (&mut archive).take(size), &mut file)?;
             if copied < size {
-                return Err(invalid(format!("it ends {} bytes before the end of {name}", size - copied)));
+                return Err(invalid(format!("the snapshot ends {} bytes before the end of {name}", size - copied)));
             }
         }
         io::copy(&mut (&mut archive).take(padding(size) as u64), &mut io::sink())?;
     }
-    let header = header.ok_or_else(|| invalid("it is empty".to_owned()))?;
+    let header = header.ok_or_else(|| invalid("the snapshot is empty".to_owned()))?;
     let copy = if has_rows {
         Checkpoint::Rows(Arc::new(decode(fs::read(dir.path.join(ROWS))?.into())?))
     } else {
@@ -259,11 +261,11 @@ pub fn open_snapshot_file(path: &Path, dir: &Path, checksum: Checksum) -> io::Re
 }
 
 fn decode_header(header: &[u8]) -> io::Result<ArchiveHeader> {
-    let header =
-        ArchiveHeader::decode(header).map_err(|error| invalid(format!("its header cannot be decoded: {error}")))?;
+    let header = ArchiveHeader::decode(header)
+        .map_err(|error| invalid(format!("cannot decode the snapshot header: {error}")))?;
     if header.format != FORMAT {
         return Err(invalid(format!(
-            "it has format {}, this build supports {FORMAT}: use the build that wrote it",
+            "the file has format {}, but this build supports {FORMAT}: use the build that wrote it",
             header.format
         )));
     }
@@ -351,10 +353,10 @@ mod tests {
         };
         let mut flipped = whole.clone();
         flipped[2_000] ^= 1;
-        assert!(refused(&flipped, Checksum::Required).contains("SHA-256 does not match"));
+        assert!(refused(&flipped, Checksum::Required).contains("SHA-256 mismatch"));
         assert!(refused(&whole[..whole.len() - 100], Checksum::Required).contains("it is truncated"));
         assert!(refused(&whole[..2_048], Checksum::Skipped).contains("before the end of 1.sst"));
-        assert!(refused(&[7; 2_048], Checksum::Skipped).contains("no snapshot of this store"));
+        assert!(refused(&[7; 2_048], Checksum::Skipped).contains("not a raft-store snapshot"));
         assert!(refused(&[0; 2_048], Checksum::Skipped).contains("empty"));
     }
 }

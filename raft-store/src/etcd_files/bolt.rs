@@ -92,15 +92,19 @@ impl<R: Read + Seek> Bolt<R> {
             None => (9..=24).find_map(|bits| Meta::read(&mut file, 1 << bits)),
         };
         let meta = first.into_iter().chain(second).max_by_key(|meta| meta.transaction);
-        let meta = meta.ok_or_else(|| damaged("neither of its meta pages is valid"))?;
+        let meta = meta.ok_or_else(|| damaged("neither meta page is valid"))?;
         if meta.version != VERSION {
             let found = meta.version;
             return Err(io::Error::other(format!(
-                "it has bbolt's format {found}, and this build reads {VERSION}: use a newer build"
+                "the database has bbolt format {found}, but this build reads {VERSION}: use a newer build"
             )));
         }
         if meta.pages > len / meta.page_bytes {
-            return Err(damaged(format_args!("it ends after {} of {} pages", len / meta.page_bytes, meta.pages)));
+            return Err(damaged(format_args!(
+                "the database ends after {} of {} pages",
+                len / meta.page_bytes,
+                meta.pages
+            )));
         }
         let (mut bolt, mut buckets) = (Bolt { file, meta, buckets: Vec::new() }, Vec::new());
         let mut collect = |name, bucket| {

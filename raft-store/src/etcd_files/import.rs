@@ -69,18 +69,18 @@ pub fn import(source: &Path, checksum: Checksum, state: &dyn Engine) -> anyhow::
     if is_dir {
         // etcd answers its clients up to 100 ms before it writes its database.
         let applied = meta.number(schema::CONSISTENT_INDEX)?;
-        let entries = wal::entries_after(&source.join(LOG), applied).with_context(|| format!("read {LOG}"))?;
+        let entries = wal::entries_after(&source.join(LOG), applied).with_context(|| format!("cannot read {LOG}"))?;
         for entry in &entries {
             hasher.update(entry.encode_length_delimited_to_vec());
             let applied = loader.write(|rows, position| replay::apply(rows, position, entry));
-            applied.with_context(|| format!("apply entry {} of {LOG}", entry.index))?;
+            applied.with_context(|| format!("cannot apply entry {} of {LOG}", entry.index))?;
         }
-        tracing::info!(entries = entries.len(), "applied what was only in etcd's log");
+        tracing::info!(entries = entries.len(), "applied entries that were only in etcd's WAL");
     }
     let corrupt = loader.position.alarms.iter().find(|alarm| alarm.alarm() == AlarmType::Corrupt);
     if let Some(AlarmMember { member_id, .. }) = corrupt.filter(|_| checksum == Checksum::Required) {
         bail!(
-            "etcd has raised the alarm CORRUPT for member {member_id:x}: take the data of a sound member, and add --skip-hash-check"
+            "etcd has raised a CORRUPT alarm for member {member_id:x}: use the data of a healthy member, and add --skip-hash-check"
         );
     }
     loader.finish()?;
@@ -90,10 +90,10 @@ pub fn import(source: &Path, checksum: Checksum, state: &dyn Engine) -> anyhow::
 /// No etcd can start in the directory while the file is open.
 fn open_stopped(dir: &Path) -> anyhow::Result<File> {
     let file = File::open(dir.join(DATABASE));
-    let file = file.with_context(|| format!("open {DATABASE}, as in a directory that is etcd's --data-dir"))?;
+    let file = file.with_context(|| format!("cannot open {DATABASE} (the source must be etcd's --data-dir)"))?;
     match file.try_lock_shared() {
-        Err(TryLockError::WouldBlock) => bail!("etcd is running there: stop it, or restore a snapshot of it"),
-        locked => locked.map(|()| file).context("lock the database"),
+        Err(TryLockError::WouldBlock) => bail!("etcd is using this directory: stop etcd, or restore from a snapshot"),
+        locked => locked.map(|()| file).context("cannot lock the database"),
     }
 }
 
@@ -106,11 +106,11 @@ fn hash(file: &File, checksum: Checksum) -> anyhow::Result<(u64, Sha256)> {
     if checksum == Checksum::Required {
         ensure!(
             has_checksum,
-            "it has no SHA-256 at its end: it is truncated, or a copy of {DATABASE}. Restore the whole data directory, which has the last writes too, or add --skip-hash-check"
+            "the file has no trailing SHA-256: it is truncated, or a copy of {DATABASE}. Restore the whole data directory, which also has the latest writes, or add --skip-hash-check"
         );
         let mut announced = [0; CHECKSUM_BYTES as usize];
         file.read_exact_at(&mut announced, len)?;
-        ensure!(announced[..] == hasher.clone().finalize()[..], "its SHA-256 does not match: it is damaged");
+        ensure!(announced[..] == hasher.clone().finalize()[..], "SHA-256 mismatch: the file is damaged");
     }
     Ok((len, hasher))
 }
@@ -124,13 +124,16 @@ fn check_version(bolt: &mut Bolt<&File>, meta: &Rows) -> anyhow::Result<()> {
         let version = String::from_utf8_lossy(version);
         let mut numbers = version.split('.').map(|number| number.parse::<u32>().ok());
         let found = numbers.next().flatten().zip(numbers.next().flatten());
-        ensure!(found.is_some_and(|found| found <= VERSION_MAX), "it is of etcd {version:?}, and {remedy}");
+        ensure!(
+            found.is_some_and(|found| found <= VERSION_MAX),
+            "the data was written by etcd {version:?}, but {remedy}"
+        );
     }
     if let Some(unknown) = bolt.bucket_names().find(|name| !schema::is_bucket(name)) {
-        bail!("it has the unknown bucket \"{}\", and {remedy}", unknown.escape_ascii());
+        bail!("the database has the unknown bucket \"{}\", and {remedy}", unknown.escape_ascii());
     }
     let has_keys = bolt.bucket_names().any(|name| name == schema::KEYS.as_bytes());
-    ensure!(has_keys, "it has no bucket \"{}\": it is not etcd's database", schema::KEYS);
+    ensure!(has_keys, "the file has no bucket \"{}\": it is not an etcd database", schema::KEYS);
     Ok(())
 }
 
@@ -145,7 +148,7 @@ impl Rows {
     /// 0 if it is missing.
     fn number(&self, key: &str) -> io::Result<u64> {
         let number = self.get(key).map_or(Ok([0; 8]), <[u8; 8]>::try_from).ok().map(u64::from_be_bytes);
-        number.filter(|number| *number < u64::MAX / 2).ok_or_else(|| damaged(format_args!("{key} is no number")))
+        number.filter(|number| *number < u64::MAX / 2).ok_or_else(|| damaged(format_args!("{key} is not a number")))
     }
 }
 
@@ -257,7 +260,7 @@ fn change_of(Revision { main, sub, is_deletion }: Revision, value: Bytes) -> io:
     }
     let is_sound = is_deletion || ((1..=main).contains(&kv.create_revision) && (1..i64::MAX / 2).contains(&kv.version));
     if kv.key.is_empty() || kv.mod_revision != main || !is_sound {
-        return Err(damaged(format_args!("the key at revision {main} contradicts its place")));
+        return Err(damaged(format_args!("the key at revision {main} is stored under a different revision")));
     }
     Ok(Some(KeyChange { kv, sub, deleted: is_deletion }))
 }

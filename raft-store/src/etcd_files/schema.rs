@@ -66,7 +66,7 @@ impl Revision {
             is_valid.then_some(Revision { main, sub: sub.try_into().ok()?, is_deletion: !rest.is_empty() })
         };
         parse(bytes)
-            .ok_or_else(|| damaged(format_args!("{} is no revision", hex::encode(&bytes[..bytes.len().min(18)]))))
+            .ok_or_else(|| damaged(format_args!("{} is not a revision", hex::encode(&bytes[..bytes.len().min(18)]))))
     }
 
     pub fn to_bytes(self) -> Vec<u8> {

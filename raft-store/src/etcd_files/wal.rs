@@ -63,13 +63,15 @@ struct Snapshot {
 /// The log is damaged, or lacks entries.
 pub fn entries_after(dir: &Path, applied: u64) -> anyhow::Result<Vec<Entry>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(dir).context("list it; if etcd ran with --wal-dir, link that directory there")? {
+    for entry in fs::read_dir(dir)
+        .context("cannot list the WAL directory; if etcd ran with --wal-dir, link that directory there")?
+    {
         let name = entry?.file_name().to_string_lossy().into_owned();
         let index = name.strip_suffix(".wal").and_then(|name| u64::from_str_radix(name.split_once('-')?.1, 16).ok());
         files.extend(index.map(|index| (name, index)));
     }
     files.sort();
-    ensure!(!files.is_empty(), "it has no files: copy the whole data directory");
+    ensure!(!files.is_empty(), "the WAL directory is empty: copy the whole data directory");
     let needed = &files[files.iter().rposition(|(_, first)| *first <= applied).unwrap_or(0)..];
     let mut log = Log { applied, ..Log::default() };
     for (number, (name, _)) in needed.iter().enumerate() {
@@ -99,10 +101,7 @@ impl Log {
             let record = (end <= file.len()).then(|| Record::decode(file.slice(start..end)).ok()).flatten();
             let Some(record) = record.filter(|record| self.continues_with(record)) else {
                 if is_last && is_torn(file, start, end + padding) {
-                    tracing::warn!(
-                        offset = at,
-                        "etcd's log ends in a record that was not written whole; leaving it out"
-                    );
+                    tracing::warn!(offset = at, "skipping an incomplete record at the end of etcd's WAL");
                     return Ok(());
                 }
                 return Err(damaged(format_args!("the record at byte {at} does not match its CRC")));
@@ -140,7 +139,9 @@ impl Log {
             }
             METADATA | CRC => {}
             unknown => {
-                return Err(io::Error::other(format!("it has a record of type {unknown}: it is of a newer etcd")));
+                return Err(io::Error::other(format!(
+                    "unknown record type {unknown}: the WAL was written by a newer etcd"
+                )));
             }
         }
         Ok(())
@@ -152,7 +153,7 @@ impl Log {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "entry {} is neither in the database nor in the log: start this etcd once and stop it, or take another member's data",
+            "entry {} is neither in the database nor in the log: start this etcd once and stop it, or use another member's data",
             last + 1
         )))
     }

@@ -166,7 +166,7 @@ impl Member {
                 tracing::error!(
                     revision,
                     ?found,
-                    "corruption check failed: the members differ, and there is no majority. All members refuse requests. To resume, activate a CORRUPT alarm with the id of the member to rebuild, then disarm the one for member 0"
+                    "corruption check failed: the members differ, and there is no majority. All members reject requests. To resume, activate a CORRUPT alarm with the id of the member to rebuild, then disarm the one for member 0"
                 );
                 self.raise_alarm(0).await?;
             }
@@ -183,7 +183,7 @@ impl Member {
         let (raft_node, own) = (self.raft_node(), self.member_id());
         raft_node.applied_state().mark_corrupt();
         tracing::warn!(
-            "the state of this member is corrupt; refusing requests until it has been rebuilt from the leader"
+            "the state of this member is corrupt; rejecting requests until it has been rebuilt from the leader"
         );
         if raft_node.is_leader() {
             raft_node.transfer_leadership(None, LEADER_TRANSFER_TIMEOUT).await?;

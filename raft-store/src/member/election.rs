@@ -157,7 +157,7 @@ impl Member {
         name: &[u8],
         to: &mpsc::Sender<Result<LeaderResponse, Status>>,
     ) -> Result<(), Status> {
-        let send = async |leader| to.send(Ok(leader)).await.map_err(|_| Status::cancelled("the client has left"));
+        let send = async |leader| to.send(Ok(leader)).await.map_err(|_| Status::cancelled("the client disconnected"));
         loop {
             let leader = self.leader(name).await?;
             let start_revision = revision_of(leader.header) + 1;

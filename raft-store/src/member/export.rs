@@ -38,11 +38,11 @@ fn with_log_applied<T>(
     data_dir: &dyn DataDir,
     read: impl FnOnce(&Rocks, &Path, Position) -> io::Result<T>,
 ) -> anyhow::Result<(T, Arc<TempDir>)> {
-    let Checkpoint::Files(copy) = data_dir.checkpoint().context("copy the state")? else {
-        bail!("a store in memory cannot be exported");
+    let Checkpoint::Files(copy) = data_dir.checkpoint().context("cannot copy the state")? else {
+        bail!("an in-memory store cannot be exported");
     };
-    let state = Rocks::open(&copy.path, &Tuning::state()).map_err(io::Error::other).context("open the copy")?;
-    let replayed = consensus::replay_log(&*data_dir.log(), &state).context("apply the raft log to the copy");
+    let state = Rocks::open(&copy.path, &Tuning::state()).map_err(io::Error::other).context("cannot open the copy")?;
+    let replayed = consensus::replay_log(&*data_dir.log(), &state).context("cannot apply the raft log to the copy");
     let found = replayed.and_then(|position| Ok(read(&state, &copy.path, position)?));
     // Also after an error: RocksDB crashes if the process exits while it works.
     state.close();
@@ -105,7 +105,7 @@ impl StoppedMember {
         identity::check_formats(dir, state_machine::MACHINE_VERSION)?;
         // `true` refuses a state that was found to be corrupt.
         let opened = super::open(dir, &Tuning::state(), true);
-        Ok(StoppedMember(opened.with_context(|| format!("open the data directory {}", dir.display()))?))
+        Ok(StoppedMember(opened.with_context(|| format!("cannot open the data directory {}", dir.display()))?))
     }
 
     /// Exports what the member has. Blocks.
@@ -144,9 +144,9 @@ impl StoredMember {
     /// The directory has no member's data.
     pub fn read(dir: &Path) -> anyhow::Result<StoredMember> {
         let path = dir.join(IDENTITY);
-        let stored = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
+        let stored = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let Identity { cluster_id, member_id, .. } =
-            Identity::decode(stored.as_slice()).with_context(|| format!("decode {}", path.display()))?;
+            Identity::decode(stored.as_slice()).with_context(|| format!("cannot decode {}", path.display()))?;
         let state = RocksDataDir::state_dir(dir).ok().flatten();
         let row = state.and_then(|state| Rocks::read_row(&state, layout::POSITION).ok()?);
         let position = row.and_then(|row| Position::decode(row).ok()).unwrap_or_default();

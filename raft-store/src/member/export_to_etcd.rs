@@ -24,12 +24,12 @@ use crate::{
 /// The source is damaged or in use, the file exists, or the disk is full.
 pub fn export_to_etcd(source: &Path, to: &Path) -> anyhow::Result<i64> {
     ensure!(!to.exists(), "--to {} exists: choose another name, or move it away", to.display());
-    let name = to.file_name().with_context(|| format!("--to {} is no file name", to.display()))?;
+    let name = to.file_name().with_context(|| format!("--to {} is not a file name", to.display()))?;
     let path = to.with_file_name(format!(".{}.exporting-{}", name.to_string_lossy(), std::process::id()));
     DirBuilder::new()
         .mode(0o700)
         .create(&path)
-        .with_context(|| format!("create a directory beside {}", to.display()))?;
+        .with_context(|| format!("cannot create a directory beside {}", to.display()))?;
     let staging = TempDir { path };
     let partial = staging.path.join("snapshot");
     let mut file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&partial)?;
@@ -51,7 +51,7 @@ fn read_snapshot<T>(
     scratch: &Path,
     read: impl FnOnce(&dyn View, &Position) -> io::Result<T>,
 ) -> anyhow::Result<T> {
-    ensure!(!etcd_files::is_of_etcd(path), "it is a snapshot of etcd already");
+    ensure!(!etcd_files::is_of_etcd(path), "the source is already an etcd snapshot");
     let with_position = |view: &dyn View| {
         let position = consensus::check_version(layout::read_position(view)?, MACHINE_VERSION)?;
         read(view, &position)

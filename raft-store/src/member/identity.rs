@@ -36,7 +36,7 @@ pub async fn identify(data_dir: &dyn DataDir, options: &Options, listeners: &[Li
     if let Bootstrap::NewCluster(cluster) | Bootstrap::JoinExisting(cluster) = &options.bootstrap {
         cluster.check_member(&options.name, &options.advertise_peer_urls)?;
     }
-    if let Some(stored) = data_dir.identity().context("read the file IDENTITY")? {
+    if let Some(stored) = data_dir.identity().context("cannot read the IDENTITY file")? {
         let identity = decode_identity(stored)?;
         check_flags(&identity, &members(data_dir)?, options)?;
         return Ok(identity);
@@ -44,12 +44,12 @@ pub async fn identify(data_dir: &dyn DataDir, options: &Options, listeners: &[Li
     // A log without an identity has lost it. Creating a new cluster in it would mix the two.
     ensure!(
         state_machine::layout::read_position(&*data_dir.state())?.is_none(),
-        "the data directory has a state but no file IDENTITY: restore the file from a backup, or empty the directory"
+        "the data directory has a state but no IDENTITY file: restore the file from a backup, or empty the directory"
     );
     // Acknowledged entries may only be in the log.
     ensure!(
         !has_rows(&*data_dir.log())?,
-        "the data directory has a raft log but no file IDENTITY: restore the file from a backup, or empty the directory"
+        "the data directory has a raft log but no IDENTITY file: restore the file from a backup, or empty the directory"
     );
     let identity = match &options.bootstrap {
         Bootstrap::SingleMember => {
@@ -58,7 +58,7 @@ pub async fn identify(data_dir: &dyn DataDir, options: &Options, listeners: &[Li
         Bootstrap::NewCluster(cluster) => {
             let identity = initial_identity(cluster, &options.name, &[])?;
             let settled = Shutdown::new();
-            bootstrap_listener::open(listeners, &settled).context("listen for the other members")?;
+            bootstrap_listener::open(listeners, &settled).context("cannot listen for the other members")?;
             let is_new = ensure_new_member(&identity, cluster, options).await;
             settled.trigger();
             is_new?;
@@ -66,7 +66,7 @@ pub async fn identify(data_dir: &dyn DataDir, options: &Options, listeners: &[Li
         }
         Bootstrap::JoinExisting(cluster) => joining_identity(cluster, options).await?,
     };
-    data_dir.set_identity(identity.encode_to_vec().into()).context("write the file IDENTITY")?;
+    data_dir.set_identity(identity.encode_to_vec().into()).context("cannot write the IDENTITY file")?;
     Ok(identity)
 }
 
@@ -80,7 +80,7 @@ fn has_rows(view: &dyn View) -> io::Result<bool> {
 }
 
 fn decode_identity(stored: Bytes) -> anyhow::Result<Identity> {
-    let identity = Identity::decode(stored).context("decode the file IDENTITY")?;
+    let identity = Identity::decode(stored).context("cannot decode the IDENTITY file")?;
     ensure!(
         identity.format == FORMAT,
         "the data directory has format {}, this build supports {FORMAT}: start the build that wrote it",
@@ -97,7 +97,7 @@ pub fn check_formats(dir: &Path, machine_version_max: u32) -> anyhow::Result<()>
     match std::fs::read(dir.join(IDENTITY)) {
         Ok(stored) => drop(decode_identity(stored.into())?),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error).context("read the file IDENTITY"),
+        Err(error) => return Err(error).context("cannot read the IDENTITY file"),
     }
     // An unreadable state is handled later: it may be rebuilt from another member.
     let state = RocksDataDir::state_dir(dir).ok().flatten();
@@ -113,8 +113,8 @@ pub fn check_formats(dir: &Path, machine_version_max: u32) -> anyhow::Result<()>
 /// The directory has no member's data, or cannot be read.
 pub fn member_in(dir: &Path) -> anyhow::Result<u64> {
     let path = dir.join(IDENTITY);
-    let stored = std::fs::read(&path).with_context(|| format!("read {}", path.display()))?;
-    Ok(Identity::decode(stored.as_slice()).with_context(|| format!("decode {}", path.display()))?.member_id)
+    let stored = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(Identity::decode(stored.as_slice()).with_context(|| format!("cannot decode {}", path.display()))?.member_id)
 }
 
 /// The identity of an initial member of a new cluster, or of one restored from the snapshot with this checksum.
@@ -291,7 +291,7 @@ async fn members_from(peers: &Peers, id: u64, peer: &Peer) -> Result<MembersResp
     match tokio::time::timeout(READ_BARRIER_TIMEOUT, client.members(MembersRequest { caught_up: true })).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(format!("{}: {}", peer.name, status.message())),
-        Err(_) => Err(format!("{} did not answer within {READ_BARRIER_TIMEOUT:?}", peer.name)),
+        Err(_) => Err(format!("{} did not respond within {READ_BARRIER_TIMEOUT:?}", peer.name)),
     }
 }
 
@@ -316,7 +316,7 @@ async fn ask_whether_known(peers: &Peers, id: u64, peer: &Peer) -> PeerAnswer {
             PeerAnswer::OtherCluster(status.message().to_owned())
         }
         Ok(Err(status)) => PeerAnswer::NoAnswer(status.message().to_owned()),
-        Err(_) => PeerAnswer::NoAnswer(format!("no answer within {RECOGNIZE_TIMEOUT:?}")),
+        Err(_) => PeerAnswer::NoAnswer(format!("no response within {RECOGNIZE_TIMEOUT:?}")),
     }
 }
 

@@ -38,18 +38,19 @@ impl Repair {
     /// # Errors
     /// The directory is in use, or has no member's data; or the cluster has several members.
     pub fn inspect(dir: &Path) -> anyhow::Result<Option<Repair>> {
-        let identity = fs::read(dir.join(IDENTITY))
-            .with_context(|| format!("read {}: --data-dir is no member's directory", dir.join(IDENTITY).display()))?;
-        let identity = Identity::decode(Bytes::from(identity)).context("decode the file IDENTITY")?;
+        let identity = fs::read(dir.join(IDENTITY)).with_context(|| {
+            format!("cannot read {}: --data-dir is not a member's data directory", dir.join(IDENTITY).display())
+        })?;
+        let identity = Identity::decode(Bytes::from(identity)).context("cannot decode the IDENTITY file")?;
         let lock = RocksDataDir::lock(dir)?;
         let log = dir.join("log");
-        let Some(lost) = engine::inspect_log(&log).context("read the raft log")? else { return Ok(None) };
+        let Some(lost) = engine::inspect_log(&log).context("cannot read the raft log")? else { return Ok(None) };
         let position = position(dir)?;
         // A copy, since opening a log writes to it.
         let copy = TempDir { path: dir.join(format!("repair-{}", std::process::id())) };
-        engine::copy_dir(&log, &copy.path).context("copy the raft log")?;
+        engine::copy_dir(&log, &copy.path).context("cannot copy the raft log")?;
         let summary = consensus::summarize_log(&engine::truncate_log(&copy.path)?);
-        let summary = summary.context("read the intact part of the raft log")?;
+        let summary = summary.context("cannot read the intact part of the raft log")?;
         let of_state = position.as_ref().and_then(|position| position.membership.as_ref()?.membership.as_ref());
         let voters = of_state.map(consensus::count_voters).max(summary.voters);
         match voters {
@@ -84,10 +85,11 @@ impl Repair {
     pub fn run(self) -> anyhow::Result<PathBuf> {
         let log = self.dir.join("log");
         let free = (1..).map(|number| self.dir.join(format!("damaged-log-{number}"))).find(|path| !path.exists());
-        let kept = free.context("find a name for the copy of the damaged log")?;
-        engine::copy_dir(&log, &kept).context("copy the damaged log")?;
+        let kept = free.context("cannot find a name for the copy of the damaged log")?;
+        engine::copy_dir(&log, &kept).context("cannot copy the damaged log")?;
         let whole = engine::truncate_log(&log)?;
-        consensus::continue_log_after(&whole, self.member_id, self.applied.as_ref()).context("write into the log")?;
+        consensus::continue_log_after(&whole, self.member_id, self.applied.as_ref())
+            .context("cannot write to the log")?;
         drop(whole);
         ensure!(
             engine::inspect_log(&log)?.is_none(),
@@ -103,10 +105,10 @@ fn position(dir: &Path) -> anyhow::Result<Option<Position>> {
     let Some(state) = RocksDataDir::state_dir(dir)?.filter(|state| state.exists()) else { return Ok(None) };
     let rocks = Rocks::open(&state, &Tuning::state())
         .map_err(io::Error::other)
-        .with_context(|| format!("open the state {}", state.display()))?;
+        .with_context(|| format!("cannot open the state {}", state.display()))?;
     let position = layout::read_position(&rocks);
     rocks.close();
-    position.context("read the state")
+    position.context("cannot read the state")
 }
 
 impl fmt::Display for Repair {

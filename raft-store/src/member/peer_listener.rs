@@ -56,7 +56,7 @@ impl Peering {
             );
         }
         let listener = TcpListener::bind(&addresses[..])
-            .with_context(|| format!("listen for other members on {url} (--listen-peer-urls)"))?;
+            .with_context(|| format!("cannot listen for other members on {url} (--listen-peer-urls)"))?;
         listener.set_nonblocking(true)?;
         Ok((listener, tls))
     }
@@ -66,6 +66,6 @@ impl Peering {
             format!("--listen-peer-urls {url:?} needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
         })?;
         process_runtime::tls::server_config(&tls.identity, &tls.authority_pem, ClientAuth::Required, &["h2"])
-            .context("read the certificates for other members")
+            .context("cannot read the certificates for other members")
     }
 }

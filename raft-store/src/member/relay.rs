@@ -38,7 +38,7 @@ impl Relay {
 
     /// The program answers on its own threads, so that consensus does not wait for it.
     pub(crate) async fn answer(&self, from: u64, body: Bytes) -> Result<Bytes, Status> {
-        let unanswered = || Status::unavailable("the program of this member does not answer");
+        let unanswered = || Status::unavailable("the process hosting this member is not responding");
         let (answer, answered) = oneshot::channel();
         let program = self.program.lock().clone().ok_or_else(unanswered)?;
         program.try_send(Question { from, body, answer }).map_err(|_| unanswered())?;
@@ -66,7 +66,7 @@ impl Member {
     /// # Errors
     /// That member is unknown or unreachable, or its program does not answer.
     pub async fn ask(&self, to: u64, body: Bytes) -> Result<Bytes, Status> {
-        let unknown = || Status::failed_precondition(format!("{to:x} is no other member"));
+        let unknown = || Status::failed_precondition(format!("{to:x} is not a peer of this member"));
         let peers = &self.inner.relay.as_ref().ok_or_else(unknown)?.peers;
         let (_, peer, _) = self.raft_node().members().into_iter().find(|(id, ..)| *id == to).ok_or_else(unknown)?;
         let mut client = peers.client(to, &peer, ConnectionKind::Relay).map_err(Status::unavailable)?;

@@ -70,14 +70,14 @@ impl Restore {
             Some(parent) if parent != Path::new("") => parent.to_owned(),
             _ => PathBuf::from("."),
         };
-        let Some(name) = target.file_name() else { bail!("--data-dir {} is no directory name", target.display()) };
+        let Some(name) = target.file_name() else { bail!("--data-dir {} is not a directory name", target.display()) };
         fs::create_dir_all(&parent).with_context(|| format!("create {}", parent.display()))?;
         let path = parent.join(format!(".{}.restoring-{}", name.to_string_lossy(), std::process::id()));
         // Removed unless it is renamed below.
         let staging = TempDir { path };
         let restored = self.fill(&staging.path, revision_min)?;
         fs::rename(&staging.path, target)
-            .with_context(|| format!("rename the restored data directory to {}", target.display()))?;
+            .with_context(|| format!("cannot rename the restored data directory to {}", target.display()))?;
         fs::File::open(&parent)?.sync_all()?;
         Ok(restored)
     }
@@ -85,18 +85,18 @@ impl Restore {
     fn fill(&self, dir: &Path, revision_min: i64) -> anyhow::Result<Restored> {
         fs::create_dir(dir).with_context(|| format!("create {}", dir.display()))?;
         let checksum = if self.skip_checksum { Checksum::Skipped } else { Checksum::Required };
-        let place = || format!("read the snapshot {}", self.snapshot.display());
+        let place = || format!("cannot read the snapshot {}", self.snapshot.display());
         let own = (!etcd_files::is_of_etcd(&self.snapshot))
             .then(|| open_snapshot_file(&self.snapshot, &dir.join("arriving-0"), checksum).with_context(place))
             .transpose()?;
-        let data_dir = RocksDataDir::open(dir, &Tuning::state()).context("create the data directory")?;
+        let data_dir = RocksDataDir::open(dir, &Tuning::state()).context("cannot create the data directory")?;
         let filled = match own {
             Some(opened) => {
-                let installed = data_dir.install(opened.copy).context("open the state of the snapshot");
+                let installed = data_dir.install(opened.copy).context("cannot open the state of the snapshot");
                 installed.map(|_| opened.checksum)
             }
             None => etcd_files::import(&self.snapshot, checksum, &*data_dir.state())
-                .with_context(|| format!("read etcd's data in {}", self.snapshot.display())),
+                .with_context(|| format!("cannot read etcd's data in {}", self.snapshot.display())),
         };
         let restored = filled.and_then(|checksum| {
             let identity = identity::initial_identity(&self.cluster, &self.name, &checksum)?;
@@ -117,13 +117,13 @@ impl Restore {
         let position =
             consensus::check_version(layout::read_position(state as &dyn View)?, state_machine::MACHINE_VERSION)?;
         let beginning = consensus::write_initial_log(&*data_dir.log(), identity.member_id, self.cluster.peers())
-            .context("create the raft log")?;
+            .context("cannot create the raft log")?;
         let former_members = members_at(&position).into_iter().map(|(_, peer)| peer).collect();
         let bump_revision = self.revision_bump.bump_revision.max(revision_min.saturating_sub(position.revision));
         let bump = RevisionBump { bump_revision, ..self.revision_bump };
         let (batch, position) = state_machine::restored_state(state as &dyn View, position, beginning, bump)?;
-        state.write(batch, Durability::Synced).context("write the membership into the state")?;
-        data_dir.set_identity(identity.encode_to_vec().into()).context("write the file IDENTITY")?;
+        state.write(batch, Durability::Synced).context("cannot write the membership into the state")?;
+        data_dir.set_identity(identity.encode_to_vec().into()).context("cannot write the IDENTITY file")?;
         Ok(Restored {
             cluster_id: identity.cluster_id,
             member_id: identity.member_id,

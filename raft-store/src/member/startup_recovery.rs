@@ -37,9 +37,10 @@ pub(super) async fn rebuilt_from_leader(options: &Options, damage: io::Error) ->
     tracing::error!(error = %damage, "the state of this member is corrupt; rebuilding it from the leader");
     let (dir, state) = (options.data_dir.clone(), options.state_tuning.clone());
     let opened = tokio::task::spawn_blocking(move || RocksDataDir::open_without_state(&dir, &state)).await?;
-    let data_dir = opened.context("open the data directory without its state")?;
-    let stored = data_dir.identity().context("read the file IDENTITY")?.context("the file IDENTITY is missing")?;
-    let identity = Identity::decode(stored).context("decode the file IDENTITY")?;
+    let data_dir = opened.context("cannot open the data directory without its state")?;
+    let stored =
+        data_dir.identity().context("cannot read the IDENTITY file")?.context("the IDENTITY file is missing")?;
+    let identity = Identity::decode(stored).context("cannot decode the IDENTITY file")?;
     let tls = options.peering.as_ref().and_then(|peering| peering.client_tls());
     let peers = Peers::new(identity.cluster_id, identity.member_id, tls);
     let begun = Instant::now();
@@ -52,7 +53,7 @@ pub(super) async fn rebuilt_from_leader(options: &Options, damage: io::Error) ->
             }
             Err(error) => {
                 data_dir.close();
-                return Err(error).context("rebuild the corrupt state from another member");
+                return Err(error).context("cannot rebuild the corrupt state from another member");
             }
         }
     };

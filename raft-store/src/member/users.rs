@@ -103,7 +103,7 @@ impl Member {
         }
         let cost = self.options().bcrypt_cost;
         let hashed = self.inner.password_work.run(move || password::hash(&password, cost, rand::random())).await?;
-        hashed.map_err(|error| Status::internal(format!("etcdserver: hash the password: {error}")))
+        hashed.map_err(|error| Status::internal(format!("etcdserver: cannot hash the password: {error}")))
     }
 
     /// Returns a token that every member accepts.

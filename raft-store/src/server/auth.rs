@@ -32,7 +32,7 @@ fn describe(change: &Change) -> (&'static str, String) {
         Change::Disable(_) => ("authentication disabled", ""),
         Change::UserAdd(it) => ("user added", &it.name),
         Change::UserDelete(it) => ("user deleted", &it.name),
-        Change::UserChangePassword(it) => ("password of a user changed", &it.name),
+        Change::UserChangePassword(it) => ("user password changed", &it.name),
         Change::UserGrantRole(it) => ("role granted to a user", &it.user),
         Change::UserRevokeRole(it) => ("role revoked from a user", &it.name),
         Change::RoleAdd(it) => ("role added", &it.name),

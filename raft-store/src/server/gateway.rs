@@ -115,7 +115,7 @@ async fn answer(State(gateway): State<Gateway>, Path(path): Path<String>, reques
     // Only browsers send this header. Requests of web pages are refused: on loopback, or with a certificate in the
     // browser, any page on the internet could write to the store.
     if request.headers().contains_key(header::ORIGIN) {
-        return refused(&Status::permission_denied("etcdserver: requests of web pages are not served by this store"));
+        return refused(&Status::permission_denied("etcdserver: requests from web pages are not served by this store"));
     }
     let answered = if method.is_server_streaming() {
         gateway.stream(method, request).await
@@ -237,7 +237,7 @@ impl Messages {
 
     async fn read(&mut self) -> Result<Piece, Status> {
         let Some(piece) = self.body.next().await else { return Ok(Piece::Last) };
-        let piece = piece.map_err(|error| Status::invalid_argument(format!("read the request: {error}")))?;
+        let piece = piece.map_err(|error| Status::invalid_argument(format!("cannot read the request: {error}")))?;
         if self.read.len() + piece.len() > self.bytes_max {
             let limit = self.bytes_max;
             return Err(Status::resource_exhausted(format!("the request is larger than {limit} bytes of JSON")));

@@ -84,7 +84,7 @@ impl PeerService {
         tls: Option<Arc<ServerConfig>>,
         shutdown: Shutdown,
     ) -> anyhow::Result<()> {
-        let listener = TcpListener::from_std(listener).context("listen for the other members")?;
+        let listener = TcpListener::from_std(listener).context("cannot listen for the other members")?;
         let traffic = self.traffic.clone();
         let discovery = DiscoveryServer::new(self.clone());
         let service = RaftServer::new(self)
@@ -99,7 +99,7 @@ impl PeerService {
             .add_service(discovery);
         super::until_stopped(server, listener, tls, Share::Peers, &traffic, shutdown)
             .await
-            .context("serve the other members")
+            .context("cannot serve the other members")
     }
 
     pub(super) fn check(&self, caller: &PeerIdentity, route: Option<&Route>) -> Result<u64, Status> {
@@ -175,7 +175,7 @@ impl Discovery for PeerService {
         let response = self.relocation.locate(&self.raft_node, sender.unwrap_or_default());
         response
             .map(Response::new)
-            .ok_or_else(|| Status::failed_precondition("this member follows no changes of addresses"))
+            .ok_or_else(|| Status::failed_precondition("this member does not track address changes"))
     }
 }
 
@@ -312,7 +312,7 @@ impl Raft for PeerService {
         // Unlike appends, only from a known member, and from no witness.
         caller.check(from, || self.relocation.members(&self.raft_node), true)?;
         if !self.raft_node.members().iter().any(|(id, ..)| *id == from) {
-            return Err(Status::permission_denied(format!("{from:x} is no member with data")));
+            return Err(Status::permission_denied(format!("{from:x} is not a data member")));
         }
         Ok(Response::new(RelayResponse { body: self.relay.answer(from, body).await? }))
     }

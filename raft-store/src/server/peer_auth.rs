@@ -39,7 +39,7 @@ impl PeerIdentity {
     pub fn check_kind(&self) -> Result<(), Status> {
         match &self.certificate {
             Some(certificate) if !certificate.allows_server_auth() => Err(Status::permission_denied(
-                "the certificate is a client certificate: members need one for servers, too",
+                "the certificate is a client certificate: members need one that also allows server authentication",
             )),
             _ => Ok(()),
         }

@@ -146,8 +146,9 @@ fn prefixed(prefix: u8, key: &[u8]) -> Bytes {
 }
 
 pub fn decode<M: Message + Default>(what: &str, bytes: impl bytes::Buf) -> io::Result<M> {
-    M::decode(bytes)
-        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("decode {what} of the state: {error}")))
+    M::decode(bytes).map_err(|error| {
+        io::Error::new(io::ErrorKind::InvalidData, format!("cannot decode {what} of the state: {error}"))
+    })
 }
 
 pub fn read_position(view: &dyn View) -> io::Result<Option<Position>> {

@@ -118,7 +118,7 @@ async fn the_directory_of_a_killed_etcd_is_restored_with_the_writes_that_only_it
         assert!(restore(&dir, &to("whole"), &[]).unwrap().contains(&last));
         let (member, ours) = serving(Options { data_dir: to("whole"), ..Options::default() }).await;
         let (_etcd, theirs) = etcd_in(&program, killed, &[]).await;
-        assert!(restore(&dir, &to("running"), &[]).unwrap_err().contains("etcd is running there"));
+        assert!(restore(&dir, &to("running"), &[]).unwrap_err().contains("etcd is using this directory"));
         go_on_alike(&program, &theirs, &ours, &mut rng).await;
         member.shutdown().await.unwrap();
     }
@@ -166,11 +166,11 @@ async fn a_damaged_or_newer_snapshot_is_refused_by_name_and_nothing_is_written()
     };
     let unchecked = &["--skip-hash-check"][..];
     for (bytes, flags, reason) in [
-        (replaced(b"alarm", b"alerm"), &[][..], "its SHA-256 does not match"),
-        (whole[..whole.len() - 32].to_vec(), &[], "it has no SHA-256 at its end"),
-        (whole[..3 * 4096].to_vec(), unchecked, "it is damaged: it ends after 3 of"),
+        (replaced(b"alarm", b"alerm"), &[][..], "SHA-256 mismatch"),
+        (whole[..whole.len() - 32].to_vec(), &[], "no trailing SHA-256"),
+        (whole[..3 * 4096].to_vec(), unchecked, "the database ends after 3 of"),
         (replaced(b"alarm", b"alerm"), unchecked, "the unknown bucket \"alerm\""),
-        (replaced(b"clusterVersion3.", b"clusterVersion3.7"), unchecked, "it is of etcd \"3.7.0\""),
+        (replaced(b"clusterVersion3.", b"clusterVersion3.7"), unchecked, "written by etcd \"3.7.0\""),
     ] {
         fs::write(&file, bytes).unwrap();
         let said = restore(&file, &folder.path().join("store"), flags).unwrap_err();

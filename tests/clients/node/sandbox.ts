@@ -17,5 +17,5 @@ assert.equal(existsSync(dirname(sandbox.kubeconfig)), false);
 await sandbox.close();
 
 await assert.rejects(Sandbox.start({ program: "/no/such/forestay" }), { name: "SandboxError", message: /set FORESTAY_PROGRAM/ });
-await assert.rejects(Sandbox.start({ nodes: 1000 }), { name: "SandboxError", message: /ended with 2/ });
+await assert.rejects(Sandbox.start({ nodes: 1000 }), { name: "SandboxError", message: /exited with code 2/ });
 console.log("TypeScript: a sandbox starts and ends");

@@ -75,5 +75,5 @@ def test_time_can_be_skipped(forestay_sandbox: Sandbox, forestay_client: Client)
 def test_a_failed_start_says_what_to_do() -> None:
     with pytest.raises(SandboxError, match="set FORESTAY_PROGRAM"):
         Sandbox(program="/no/such/forestay")
-    with pytest.raises(SandboxError, match="ended with 2"):
+    with pytest.raises(SandboxError, match="exited with code 2"):
         Sandbox(nodes=1000)

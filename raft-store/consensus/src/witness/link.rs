@@ -45,7 +45,7 @@ impl WitnessLink {
             (Some(holdback), Some(end)) => match holdback.release(vote.leader_id().term, end.index()).await {
                 Some(Release::Committed) => self.confirm(vote, None).await?,
                 Some(Release::NeedsWitness) => self.confirm(vote, Some(end)).await?,
-                None => return Err(Unreachable::<TypeConfig>::from_string("this member does not lead").into()),
+                None => return Err(Unreachable::<TypeConfig>::from_string("this member is not the leader").into()),
             },
         };
         Ok(if seen == vote { Ok(end) } else { Err(AppendError::HigherVote(seen)) })
@@ -95,7 +95,7 @@ fn message(kind: Kind, vote: &VoteOf<TypeConfig>, log_id: Option<LogIdOf<TypeCon
 }
 
 fn received(answer: Option<Answer>) -> Result<wire::VoteResponse, Unreachable<TypeConfig>> {
-    let answer = answer.unwrap_or_else(|| Err(Status::deadline_exceeded("the witness does not answer")));
+    let answer = answer.unwrap_or_else(|| Err(Status::deadline_exceeded("the witness is not responding")));
     answer.map_err(|status| Unreachable::from_string(status.message()))
 }
 
@@ -103,7 +103,7 @@ fn confirmed(vote: VoteOf<TypeConfig>, answer: Option<Answer>) -> Result<VoteOf<
     match received(answer)? {
         answer if answer.granted => Ok(vote),
         answer if vote_in(&answer) > vote => Ok(vote_in(&answer)),
-        _ => Err(Unreachable::from_string("the witness refuses the leader, but knows no later term")),
+        _ => Err(Unreachable::from_string("the witness rejected the leader without reporting a later term")),
     }
 }
 

@@ -16,7 +16,7 @@ const CASES: &[(&str, &[&str])] = &[
     ("pod/large --as ann", &["1 node has too little cpu left", "1 node has the taint team=db"]),
     ("pod/picky", &["no node has the label disk=ssd"]),
     ("pod/intolerant", &["n1 has the taint team=db:NoSchedule", "stay taint nodes n1 team:NoSchedule-"]),
-    ("pod/crashing", &["ends with exit code 1", "--previous"]),
+    ("pod/crashing", &["exited with code 1", "--previous"]),
     ("pod/unconfigured", &["The ConfigMap \"settings\" does not exist"]),
     ("pod/keyless", &["The Secret \"login\" does not exist"]),
     ("pod/stateful", &["needs the StorageClass \"fast\", which does not exist"]),
@@ -28,8 +28,8 @@ const CASES: &[(&str, &[&str])] = &[
     ("deployment/web -n requests", &["the quota \"compute\" requires that every container sets requests.cpu"]),
     ("deployment/web -n bounds", &["the LimitRange \"bounds\" forbids them", "memory 128Mi, and the maximum is 64Mi"]),
     ("deployment/web -n secure", &["enforces the Pod Security level baseline", "hostPID"]),
-    ("deployment/web -n reviewed", &["has to review them", "service/policy in reviewed does not exist"]),
-    ("namespace/stuck", &["does not end while anything is left in it", "example.com/keep"]),
+    ("deployment/web -n reviewed", &["must review them", "service/policy in reviewed does not exist"]),
+    ("namespace/stuck", &["cannot be removed until it is empty", "example.com/keep"]),
 ];
 
 async fn stay(cluster: &Cluster, line: &str) -> Output {

@@ -186,11 +186,11 @@ status: {conditions: [{type: Ready, status: 'True'}], allocatable: {cpu: '1', me
                 &format!("plan -f {file}"),
                 expect![[r#"
                     deployment/web  would be created
-                    ! 1 pod would not run. The API server refuses them: pods "web-x" is forbidden: exceeded quota: small.
-                    configmap/web   would be refused
+                    ! 1 pod would not run. The API server rejects them: pods "web-x" is forbidden: exceeded quota: small.
+                    configmap/web   would be rejected
                     ! Error from server (Forbidden): configmaps "web" is forbidden: no
 
-                    1 object would be refused. 1 of 1 new pods would not run. Nothing was changed.
+                    1 object would be rejected. 1 of 1 new pods would not run. Nothing was changed.
                     exit code 1
                 "#]],
             )
@@ -211,7 +211,7 @@ status: {conditions: [{type: Ready, status: 'True'}], allocatable: {cpu: '1', me
                 &format!("plan -n shop -f {file}"),
                 expect![[r#"
                     namespace/shop  would be created
-                    deployment/web  would be created; not checked, because what it belongs to does not exist yet
+                    deployment/web  would be created; not checked, because its namespace or CRD does not exist yet
                       n1: 1 pod
 
                     The new pod would run. Nothing was changed.

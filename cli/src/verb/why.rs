@@ -141,11 +141,11 @@ spec: {selector: {app: web}, clusterIP: 10.96.0.9, ports: [{port: 80}]}
                 expect![[r#"
                     Container "web" of pod/web was killed because it used more memory than its limit, 64Mi.
 
-                    ! pod/web  container "web" has ended: OOMKilled, exit code 137, 4 restarts
+                    ! pod/web  container "web" terminated: OOMKilled, exit code 137, 4 restarts
 
                     Remedies:
-                    - Raise the limit in the file of pod/web, and create it again: stay replace --force -f FILE
-                    - Or let the program use less: many runtimes have a setting for their heap
+                    - Raise the limit in the manifest of pod/web, and recreate it: stay replace --force -f FILE
+                    - Or reduce the application's memory use: many runtimes have a heap size setting
                     exit code 1
                 "#]],
             )
@@ -187,7 +187,7 @@ spec: {selector: {app: web}, clusterIP: 10.96.0.9, ports: [{port: 80}]}
                 expect![[r#"
                     pod/web -n default
                       Container "web" of pod/web was killed because it used more memory than its limit, 64Mi.
-                      Raise the limit in the file of pod/web, and create it again: stay replace --force -f FILE
+                      Raise the limit in the manifest of pod/web, and recreate it: stay replace --force -f FILE
                     exit code 1
                 "#]],
             )
@@ -222,14 +222,14 @@ ports: [{port: 80}]
                       service/web          name web.default, address 10.96.0.9
                       endpointslice/web-1  nodes forward to 10.1.0.7
                       pod/web              accepts connections on port 80
-                      pod/web              finds the name, and connects to port 80 of 10.96.0.9
+                      pod/web              resolves the name, and connects to port 80 of 10.96.0.9
                 "#]],
             )
             .await;
         let from = "kind: Pod\napiVersion: v1\nmetadata: {name: client}\nspec: {nodeName: n1, containers: [{name: a, image: b}]}\n";
         fixture.create(from).await;
         let tried = fixture.run("why svc web --from=pod/client").await;
-        assert!(tried.contains("pod/client           finds the name"), "{tried}");
+        assert!(tried.contains("pod/client           resolves the name"), "{tried}");
         assert!(fixture.run("why svc web --from=other/client").await.contains("pods \"client\" not found"));
     }
 

@@ -46,13 +46,13 @@ pub fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps:
         steps.problem(object.clone(), format!("cannot scale {target}"));
         steps.evidence(&unable.message);
         let text = match matches!(selector(snapshot, &target), Selector::NoTarget) {
-            true => format!("{object} scales nothing: {target} does not exist."),
+            true => format!("{object} has nothing to scale: {target} does not exist."),
             false => format!("{object} cannot scale {target}: {}.", quoted(&unable.message)),
         };
         return Some(Cause::new(text).run("Correct spec.scaleTargetRef", format!("stay edit {}", argument(&object))));
     }
     if let Some(inactive) = is(condition::SCALING_ACTIVE, condition::FALSE) {
-        steps.problem(object.clone(), format!("has no metrics by which to scale {target}: {}", inactive.reason));
+        steps.problem(object.clone(), format!("has no metrics for scaling {target}: {}", inactive.reason));
         steps.evidence(&inactive.message);
         return Some(without_metrics(snapshot, &spec.metrics, &object, &target, &inactive.reason, &inactive.message));
     }
@@ -62,7 +62,7 @@ pub fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps:
         steps.evidence(&limited.message);
         return Some(at_limit(&object, &target, &limited.reason, min, max));
     }
-    steps.ok(object, format!("keeps {target} at {} replicas, as its metrics ask for", status.current_replicas));
+    steps.ok(object, format!("keeps {target} at {} replicas, as its metrics require", status.current_replicas));
     None
 }
 
@@ -93,12 +93,12 @@ fn without_metrics(
     message: &str,
 ) -> Cause {
     if reason == reason::SCALING_DISABLED {
-        return Cause::new(format!("{object} does nothing because {target} is scaled to 0."))
+        return Cause::new(format!("{object} is inactive because {target} is scaled to 0."))
             .run("Start it with one replica", format!("stay scale {} --replicas=1", argument(target)));
     }
     if reason == reason::AMBIGUOUS_SELECTOR {
         return Cause::new(format!(
-            "{object} does nothing because another HorizontalPodAutoscaler scales the same pods."
+            "{object} is inactive because another HorizontalPodAutoscaler scales the same pods."
         ))
         .run("Find it, and delete one of them", format!("stay get hpa -n {}", object.namespace));
     }
@@ -111,7 +111,7 @@ fn without_metrics(
         ))
         .with([set_at(
             target,
-            "Request what a pod needs",
+            "Set a resource request",
             "resources",
             &format!("-c {container} --requests={resource}=AMOUNT"),
         )]);
@@ -123,16 +123,16 @@ fn without_metrics(
         reason::FAILED_GET_PODS_METRIC | reason::FAILED_GET_OBJECT_METRIC | reason::FAILED_GET_EXTERNAL_METRIC
     );
     if !needs_adapter && pods.is_some_and(|pods| pods.iter().all(|pod| !is_ready(pod) || is_new(pod))) {
-        return Cause::new(format!("{object} has no metrics of the pods of {target}: none is ready, or all are new."))
-            .run("See whether they work", format!("stay why {}", argument(target)));
+        return Cause::new(format!("{object} has no metrics for the pods of {target}: none is ready, or all are new."))
+            .run("Check the pods", format!("stay why {}", argument(target)));
     }
     if needs_adapter {
-        return Cause::new(format!("{object} follows a metric that no adapter serves: {}.", quoted(message)))
+        return Cause::new(format!("{object} uses a metric that no adapter serves: {}.", quoted(message)))
             .advise("Install an adapter for it, such as prometheus-adapter or KEDA")
-            .advise("Or follow CPU or memory, which need none");
+            .advise("Or scale on CPU or memory, which need no adapter");
     }
-    Cause::new(format!("{object} cannot compute a number of replicas: {}.", quoted(message)))
-        .run("See whether there are metrics", format!("stay top pods -n {}", object.namespace))
+    Cause::new(format!("{object} cannot compute the replica count: {}.", quoted(message)))
+        .run("Check that metrics are available", format!("stay top pods -n {}", object.namespace))
 }
 
 /// How the pods of an autoscaler's target are found.

@@ -29,13 +29,11 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
     if expected == 0 {
         steps.problem(object.clone(), "selects no pods");
         return Some(
-            Cause::new(format!(
-                "The PodDisruptionBudget {name:?} protects nothing: no pod has the labels of its selector."
-            ))
-            .run("Correct spec.selector", format!("stay edit {}", argument(&object))),
+            Cause::new(format!("The PodDisruptionBudget {name:?} protects nothing: no pod matches its selector."))
+                .run("Correct spec.selector", format!("stay edit {}", argument(&object))),
         );
     }
-    let finding = format!("allows no eviction: {healthy} of {expected} pods are healthy, and {desired} have to be");
+    let finding = format!("allows no eviction: {healthy} of {expected} pods are healthy, and the minimum is {desired}");
     steps.problem(object.clone(), finding);
     let pods = snapshot.list::<Pod>(&budget.meta().namespace).unwrap_or_default();
     let covered: Vec<&Arc<Pod>> = pods.into_iter().filter(|pod| covers(budget, pod)).collect();
@@ -52,10 +50,10 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
     let rule = match (spec.min_available, spec.max_unavailable) {
         (Some(min), _) => format!("minAvailable is {}", amount(min)),
         (_, Some(max)) => format!("maxUnavailable is {}", amount(max)),
-        _ => "it names no amount".to_owned(),
+        _ => "it sets neither minAvailable nor maxUnavailable".to_owned(),
     };
     let pods = if expected == 1 { "its only pod".to_owned() } else { format!("any of its {expected} pods") };
-    let cause = Cause::new(format!("The PodDisruptionBudget {name:?} does not let {pods} go: {rule}."));
+    let cause = Cause::new(format!("The PodDisruptionBudget {name:?} does not allow evicting {pods}: {rule}."));
     let owner = covered.first().map(|pod| template_owner(pod));
     let cause = match owner.filter(|owner| SCALABLE.contains(&owner.kind.as_str())) {
         Some(owner) => {
@@ -64,5 +62,10 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
         None => cause,
     };
     let patch = r#"'{"spec":{"minAvailable":null,"maxUnavailable":1}}'"#;
-    Some(cause.run("Or let one pod go at a time", format!("stay patch {} --type=merge -p {patch}", argument(&object))))
+    Some(
+        cause.run(
+            "Or allow one eviction at a time",
+            format!("stay patch {} --type=merge -p {patch}", argument(&object)),
+        ),
+    )
 }

@@ -56,7 +56,7 @@ pub fn explain(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut S
             return Some(
                 Cause::new(format!("The volume {volume:?} of the claim {name:?} was deleted: its data is lost."))
                     .run(
-                        "Delete the claim, and create it again for an empty volume",
+                        "Delete the claim, and recreate it to get an empty volume",
                         format!("stay delete {}", argument(&object)),
                     )
                     .advise(format!("Or create the PersistentVolume {volume:?} again, if its data still exists")),
@@ -84,14 +84,14 @@ pub fn explain(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut S
 /// The claim asks for one volume by name.
 fn named_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, volume: &str, steps: &mut Steps) -> Cause {
     let name = &claim.meta().name;
-    steps.problem(ObjectRef::of(claim), format!("waits for the volume {volume:?}, which it names"));
+    steps.problem(ObjectRef::of(claim), format!("is waiting for the requested volume {volume:?}"));
     let reference = ObjectRef::named::<PersistentVolume>("", volume);
     let found = match snapshot.get::<PersistentVolume>("", volume) {
         Found::Present(found) => found,
         Found::Absent => {
             steps.problem(reference, "does not exist");
-            return Cause::new(format!("The claim {name:?} names the volume {volume:?}, which does not exist."))
-                .advise("Create that PersistentVolume, or create the claim again without spec.volumeName");
+            return Cause::new(format!("The claim {name:?} requests the volume {volume:?}, which does not exist."))
+                .advise("Create that PersistentVolume, or recreate the claim without spec.volumeName");
         }
         Found::Unknown => return by_event(snapshot, claim, steps),
     };
@@ -99,7 +99,7 @@ fn named_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, volume: &str
         let owner = found.spec.as_ref().and_then(|spec| spec.claim_ref.clone()).unwrap_or_default();
         let owner = format!("{}/{}", owner.namespace, owner.name);
         steps.problem(reference, format!("belongs to the claim {owner}"));
-        let text = format!("The claim {name:?} names the volume {volume:?}, which belongs to the claim {owner}.");
+        let text = format!("The claim {name:?} requests the volume {volume:?}, which belongs to the claim {owner}.");
         return release(found, text);
     }
     let Some(why) = mismatch(found, claim) else {
@@ -107,14 +107,14 @@ fn named_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, volume: &str
         return Cause::normal(format!("The claim {name:?} is about to be bound to the volume {volume:?}."));
     };
     steps.problem(reference, why.clone());
-    Cause::new(format!("The claim {name:?} cannot be bound to the volume {volume:?}, which it names: {why}."))
-        .advise("Create the claim again so that it matches the volume")
+    Cause::new(format!("The claim {name:?} cannot be bound to the volume {volume:?}, which it requests: {why}."))
+        .advise("Recreate the claim so that it matches the volume")
 }
 
 fn release(volume: &PersistentVolume, text: String) -> Cause {
     let patch = r#"'{"spec":{"claimRef":null}}'"#;
     Cause::new(text).run(
-        "If that claim is gone and others may have its data, release the volume",
+        "If that claim is gone and others may access its data, release the volume",
         format!("stay patch pv/{} --type=merge -p {patch}", volume.meta().name),
     )
 }
@@ -124,13 +124,13 @@ fn without_class(snapshot: &Snapshot, claim: &PersistentVolumeClaim, class: &str
     if class.is_empty() {
         return no_volume(snapshot, claim, steps);
     }
-    steps.problem(ObjectRef::of(claim), format!("names the StorageClass {class:?}"));
+    steps.problem(ObjectRef::of(claim), format!("requests the StorageClass {class:?}"));
     steps.problem(ObjectRef::named::<StorageClass>("", class), "does not exist");
     let classes = snapshot.list::<StorageClass>("").unwrap_or_default();
     let names: Vec<&str> = classes.iter().map(|class| class.meta().name.as_str()).collect();
     let names = if names.is_empty() { "there are none".to_owned() } else { format!("there are {}", names.join(", ")) };
     Cause::new(format!("The claim {name:?} needs the StorageClass {class:?}, which does not exist."))
-        .advise(format!("Create the claim again with another class ({names}), or create this class"))
+        .advise(format!("Recreate the claim with another class ({names}), or create this class"))
 }
 
 /// Somebody has to create the volumes, and none fits.
@@ -142,14 +142,16 @@ fn no_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Ste
     let free = of_class.iter().filter(|volume| !is_claimed(volume)).max_by_key(|volume| capacity(volume));
     if let Some((volume, why)) = free.and_then(|volume| Some((volume, mismatch(volume, claim)?))) {
         let (reference, volume) = (ObjectRef::of(&***volume), &volume.meta().name);
-        steps.problem(reference, format!("is free, and does not fit: {why}"));
-        return Cause::new(format!("The claim {name:?} gets no volume: {volume:?} is free, and does not fit: {why}."))
-            .advise("Create a PersistentVolume that fits, or create the claim again so that it requests less");
+        steps.problem(reference, format!("is available but does not match: {why}"));
+        return Cause::new(format!(
+            "The claim {name:?} has no volume: {volume:?} is available but does not match: {why}."
+        ))
+        .advise("Create a PersistentVolume that fits, or recreate the claim so that it requests less");
     }
     if let Some(released) = of_class.iter().find(|volume| phase(volume) == phase::volume::RELEASED) {
-        steps.problem(ObjectRef::of(&***released), "is released, and keeps the data of its former claim");
+        steps.problem(ObjectRef::of(&***released), "is released, and still holds the data of its previous claim");
         let volume = &released.meta().name;
-        let text = format!("The claim {name:?} gets no volume: {volume:?} still has the data of a deleted claim.");
+        let text = format!("The claim {name:?} has no volume: {volume:?} still has the data of a deleted claim.");
         return release(released, text);
     }
     let classes = snapshot.list::<StorageClass>("").unwrap_or_default();
@@ -157,12 +159,12 @@ fn no_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Ste
     let others: Vec<&str> = others.map(|one| one.meta().name.as_str()).collect();
     let what = if class.is_empty() { "without a class".to_owned() } else { format!("of class {class:?}") };
     let cause = Cause::new(format!(
-        "The claim {name:?} gets no volume: there is no free PersistentVolume {what}, and nothing creates one."
+        "The claim {name:?} has no volume: there is no available PersistentVolume {what}, and no provisioner creates one."
     ));
     match others.as_slice() {
         [] => cause.advise(format!("Create a PersistentVolume of at least {wanted}")),
         others => {
-            cause.advise(format!("Create the claim again with a class that provides volumes: {}", others.join(", ")))
+            cause.advise(format!("Recreate the claim with a class that provisions volumes: {}", others.join(", ")))
         }
     }
 }
@@ -175,16 +177,16 @@ fn phase(volume: &PersistentVolume) -> &str {
 fn consumer(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Steps) -> Option<Cause> {
     let (object, name) = (ObjectRef::of(claim), &claim.meta().name);
     let Some(pods) = snapshot.list::<Pod>(&claim.meta().namespace) else {
-        steps.problem(object.clone(), "waits for the first pod that uses it");
+        steps.problem(object.clone(), "is waiting for the first pod that uses it");
         return Some(Cause::unreadable(&object, "pods"));
     };
     let uses = |pod: &Pod| claims_of(pod).iter().any(|used| used.claim == *name) && !is_deleting(pod.meta());
     let Some(user) = pods.into_iter().find(|pod| uses(pod)) else {
-        steps.ok(object, "waits for the first pod that uses it");
+        steps.ok(object, "is waiting for the first pod that uses it");
         return Some(Cause::normal(format!("The claim {name:?} gets its volume once a pod uses it, and none does.")));
     };
     let reference = ObjectRef::of(&**user);
-    steps.problem(object, format!("waits until {reference} has a node"));
+    steps.problem(object, format!("is waiting for {reference} to be scheduled"));
     if steps.has(&reference) || is_scheduled(user) {
         return Some(Cause::normal(format!("The volume of the claim {name:?} is being created.")));
     }
@@ -198,19 +200,22 @@ fn by_event(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Step
     let provisioner = snapshot.get::<StorageClass>("", class).present().map_or("", |class| &class.provisioner);
     let events = snapshot.events(PersistentVolumeClaim::KIND, &meta.namespace, name, &meta.uid);
     let warning = events.iter().find(|event| event.r#type == WARNING);
-    steps.problem(ObjectRef::of(claim), format!("waits for a volume of class {class:?}"));
+    steps.problem(ObjectRef::of(claim), format!("is waiting for a volume of class {class:?}"));
     warning.or(events.first()).iter().for_each(|event| steps.evidence(&event.message));
     if let Some(warning) = warning {
-        return Cause::new(format!("The claim {name:?} gets no volume: {}.", quoted(&warning.message)))
-            .advise("Create the claim again without what its StorageClass does not support, or with another class");
+        return Cause::new(format!("The claim {name:?} has no volume: {}.", quoted(&warning.message))).advise(
+            "Recreate the claim without the options that its StorageClass does not support, or with another class",
+        );
     }
     if provisioner.is_empty() || local::is_provisioner(provisioner) {
         return Cause::normal(format!("The volume of the claim {name:?} is being created."));
     }
     steps.problem(ObjectRef::named::<StorageClass>("", class), format!("has the provisioner {provisioner}"));
-    Cause::new(format!("The claim {name:?} waits for the provisioner {provisioner}, which has not created its volume."))
-        .advise("See whether the pods of this provisioner run, and what their logs say")
-        .advise("If it is not installed, create the claim again with another StorageClass")
+    Cause::new(format!(
+        "The claim {name:?} is waiting for the provisioner {provisioner}, which has not created its volume."
+    ))
+    .advise("Check that the pods of this provisioner are running, and read their logs")
+    .advise("If it is not installed, recreate the claim with another StorageClass")
 }
 
 /// Why a volume is not in use.

@@ -49,9 +49,9 @@ fn exists_now<K: Stored>(snapshot: &Snapshot, pod: &Pod, name: &str, steps: &mut
     if !matches!(snapshot.get::<K>(namespace, name), Found::Present(_)) {
         return None;
     }
-    steps.ok(ObjectRef::named::<K>(namespace, name), "has what is needed now");
-    let text = format!("The {kind} {name:?} has what {} needs now.", ObjectRef::of(pod));
-    Some(Cause::new(text).advise("Wait: the node tries again every few seconds"))
+    steps.ok(ObjectRef::named::<K>(namespace, name), "now has the required data");
+    let text = format!("The {kind} {name:?} now has the data that {} needs.", ObjectRef::of(pod));
+    Some(Cause::new(text).advise("Wait: the node retries every few seconds"))
 }
 
 fn check<K: Stored>(

@@ -109,9 +109,7 @@ fn of_status(snapshot: &Snapshot, pod: &Pod, status: &ContainerStatus, steps: &m
     let cause = Cause::new(format!("Container {name:?} of {object} cannot start: {}.", quoted(message)));
     let field = |path: &str| remedies::field(pod, &format!("containers[{name}]{path}"));
     Some(match recorded == Some(EventCause::MayRunAsRoot) {
-        true => {
-            cause.advise(format!("Set {} to the id of a user other than root", field(".securityContext.runAsUser")))
-        }
+        true => cause.advise(format!("Set {} to a non-root user ID", field(".securityContext.runAsUser"))),
         false => cause.advise(format!("Correct {}", field(""))),
     })
 }

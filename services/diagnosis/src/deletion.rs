@@ -27,34 +27,34 @@ pub fn of_pod(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     let ends_at = meta.deletion_timestamp.as_ref().map_or(snapshot.now, |time| time.seconds);
     if snapshot.now < ends_at + SLACK_SECONDS {
         let left = span((ends_at - snapshot.now).max(0));
-        steps.problem(object.clone(), format!("is terminating; its containers are killed in {left}"));
+        steps.problem(object.clone(), format!("is terminating; its containers will be killed in {left}"));
         return Cause::normal(format!("{object} is terminating: its grace period ends in {left}."));
     }
     let name = &spec(pod).node_name;
     if name.is_empty() {
-        steps.problem(object.clone(), "was deleted, and never had a node");
-        return Cause::normal(format!("{object} is about to be gone."));
+        steps.problem(object.clone(), "was deleted, and was never scheduled");
+        return Cause::normal(format!("{object} is about to be removed."));
     }
     let late = span(snapshot.now - ends_at);
-    steps.problem(object.clone(), format!("should have ended {late} ago"));
+    steps.problem(object.clone(), format!("should have terminated {late} ago"));
     let force = format!("stay delete {} --force --grace-period=0", argument(&object));
     match snapshot.get::<Node>("", name) {
-        Found::Absent => Cause::new(format!("{object} is still there because its node, {name}, has left the cluster."))
-            .run("Delete it without the node", force),
+        Found::Absent => Cause::new(format!("{object} still exists because its node, {name}, has left the cluster."))
+            .run("Force-delete the pod", force),
         Found::Present(found) if !node::is_ready(found) => {
             let cause = node::explain(snapshot, found, steps).unwrap_or_default();
             cause
-                .after(format!("{object} is still there because {name} cannot report that its containers have ended."))
-                .run("If the machine is certainly off, delete the pod without it", force)
+                .after(format!("{object} still exists because {name} cannot report that its containers have stopped."))
+                .run("If you are sure that the machine is off, force-delete the pod", force)
         }
         _ => {
             let deleted_at = ends_at - meta.deletion_grace_period_seconds.unwrap_or_default();
             let warning = snapshot.warning(pod, &[]).filter(|event| last_seen(event) >= deleted_at);
             warning.iter().for_each(|event| steps.evidence(&event.message));
             let why = warning.map_or_else(String::new, |event| format!(": {}", quoted(&event.message)));
-            Cause::new(format!("{name} has not ended the containers of {object}{why}."))
-                .run("On the node, read the log of the kubelet", "journalctl -u 'forestay-*' -n 50")
-                .run("If they have certainly ended, delete the pod without the node", force)
+            Cause::new(format!("{name} has not stopped the containers of {object}{why}."))
+                .run("On the node, read the kubelet's log", "journalctl -u 'forestay-*' -n 50")
+                .run("If you are sure that they have stopped, force-delete the pod", force)
         }
     }
 }

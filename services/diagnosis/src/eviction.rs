@@ -19,7 +19,7 @@ use crate::{
 const STORAGE: &str = "ephemeral-storage";
 /// What a node can be short of, and its name in a sentence.
 const RESOURCES: [(&str, &str); 4] =
-    [("memory", "memory"), (STORAGE, "disk space"), ("pids", "process ids"), ("inodes", "inodes")];
+    [("memory", "memory"), (STORAGE, "disk space"), ("pids", "process IDs"), ("inodes", "inodes")];
 
 pub fn explain(snapshot: &Snapshot, pod: &Pod) -> Cause {
     let (object, node, reported) = (ObjectRef::of(pod), &spec(pod).node_name, status(pod));
@@ -29,11 +29,11 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod) -> Cause {
         Some(EventCause::NodeConditions(conditions)) => {
             let conditions = conditions.join(", ");
             Cause::new(format!("{node} did not accept {object}, because it has the condition {conditions}."))
-                .run("See whether it still has it", format!("stay why node/{node}"))
+                .run("Check whether the condition persists", format!("stay why node/{node}"))
         }
         Some(EventCause::VolumeOverLimit(volume)) => {
             let field = remedies::field(pod, &format!("volumes[{volume}].emptyDir.sizeLimit"));
-            cause.advise(format!("Raise {field}, or write less"))
+            cause.advise(format!("Raise {field}, or write less data"))
         }
         _ if is_true(&reported.conditions, condition::DISRUPTION_TARGET) => cause,
         _ if pod_limits(pod).get(STORAGE).is_zero() => cause,
@@ -44,7 +44,8 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod) -> Cause {
 fn shortage(pod: &Pod, resource: &str) -> Option<Cause> {
     let (_, what) = RESOURCES.into_iter().find(|(name, _)| *name == resource)?;
     let (object, node) = (ObjectRef::of(pod), &spec(pod).node_name);
-    let request = remedies::set(pod, "Request what it uses", "resources", &format!("--requests={resource}=AMOUNT"));
+    let request =
+        remedies::set(pod, "Set requests that match its usage", "resources", &format!("--requests={resource}=AMOUNT"));
     let request = matches!(resource, "memory" | STORAGE).then_some(request);
-    Some(Cause::new(format!("{object} was evicted because {node} was short of {what}.")).with(request))
+    Some(Cause::new(format!("{object} was evicted because {node} was low on {what}.")).with(request))
 }

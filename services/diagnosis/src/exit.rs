@@ -41,7 +41,7 @@ pub fn explain(
         restarts => format!(", {restarts} restarts"),
     };
     let reason = if ended.reason.is_empty() { reason::ERROR } else { &ended.reason };
-    steps.problem(ObjectRef::of(pod), format!("container {name:?} has ended: {reason}, exit code {code}{often}"));
+    steps.problem(ObjectRef::of(pod), format!("container {name:?} terminated: {reason}, exit code {code}{often}"));
     steps.evidence(&ended.message);
     if ended.reason == reason::OOM_KILLED {
         return Some(out_of_memory(pod, container));
@@ -106,7 +106,7 @@ fn out_of_memory(pod: &Pod, container: &Container) -> Cause {
             "resources",
             &format!("-c {name} --requests=memory=AMOUNT"),
         )])
-        .run("See what uses the memory of the node", see);
+        .run("See what is using the node's memory", see);
     }
     let mut doubled = limit;
     doubled += limit;
@@ -115,18 +115,18 @@ fn out_of_memory(pod: &Pod, container: &Container) -> Cause {
         "Container {name:?} of {object} was killed because it used more memory than its limit, {limit}."
     ))
     .with([remedies::set(pod, "Raise the limit", "resources", &arguments)])
-    .advise("Or let the program use less: many runtimes have a setting for their heap")
+    .advise("Or reduce the application's memory use: many runtimes have a heap size setting")
 }
 
 /// The runtime could not start the container's program.
 pub fn not_started(pod: &Pod, container: &Container, message: &str) -> Cause {
     let (name, image) = (&container.name, &container.image);
     let program = container.command.first().or(container.args.first());
-    let program = program.map_or_else(|| "the command of the image".to_owned(), |program| format!("{program:?}"));
+    let program = program.map_or_else(|| "the image's command".to_owned(), |program| format!("{program:?}"));
     let cause = |why: &str| Cause::new(format!("Container {name:?} of {} cannot start: {why}.", ObjectRef::of(pod)));
     match ExecError::of(message) {
         Some(ExecError::WrongArchitecture) => wrong_architecture(pod, container),
-        Some(ExecError::NotExecutable) => cause(&format!("{program} may not be executed"))
+        Some(ExecError::NotExecutable) => cause(&format!("{program} is not executable"))
             .advise("Make the file executable in the image: RUN chmod +x FILE"),
         Some(ExecError::NotFound) => {
             let field = remedies::field(pod, &format!("containers[{name}].command"));
@@ -147,12 +147,17 @@ pub fn not_started(pod: &Pod, container: &Container, message: &str) -> Cause {
 fn wrong_architecture(pod: &Pod, container: &Container) -> Cause {
     let (name, image, node) = (&container.name, &container.image, &spec(pod).node_name);
     Cause::new(format!(
-        "Container {name:?} of {} cannot run: the image {image:?} is for another architecture than that of {node}.",
+        "Container {name:?} of {} cannot run: the image {image:?} does not match the architecture of {node}.",
         ObjectRef::of(pod)
     ))
-    .with([remedies::set(pod, "Use an image for this architecture, or for several", "image", &format!("{name}=IMAGE"))])
+    .with([remedies::set(
+        pod,
+        "Use an image for this architecture, or a multi-architecture image",
+        "image",
+        &format!("{name}=IMAGE"),
+    )])
     .advise(format!(
-        "Or select nodes that fit: add kubernetes.io/arch: ARCH to {}",
+        "Or select matching nodes: add kubernetes.io/arch: ARCH to {}",
         remedies::field(pod, "nodeSelector")
     ))
 }
@@ -164,24 +169,24 @@ fn by_code(pod: &Pod, container: &Container, ended: &ContainerStateTerminated, r
     let see = "Read the whole log";
     if code == 0 {
         return Cause::new(format!(
-            "Container {name:?} of {object} ends after {} without an error, and is restarted each time.",
+            "Container {name:?} of {object} exits after {} without an error, and is restarted each time.",
             run_time(ended)
         ))
-        .advise("Let the program run in the foreground, without end")
-        .advise("If it is meant to end, run it as a Job: stay create job NAME --image=IMAGE")
+        .advise("Keep the process running in the foreground")
+        .advise("If it is meant to exit, run it as a Job: stay create job NAME --image=IMAGE")
         .run(see, logs);
     }
     let meaning = match code {
-        126 => "ends because a command that it calls is not executable (126)".to_owned(),
-        127 => "ends because a command that it calls does not exist (127)".to_owned(),
-        134 => "aborted itself (signal 6)".to_owned(),
+        126 => "exited because a command that it calls is not executable (126)".to_owned(),
+        127 => "exited because a command that it calls does not exist (127)".to_owned(),
+        134 => "aborted (signal 6)".to_owned(),
         137 => "was killed (signal 9)".to_owned(),
         139 => "crashed with an invalid memory access (signal 11)".to_owned(),
-        143 => "was told to end (signal 15)".to_owned(),
-        129..=192 => format!("was ended by signal {}", code - 128),
-        _ => format!("ends with exit code {code} after {}", run_time(ended)),
+        143 => "was terminated (signal 15)".to_owned(),
+        129..=192 => format!("was killed by signal {}", code - 128),
+        _ => format!("exited with code {code} after {}", run_time(ended)),
     };
-    Cause::new(format!("The program of container {name:?} of {object} {meaning}.{says}")).run(see, logs)
+    Cause::new(format!("Container {name:?} of {object} {meaning}.{says}")).run(see, logs)
 }
 
 fn run_time(ended: &ContainerStateTerminated) -> String {

@@ -72,7 +72,7 @@ pub fn explain(snapshot: &Snapshot, subject: &Target) -> Diagnosis {
             (object, Some(cause))
         }
         Some((object, _)) => {
-            steps.ok(object.clone(), "exists; objects of this kind have no state of their own");
+            steps.ok(object.clone(), "exists; objects of this kind have no status to check");
             (object, None)
         }
         None => (object, None),

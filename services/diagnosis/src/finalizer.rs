@@ -57,7 +57,7 @@ pub fn explain(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps
     let since = span(meta.deletion_timestamp.as_ref().map_or(0, |time| snapshot.now - time.seconds).max(0));
     let Some(finalizer) = meta.finalizers.first() else {
         steps.problem(object.clone(), format!("was deleted {since} ago"));
-        return Cause::normal(format!("{object} is about to be gone."));
+        return Cause::normal(format!("{object} is about to be removed."));
     };
     let finalizers = meta.finalizers.join(", ");
     steps.problem(object.clone(), format!("was deleted {since} ago, and has the finalizer {finalizers}"));
@@ -66,11 +66,13 @@ pub fn explain(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps
         VOLUME_PROTECTION => volume_in_use(snapshot, object, steps),
         local::FOLDER => folder(snapshot, object, steps),
         FOREGROUND_DELETION => dependents(snapshot, object, meta, steps),
-        ORPHAN => Cause::normal(format!("{object} is gone once its dependents no longer name it as their owner.")),
-        TRACKING_FINALIZER => Cause::normal(format!("{object} is gone once its Job has counted it.")),
-        CUSTOM_RESOURCE_CLEANUP => Cause::new(format!("{object} is still there because some of its objects exist."))
+        ORPHAN => {
+            Cause::normal(format!("{object} will be removed once its dependents no longer name it as their owner."))
+        }
+        TRACKING_FINALIZER => Cause::normal(format!("{object} will be removed once its Job has counted it.")),
+        CUSTOM_RESOURCE_CLEANUP => Cause::new(format!("{object} still exists because some of its objects exist."))
             .run("List them", format!("stay get {} -A", object.name))
-            .advise("Ask of each why it is still there: stay why TYPE/NAME"),
+            .advise("Find out why each one still exists: stay why TYPE/NAME"),
         _ => by_program(snapshot, object, meta, finalizer, steps),
     }
 }
@@ -79,11 +81,11 @@ fn claim_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> C
     let pods = snapshot.list::<Pod>(&object.namespace).unwrap_or_default();
     let uses = |pod: &Pod| is_scheduled(pod) && claims_of(pod).iter().any(|used| used.claim == object.name);
     let Some(user) = pods.into_iter().find(|pod| uses(pod)) else {
-        return Cause::normal(format!("{object} is no longer in use, and about to be gone."));
+        return Cause::normal(format!("{object} is no longer in use, and is about to be removed."));
     };
     let user = ObjectRef::of(&**user);
     steps.problem(user.clone(), "uses it");
-    let cause = Cause::new(format!("{object} is still there because {user} uses it."));
+    let cause = Cause::new(format!("{object} still exists because {user} uses it."));
     let claim = snapshot.get::<PersistentVolumeClaim>(&object.namespace, &object.name).present();
     let name =
         claim.and_then(|claim| claim.spec.as_ref()).map(|spec| &spec.volume_name).filter(|name| !name.is_empty());
@@ -92,9 +94,8 @@ fn claim_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> C
         (_, Some(command)) => {
             cause.run("To keep its data, stop the workload, restore the claim and start again", command)
         }
-        (_, None) => cause.advise(
-            "To keep its data, copy the files out of the pod, or have the volume's reclaim policy set to Retain",
-        ),
+        (_, None) => cause
+            .advise("To keep its data, copy the files out of the pod, or set the volume's reclaim policy to Retain"),
     };
     cause.advise(format!(
         "Only if its data is no longer needed, remove {user}: a replacement pod does not get the files"
@@ -106,7 +107,7 @@ fn volume_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> 
     let owner = volume.and_then(|volume| volume.spec.as_ref()?.claim_ref.clone()).unwrap_or_default();
     let claim = ObjectRef::named::<PersistentVolumeClaim>(&owner.namespace, &owner.name);
     steps.problem(claim.clone(), "is bound to it");
-    Cause::new(format!("{object} is still there because {claim} in {} is bound to it.", owner.namespace))
+    Cause::new(format!("{object} still exists because {claim} in {} is bound to it.", owner.namespace))
         .run("Delete the claim, if nobody needs the data", format!("stay delete {}", argument(&claim)))
 }
 
@@ -117,13 +118,13 @@ fn folder(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> Cause {
     let reference = ObjectRef::named::<Node>("", node);
     match snapshot.get::<Node>("", node) {
         Found::Absent => {
-            steps.problem(reference, "does not exist any more");
-            Cause::new(format!("{object} is still there because its data is on {node}, which has left the cluster."))
-                .run("If that machine is gone for good, delete the volume without it", without_finalizers(object))
+            steps.problem(reference, "no longer exists");
+            Cause::new(format!("{object} still exists because its data is on {node}, which has left the cluster."))
+                .run("If that machine is permanently lost, force-delete the volume", without_finalizers(object))
         }
         Found::Present(found) if !crate::node::is_ready(found) => {
             steps.problem(reference, "is not ready");
-            Cause::new(format!("{object} is still there until {node}, which has its data, is ready and deletes it."))
+            Cause::new(format!("{object} remains until {node}, which has its data, is ready and deletes it."))
                 .run("See why the node is not ready", format!("stay why node/{node}"))
         }
         _ => Cause::normal(format!("{node} is deleting the data of {object}.")),
@@ -138,10 +139,10 @@ fn dependents(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps:
     let pod = pods.into_iter().find(|pod| is_owned(pod.meta())).map(|pod| (ObjectRef::of(&**pod), pod.meta()));
     let set = sets.into_iter().find(|set| is_owned(set.meta())).map(|set| (ObjectRef::of(&**set), set.meta()));
     let Some((dependent, meta)) = pod.or(set) else {
-        return Cause::new(format!("{object} is gone once everything that it owns is."))
+        return Cause::new(format!("{object} will be removed after all its dependents."))
             .run("List what is left in the namespace", format!("stay get all -n {}", object.namespace));
     };
-    let sentence = format!("{object} is gone once {dependent}, which it owns, is.");
+    let sentence = format!("{object} will be removed after its dependent {dependent}.");
     if steps.has(&dependent) || !is_deleting(meta) {
         return Cause::normal(sentence);
     }
@@ -162,12 +163,12 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
         .filter(|word| word.len() > 2 && !COMMON_WORDS.contains(&word.as_str()))
         .collect();
     let by = if manager.is_empty() { String::new() } else { format!(", set by {manager:?}") };
-    let remove = "If the controller is gone for good and has left nothing behind, remove the finalizers";
+    let remove = "If the controller was uninstalled and has left nothing behind, remove the finalizers";
     let Some(pods) = snapshot.list::<Pod>("") else {
         return Cause::new(format!(
-            "{object} is still there until the controller of its finalizer {finalizer:?}{by} has cleaned up."
+            "{object} remains until the controller of its finalizer {finalizer:?}{by} has cleaned up."
         ))
-        .advise("See whether that controller runs, and what its log says")
+        .advise("Check that the controller is running, and read its log")
         .run(remove, without_finalizers(object));
     };
     let is_program = |pod: &&Arc<Pod>| {
@@ -181,26 +182,24 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
     match (ready, programs.first()) {
         (Some(program), _) => {
             let program = ObjectRef::of(&***program);
-            steps.problem(program.clone(), "is probably the controller that removes the finalizer, and runs");
-            Cause::new(format!(
-                "{object} is still there until its finalizer {finalizer:?} is removed, probably by {program}."
-            ))
-            .run("See what it waits for", format!("stay logs {}", argument(&program)))
-            .run("If it cannot clean up any more, remove the finalizers", without_finalizers(object))
+            steps.problem(program.clone(), "is probably the controller that removes the finalizer, and is running");
+            Cause::new(format!("{object} remains until its finalizer {finalizer:?} is removed, probably by {program}."))
+                .run("See what it is waiting for", format!("stay logs {}", argument(&program)))
+                .run("If it can no longer clean up, remove the finalizers", without_finalizers(object))
         }
         (None, Some(program)) => {
             let program = ObjectRef::of(&***program);
             steps.problem(program.clone(), "is probably the controller that removes the finalizer, and is not ready");
             Cause::new(format!(
-                "{object} is still there because {program}, which probably removes its finalizer {finalizer:?}, is not ready."
+                "{object} still exists because {program}, which probably removes its finalizer {finalizer:?}, is not ready."
             ))
             .run("See why", format!("stay why {}", argument(&program)))
         }
         (None, None) => Cause::new(format!(
-            "{object} is still there because the controller of its finalizer {finalizer:?}{by} seems to be uninstalled: no \
-             pod has a name or image like it."
+            "{object} still exists because the controller of its finalizer {finalizer:?}{by} seems to be \
+             uninstalled: no pod has a similar name or image."
         ))
-        .advise("Install it again, and it will clean up")
+        .advise("Reinstall the controller so that it can clean up")
         .run(remove, without_finalizers(object)),
     }
 }

@@ -30,7 +30,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
         let field = remedies::field(pod, &format!("containers[{name}].imagePullPolicy"));
         return cause(format!("{node} does not have the image {image:?}, and imagePullPolicy is Never"))
             .run("Copy the image to the nodes", "stay image import ARCHIVE")
-            .advise(format!("Or let it be pulled: set {field} to IfNotPresent"));
+            .advise(format!("Or allow pulling it: set {field} to IfNotPresent"));
     }
     let error =
         if reason == reason::INVALID_IMAGE_NAME { Some(PullError::InvalidName) } else { PullError::of(message) };
@@ -41,14 +41,12 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
         Some(PullError::WrongPlatform) => {
             let field = remedies::field(pod, "nodeSelector");
             cause(format!("the image {image:?} does not exist for the architecture of {node}"))
-                .with([other_image("Use an image for this architecture, or for several")])
-                .advise(format!("Or select nodes that fit: add kubernetes.io/arch: ARCH to {field}"))
+                .with([other_image("Use an image for this architecture, or a multi-architecture image")])
+                .advise(format!("Or select matching nodes: add kubernetes.io/arch: ARCH to {field}"))
         }
-        Some(PullError::RateLimited) => {
-            not_pulled(format!("{registry} limits how many images this address may pull, and the limit is reached"))
-                .with(credentials(pod, registry, "Pull as a user with a higher limit"))
-                .advise("Or wait: the pull is repeated every few minutes")
-        }
+        Some(PullError::RateLimited) => not_pulled(format!("{registry} has rate-limited pulls from this address"))
+            .with(credentials(pod, registry, "Pull as a user with a higher limit"))
+            .advise("Or wait: the pull is retried every few minutes"),
         Some(PullError::Unauthorized) => {
             refused(snapshot, pod, container, registry).with([other_image("Or correct the name, if it is wrong")])
         }
@@ -57,17 +55,17 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
         }
         Some(PullError::Untrusted) => not_pulled(format!("{node} does not trust the certificate of {registry}"))
             .advise(format!(
-                "On the node, store the certificate authority of the registry as /etc/docker/certs.d/{registry}/ca.crt"
+                "On the node, save the registry's CA certificate as /etc/docker/certs.d/{registry}/ca.crt"
             )),
         Some(PullError::PlainHttp) => not_pulled(format!(
-            "{registry} speaks plain HTTP, and the container runtime expects HTTPS"
+            "{registry} serves plain HTTP, but the container runtime expects HTTPS"
         ))
         .advise(format!(
-            "Give the registry a certificate, or add {registry:?} to insecure-registries in /etc/docker/daemon.json of \
-             the node"
+            "Give the registry a certificate, or add {registry:?} to insecure-registries in /etc/docker/daemon.json \
+             on the node"
         )),
         Some(PullError::DiskFull) => not_pulled(format!("the disk of {node} is full"))
-            .run("See how much its images take", format!("stay image list --node={node}"))
+            .run("See how much space its images use", format!("stay image list --node={node}"))
             .advise("Free disk space there, or give the node a larger disk"),
         Some(PullError::UnknownHost) => {
             not_pulled(format!("{node} cannot resolve the name of the registry, {registry}"))
@@ -86,7 +84,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
 fn refused(snapshot: &Snapshot, pod: &Pod, container: &Container, registry: &str) -> Cause {
     let (image, namespace) = (&container.image, &pod.meta().namespace);
     let start = format!(
-        "Container {:?} of {} cannot start: {registry} refuses the image {image:?}",
+        "Container {:?} of {} cannot start: {registry} denies access to the image {image:?}",
         container.name,
         ObjectRef::of(pod)
     );

@@ -52,12 +52,12 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
     };
     if let Some(class) = class {
         let controller = class.spec.as_ref().map_or("", |spec| &spec.controller);
-        steps.problem(object.clone(), "its Services work, and it has no address");
+        steps.problem(object.clone(), "its Services work, but it has no address");
         steps.problem(ObjectRef::of(&***class), format!("belongs to the controller {controller}"));
         return Some(
             Cause::new(format!("{object} has no address: the Ingress controller {controller} has not reported one."))
-                .advise("See whether the pods of this controller run, and what their logs say")
-                .advise("Some controllers never report an address: then try the address of the controller's Service"),
+                .advise("Check that the pods of this controller are running, and read their logs")
+                .advise("Some controllers never report an address; in that case, try the address of the controller's Service"),
         );
     }
     let names: Vec<&str> = classes.iter().map(|class| class.meta().name.as_str()).collect();
@@ -65,7 +65,7 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
         steps.problem(object.clone(), "the cluster has no IngressClass");
         return Some(
             Cause::new(format!("{object} has no effect: no Ingress controller is installed."))
-                .advise("Install one, such as Traefik or ingress-nginx; it brings an IngressClass"),
+                .advise("Install one, such as Traefik or ingress-nginx; it includes an IngressClass"),
         );
     }
     let (finding, text) = match named {
@@ -106,11 +106,11 @@ fn of_backend(snapshot: &Snapshot, object: &ObjectRef, backend: &IngressBackend,
         Found::Present(found) => found,
         Found::Unknown => return None,
         Found::Absent => {
-            steps.problem(object.clone(), format!("leads to {reference}"));
+            steps.problem(object.clone(), format!("routes to {reference}"));
             steps.problem(reference.clone(), "does not exist");
             let expose = format!("stay expose deployment {} -n {} --port=PORT", named.name, object.namespace);
             return Some(
-                Cause::new(format!("{object} leads to {reference}, which does not exist."))
+                Cause::new(format!("{object} routes to {reference}, which does not exist."))
                     .run("Create it", expose)
                     .run("Or correct the name", format!("stay edit {}", argument(object))),
             );
@@ -126,10 +126,10 @@ fn of_backend(snapshot: &Snapshot, object: &ObjectRef, backend: &IngressBackend,
         let wanted = if wanted.name.is_empty() { wanted.number.to_string() } else { wanted.name };
         let ports: Vec<String> = ports.iter().map(|port| port.port.to_string()).collect();
         let ports = if ports.is_empty() { "no ports".to_owned() } else { format!("only {}", ports.join(", ")) };
-        steps.problem(object.clone(), format!("leads to port {wanted} of {reference}"));
+        steps.problem(object.clone(), format!("routes to port {wanted} of {reference}"));
         steps.problem(reference.clone(), format!("has {ports}"));
         return Some(
-            Cause::new(format!("{object} leads to port {wanted} of {reference}, which has {ports}."))
+            Cause::new(format!("{object} routes to port {wanted} of {reference}, which has {ports}."))
                 .run("Correct the port", format!("stay edit {}", argument(object))),
         );
     }

@@ -44,23 +44,25 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps)
     let why = quoted(said);
     if is_sandbox {
         return Cause::new(format!("{node} cannot create the sandbox of {object}: {why}."))
-            .run("See whether the node works", format!("stay why node/{node}"));
+            .run("Check the node", format!("stay why node/{node}"));
     }
     let others = users_elsewhere(snapshot, pod);
     if let Some(other) = others.first() {
         let others = others.join(", ");
         let other = argument(&ObjectRef::named::<Pod>(&object.namespace, other));
         return Cause::new(format!("A volume of {object} is attached to another node, where {others} uses it."))
-            .run("See why that pod is still there", format!("stay why {other}"))
+            .run("See why that pod still exists", format!("stay why {other}"))
             .advise("Or use a volume with the access mode ReadWriteMany");
     }
     let cause = Cause::new(format!("{node} cannot mount a volume of {object}: {why}."));
     match lacks_driver(snapshot, pod) {
         true => cause.run(
-            "See whether the driver runs on this node",
+            "Check that the driver is running on this node",
             format!("stay get pods -A -o wide --field-selector=spec.nodeName={node}"),
         ),
-        false => cause.advise(format!("Correct what it names; the volumes are in {}", remedies::field(pod, "volumes"))),
+        false => {
+            cause.advise(format!("Fix the reported problem; the volumes are in {}", remedies::field(pod, "volumes")))
+        }
     }
 }
 
@@ -104,9 +106,9 @@ fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     let pulls: Vec<&&Event> = events.iter().take_while(|event| event.reason == reason::PULLING).collect();
     if let (Some(pulling), Some(begin)) = (pulls.first(), pulls.last()) {
         let time = span((snapshot.now - last_seen(begin)).max(0));
-        steps.problem(object.clone(), format!("is on {node}, which has pulled an image for {time}"));
+        steps.problem(object.clone(), format!("is on {node}, which has been pulling an image for {time}"));
         steps.evidence(&pulling.message);
-        return Cause::normal(format!("{object} starts once {node} has pulled its image, which it began {time} ago."));
+        return Cause::normal(format!("{object} starts once {node} has pulled its image; the pull began {time} ago."));
     }
     let seconds = meta.creation_timestamp.as_ref().map_or(0, |time| snapshot.now - time.seconds).max(0);
     let time = span(seconds);
@@ -114,11 +116,9 @@ fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     if seconds < START_SECONDS {
         return Cause::normal(format!("{object} is starting on {node}."));
     }
-    Cause::new(format!(
-        "{object} has been starting on {node} for {time}, and the kubelet does not say what it waits for."
-    ))
-    .run("On the node, read the log of the kubelet", "journalctl -u 'forestay-*' -n 50")
-    .run("See whether the node works", format!("stay why node/{node}"))
+    Cause::new(format!("{object} has been starting on {node} for {time}, and the kubelet has not reported why."))
+        .run("On the node, read the kubelet's log", "journalctl -u 'forestay-*' -n 50")
+        .run("Check the node", format!("stay why node/{node}"))
 }
 
 /// A claim that has no volume yet.

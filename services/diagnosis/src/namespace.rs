@@ -21,7 +21,7 @@ use crate::{
 pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) -> Option<Cause> {
     let (object, meta) = (ObjectRef::of(namespace), namespace.meta());
     if !is_deleting(meta) {
-        steps.ok(object, format!("is active; `stay why -n {}` says what does not work in it", meta.name));
+        steps.ok(object, format!("is active; `stay why -n {}` lists its problems", meta.name));
         return None;
     }
     let since = span(meta.deletion_timestamp.as_ref().map_or(0, |time| snapshot.now - time.seconds).max(0));
@@ -32,30 +32,30 @@ pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) ->
         steps.evidence(&condition.message);
         let why = quoted(&condition.message);
         return Some(
-            Cause::new(format!("{object} is still there because the controllers cannot list its content: {why}."))
-                .run("See whether the masters work", "stay doctor"),
+            Cause::new(format!("{object} still exists because the controllers cannot list its content: {why}."))
+                .run("Check the masters", "stay doctor"),
         );
     }
     if let Some(condition) = problem(condition::NAMESPACE_CONTENT_REMAINING) {
         steps.evidence(&condition.message);
         if let Some(cause) = remaining(snapshot, &meta.name, steps) {
-            return Some(cause.after(format!("{object} does not end while anything is left in it.")));
+            return Some(cause.after(format!("{object} cannot be removed until it is empty.")));
         }
     }
     if let Some(condition) = problem(condition::NAMESPACE_DELETION_CONTENT_FAILURE) {
         steps.evidence(&condition.message);
         let why = quoted(&condition.message);
-        return Some(Cause::new(format!("{object} is still there because its content cannot be deleted: {why}.")));
+        return Some(Cause::new(format!("{object} still exists because its content cannot be deleted: {why}.")));
     }
     if !meta.finalizers.is_empty() {
         return Some(finalizer::explain(snapshot, &object, meta, steps));
     }
     let finalizers = namespace.spec.as_ref().map(|spec| spec.finalizers.as_slice()).unwrap_or_default();
     Some(match finalizers.iter().find(|finalizer| *finalizer != objects::finalizer::NAMESPACE) {
-        Some(foreign) => Cause::new(format!(
-            "{object} is still there until the controller of its finalizer {foreign:?} has cleaned up."
-        ))
-        .advise("See whether that controller runs, and what its log says"),
+        Some(foreign) => {
+            Cause::new(format!("{object} remains until the controller of its finalizer {foreign:?} has cleaned up."))
+                .advise("Check that the controller is running, and read its log")
+        }
         None => Cause::normal(format!("The content of {object} is being deleted.")),
     })
 }

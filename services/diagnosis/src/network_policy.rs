@@ -42,10 +42,10 @@ pub fn explain(
     let names = names.join(", ");
     let edit = format!("stay edit {}", argument(&first));
     if peers.is_empty() {
-        steps.problem(first, format!("lets nobody connect to port {port} of these pods"));
+        steps.problem(first, format!("blocks all connections to port {port} of these pods"));
         return Some(
             Cause::new(format!(
-                "The NetworkPolicy {names} lets nobody connect to port {port} of the pods of {service}."
+                "The NetworkPolicy {names} blocks all connections to port {port} of the pods of {service}."
             ))
             .run("Allow it with a rule in spec.ingress", edit),
         );
@@ -53,16 +53,16 @@ pub fn explain(
     let shown: Vec<String> = peers.iter().map(|peer| describe(peer)).collect();
     let shown = shown.join("; ");
     if peers.iter().any(|peer| matches_somebody(snapshot, &service.namespace, peer)) {
-        steps.ok(first, format!("lets only these connect to port {port}: {shown}"));
+        steps.ok(first, format!("allows only these sources on port {port}: {shown}"));
         return None;
     }
-    steps.problem(first, format!("lets only these connect to port {port}, and there are none: {shown}"));
+    steps.problem(first, format!("allows only these sources on port {port}, and none exists: {shown}"));
     Some(
         Cause::new(format!(
             "The NetworkPolicy {names} lets only {shown} connect to port {port} of the pods of {service}, and there are none."
         ))
         .run("Correct the labels in spec.ingress[].from", edit)
-        .advise("Or give these labels to the pods that have to connect"),
+        .advise("Or give these labels to the client pods"),
     )
 }
 

@@ -28,7 +28,7 @@ use crate::{
     steps::{Cause, Steps, counted, quoted},
 };
 
-const LOG: (&str, &str) = ("On the node, read the log of the kubelet", "journalctl -u 'forestay-*' -n 50");
+const LOG: (&str, &str) = ("On the node, read the kubelet's log", "journalctl -u 'forestay-*' -n 50");
 
 fn conditions(node: &Node) -> &[NodeCondition] {
     node.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default()
@@ -88,7 +88,7 @@ fn not_ready(node: &Node, reason: &str, message: &str) -> Cause {
     let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
     let is_containerd = info.is_some_and(|info| info.container_runtime_version.starts_with("containerd:"));
     let runtime = if is_containerd { "containerd" } else { "Docker" };
-    Cause::new(format!("{name} is not ready: {runtime} does not answer there."))
+    Cause::new(format!("{name} is not ready: {runtime} is not responding."))
         .run(format!("On the node, start {runtime}"), format!("systemctl restart {}", runtime.to_lowercase()))
 }
 
@@ -104,16 +104,17 @@ fn silent(snapshot: &Snapshot, object: ObjectRef, ready: Option<&NodeCondition>,
     steps.problem(object, format!("its kubelet has not reported for {silence}"));
     steps.evidence(ready.map_or("", |ready| &ready.message));
     let cause = Cause::new(format!(
-        "{name} has not answered for {silence}: the machine is off, its network is down, or its kubelet does not run."
+        "{name} has not responded for {silence}: the machine is off, its network is down, or its kubelet is not running."
     ))
-    .run("On the node, see whether the kubelet runs", "systemctl status 'forestay-*'");
+    .run("On the node, check that the kubelet is running", "systemctl status 'forestay-*'");
     let delete = format!("stay delete node {name}");
     let Some(claims) = claims_on(snapshot, &name) else {
         return cause
-            .run("If the machine is gone for good, remove the node; pods with volumes on it cannot move", delete);
+            .run("If the machine is permanently lost, remove the node; pods with volumes on it cannot move", delete);
     };
     if claims.is_empty() {
-        return cause.run("If the machine is gone for good, remove the node, and its pods run elsewhere", delete);
+        return cause
+            .run("If the machine is permanently lost, remove the node so that its pods are rescheduled", delete);
     }
     cause
         .followed_by(format!(
@@ -141,7 +142,8 @@ pub fn restore_elsewhere(snapshot: &Snapshot, claims: &str) -> Remedy {
     nodes.sort_by_key(|node| node.spec.as_ref().is_some_and(|spec| spec.unschedulable || !spec.taints.is_empty()));
     let spare = nodes.first().map_or("NODE", |node| &node.meta().name);
     Remedy {
-        text: "If the machine is gone for good, run this on a master to restore the last backup on another node".into(),
+        text: "If the machine is permanently lost, run this on a master to restore the last backup on another node"
+            .into(),
         command: format!("forestay restore --to-time now --claims {claims} --to-node {spare}"),
     }
 }
@@ -153,17 +155,17 @@ fn pressure(name: &str, conditions: &[NodeCondition], object: &ObjectRef, steps:
         (condition::DISK_PRESSURE, "disk space", format!("stay image list --node={name}")),
         (
             condition::PID_PRESSURE,
-            "process ids",
+            "process IDs",
             format!("stay get pods -A -o wide --field-selector=spec.nodeName={name}"),
         ),
     ];
     let (kind, what, see) = pressures.into_iter().find(|(kind, ..)| is_true(conditions, kind))?;
-    steps.problem(object.clone(), format!("is ready, and short of {what}"));
+    steps.problem(object.clone(), format!("is ready, but low on {what}"));
     steps.evidence(find(conditions, kind).map_or("", |condition| &condition.message));
     Some(
-        Cause::new(format!("{name} is short of {what}: it accepts no new pods, and evicts some."))
+        Cause::new(format!("{name} is low on {what}: it accepts no new pods, and evicts some."))
             .run("See what uses it", see)
-            .advise("Let pods request what they need, or give the node more"),
+            .advise("Set accurate resource requests, or add capacity to the node"),
     )
 }
 
@@ -192,7 +194,7 @@ fn cordoned(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Cause
         );
     };
     let pod = ObjectRef::of(&**pod);
-    steps.problem(pod.clone(), "may not be evicted now");
+    steps.problem(pod.clone(), "cannot be evicted now");
     let cause = budget::explain(snapshot, budget, steps)?;
-    Some(cause.after(format!("{name} cannot be drained, because {pod} may not be evicted.")))
+    Some(cause.after(format!("{name} cannot be drained, because {pod} cannot be evicted.")))
 }

@@ -47,7 +47,7 @@ pub fn explain(snapshot: &Snapshot, found: &DynamicObject, steps: &mut Steps) ->
         steps.problem(object.clone(), format!("has the condition {}={}: {reason}", text("type"), text("status")));
         steps.evidence(message);
         let why = quoted(if message.is_empty() { reason } else { message });
-        return Some(Cause::new(format!("{object} does not work, its controller reports: {why}.")));
+        return Some(Cause::new(format!("{object} is not working; its controller reports: {why}.")));
     }
     let events = snapshot.events(&found.kind, &meta.namespace, &meta.name, &meta.uid);
     if let Some(warning) = events.first().filter(|event| event.r#type == WARNING) {

@@ -89,7 +89,7 @@ fn gates(pod: &Pod, steps: &mut Steps) -> Cause {
     let is_running = |status: &&ContainerStatus| status.state.as_ref().is_some_and(|state| state.running.is_some());
     let (all, running) = (spec(pod).containers.len(), status(pod).container_statuses.iter().filter(is_running).count());
     if running < all {
-        steps.ok(object.clone(), format!("{running} of {all} containers run; the others have completed"));
+        steps.ok(object.clone(), format!("{running} of {all} containers are running; the others have completed"));
         return Cause::normal(format!("{object} is not ready because some of its containers have completed."));
     }
     if missing.is_empty() {
@@ -97,9 +97,9 @@ fn gates(pod: &Pod, steps: &mut Steps) -> Cause {
         return Cause::normal(format!("{object} is about to be ready."));
     }
     let missing = missing.join(", ");
-    steps.problem(object.clone(), format!("its containers are ready, and its readiness gate {missing} is not true"));
+    steps.problem(object.clone(), format!("its containers are ready, but its readiness gate {missing} is not true"));
     Cause::new(format!("The containers of {object} are ready, but its readiness gate {missing} is not true."))
-        .advise("See whether the controller that sets this condition runs, such as that of a load balancer")
+        .advise("Check the controller that sets this condition, such as a load balancer controller")
 }
 
 /// The pod has ended, and will not run again.
@@ -108,7 +108,7 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     let (reason, message) = (reported.reason.as_str(), quoted(&reported.message));
     let next = match objects::meta::controller_of(pod.meta()) {
         Some(_) => (
-            "Delete what is left of it; its controller has created another",
+            "Delete the failed pod; its controller has created a replacement",
             format!("stay delete {}", argument(&object)),
         ),
         None => ("Create it again", "stay replace --force -f FILE".to_owned()),
@@ -138,7 +138,7 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
         reason::DEADLINE_EXCEEDED => {
             steps.problem(object.clone(), "ran longer than its deadline");
             steps.evidence(&reported.message);
-            Cause::new(format!("{object} was ended because it ran longer than its activeDeadlineSeconds."))
+            Cause::new(format!("{object} was terminated because it ran longer than its activeDeadlineSeconds."))
                 .advise(format!("Raise {}", remedies::field(pod, "activeDeadlineSeconds")))
         }
         _ => {

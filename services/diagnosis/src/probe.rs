@@ -54,10 +54,13 @@ pub fn explain(
     let started_at = running.and_then(|running| running.started_at.as_ref());
     let seconds = started_at.map_or(0, |time| snapshot.now - time.seconds).max(0);
     let Some(probe) = probe else {
-        steps.problem(object.clone(), format!("container {name:?} runs, and is not reported as ready yet"));
+        steps.problem(object.clone(), format!("container {name:?} is running, but is not reported as ready yet"));
         return Cause::normal(format!("{object} is about to be ready."));
     };
-    steps.problem(object.clone(), format!("container {name:?} has run for {}, and is not ready", span(seconds)));
+    steps.problem(
+        object.clone(),
+        format!("container {name:?} has been running for {}, but is not ready", span(seconds)),
+    );
     let (failure, kind) = (last_failure(snapshot, pod, name, kind), kind.as_str().to_lowercase());
     let Some(failure) = failure else {
         let text = format!("The {kind} probe of container {name:?} of {object} has not succeeded yet.");
@@ -69,10 +72,10 @@ pub fn explain(
     };
     steps.evidence(&failure.message);
     let why = reason(pod, container, probe, failure);
-    Cause::new(format!("Container {name:?} of {object} runs, but its {kind} probe fails: {why}."))
+    Cause::new(format!("Container {name:?} of {object} is running, but its {kind} probe fails: {why}."))
         .run("Read its log", log(pod, name))
         .advise(format!(
-            "If the program works, correct {}",
+            "If the application is healthy, correct {}",
             remedies::field(pod, &format!("containers[{name}].{kind}Probe"))
         ))
 }
@@ -90,7 +93,7 @@ pub fn not_alive(snapshot: &Snapshot, pod: &Pod, container: &Container, kind: Pr
     let advice = match is_startup {
         true => format!("If it needs longer to start, raise failureThreshold in {field}"),
         false => {
-            format!("If it starts slowly, add a startupProbe; if it answers slowly, raise timeoutSeconds in {field}")
+            format!("If it starts slowly, add a startupProbe; if it responds slowly, raise timeoutSeconds in {field}")
         }
     };
     Cause::new(format!(
@@ -129,9 +132,9 @@ fn reason(pod: &Pod, container: &Container, probe: &Probe, event: &Event) -> Str
     let Some(port) = port else { return "no port of the container has the name that the probe uses".to_owned() };
     let asked = format!("{asked} {port}");
     match (failure, ConnectError::of(message)) {
-        (ProbeFailure::HttpStatus(code), _) => format!("{asked} answers with status {code}"),
+        (ProbeFailure::HttpStatus(code), _) => format!("{asked} responds with status {code}"),
         (ProbeFailure::Timeout, _) | (_, Some(ConnectError::TimedOut)) => {
-            format!("{asked} does not answer within {} s", probe.timeout_seconds.max(1))
+            format!("{asked} does not respond within {} s", probe.timeout_seconds.max(1))
         }
         (_, Some(ConnectError::Refused)) => {
             let others = container.ports.iter().map(|port| port.container_port).filter(|other| *other != port);

@@ -18,14 +18,14 @@ pub fn explain(_: &Snapshot, quota: &ResourceQuota, steps: &mut Steps) -> Option
     let reached: Vec<String> =
         hard.0.iter().filter(is_reached).map(|(name, limit)| format!("{} of {limit} {name}", used.get(name))).collect();
     if reached.is_empty() {
-        steps.ok(object, "has room under all its limits");
+        steps.ok(object, "is within all its limits");
         return None;
     }
     let reached = reached.join(", ");
-    steps.problem(object.clone(), format!("is used up: {reached}"));
+    steps.problem(object.clone(), format!("is exhausted: {reached}"));
     Some(
-        Cause::new(format!("{object} allows no more of these: {reached} are in use."))
+        Cause::new(format!("{object} is exhausted: {reached} are in use."))
             .run("Raise the limits in spec.hard", format!("stay edit {}", argument(&object)))
-            .advise("Or delete something that counts"),
+            .advise("Or delete objects that count against the quota"),
     )
 }

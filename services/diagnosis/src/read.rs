@@ -183,7 +183,7 @@ fn container_of(namespace: &str, pod: &str, container: &str) -> Container {
 async fn within_timeout<T>(request: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, Error> {
     match tokio::time::timeout(NODE_TIMEOUT, request).await {
         Ok(answer) => Ok(answer?),
-        Err(_) => Err(Error::from_status(failure(504, "Timeout", "the node does not answer"))),
+        Err(_) => Err(Error::from_status(failure(504, "Timeout", "the node is not responding"))),
     }
 }
 
@@ -217,7 +217,7 @@ async fn reach(
     request: ProbeRequest,
 ) -> Result<Result<Vec<String>, String>, tonic::Status> {
     let results = network.probe(request).await?.into_inner().results;
-    let result = results.into_iter().next().ok_or_else(|| tonic::Status::internal("the node has tried nothing"))?;
+    let result = results.into_iter().next().ok_or_else(|| tonic::Status::internal("the node returned no result"))?;
     Ok(if result.error.is_empty() { Ok(result.addresses) } else { Err(result.error) })
 }
 

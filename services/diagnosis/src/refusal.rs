@@ -118,11 +118,11 @@ fn pod_security(snapshot: &Snapshot, workload: &ObjectRef, message: &str) -> Cau
     let level = level.map_or_else(|| "a Pod Security level".into(), |level| format!("the Pod Security level {level}"));
     let why = format!("the namespace enforces {level}, and they violate it: {}", quoted(message));
     let relabel = format!("stay label namespace {namespace} {enforce}=LEVEL --overwrite");
-    no_pods(workload, &why).advise(correct(workload)).run("Or allow more in this namespace", relabel)
+    no_pods(workload, &why).advise(correct(workload)).run("Or relax the level for this namespace", relabel)
 }
 
 fn no_pods(workload: &ObjectRef, why: &str) -> Cause {
-    Cause::new(format!("{workload} gets no pods: {why}."))
+    Cause::new(format!("{workload} cannot create pods: {why}."))
 }
 
 fn correct(workload: &ObjectRef) -> String {

@@ -75,7 +75,7 @@ pub fn set_at(owner: &ObjectRef, text: &str, what: &str, arguments: &str) -> Rem
         let command = format!("stay set {what} {} {arguments}", argument(owner));
         return Remedy { text: text.to_owned(), command };
     }
-    let text = format!("{text} in the file of {owner}, and create it again");
+    let text = format!("{text} in the manifest of {owner}, and recreate it");
     Remedy { text, command: "stay replace --force -f FILE".to_owned() }
 }
 

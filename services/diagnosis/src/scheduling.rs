@@ -57,14 +57,14 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Caus
         steps.problem(object.clone(), format!("has scheduling gates: {gates}"));
         return Some(
             Cause::new(format!("{object} is not scheduled until its scheduling gates are removed: {gates}."))
-                .advise("See whether the controller that removes them runs: gates are named after it"),
+                .advise("Check the controller that removes them; gates are usually named after their controller"),
         );
     }
     let scheduler = &spec(pod).scheduler_name;
     if !matches!(scheduler.as_str(), "" | SCHEDULER) && message.is_empty() {
-        steps.problem(object.clone(), format!("waits for the scheduler {scheduler:?}"));
+        steps.problem(object.clone(), format!("is waiting for the scheduler {scheduler:?}"));
         return Some(
-            Cause::new(format!("{object} waits for a scheduler named {scheduler:?}, which has not looked at it."))
+            Cause::new(format!("{object} is waiting for a scheduler named {scheduler:?}, which has not processed it."))
                 .advise(format!("Start that scheduler, or remove {}", crate::remedies::field(pod, "schedulerName"))),
         );
     }
@@ -72,9 +72,9 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Caus
         return Some(cause);
     }
     if let Some(nominated) = Some(&status(pod).nominated_node_name).filter(|node| !node.is_empty()) {
-        steps.problem(object.clone(), format!("waits until pods of lower priority have left {nominated}"));
+        steps.problem(object.clone(), format!("is waiting for lower-priority pods to leave {nominated}"));
         return Some(Cause::normal(format!(
-            "{object} will run on {nominated} once the pods that are evicted for it have ended."
+            "{object} will run on {nominated} once the preempted pods have terminated."
         )));
     }
     match snapshot.cluster() {
@@ -90,7 +90,7 @@ pub fn on_nodes(snapshot: &Snapshot, cluster: &SchedulerSnapshot, pod: &Pod, ste
     if verdicts.is_empty() {
         steps.problem(object.clone(), "the cluster has no nodes");
         return Cause::new(format!("{object} has no node, because the cluster has none."))
-            .run("On a master, print the command that joins one", "forestay token create --print-join-command");
+            .run("On a master, print the command to join a node", "forestay token create --print-join-command");
     }
     let pinned = pinned_to(pod);
     if let Some(pinned) = pinned {
@@ -102,7 +102,7 @@ pub fn on_nodes(snapshot: &Snapshot, cluster: &SchedulerSnapshot, pod: &Pod, ste
     }
     let unfit = grouped(&verdicts);
     match pinned {
-        Some(pinned) => steps.problem(object, format!("does not fit {pinned}, the node that it is for")),
+        Some(pinned) => steps.problem(object, format!("does not fit {pinned}, its target node")),
         None => steps.problem(object, fits_none(verdicts.len())),
     }
     add_evidence(&unfit, steps);
@@ -118,7 +118,7 @@ fn by_event(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) ->
     if unfit.is_empty() {
         steps.problem(object.clone(), "has no node yet");
         steps.evidence(message);
-        let why = if message.is_empty() { "the scheduler has not looked at it yet".into() } else { quoted(message) };
+        let why = if message.is_empty() { "the scheduler has not processed it yet".into() } else { quoted(message) };
         return Cause::new(format!("{object} has no node: {why}."));
     }
     steps.problem(object, fits_none(nodes));
@@ -160,10 +160,10 @@ fn fits(snapshot: &Snapshot, pod: &Pod, node: &str, steps: &mut Steps) -> Cause 
     }
     let waited = span(waited);
     Cause::new(format!(
-        "{object} has had no node for {waited}, although it fits {node}: the scheduler does not run, or {node} has had \
-         room for a moment only."
+        "{object} has had no node for {waited}, although it fits {node}: the scheduler is not running, or {node} \
+         has only just gained capacity."
     ))
-    .run("See whether the masters work", "stay doctor")
+    .run("Check the masters", "stay doctor")
 }
 
 /// A claim without a volume keeps the pod from every node.
@@ -177,7 +177,7 @@ pub fn of_claims(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Ca
                 if claim::waits_for_consumer(snapshot, found) {
                     continue;
                 }
-                steps.problem(ObjectRef::of(pod), format!("waits for the volume of its claim {:?}", used.claim));
+                steps.problem(ObjectRef::of(pod), format!("is waiting for the volume of its claim {:?}", used.claim));
                 return claim::explain(snapshot, found, steps);
             }
             _ => {}

@@ -44,15 +44,15 @@ pub fn explain(snapshot: &Snapshot, service: &Service, steps: &mut Steps) -> Opt
         "" => {
             steps.problem(object.clone(), format!("{name}, and no address"));
             return Some(
-                Cause::new(format!("{object} has no address: the range of Service addresses may be used up."))
+                Cause::new(format!("{object} has no address: the range of Service addresses may be exhausted."))
                     .run("See the ranges", "stay get servicecidrs"),
             );
         }
-        HEADLESS => steps.ok(object.clone(), format!("{name}, which stands for the addresses of its pods")),
+        HEADLESS => steps.ok(object.clone(), format!("{name}, which resolves to the addresses of its pods")),
         address => steps.ok(object.clone(), format!("{name}, address {address}")),
     }
     if is_api(&object) {
-        steps.ok(object, "leads to the API servers: each node forwards connections to one that answers");
+        steps.ok(object, "routes to the API servers: each node forwards connections to one that responds");
         return None;
     }
     if spec.selector.is_empty() && (object.namespace.as_str(), object.name.as_str()) == ("kube-system", "kube-dns") {
@@ -123,18 +123,18 @@ fn external_name(object: &ObjectRef, name: &str, steps: &mut Steps) -> Option<Ca
     if name.parse::<std::net::IpAddr>().is_ok() {
         steps.problem(object.clone(), format!("its externalName is the address {name}"));
         return Some(
-            Cause::new(format!("{object} leads nowhere: externalName has to be a DNS name, and {name} is an address."))
-                .advise("Create a Service without selector, and an EndpointSlice with the address"),
+            Cause::new(format!(
+                "{object} does not resolve: externalName must be a DNS name, but {name} is an IP address."
+            ))
+            .advise("Create a Service without a selector, and an EndpointSlice with the address"),
         );
     }
-    steps.ok(object.clone(), format!("is another name for {name}, outside of the cluster"));
+    steps.ok(object.clone(), format!("is an alias for {name}, outside the cluster"));
     let try_it =
         format!("stay run try -n {} --rm -it --restart=Never --image=busybox -- nslookup {name}", object.namespace);
     Some(
-        Cause::normal(format!(
-            "{object} is only another name for {name}: what answers there is not part of the cluster."
-        ))
-        .run("Look the name up from a pod", try_it),
+        Cause::normal(format!("{object} is only an alias for {name}, which is not part of the cluster."))
+            .run("Look the name up from a pod", try_it),
     )
 }
 
@@ -154,7 +154,7 @@ fn ready_addresses(slices: &[&Arc<EndpointSlice>]) -> Vec<String> {
 fn without_selector(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> Option<Cause> {
     let addresses = ready_addresses(&slices(snapshot, object)?);
     if !addresses.is_empty() {
-        steps.ok(object.clone(), format!("has no selector; its EndpointSlices name {}", shown(&addresses)));
+        steps.ok(object.clone(), format!("has no selector; its EndpointSlices list {}", shown(&addresses)));
         return None;
     }
     steps.problem(object.clone(), "has no selector, and no EndpointSlice with addresses");
@@ -186,12 +186,12 @@ fn endpoints(
     let slices = slices(snapshot, object)?;
     let addresses = ready_addresses(&slices);
     let Some(slice) = slices.first().filter(|_| !addresses.is_empty()) else {
-        steps.problem(object.clone(), "has ready pods, and no EndpointSlice that names them");
+        steps.problem(object.clone(), "has ready pods, but no EndpointSlice lists them");
         return Some(
             Cause::new(format!(
                 "No node forwards requests to {object} yet: the controllers have not published its pods."
             ))
-            .run("See whether the masters work", "stay doctor"),
+            .run("Check the masters", "stay doctor"),
         );
     };
     let unready = match selected.len() - ready.len() {
@@ -221,7 +221,7 @@ fn from_outside(
         nodes.sort();
         nodes.dedup();
         let finding =
-            format!("from outside, only nodes with its pods answer (externalTrafficPolicy): {}", shown(&nodes));
+            format!("from outside, only nodes with its pods respond (externalTrafficPolicy): {}", shown(&nodes));
         steps.ok(object.clone(), finding);
     }
     if !is_balanced {
@@ -234,7 +234,7 @@ fn from_outside(
         steps.ok(object, format!("external address {}", shown(&addresses)));
         return None;
     }
-    steps.problem(object.clone(), "works inside of the cluster, and has no external address");
+    steps.problem(object.clone(), "works inside the cluster, but has no external address");
     let conditions = service.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     let refused = condition::find(conditions, load_balancer::ALLOCATED).map(|condition| condition.message.as_str());
     let said = refused.or_else(|| snapshot.warning(service, &[]).map(|event| event.message.as_str()));

@@ -110,8 +110,8 @@ impl Cause {
 
     /// The cause lies in something that the user may not read.
     pub fn unreadable(object: &ObjectRef, what: &str) -> Self {
-        Self::new(format!("Why {object} does not work is not known here: you may not read its {what}."))
-            .advise(format!("Ask somebody who may read {what}, or for the right to do so"))
+        Self::new(format!("Cannot diagnose {object}: you do not have permission to read its {what}."))
+            .advise(format!("Request permission to read {what}, or ask someone who has it"))
     }
 
     /// Puts a sentence before the cause.

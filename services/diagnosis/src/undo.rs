@@ -94,11 +94,11 @@ pub async fn carry_out(
         let now = ShownPlan::of(&plan);
         if (&now.steps, &now.conflicts) != (&shown.steps, &shown.conflicts) {
             return Err(conflict(
-                "nothing was undone, since the objects have changed after the plan was shown: look at it again",
+                "nothing was undone because the objects changed after the plan was shown: review the new plan",
             ));
         }
         if plan.steps.iter().any(|step| step.write.is_none()) {
-            return Err(conflict("nothing was undone, since the same fields were changed later"));
+            return Err(conflict("nothing was undone because the same fields were changed later"));
         }
         let mut revisions = Vec::new();
         match commit(client, &plan.steps, program, &mut revisions).await {
@@ -107,12 +107,13 @@ pub async fn carry_out(
             Err(error) if revisions.is_empty() => return Err(error),
             Err(error) => {
                 let mut status = error.status().clone();
-                status.message = format!("only a part was undone, as the changes {revisions:?}: {}", status.message);
+                status.message =
+                    format!("the undo was only partly applied, as changes {revisions:?}: {}", status.message);
                 return Err(Error::from_status(status));
             }
         }
     }
-    Err(conflict("nothing was undone, since others keep changing the objects: try again"))
+    Err(conflict("nothing was undone because other clients keep changing the objects: try again"))
 }
 
 async fn commit(
@@ -140,7 +141,7 @@ async fn commit(
             return Err(Error::from_status(failure(
                 code,
                 reason,
-                format!("the undo is refused: {}", messages.join("\n")),
+                format!("the undo was rejected: {}", messages.join("\n")),
             )));
         }
         revisions.extend(Some(answer.revision).filter(|revision| *revision > 0));

@@ -59,7 +59,7 @@ fn what_is_in_the_way_between_nodes_is_named() {
             cluster.ready(name, 1).await;
         }
         let why = "why service/web -n default --from client";
-        until_stay_says(&cluster, why, &["pod/client", "finds the name, and connects to port 80"]).await;
+        until_stay_says(&cluster, why, &["pod/client", "resolves the name, and connects to port 80"]).await;
 
         // A firewall between a node and its own pods.
         let rules = "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; \
@@ -72,7 +72,7 @@ fn what_is_in_the_way_between_nodes_is_named() {
 
         // A firewall that lets nothing of the tunnel pass.
         close(&cluster, "w2", "udp dport 8472");
-        let lost = "pod/client on w1 does not get to pod/web, which accepts connections on w2";
+        let lost = "pod/client on w1 cannot reach pod/web, which accepts connections on w2";
         until_stay_says(&cluster, why, &[lost, "stay doctor"]).await;
         let told =
             ["from w1: pods on w2 are not reached, though the node is", "open UDP port 8472", "a firewall on w2"];

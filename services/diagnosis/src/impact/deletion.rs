@@ -117,14 +117,13 @@ pub fn run(trial: &mut Trial<'_>, targets: &[Target]) {
         }
         if *object != ObjectRef::named::<Pod>(&object.namespace, &object.name) {
             if let Some(owner) = controller_of(meta).filter(|owner| is_back && !deleted.contains_key(&*owner.uid)) {
-                let finding =
-                    format!("its controller, {}/{}, may create it again", owner.kind.to_lowercase(), owner.name);
+                let finding = format!("its controller, {}/{}, may recreate it", owner.kind.to_lowercase(), owner.name);
                 trial.add(object.clone(), false, finding);
             }
             continue;
         }
         if meta.annotations.contains_key(CONFIG_MIRROR) && nodes.is_empty() {
-            trial.add(object.clone(), false, "only mirrors a static pod, which goes on");
+            trial.add(object.clone(), false, "only mirrors a static pod, which keeps running");
             continue;
         }
         trial.down.insert(object.clone());

@@ -103,10 +103,14 @@ fn note_refusals(trial: &mut Trial<'_>, budgets: &[Budget<'_>], left: &[&Pod]) {
         let why = match by.iter().max() {
             None => continue,
             Some(1) => {
-                format!("{} would be healthy, and {} must stay so", status.current_healthy, status.desired_healthy)
+                format!("{} would be healthy, and the minimum is {}", status.current_healthy, status.desired_healthy)
             }
             Some(_) => "a pod with several budgets cannot be evicted".to_owned(),
         };
-        trial.add(ObjectRef::of(*object), true, format!("keeps {}, so the drain would not end: {why}", listed(&names)));
+        trial.add(
+            ObjectRef::of(*object),
+            true,
+            format!("keeps {}, so the drain would not finish: {why}", listed(&names)),
+        );
     }
 }

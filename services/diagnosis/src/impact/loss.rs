@@ -44,7 +44,7 @@ pub fn run(trial: &mut Trial<'_>, lost: &[String]) {
             trial.add(
                 template_owner(pod),
                 true,
-                format!("tolerates {UNREACHABLE} without a limit, so it stays on {node}"),
+                format!("tolerates {UNREACHABLE} indefinitely, so it stays on {node}"),
             );
             continue;
         }
@@ -99,7 +99,7 @@ fn evicted_nodes(trial: &mut Trial<'_>, lost: &[String]) -> Vec<String> {
             }
             (false, _) => "no node would be ready".to_owned(),
         };
-        trial.add(ObjectRef::of(&**one), true, format!("its pods are not evicted, and so not replaced: {why}"));
+        trial.add(ObjectRef::of(&**one), true, format!("its pods are neither evicted nor replaced: {why}"));
     }
     evicted
 }
@@ -112,10 +112,10 @@ fn note_control_plane(trial: &mut Trial<'_>, lost: &[String]) {
     let has_majority = left * 2 > all;
     let then = match has_majority {
         true => "",
-        false => ". Unless members without a node make a majority, the API stops and no pod is replaced",
+        false => ". Unless masters that are not nodes form a majority, the API stops and no pod is replaced",
     };
     for one in masters.into_iter().filter(|one| is_lost(one)) {
-        let finding = format!("is of the control plane, which would keep {left} of {all} nodes{then}");
+        let finding = format!("is part of the control plane, which would keep {left} of {all} nodes{then}");
         trial.add(ObjectRef::of(&**one), !has_majority, finding);
     }
 }

@@ -122,7 +122,7 @@ impl fmt::Display for Impact {
         writeln!(out, "Nothing was changed.")?;
         if !self.unreadable.is_empty() {
             let unreadable = listed(&self.unreadable);
-            writeln!(out, "Some objects could not be read, and the plan may lack something: {unreadable}")?;
+            writeln!(out, "Some objects could not be read, so the plan may be incomplete: {unreadable}")?;
         }
         Ok(())
     }

@@ -133,11 +133,15 @@ fn of_claim(trial: &mut Trial<'_>, object: &ObjectRef) {
         volume.and_then(|volume| volume.spec.as_ref()).map(|spec| spec.persistent_volume_reclaim_policy.as_str());
     let finding = match (policy, volume.is_some_and(local::is_local)) {
         (Some("Retain"), _) => {
-            return trial.add(object.clone(), false, format!("its volume {name} stays, by its reclaim policy"));
+            return trial.add(
+                object.clone(),
+                false,
+                format!("its volume {name} is kept because of its reclaim policy"),
+            );
         }
         (None, _) => format!("the files of its volume {name} are deleted, unless its reclaim policy is Retain"),
-        (Some(_), true) => "its files are deleted; `stay undo` brings them back while the node keeps them".to_owned(),
-        (Some(_), false) => format!("its volume {name} is deleted with its files, for good"),
+        (Some(_), true) => "its files are deleted; `stay undo` can restore them while the node retains them".to_owned(),
+        (Some(_), false) => format!("its volume {name} and its files are permanently deleted"),
     };
     trial.add(object.clone(), true, finding);
 }

@@ -81,7 +81,7 @@ impl Admission {
             {
                 request_limits(template)
             }
-            Err(error) => workload.refusal = format!("The API server refuses them: {}.", quoted(&error.to_string())),
+            Err(error) => workload.refusal = format!("The API server rejects them: {}.", quoted(&error.to_string())),
         }
         Ok(workload)
     }

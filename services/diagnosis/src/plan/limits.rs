@@ -60,7 +60,7 @@ impl Limits<'_> {
             return Ok(());
         }
         let (needed, limit) = (bytes.div_ceil(1 << 20), self.bytes_max >> 20);
-        Err(too_large(&format!("would take {needed} MiB of memory, at most {limit} MiB are allowed")))
+        Err(too_large(&format!("would need {needed} MiB of memory, at most {limit} MiB are allowed")))
     }
 
     pub(super) fn check_cancelled(&self) -> Result<(), Error> {

@@ -60,7 +60,7 @@ impl Quotas {
             total.add(&usage);
             if let Some(name) = total.above(hard).find(|name| usage.0.contains_key(*name)) {
                 let (quota, used, hard) = (&quota.meta().name, used.get(name), hard.get(name));
-                return Err(format!("The quota {quota:?} is used up: {used} of {hard} {name} are in use."));
+                return Err(format!("The quota {quota:?} is exhausted: {used} of {hard} {name} are in use."));
             }
         }
         covering.iter_mut().for_each(|quota| quota.used.add(&usage));

@@ -98,8 +98,8 @@ impl fmt::Display for Change {
             Self::Created => "would be created",
             Self::Configured => "would be changed",
             Self::Unchanged => "unchanged",
-            Self::Refused => "would be refused",
-            Self::Unchecked => "would be created; not checked, because what it belongs to does not exist yet",
+            Self::Refused => "would be rejected",
+            Self::Unchecked => "would be created; not checked, because its namespace or CRD does not exist yet",
         })
     }
 }
@@ -119,11 +119,11 @@ impl fmt::Display for Plan {
         writeln!(out)?;
         match refused {
             0 => {}
-            1 => write!(out, "1 object would be refused. ")?,
-            refused => write!(out, "{refused} objects would be refused. ")?,
+            1 => write!(out, "1 object would be rejected. ")?,
+            refused => write!(out, "{refused} objects would be rejected. ")?,
         }
         match (all, unfit) {
-            _ if !self.is_placed => write!(out, "Where pods would run is not known.")?,
+            _ if !self.is_placed => write!(out, "Pod placement is unknown.")?,
             (0, _) => write!(out, "There are no new pods.")?,
             (1, 0) => write!(out, "The new pod would run.")?,
             (all, 0) => write!(out, "All {all} new pods would run.")?,
@@ -132,7 +132,7 @@ impl fmt::Display for Plan {
         writeln!(out, " Nothing was changed.")?;
         if !self.unreadable.is_empty() {
             let unreadable = self.unreadable.join(", ");
-            writeln!(out, "Some objects could not be read, and the plan may lack something: {unreadable}")?;
+            writeln!(out, "Some objects could not be read, so the plan may be incomplete: {unreadable}")?;
         }
         Ok(())
     }

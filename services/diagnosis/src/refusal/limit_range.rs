@@ -72,17 +72,17 @@ pub fn explain(
     if found.is_empty() {
         return None;
     }
-    steps.problem(ObjectRef::of(range), "has bounds that the pods do not keep");
+    steps.problem(ObjectRef::of(range), "has limits that the pods violate");
     let see = format!("stay describe limitranges -n {}", workload.namespace);
     Some(
         no_pods(workload, &format!("the LimitRange {:?} forbids them: {}", range.meta().name, found.join("; ")))
             .with([set_at(
                 workload,
-                "Keep its limits",
+                "Stay within its limits",
                 "resources",
                 "--requests=RESOURCE=AMOUNT --limits=RESOURCE=AMOUNT",
             )])
-            .run("Or look at the LimitRange, to change it", see),
+            .run("Or review and change the LimitRange", see),
     )
 }
 
@@ -99,7 +99,7 @@ fn broken_bounds(item: &LimitRangeItem, requests: &Resources, limits: &Resources
     }
     for (name, max) in Resources::of(&item.max).0 {
         match limits.0.get(&name).map(|limit| requests.get(&name).max(*limit)) {
-            None => found.push(format!("has no limit of {name}, and the maximum is {max}")),
+            None => found.push(format!("has no {name} limit, and the maximum is {max}")),
             Some(most) if most > max => found.push(format!("asks for {name} {most}, and the maximum is {max}")),
             Some(_) => {}
         }
@@ -107,7 +107,7 @@ fn broken_bounds(item: &LimitRangeItem, requests: &Resources, limits: &Resources
     for (name, ratio) in Resources::of(&item.max_limit_request_ratio).0 {
         let (request, limit) = (requests.get(&name), limits.get(&name));
         if request.is_zero() || limit.is_zero() || limit.ratio_to(request) > ratio.ratio_to(Amount::count(1)) {
-            found.push(format!("needs a request of {name}, and a limit of at most {ratio} times that"));
+            found.push(format!("needs a {name} request, and a limit of at most {ratio} times that"));
         }
     }
     found

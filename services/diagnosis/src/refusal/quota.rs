@@ -104,14 +104,14 @@ fn used_up(
         exceeded.iter().map(|name| format!("{name}={}", amounts.get(name))).collect::<Vec<_>>().join(",")
     });
     let (object, name) = (ObjectRef::of(quota), &quota.meta().name);
-    steps.problem(object.clone(), format!("is used up: {used} of {hard}"));
+    steps.problem(object.clone(), format!("is exhausted: {used} of {hard}"));
     let raised: Vec<String> = exceeded.iter().map(|resource| format!(r#""{resource}":"AMOUNT""#)).collect();
     let patch = format!(r#"'{{"spec":{{"hard":{{{}}}}}}}'"#, raised.join(","));
     let why = format!("the quota {name:?} allows {hard}, {used} is in use, and a {what} needs {needed}");
     Some(
-        Cause::new(format!("{workload} gets no more pods: {why}."))
+        Cause::new(format!("{workload} cannot create more pods: {why}."))
             .run("Raise the quota", format!("stay patch {} -p {patch}", argument(&object)))
-            .advise("Or delete something that counts, such as other pods of the namespace"),
+            .advise("Or delete objects that count against the quota, such as other pods of the namespace"),
     )
 }
 
@@ -135,7 +135,7 @@ fn requires(quota: &ResourceQuota, workload: &ObjectRef, missing: &[&str], steps
     steps.problem(ObjectRef::of(quota), format!("requires {names} of every container"));
     no_pods(workload, &format!("the quota {:?} requires that every container sets {names}", quota.meta().name))
         .with([set_at(workload, "Set them", "resources", &flags(missing))])
-        .run("Or give containers defaults, by a LimitRange", format!("stay apply -n {namespace} -f LIMITRANGE.yaml"))
+        .run("Or set container defaults with a LimitRange", format!("stay apply -n {namespace} -f LIMITRANGE.yaml"))
 }
 
 /// `requests.cpu` and `limits.memory` as flags of `stay set resources`.

@@ -41,20 +41,20 @@ pub fn explain(
 ) -> Cause {
     let has_answered = failed.reason.as_deref() != Some(CALL_FAILED);
     let as_said = no_pods(workload, &quoted(failed.message))
-        .advise(format!("{}, or ask who runs the webhook", correct(workload)));
+        .advise(format!("{}, or contact the webhook's owner", correct(workload)));
     let Some(webhook) = all(snapshot).into_iter().flatten().find(|one| one.name == name) else {
         return if has_answered { as_said } else { of_unknown(workload, failed) };
     };
     let (backend, configuration) = (webhook.service(), webhook.configuration);
-    steps.problem(configuration.clone(), format!("requires an answer of the webhook {name:?}"));
+    steps.problem(configuration.clone(), format!("requires a response from the webhook {name:?}"));
     if has_answered {
         return as_said;
     }
-    let silent = no_pods(workload, &format!("the admission webhook {name:?} has to review them, and does not answer"));
+    let silent = no_pods(workload, &format!("the admission webhook {name:?} must review them, but is not responding"));
     let cause = match (backend.as_ref().and_then(|backend| of_service(snapshot, backend, steps)), backend) {
         (Some(cause), _) => cause.after(silent.text),
-        (None, Some(backend)) => silent.run("See whether its server works", format!("stay why {}", argument(&backend))),
-        (None, None) => silent.advise("Start its server again"),
+        (None, Some(backend)) => silent.run("Check the webhook's server", format!("stay why {}", argument(&backend))),
+        (None, None) => silent.advise("Restart the webhook's server"),
     };
     cause.run("If the webhook was uninstalled, delete its configuration", format!("stay delete {configuration}"))
 }
@@ -64,7 +64,7 @@ pub fn of_unknown(workload: &ObjectRef, failed: &FailedCreate<'_>) -> Cause {
     let find = "stay get validatingwebhookconfigurations,mutatingwebhookconfigurations";
     no_pods(workload, &quoted(failed.message))
         .run("If that names a webhook, find its configuration", find)
-        .advise("Start its server again, or set its failurePolicy to Ignore")
+        .advise("Restart the webhook's server, or set its failurePolicy to Ignore")
 }
 
 /// What is wrong with the Service behind a webhook.

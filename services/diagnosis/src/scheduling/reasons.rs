@@ -73,7 +73,7 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
         Reason::Insufficient { resource, .. } => resources(pod, unfit, &nodes, resource),
         Reason::Taint { key, value } => taints(snapshot, pod, unfit, &nodes, key, value),
         Reason::TooManyPods => (
-            format!("{nodes} {have} as many pods as allowed"),
+            format!("{nodes} {have} reached the pod limit"),
             vec![advice("Add a node, or raise --max-pods of the kubelet")],
         ),
         Reason::Unschedulable => {
@@ -91,7 +91,7 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
             vec![
                 advice("Add a node, or run fewer replicas"),
                 advice(format!(
-                    "Or prefer instead of require: preferredDuringSchedulingIgnoredDuringExecution in {}",
+                    "Or make the rule a preference: preferredDuringSchedulingIgnoredDuringExecution in {}",
                     remedies::field(pod, "affinity.podAntiAffinity")
                 )),
             ],
@@ -108,23 +108,24 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
             (format!("{nodes} {have} no volume for its claims"), vec![see])
         }
         Reason::TooManyVolumes => (
-            format!("{nodes} {have} as many volumes of its CSI driver as the driver allows"),
+            format!("{nodes} {have} reached the volume limit of its CSI driver"),
             vec![advice("Add a node, or remove pods with volumes of this driver")],
         ),
         Reason::NotEnoughStorage => (
             format!("{nodes} {have} too little storage left for its claims"),
             vec![advice("Request less storage, or add some to the driver's pool")],
         ),
-        Reason::VolumeZone => {
-            (format!("{nodes} {are} in another zone than its volume"), vec![advice("Add a node in the volume's zone")])
-        }
+        Reason::VolumeZone => (
+            format!("{nodes} {are} in a different zone from its volume"),
+            vec![advice("Add a node in the volume's zone")],
+        ),
         Reason::NotEnoughDevices => (
             format!("{nodes} {have} too few free devices for its ResourceClaims"),
-            vec![command("See what there is", "stay get resourceslices".to_owned())],
+            vec![command("List the devices", "stay get resourceslices".to_owned())],
         ),
         Reason::DevicesElsewhere => (
-            format!("{nodes} cannot use the devices that its ResourceClaim has"),
-            vec![advice("Make place for it on a node that can, or delete the other pods that use the claim")],
+            format!("{nodes} cannot use the devices allocated to its ResourceClaim"),
+            vec![advice("Make room for it on a node that can, or delete the other pods that use the claim")],
         ),
         Reason::DiskConflict => {
             (format!("another pod on {nodes} uses its disk"), vec![advice("Delete the other pod, or use another disk")])
@@ -171,8 +172,8 @@ fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement
     if whole.allocatable < whole.requested {
         let most = shown(resource, whole.allocatable);
         let text = match unfit.count {
-            1 => format!("it requests {resource} {wanted}, and {largest} has only {most} in all"),
-            _ => format!("it requests {resource} {wanted}, and the largest node, {largest}, has only {most} in all"),
+            1 => format!("it requests {resource} {wanted}, and {largest} has only {most} in total"),
+            _ => format!("it requests {resource} {wanted}, and the largest node, {largest}, has only {most} in total"),
         };
         return (text, vec![lower, advice("Or add a larger node")]);
     }
@@ -198,9 +199,9 @@ fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str,
         taint::NOT_READY | taint::UNREACHABLE => {
             return (format!("{nodes} {is} not ready"), see());
         }
-        taint::MEMORY_PRESSURE => return (format!("{nodes} {is} short of memory"), see()),
-        taint::DISK_PRESSURE => return (format!("{nodes} {is} short of disk space"), see()),
-        taint::PID_PRESSURE => return (format!("{nodes} {is} short of process ids"), see()),
+        taint::MEMORY_PRESSURE => return (format!("{nodes} {is} low on memory"), see()),
+        taint::DISK_PRESSURE => return (format!("{nodes} {is} low on disk space"), see()),
+        taint::PID_PRESSURE => return (format!("{nodes} {is} low on process IDs"), see()),
         taint::UNSCHEDULABLE => {
             let uncordon = command("Allow new pods again", format!("stay uncordon {node}"));
             return (format!("{nodes} {is} cordoned"), vec![uncordon]);
@@ -240,7 +241,7 @@ fn affinity(snapshot: &Snapshot, pod: &Pod, nodes: &str, is_one: bool) -> Judgem
                 format!("{nodes} {lack} the labels of its nodeSelector, {}", wanted.join(","))
             }
         };
-        let label = command("Label the node that it is for", format!("stay label node NODE {key}={value}"));
+        let label = command("Label the intended node", format!("stay label node NODE {key}={value}"));
         return (text, vec![label, advice(format!("Or correct {}", remedies::field(pod, "nodeSelector")))]);
     }
     let affinity = spec(pod).affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
@@ -259,7 +260,7 @@ fn affinity(snapshot: &Snapshot, pod: &Pod, nodes: &str, is_one: bool) -> Judgem
     let field = remedies::field(pod, "affinity.nodeAffinity");
     (
         format!("{nodes} {} not match its nodeAffinity{unmet}", if is_one { "does" } else { "do" }),
-        vec![advice(format!("Label the nodes that it is for, or correct {field}"))],
+        vec![advice(format!("Label the intended nodes, or correct {field}"))],
     )
 }
 
@@ -289,7 +290,7 @@ fn spread(pod: &Pod, nodes: &str, reason: &Reason<'_>) -> Judgement {
     let keys: Vec<&str> = required.iter().map(|one| one.topology_key.as_str()).collect();
     let keys = keys.join(", ");
     let field = remedies::field(pod, "topologySpreadConstraints");
-    let prefer = advice(format!("Or prefer instead of require: whenUnsatisfiable: ScheduleAnyway in {field}"));
+    let prefer = advice(format!("Or make the rule a preference: whenUnsatisfiable: ScheduleAnyway in {field}"));
     if *reason == Reason::MissingTopologyLabel {
         let label = advice(format!("Label the nodes with {keys}"));
         return (format!("{nodes} lack the label {keys} of its topologySpreadConstraints"), vec![label, prefer]);

@@ -46,8 +46,7 @@ pub fn explain(
     of_workload!(Deployment, deployment::explain);
     of_workload!(StatefulSet, stateful_set::explain);
     of_workload!(DaemonSet, daemon_set::explain);
-    let cause =
-        Cause::new(format!("{object} has no pods: none in {namespace} has the labels of its selector, {wanted}."));
+    let cause = Cause::new(format!("{object} has no pods: none in {namespace} matches its selector, {wanted}."));
     let edit = format!("stay edit {}", argument(object));
     let Some(near) = nearest(object, selector, pods) else {
         return cause.run("Correct spec.selector, or start its pods", edit);
@@ -63,7 +62,7 @@ pub fn explain(
     let added = labels.iter().take(usize::from(!has_common)).map(|(key, value)| format!("{key:?}:{value:?}"));
     let corrected = corrected.chain(added).collect::<Vec<_>>().join(",");
     cause.run(
-        format!("If the pods of {} are meant, select their labels", template_owner(near)),
+        format!("To target the pods of {}, select their labels", template_owner(near)),
         format!("stay patch {} --type=merge -p '{{\"spec\":{{\"selector\":{{{corrected}}}}}}}'", argument(object)),
     )
 }

@@ -71,10 +71,10 @@ pub fn declared(
         }
     };
     let declared = declared.map_or_else(|| "declare none".to_owned(), |ports| format!("declare {ports}"));
-    steps.problem(object.clone(), format!("its port {} leads to the port {what} of the pods", port.port));
+    steps.problem(object.clone(), format!("its port {} targets the port {what} of the pods", port.port));
     steps.problem(ObjectRef::of(pod), format!("its containers {declared}"));
     let text = format!(
-        "The port {} of {object} leads to a port {what}, which its pods do not have: they {declared}.",
+        "The port {} of {object} targets a port {what}, which its pods do not have: they {declared}.",
         port.port
     );
     Some(
@@ -124,13 +124,13 @@ fn refused(
     steps.evidence(why);
     if snapshot.port(pod, number, true) == Some(Ok(())) {
         return Cause::new(format!(
-            "{object} leads to port {number} of {reference}, whose program listens on 127.0.0.1 only: nobody else can \
+            "{object} routes to port {number} of {reference}, which listens only on 127.0.0.1, so other pods cannot \
              connect."
         ))
-        .advise("Let the program listen on all addresses, 0.0.0.0");
+        .advise("Make the application listen on all addresses, 0.0.0.0");
     }
     let declared = declared_ports(pod).map_or_else(String::new, |ports| format!(" Its containers declare {ports}."));
-    Cause::new(format!("{object} leads to port {number} of {reference}, and nothing listens there.{declared}"))
+    Cause::new(format!("{object} routes to port {number} of {reference}, and nothing listens there.{declared}"))
         .run("If it listens on another port, correct targetPort", correct(object, port, pod))
         .run("If it should listen there, read its log", format!("stay logs {}", argument(&reference)))
 }

@@ -44,19 +44,19 @@ pub fn explain(
     // Both are asked for, before any answer is looked at.
     let (found, connected) = (found?, connected?);
     if let Err(why) = found {
-        steps.problem(from.clone(), format!("does not find the name {name}"));
+        steps.problem(from.clone(), format!("cannot resolve {name}"));
         steps.evidence(why);
         return Some(
-            Cause::new(format!("{from} on {node} does not find the name {name}: {}.", quoted(why)))
-                .run(format!("On {node}, see what the DNS of the node says"), LOG),
+            Cause::new(format!("{from} on {node} cannot resolve {name}: {}.", quoted(why)))
+                .run(format!("On {node}, read the DNS server's log"), LOG),
         );
     }
     let Err(why) = connected else {
-        steps.ok(from, format!("finds the name, and connects to port {number} of {address}"));
+        steps.ok(from, format!("resolves the name, and connects to port {number} of {address}"));
         return None;
     };
     if let Some(policy) = network_policy::refusal(snapshot, client, ready[0], (target, "TCP")) {
-        steps.problem(from.clone(), format!("does not connect to port {number} of {address}"));
+        steps.problem(from.clone(), format!("cannot connect to port {number} of {address}"));
         steps.evidence(why);
         steps.problem(policy.clone(), "does not allow it");
         return Some(
@@ -86,28 +86,28 @@ fn broken(
         if tried.is_empty() {
             return None;
         }
-        steps.problem(from.clone(), "connects to the pods, and not to the Service");
+        steps.problem(from.clone(), "connects to the pods, but not to the Service");
         steps.evidence(why);
         return Some(
             Cause::new(format!(
-                "{node} does not forward connections to {object}: {from} gets to its pods, and not to its address."
+                "{node} does not forward connections to {object}: {from} reaches its pods, but not its address."
             ))
-            .run(format!("On {node}, see why its rules are not in force"), LOG)
-            .run("See whether the masters and nodes work", "stay doctor"),
+            .run(format!("On {node}, see why its Service rules are not applied"), LOG)
+            .run("Check the masters and nodes", "stay doctor"),
         );
     };
     let (to, there) = (ObjectRef::of(&**pod), &spec(pod).node_name);
-    steps.problem(from.clone(), format!("does not get to {to} on {there}"));
+    steps.problem(from.clone(), format!("cannot reach {to} on {there}"));
     steps.evidence(why);
     Some(if there == node {
-        Cause::new(format!("{from} does not get to {to}, though both are on {node}: a firewall there drops packets."))
+        Cause::new(format!("{from} cannot reach {to}, though both are on {node}: a firewall there drops packets."))
             .run(format!("On {node}, look for rules that drop forwarded packets"), "nft list ruleset")
     } else {
         Cause::new(format!(
-            "{from} on {node} does not get to {to}, which accepts connections on {there}: packets between these nodes are \
+            "{from} on {node} cannot reach {to}, which accepts connections on {there}: packets between these nodes are \
              lost."
         ))
-        .run("See what is in the way between the nodes", "stay doctor")
+        .run("Check the network between the nodes", "stay doctor")
     })
 }
 

@@ -97,8 +97,8 @@ fn a_budget_lets_the_next_pod_go_once_a_replacement_runs() {
         &cluster(&pods, &budget("web", 2, 1)),
         &drain("n2"),
         expect![[r#"
-        ! replicaset/web in shop: 1 pod would not run. No node fits a pod of replicaset/web: it requests cpu 3, and the largest node, n1, has only 2 in all; n2 is cordoned.
-        ! poddisruptionbudget/web in shop: keeps web-2, so the drain would not end: 1 would be healthy, and 1 must stay so
+        ! replicaset/web in shop: 1 pod would not run. No node fits a pod of replicaset/web: it requests cpu 3, and the largest node, n1, has only 2 in total; n2 is cordoned.
+        ! poddisruptionbudget/web in shop: keeps web-2, so the drain would not finish: 1 would be healthy, and the minimum is 1
 
         1 of 1 replacements would not run. Nothing was changed.
     "#]],
@@ -107,8 +107,8 @@ fn a_budget_lets_the_next_pod_go_once_a_replacement_runs() {
         &cluster(&pods, &(budget("one", 2, 0) + &budget("two", 2, 0))),
         &drain("n2"),
         expect![[r#"
-        ! poddisruptionbudget/one in shop: keeps web-1, web-2, so the drain would not end: a pod with several budgets cannot be evicted
-        ! poddisruptionbudget/two in shop: keeps web-1, web-2, so the drain would not end: a pod with several budgets cannot be evicted
+        ! poddisruptionbudget/one in shop: keeps web-1, web-2, so the drain would not finish: a pod with several budgets cannot be evicted
+        ! poddisruptionbudget/two in shop: keeps web-1, web-2, so the drain would not finish: a pod with several budgets cannot be evicted
 
         No pod would be replaced. Nothing was changed.
     "#]],
@@ -162,10 +162,10 @@ PersistentVolume/one:
         &loss(&["n1"]),
         expect![[r#"
           replicaset/web in shop: 1 pod would start on n2
-        ! node/n1: is of the control plane, which would keep 0 of 1 nodes. Unless members without a node make a majority, the API stops and no pod is replaced
+        ! node/n1: is part of the control plane, which would keep 0 of 1 nodes. Unless masters that are not nodes form a majority, the API stops and no pod is replaced
         ! persistentvolumeclaim/data in shop: its files can be reached only from n1
         ! statefulset/db in shop: db-0 is not replaced until n1 is deleted, or has the taint node.kubernetes.io/out-of-service
-        ! replicaset/loyal in shop: tolerates node.kubernetes.io/unreachable without a limit, so it stays on n1
+        ! replicaset/loyal in shop: tolerates node.kubernetes.io/unreachable indefinitely, so it stays on n1
         ! job/sum in shop: sum-1 is not replaced until n1 is deleted, or has the taint node.kubernetes.io/out-of-service
         ! service/web in shop: would have no ready pod until a replacement is ready
 
@@ -213,9 +213,9 @@ fn nothing_is_evicted_where_most_of_a_small_zone_is_lost() {
         &cluster(&["web-1 n1 0 ReplicaSet/web"], fourth),
         &loss(&["n1", "n2", "n3"]),
         expect![[r#"
-        ! node/n1: its pods are not evicted, and so not replaced: 3 of the 4 nodes of its zone would not be ready
-        ! node/n2: its pods are not evicted, and so not replaced: 3 of the 4 nodes of its zone would not be ready
-        ! node/n3: its pods are not evicted, and so not replaced: 3 of the 4 nodes of its zone would not be ready
+        ! node/n1: its pods are neither evicted nor replaced: 3 of the 4 nodes of its zone would not be ready
+        ! node/n2: its pods are neither evicted nor replaced: 3 of the 4 nodes of its zone would not be ready
+        ! node/n3: its pods are neither evicted nor replaced: 3 of the 4 nodes of its zone would not be ready
 
         No pod would be replaced. Nothing was changed.
     "#]],
@@ -258,7 +258,7 @@ fn a_deletion_takes_dependents_along_unless_a_controller_stays() {
         - pod: web-1
         - replicaset: web
           replicaset/web in shop: 1 pod would start on n2
-          replicaset/web in shop: its controller, deployment/web, may create it again
+          replicaset/web in shop: its controller, deployment/web, may recreate it
         ! service/web in shop: would have no ready pod until a replacement is ready
         ! validatingwebhookconfiguration/guard: requests that "guard.example.com" reviews fail without service/web in shop
 
@@ -290,7 +290,7 @@ fn a_deletion_takes_dependents_along_unless_a_controller_stays() {
         - pod: web-1
         - replicaset: web
         - service: web
-        ! persistentvolumeclaim/data in shop: its volume disk is deleted with its files, for good
+        ! persistentvolumeclaim/data in shop: its volume disk and its files are permanently deleted
         ! validatingwebhookconfiguration/guard: requests that "guard.example.com" reviews fail without service/web in shop
 
         8 objects would be deleted. No pod would be replaced. Nothing was changed.
@@ -328,7 +328,7 @@ fn a_deletion_names_what_needs_the_object() {
         expect![[r#"
         - persistentvolumeclaim: data
           persistentvolumeclaim/data in shop: stays while replicaset/web uses it
-        ! persistentvolumeclaim/data in shop: its volume disk is deleted with its files, for good
+        ! persistentvolumeclaim/data in shop: its volume disk and its files are permanently deleted
 
         1 object would be deleted. No pod would be replaced. Nothing was changed.
     "#]],
@@ -358,8 +358,8 @@ PersistentVolume/disk: {spec: {persistentVolumeReclaimPolicy: Delete}}";
         &deletion("PersistentVolumeClaim/data"),
         expect![[r#"
         - persistentvolumeclaim: data
-          persistentvolumeclaim/data in shop: its controller, statefulset/db, may create it again
-        ! persistentvolumeclaim/data in shop: its volume disk is deleted with its files, for good
+          persistentvolumeclaim/data in shop: its controller, statefulset/db, may recreate it
+        ! persistentvolumeclaim/data in shop: its volume disk and its files are permanently deleted
 
         1 object would be deleted. No pod would be replaced. Nothing was changed.
     "#]],
@@ -375,7 +375,7 @@ fn jobs_fail_at_their_limit_and_a_cron_job_does_not_make_one_again() {
         &drain("n1"),
         expect![[r#"
           job/patient in shop: 1 pod would start on n2
-        ! job/once in shop: would fail: a pod that is ended counts against its backoffLimit, 1
+        ! job/once in shop: would fail: a terminated pod counts against its backoffLimit, 1
 
         1 pod would be replaced. Nothing was changed.
     "#]],

@@ -138,7 +138,7 @@ StatefulSet/old:
               n1: db-1
               n2: db-0
             statefulset/old  would be created
-            ! old-0 would not run. The claim "data-old-0" gets no volume: there is no free PersistentVolume of class "manual", and nothing creates one.
+            ! old-0 would not run. The claim "data-old-0" has no volume: there is no available PersistentVolume of class "manual", and no provisioner creates one.
 
             1 of 3 new pods would not run. Nothing was changed.
         "#]],
@@ -157,7 +157,7 @@ objects:
         expect![[r#"
             replicaset/web  would be created
               n1: 2 pods
-            ! 1 pod would not run. The quota "small" is used up: 3 of 3 pods are in use.
+            ! 1 pod would not run. The quota "small" is exhausted: 3 of 3 pods are in use.
 
             1 of 3 new pods would not run. Nothing was changed.
         "#]],
@@ -180,7 +180,7 @@ CronJob/backup:
         expect![[r#"
             daemonset/agent  would be created
               n1: 1 pod
-            ! 1 pod would not run. No node fits a pod of daemonset/agent: it requests cpu 1.5, and n3 has only 1 in all.
+            ! 1 pod would not run. No node fits a pod of daemonset/agent: it requests cpu 1.5, and n3 has only 1 in total.
             cronjob/backup   would be created
               each run: n3: 1 pod
 

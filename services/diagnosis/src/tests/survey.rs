@@ -30,7 +30,7 @@ objects:
           Container "web" of pod/web-6d4b75cb6d-x7k2p cannot start: docker.io has no image "web:1".
           Use a name and tag that exist: stay set image deployment/web -n shop web=IMAGE
 
-        Not running, without a problem:
+        Not running, as expected:
           deployment/idle has no pods because it is scaled to 0.
           pod/tool is starting on n1.
     "#]]

@@ -37,7 +37,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
     let next = match next_run(&spec, snapshot.now) {
         Ok(next) => next,
         Err(error) => {
-            steps.problem(object.clone(), format!("has the schedule {:?}, which cannot be read", spec.schedule));
+            steps.problem(object.clone(), format!("has the invalid schedule {:?}", spec.schedule));
             return Some(
                 Cause::new(format!("{object} starts no Jobs: {}.", quoted(&error)))
                     .run("Correct spec.schedule or spec.timeZone", format!("stay edit {}", argument(&object))),
@@ -53,9 +53,9 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
     let is_active = |job: &&&Arc<Job>| status.active.iter().any(|active| active.name == job.meta().name);
     if let Some(active) = jobs.iter().find(is_active).filter(|_| is_blocked) {
         let running = ObjectRef::of(&***active);
-        steps.problem(object.clone(), format!("waits for {running}: its concurrencyPolicy is Forbid"));
+        steps.problem(object.clone(), format!("is waiting for {running}: its concurrencyPolicy is Forbid"));
         let cause = job::explain(snapshot, active, steps)?;
-        let sentence = format!("{object} starts no new Job until {running} has ended.");
+        let sentence = format!("{object} starts no new Job until {running} has finished.");
         return Some(Cause { is_normal: false, ..cause.after(sentence) });
     }
     match jobs.first() {
@@ -69,11 +69,11 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
         }
         None => {
             if let Some(warning) = events.iter().find(|event| event.r#type == WARNING) {
-                steps.problem(object.clone(), format!("has started no Job; it runs next {next}"));
+                steps.problem(object.clone(), format!("has not started a Job; it runs next {next}"));
                 steps.evidence(&warning.message);
                 return Some(
-                    Cause::new(format!("{object} has started no Job: {}.", quoted(&warning.message)))
-                        .run("Correct what the message names", format!("stay edit {}", argument(&object))),
+                    Cause::new(format!("{object} has not started a Job: {}.", quoted(&warning.message)))
+                        .run("Fix the reported problem", format!("stay edit {}", argument(&object))),
                 );
             }
         }

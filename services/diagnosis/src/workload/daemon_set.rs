@@ -23,7 +23,7 @@ pub fn explain(snapshot: &Snapshot, set: &DaemonSet, steps: &mut Steps) -> Optio
     let (object, status) = (ObjectRef::of(set), set.status.clone().unwrap_or_default());
     let (wanted, ready) = (status.desired_number_scheduled, status.number_ready);
     if wanted == 0 {
-        steps.problem(object.clone(), "no node is meant for it");
+        steps.problem(object.clone(), "has no eligible nodes");
         return Some(no_node(snapshot, set, &object));
     }
     let Some(pods) = pods_of(snapshot, set) else {
@@ -31,7 +31,7 @@ pub fn explain(snapshot: &Snapshot, set: &DaemonSet, steps: &mut Steps) -> Optio
         return Some(Cause::unreadable(&object, "pods"));
     };
     if ready >= wanted && status.updated_number_scheduled >= wanted {
-        steps.ok(object, format!("is ready on all {wanted} nodes that are meant for it"));
+        steps.ok(object, format!("is ready on all {wanted} eligible nodes"));
         return failed_recently(snapshot, &pods, steps);
     }
     steps.problem(object.clone(), format!("is ready on {ready} of {wanted} nodes"));
@@ -49,7 +49,7 @@ fn no_node(snapshot: &Snapshot, set: &DaemonSet, object: &ObjectRef) -> Cause {
     let template = set.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.clone()).unwrap_or_default();
     let Some(nodes) = snapshot.list::<Node>("") else { return Cause::unreadable(object, "nodes") };
     if nodes.is_empty() {
-        return Cause::new(format!("{object} runs nowhere, because the cluster has no nodes."));
+        return Cause::new(format!("{object} has no pods, because the cluster has no nodes."));
     }
     let is_meant = |node: &&Arc<Node>| is_selected(&template, &node.meta().name, &node.meta().labels);
     let taint = nodes.into_iter().filter(is_meant).find_map(|node| {
@@ -58,16 +58,16 @@ fn no_node(snapshot: &Snapshot, set: &DaemonSet, object: &ObjectRef) -> Cause {
     });
     if let Some(Taint { key, effect, .. }) = taint {
         return Cause::new(format!(
-            "{object} runs nowhere: it does not tolerate the taint {key}:{effect} of its nodes."
+            "{object} has no pods: it does not tolerate the taint {key}:{effect} of its nodes."
         ))
         .advise(format!("Add {{key: {key}, operator: Exists}} to spec.template.spec.tolerations of {object}"));
     }
     let labels: Vec<String> = template.node_selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let Some(label) = labels.first() else {
-        return Cause::new(format!("{object} runs nowhere: no node matches its nodeAffinity."))
-            .advise(format!("Correct spec.template.spec.affinity of {object}, or label the nodes that are meant"));
+        return Cause::new(format!("{object} has no pods: no node matches its nodeAffinity."))
+            .advise(format!("Correct spec.template.spec.affinity of {object}, or label the intended nodes"));
     };
-    Cause::new(format!("{object} runs nowhere: no node has the labels {} of its nodeSelector.", labels.join(",")))
-        .run("Label the nodes that are meant", format!("stay label node NODE {label}"))
+    Cause::new(format!("{object} has no pods: no node has the labels {} of its nodeSelector.", labels.join(",")))
+        .run("Label the intended nodes", format!("stay label node NODE {label}"))
         .advise(format!("Or correct spec.template.spec.nodeSelector of {object}"))
 }

@@ -31,8 +31,8 @@ pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) 
     if status.observed_generation < deployment.meta().generation {
         steps.problem(object.clone(), "its last change has not been processed yet");
         return Some(
-            Cause::new(format!("The controllers have not processed {object} yet: they do not run, or are busy."))
-                .run("See whether the masters work", "stay doctor"),
+            Cause::new(format!("The controllers have not processed {object} yet: they are stopped or busy."))
+                .run("Check the masters", "stay doctor"),
         );
     }
     if wanted == 0 && status.replicas == 0 {
@@ -56,7 +56,7 @@ pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) 
     stuck.iter().for_each(|condition| steps.evidence(&condition.message));
     if spec.paused && updated < wanted {
         return Some(
-            Cause::new(format!("The rollout of {object} is paused: its last change does not reach the pods."))
+            Cause::new(format!("The rollout of {object} is paused: its last change is not applied to the pods."))
                 .run("Resume it", format!("stay rollout resume {}", argument(&object))),
         );
     }
@@ -84,7 +84,7 @@ fn of_old_sets(snapshot: &Snapshot, object: &ObjectRef, old: &[&Arc<ReplicaSet>]
         return Cause::normal(format!("{object} is about to be available."));
     };
     let pods = pods_of(snapshot, &***left).unwrap_or_default();
-    steps.problem(ObjectRef::of(&***left), "still has pods of the former template");
+    steps.problem(ObjectRef::of(&***left), "still has pods from the previous template");
     let ending = pods.into_iter().find(|pod| is_deleting(pod));
     let cause = ending.and_then(|pod| pod::explain(snapshot, pod, steps));
     cause.unwrap_or_else(|| Cause::normal(format!("The rollout of {object} is replacing its old pods.")))
@@ -93,8 +93,8 @@ fn of_old_sets(snapshot: &Snapshot, object: &ObjectRef, old: &[&Arc<ReplicaSet>]
 /// Adds the way back, which helps while the cause is looked for.
 fn with_undo(cause: Cause, object: &ObjectRef, stuck: Option<&DeploymentCondition>) -> Cause {
     let text = match stuck {
-        Some(_) => "Or go back to the former template; the rollout has exceeded its deadline",
-        None => "Or go back to the former template",
+        Some(_) => "Or roll back to the previous template; the rollout has exceeded its deadline",
+        None => "Or roll back to the previous template",
     };
     cause.run(text, format!("stay rollout undo {}", argument(object)))
 }

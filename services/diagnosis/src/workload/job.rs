@@ -42,7 +42,7 @@ pub fn explain(snapshot: &Snapshot, job: &Job, steps: &mut Steps) -> Option<Caus
         steps.ok(object.clone(), "is suspended");
         let patch = r#"'{"spec":{"suspend":false}}'"#;
         return Some(
-            Cause::normal(format!("{object} does not run because it is suspended."))
+            Cause::normal(format!("{object} is not running because it is suspended."))
                 .run("Resume it", format!("stay patch {} -p {patch}", argument(&object))),
         );
     }
@@ -63,7 +63,7 @@ pub fn explain(snapshot: &Snapshot, job: &Job, steps: &mut Steps) -> Option<Caus
     match latest_failed(&pods).filter(|_| live.is_empty()) {
         Some(latest) => {
             let cause = pod::explain(snapshot, latest, steps)?;
-            Some(cause.followed_by(format!("{object} tries again after a while.")))
+            Some(cause.followed_by(format!("{object} will retry after a delay.")))
         }
         None => Some(Cause::normal(format!("{object} is running."))),
     }
@@ -79,15 +79,15 @@ fn ended(snapshot: &Snapshot, job: &Job, reason: &str, message: &str, steps: &mu
     let object = ObjectRef::of(job);
     let limit = objects::job::spec(job).backoff_limit.unwrap_or(BACKOFF_LIMIT);
     let rule = match reason {
-        reason::BACKOFF_LIMIT_EXCEEDED => format!("{object} has given up: its backoffLimit is {limit}."),
+        reason::BACKOFF_LIMIT_EXCEEDED => format!("{object} has failed: it reached its backoffLimit of {limit}."),
         reason::DEADLINE_EXCEEDED => {
-            format!("{object} was ended because it ran longer than its activeDeadlineSeconds.")
+            format!("{object} was terminated because it ran longer than its activeDeadlineSeconds.")
         }
         reason::POD_FAILURE_POLICY => {
-            format!("{object} has given up, as its podFailurePolicy says: {}.", quoted(message))
+            format!("{object} has failed because of its podFailurePolicy: {}.", quoted(message))
         }
         reason::FAILED_INDEXES | reason::MAX_FAILED_INDEXES_EXCEEDED => {
-            format!("{object} has given up because too many of its indexes have failed.")
+            format!("{object} has failed because too many of its indexes have failed.")
         }
         reason => format!("{object} has failed: {reason}."),
     };
@@ -101,8 +101,8 @@ fn ended(snapshot: &Snapshot, job: &Job, reason: &str, message: &str, steps: &mu
             Cause { remedies, ..cause }.after(rule).run(again.0, again.1)
         }
         None if reason == reason::DEADLINE_EXCEEDED => {
-            Cause::new(rule).advise("Raise spec.activeDeadlineSeconds in its file").run(again.0, again.1)
+            Cause::new(rule).advise("Raise spec.activeDeadlineSeconds in its manifest").run(again.0, again.1)
         }
-        None => Cause::new(format!("{rule} Its pods are gone, and their logs with them.")).run(again.0, again.1),
+        None => Cause::new(format!("{rule} Its pods and their logs have been deleted.")).run(again.0, again.1),
     }
 }

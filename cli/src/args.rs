@@ -51,7 +51,9 @@ fn own_flags_only(command: Command) -> Command {
     let own = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
     command
         .mut_args(|arg| if Connection::has(&arg) { arg.hide(true) } else { arg })
-        .after_help(format!("{own}`stay options` lists the flags that all commands take, such as -n and --kubeconfig."))
+        .after_help(format!(
+            "{own}`stay options` lists the flags that all commands accept, such as -n and --kubeconfig."
+        ))
         .mut_subcommands(own_flags_only)
 }
 

@@ -14,7 +14,7 @@ use crate::{
 /// Flags for the deletions of commands other than `delete`.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct DeletionFlags {
-    /// Delete and create anew: with replace all objects, with apply those that cannot be patched
+    /// Delete and recreate objects: all of them for replace, those that cannot be patched for apply
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
     /// Deletion of dependent objects: background, foreground or orphan [default: background]
@@ -23,7 +23,7 @@ pub struct DeletionFlags {
     /// Seconds for pods to terminate; -1 uses the grace period of each pod
     #[arg(long, allow_negative_numbers = true)]
     pub grace_period: Option<i64>,
-    /// How long to wait until an object is gone: 30s, 5m; 0s for as long as it takes
+    /// How long to wait until an object is gone: 30s, 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
     /// Wait until pruned objects are gone; --force always waits

@@ -29,13 +29,13 @@ pub struct Connection {
     /// The namespace
     #[arg(short, long, global = true)]
     pub namespace: Option<String>,
-    /// File of the certificate authority that signed the server's certificate
+    /// Path to the certificate of the CA that signed the server's certificate
     #[arg(long, global = true, value_name = "FILE")]
     pub certificate_authority: Option<String>,
-    /// File of the client certificate
+    /// Path to the client certificate
     #[arg(long, global = true, value_name = "FILE")]
     pub client_certificate: Option<String>,
-    /// File of the client certificate's key
+    /// Path to the client certificate's key
     #[arg(long, global = true, value_name = "FILE")]
     pub client_key: Option<String>,
     /// Bearer token, in place of the user's other credentials
@@ -56,13 +56,13 @@ pub struct Connection {
     /// The name that the server's certificate must have, in place of its host
     #[arg(long, global = true, value_name = "NAME")]
     pub tls_server_name: Option<String>,
-    /// Accept any certificate of the server; whoever answers can then read and change all requests
+    /// Do not verify the server's certificate; an attacker on the network can then read and change all requests
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub insecure_skip_tls_verify: bool,
-    /// How long the server may take to begin an answer: 500ms, 5s; 0 sets no limit
+    /// How long the server may take to start responding: 500ms, 5s; 0 sets no limit
     #[arg(long, global = true, value_name = "SPAN", default_value = "0", value_parser = duration::limit)]
     pub request_timeout: Duration,
-    /// From 6 on, requests for objects are printed to standard error
+    /// Verbosity; at 6 or higher, requests for objects are printed to standard error
     #[arg(short = 'v', long = "v", global = true, value_name = "LEVEL", default_value_t = 0)]
     pub verbosity: u32,
     /// Exit with 1 if the server has sent a warning

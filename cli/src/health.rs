@@ -147,7 +147,7 @@ impl Cluster {
             Ok(Err(error)) => {
                 (cluster.api, cluster.is_refused) = (Some(error.to_string()), matches!(error.status().code, 401 | 403))
             }
-            Err(_) => cluster.api = Some(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
+            Err(_) => cluster.api = Some(format!("no response within {} s", ANSWER_WITHIN.as_secs())),
         }
         for (server, answer, problem) in join_all(servers.into_iter().map(|server| status_of(&config, server))).await {
             cluster.address_problems.extend(problem);
@@ -299,7 +299,7 @@ async fn status_of(config: &Config, server: String) -> (String, Result<StatusRes
         }
     };
     let answer = tokio::time::timeout(ANSWER_WITHIN, asking).await;
-    let silence = Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));
+    let silence = Err(format!("no response within {} s", ANSWER_WITHIN.as_secs()));
     (server, answer.unwrap_or(silence), problem)
 }
 
@@ -489,17 +489,17 @@ pub mod tests {
         cluster.nodes.push(node("w2", "Unknown"));
         cluster.last_backup = None;
         expect![[r#"
-            error: m2 does not reach the store of m1 at https://m1:2380: connection refused
+            error: m2 cannot reach the store of m1 at https://m1:2380: connection refused
             error: the store of m2 says: memberID:1 alarm:NOSPACE
-            error: master m3 does not answer: no route to host
+            error: master m3 does not respond: no route to host
             error: node w2 is not ready
-            warning: the certificate of the apiserver on m2 ends in 5 days
+            warning: the certificate of the apiserver on m2 expires in 5 days
             warning: w1: its certificate ends
             warning: the disk of m2 is slow: one in ten recent syncs took 250 ms or more
             warning: m2 is 8000 entries behind
             warning: the store of m2 holds 90 of 100 bytes
             warning: node w1 lacks Vxlan
-            warning: the masters are of several builds: 0.1.0, 0.2.0
+            warning: the masters run different builds: 0.1.0, 0.2.0
             warning: there is no backup
         "#]]
         .assert_eq(&text(&cluster));

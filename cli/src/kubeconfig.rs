@@ -80,7 +80,7 @@ pub fn load(connection: &Connection) -> anyhow::Result<Access> {
     let config = files.config_with(&overrides(connection)?, &transport)?;
     let transport = config.identity.as_ref().and_then(Identity::transport);
     if config.ca_pem.is_empty() && !transport.is_some_and(|transport| transport.is_unverified) {
-        bail!("the kubeconfig names no certificate-authority for {}", config.servers.join(", "));
+        bail!("the kubeconfig has no certificate-authority for {}", config.servers.join(", "));
     }
     let namespace = Some(config.namespace.clone()).filter(|namespace| !namespace.is_empty());
     Ok(Access { config: with_timeout(config, connection), namespace, warnings: unknown_settings(&files) })

@@ -60,7 +60,7 @@ fn main() -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            eprintln!("error: start the runtime: {error}");
+            eprintln!("error: cannot start the runtime: {error}");
             return ExitCode::FAILURE;
         }
     };
@@ -98,7 +98,7 @@ fn main() -> ExitCode {
     };
     match out.flush() {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            eprintln!("error: write standard output: {error}");
+            eprintln!("error: cannot write to standard output: {error}");
             ExitCode::FAILURE
         }
         _ => ExitCode::from(code),

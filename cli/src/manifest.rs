@@ -76,8 +76,8 @@ impl Manifest {
     /// # Errors
     /// If the value does not match the schema; validated manifests do.
     pub fn object(&self, value: &Value) -> anyhow::Result<Object> {
-        let decoded =
-            codec::value_to_proto(self.info.message, value).with_context(|| format!("encode {}", self.line_name()))?;
+        let decoded = codec::value_to_proto(self.info.message, value)
+            .with_context(|| format!("cannot encode {}", self.line_name()))?;
         let resource = &self.info.resource;
         Ok(Object::from_raw(&self.info.api_version(), &resource.kind, self.info.arm, decoded.bytes.into()))
     }
@@ -167,7 +167,7 @@ async fn read_all(
     let manifests = check_all(documents, &resources, session, validate, names, warnings)?;
     if manifests.is_empty() {
         let sources = filenames.kustomize.clone().unwrap_or_else(|| filenames.filenames.join(", "));
-        bail!("no objects passed to the command: {sources} holds none");
+        bail!("no objects passed to the command: {sources} contains none");
     }
     Ok(manifests)
 }
@@ -277,7 +277,7 @@ fn checked(
     let text = |field: &str| match fields.get(field) {
         Some(Value::String(text)) if !text.is_empty() => Ok(text.clone()),
         Some(Value::String(_) | Value::Null) | None => Err(at(document.start(), format!("{field} not set"))),
-        Some(_) => Err(at(document.value_position_of(field), format!("{field} must be text"))),
+        Some(_) => Err(at(document.value_position_of(field), format!("{field} must be a string"))),
     };
     let (api_version, kind) = match (text("apiVersion"), text("kind")) {
         (Ok(api_version), Ok(kind)) => (api_version, kind),
@@ -305,7 +305,7 @@ fn checked(
     let is_generated = !meta["generateName"].as_str().unwrap_or_default().is_empty();
     if name.is_empty() && is_generated && names == Names::Given {
         let message =
-            "metadata.generateName serves `create` only, which makes a new object each time: set metadata.name";
+            "metadata.generateName works only with `create`, which creates a new object each time: set metadata.name";
         return Err(at(document.position_of("metadata.generateName"), message.to_owned()));
     }
     if name.is_empty() && !is_generated {
@@ -356,7 +356,7 @@ fn mistyped(problem: &codec::Error) -> String {
         codec::Error::Type { found, expected, .. }
             if expected == "string" && (found.starts_with("bool") || found.starts_with("number")) =>
         {
-            format!("{problem}: quote it if it is meant as text")
+            format!("{problem}: quote the value if it is a string")
         }
         problem => problem.to_string(),
     }
@@ -420,7 +420,7 @@ mod tests {
         check(
             "apiVersion: v1\nkind: Pod\nmetadata: {name: n}\n",
             expect![
-                "web.yaml:3:18: cannot unmarshal bool false into field metadata.name of type string: quote it if it is meant as text"
+                "web.yaml:3:18: cannot unmarshal bool false into field metadata.name of type string: quote the value if it is a string"
             ],
         )
         .await;
@@ -479,7 +479,7 @@ mod tests {
         check(
             "apiVersion: v1\nkind: Pod\nmetadata:\n  generateName: a-\n",
             expect![
-                "web.yaml:4:3: metadata.generateName serves `create` only, which makes a new object each time: set metadata.name"
+                "web.yaml:4:3: metadata.generateName works only with `create`, which creates a new object each time: set metadata.name"
             ],
         )
         .await;

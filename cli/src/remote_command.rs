@@ -86,7 +86,7 @@ pub async fn open(
 ) -> anyhow::Result<(mpsc::Sender<StreamRequest>, Streaming<StreamResponse>)> {
     let attaches = start.command.is_empty();
     let (requests, queue) = mpsc::channel(QUEUED_MAX);
-    requests.send(StreamRequest { input: Some(Input::Start(start)) }).await.context("start the command")?;
+    requests.send(StreamRequest { input: Some(Input::Start(start)) }).await.context("cannot start the command")?;
     let queue = tokio_stream::wrappers::ReceiverStream::new(queue);
     let mut client = session.node_client()?;
     let answers = if attaches { client.attach(queue).await } else { client.exec(queue).await };

@@ -218,7 +218,7 @@ impl Session {
         if let Some(channel) = self.channel.get() {
             return Ok(channel);
         }
-        let channel = self.access()?.config.channel().context("use the kubeconfig")?;
+        let channel = self.access()?.config.channel().context("cannot use the kubeconfig")?;
         Ok(self.channel.get_or_init(|| channel))
     }
 

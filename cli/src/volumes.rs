@@ -35,7 +35,7 @@ impl Inventory {
         let client = session.client()?;
         let lists =
             futures::future::try_join(client.list("", Selection::default()), client.list("", Selection::default()));
-        let ((claims, _), (volumes, _)) = timeout(2 * TIMEOUT, lists).await.context("the API does not answer")??;
+        let ((claims, _), (volumes, _)) = timeout(2 * TIMEOUT, lists).await.context("the API does not respond")??;
         let (service, deadline) = (session.volume_directories_client()?, Instant::now() + ALL_NODES_TIMEOUT);
         let names: Vec<String> =
             nodes.iter().filter(|node| serves_grpc(node)).map(|node| node.meta().name.clone()).collect();
@@ -49,7 +49,7 @@ impl Inventory {
                         Err("masters and nodes need Forestay 0.4 or later".to_owned())
                     }
                     Ok(Err(status)) => Err(status.message().to_owned()),
-                    Err(_) => Err("the node did not answer in time".to_owned()),
+                    Err(_) => Err("the node did not respond in time".to_owned()),
                 };
                 (node, listed)
             }

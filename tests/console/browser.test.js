@@ -85,7 +85,7 @@ test("stay ui logs one browser in, with the rights of the kubeconfig", async () 
   await picture("overview");
   const second = await open();
   await second.goto(address);
-  await see("this address was used or has ended", second);
+  await see("this link was already used or has expired", second);
   await second.context().close();
 });
 

@@ -146,7 +146,7 @@ async fn a_failure_is_an_event_a_metric_and_a_line_of_doctor_and_deletes_nothing
     machine.until_run("failed").await;
     assert_eq!(machine.metric("forestay_backup_failing").await, 1);
     let said = machine.stay("doctor");
-    assert!(said.contains("the last backup of m1 failed: no room in") && !said.contains("No trouble"), "{said}");
+    assert!(said.contains("the last backup of m1 failed: no room in") && !said.contains("No problems"), "{said}");
     eventually("an event names the cause", || async {
         let (events, _) = client.list::<Event>("kube-system", Selection::default()).await.ok()?;
         events.iter().any(|event| event.reason == "BackupFailed" && event.message.contains("no room")).then_some(())

@@ -213,11 +213,11 @@ async fn a_foreign_firewall_is_named_if_it_is_in_the_way() {
     let up = sandbox.one_node().await;
     let named = "error: a firewall on a (nftables table inet site)";
     shell(&format!("nft add rule inet site in tcp dport {} reject with tcp reset", up.settings.ports.kubelet_port));
-    until_first_line(&[admin(&up)], &format!("{named} may be what blocks the port of its kubelet")).await;
+    until_first_line(&[admin(&up)], &format!("{named} may be blocking the port of its kubelet")).await;
     shell(
         "nft 'flush table inet site; add chain inet site through { type filter hook forward priority 0; policy drop; }'",
     );
-    until_first_line(&[admin(&up)], &format!("{named} forwards no connections of pods")).await;
+    until_first_line(&[admin(&up)], &format!("{named} does not forward pod traffic")).await;
     shell("nft delete table inet site");
     until_well(&up).await;
 }
@@ -307,7 +307,7 @@ async fn certificates_are_named_and_no_recovery_is_advised() {
     let Some(sandbox) = Sandbox::enter() else { return };
     let up = sandbox.one_node().await;
     for (shift, line) in [
-        ("+100d", "error: the certificate of the API server has ended"),
+        ("+100d", "error: the certificate of the API server has expired"),
         ("-1d", "error: the clock of this machine is behind that of the master"),
     ] {
         let said = until_first_line(&[clock(shift), vec![admin(&up)]].concat(), line).await;
@@ -320,7 +320,7 @@ async fn certificates_are_named_and_no_recovery_is_advised() {
 
     let authority = certificates.cluster_authority().unwrap().unwrap();
     let short = authority.issue(&Subject::client("admin", &["system:masters"]), Duration::from_secs(1)).unwrap();
-    until_first_line(&[sandbox.kubeconfig(&[&up], Some(short))], "error: the certificate of this kubeconfig ended")
+    until_first_line(&[sandbox.kubeconfig(&[&up], Some(short))], "error: the certificate of this kubeconfig expired")
         .await;
 }
 
@@ -335,7 +335,7 @@ async fn a_scheduler_that_has_died_is_named() {
         ["raft-store", "controllers", "scheduler"].map(|role| sandbox.start(&[], role, settings.clone(), &[]));
     until(&[admin(&api)], "no error", |_, code| code == Some(0)).await;
     signal("KILL", scheduler.process.id());
-    let said = until_first_line(&[admin(&api)], "error: the scheduler does not work").await;
+    let said = until_first_line(&[admin(&api)], "error: the scheduler is not working").await;
     assert!(said.contains("could not check the store of master a"), "{said}");
 }
 

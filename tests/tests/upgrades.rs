@@ -270,7 +270,7 @@ async fn a_build_runs_until_another_program_is_installed() {
         0,
         "succeeded\n",
     );
-    upgrade(settings, &[&build.archive], 0, "master/n1 runs this build already");
+    upgrade(settings, &[&build.archive], 0, "master/n1 already runs this build");
 
     machine.command("members", &["--of-the-new-build"], 42, "");
 
@@ -302,7 +302,7 @@ async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators(
     upgrade(settings, &[archive, "--sha256", &build.program_sha256], 1, "is not in --sha256");
     upgrade(settings, &[archive], 1, "master/n1: it has --upgrade-public-key, and the build is not signed");
     build.sign(&theirs);
-    upgrade(settings, &[archive, "--public-key", &key], 1, "is no signature of");
+    upgrade(settings, &[archive, "--public-key", &key], 1, "is not a valid signature of");
     upgrade(settings, &[archive], 1, "no key of its --upgrade-public-key");
     build.sign(&ours);
     upgrade(settings, &[archive, "--public-key", &key, "--dry-run"], 0, "can start");

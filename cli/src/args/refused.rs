@@ -7,20 +7,20 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
-const NO_CACHE: &str = "stay keeps no cache and asks the server each time: leave it out";
-const NO_MANAGED_FIELDS: &str = "this output has no managedFields: leave it out";
+const NO_CACHE: &str = "stay keeps no cache and asks the server each time: omit the flag";
+const NO_MANAGED_FIELDS: &str = "this output has no managedFields: omit the flag";
 const LAST_APPLIED: &str = "the annotation kubectl.kubernetes.io/last-applied-configuration has the text: use `stay get`, \
                             `stay edit` or `stay apply`";
 
 /// Commands, separated by commas, or none for all; their flags or subcommands; what to do in their place.
 const REFUSED: &[(&str, &str, &str)] = &[
     ("", "proxy", "use `stay get --raw PATH` for single requests, or `stay ui`"),
-    ("", "kustomize", "run `kustomize build DIR`, or give -k DIR to a command"),
-    ("", "plugin", "run the program kubectl-NAME itself"),
-    ("", "kuberc --kuberc", "stay reads no kuberc: use aliases of the shell"),
+    ("", "kustomize", "run `kustomize build DIR`, or pass -k DIR to a command"),
+    ("", "plugin", "run kubectl-NAME directly"),
+    ("", "kuberc --kuberc", "stay does not read kuberc: use shell aliases"),
     ("", "alpha", "use kubectl for its experimental commands"),
     ("", "--cache-dir", NO_CACHE),
-    ("", "--disable-compression", "stay never asks for compression: leave it out"),
+    ("", "--disable-compression", "stay never asks for compression: omit the flag"),
     ("", "--match-server-version", "compare the versions that `stay version` prints"),
     ("", "--username --password", "the API server has no passwords: use --token or a client certificate"),
     ("", "--profile --profile-output", "they profile Go programs: use perf"),
@@ -29,31 +29,31 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("api-resources", "--cached", NO_CACHE),
     ("api-resources, auth whoami, config view", "--show-managed-fields", NO_MANAGED_FIELDS),
     ("apply", "view-last-applied set-last-applied edit-last-applied", LAST_APPLIED),
-    ("apply", "--openapi-patch", "stay has the merge keys of all built-in kinds: leave it out"),
+    ("apply", "--openapi-patch", "stay has the merge keys of all built-in kinds: omit the flag"),
     ("apply", "--applyset", "use --prune with -l"),
-    ("attach, run", "--detach-keys", "end stay from another terminal to detach: the container goes on"),
+    ("attach, run", "--detach-keys", "stop stay from another terminal to detach: the container keeps running"),
     ("cluster-info", "dump", "use `stay support-bundle`"),
     ("config", "set unset set-cluster set-credentials", "edit the kubeconfig file"),
     ("config", "delete-cluster delete-user rename-context", "edit the kubeconfig file"),
-    ("config view", "--merge", "give --kubeconfig to see one file alone"),
+    ("config view", "--merge", "pass --kubeconfig to view a single file"),
     ("cp", "--retries", "run the command again"),
     ("create", "--edit", "write the object into a file with --dry-run=client -o yaml, and edit that"),
-    ("create, edit", "--windows-line-endings", "let the editor convert line ends: both kinds are read"),
-    ("describe, drain, events", "--chunk-size", "the server sends long lists in parts: leave it out"),
-    ("diff", "--concurrency", "objects are compared one after the other: leave it out"),
+    ("create, edit", "--windows-line-endings", "let the editor convert line endings: LF and CRLF are both accepted"),
+    ("describe, drain, events", "--chunk-size", "the server sends long lists in parts: omit the flag"),
+    ("diff", "--concurrency", "objects are compared one after the other: omit the flag"),
     ("edit", "--output-patch", "edit a file, and see the change with `stay diff -f FILE`"),
     ("edit", "--save-config", "edit a file, and use `stay apply -f FILE`"),
-    ("edit, taint", "--validate", "the change is always validated: leave it out"),
+    ("edit, taint", "--validate", "the change is always validated: omit the flag"),
     ("exec", "--filename -f", "name the pod, or TYPE/NAME"),
     ("explain", "--output -o", "there is one format; `stay get --raw /openapi/v3` leads to the schemas"),
     ("expose", "--overrides --override-type", "pipe --dry-run=client -o yaml into `stay patch --local -f -`"),
     ("get", "--server-print", "choose columns with -o custom-columns"),
-    ("logs", "--insecure-skip-tls-verify-backend", "`stay doctor` tells what is wrong with a node's certificate"),
+    ("logs", "--insecure-skip-tls-verify-backend", "`stay doctor` diagnoses problems with a node's certificate"),
     ("run", "--filename -f --kustomize -k --recursive -R", "use `stay create` for manifests"),
-    ("run", "--cascade --force --grace-period --timeout --wait", "leave out --rm, and give it to `stay delete pod`"),
+    ("run", "--cascade --force --grace-period --timeout --wait", "omit --rm, and pass this flag to `stay delete pod`"),
     ("set", "selector subject", "use `stay edit` or `stay patch`"),
     ("top node, top nodes, top pod, top pods", "--show-swap", "read /proc/swaps on the node"),
-    ("top node, top nodes, top pod, top pods", "--use-protocol-buffers", "stay always does: leave it out"),
+    ("top node, top nodes, top pod, top pods", "--use-protocol-buffers", "stay always uses protobuf: omit the flag"),
     ("wait", "--local", "read the file with `stay patch --local -f FILE -p '{}' -o jsonpath=...`"),
 ];
 
@@ -141,7 +141,7 @@ mod tests {
         let error = args::parse("stay -n a describe pods --chunk-size=5".split(' ')).unwrap_err().to_string();
         assert_eq!(
             error,
-            "error: --chunk-size of kubectl is not supported: the server sends long lists in parts: leave it out\n"
+            "error: --chunk-size of kubectl is not supported: the server sends long lists in parts: omit the flag\n"
         );
     }
 }

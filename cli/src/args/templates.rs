@@ -22,11 +22,9 @@ pub fn add_flags(command: Command) -> Command {
     let flag = |name: &'static str| Arg::new(name).long(name).global(is_global).help_heading(None::<&str>);
     let template = flag(TEMPLATE).value_name("TEMPLATE");
     let allow_missing = flag(ALLOW_MISSING).value_parser(value_parser!(bool)).num_args(0..=1).require_equals(true);
-    command.arg(template.help("The template of -o, or its file; without -o a Go template")).arg(
-        allow_missing
-            .default_missing_value("true")
-            .help("Fields that an object lacks are no error in templates [default: true]"),
-    )
+    command
+        .arg(template.help("Template or template file for -o; a Go template if -o is not set"))
+        .arg(allow_missing.default_missing_value("true").help("Ignore missing fields in templates [default: true]"))
 }
 
 /// The grammar in which `-o` is read with the values that the words have for the two flags.

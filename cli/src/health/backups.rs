@@ -67,15 +67,15 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
             Some(status) if state == "ok" => is_current |= status.is_ok(),
             Some(_) => problems.push(warning(
                 format!("the last backup of {master} failed: {state}"),
-                "remove the cause; the master tries again within an hour",
+                "fix the cause; the master retries within an hour",
             )),
         }
     }
-    let remedy = "`forestay backup --to FOLDER` on a master, and keep the folder elsewhere";
+    let remedy = "run `forestay backup --to DIR` on a master, and copy the directory elsewhere";
     match cluster.last_backup {
         None => problems.push(warning(
             "there is no backup",
-            format!("by default a master makes one 5 minutes after its start; or {remedy}"),
+            format!("by default a master creates one 5 minutes after it starts; or {remedy}"),
         )),
         Some(time) if !is_current && now.duration_since(time) > BACKUP_AGE_MAX => {
             let days = now.duration_since(time).as_hours() / 24;
@@ -107,7 +107,7 @@ fn check_volumes(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         }
         let master = cluster.answering().next().map_or("a master", |master| &master.name);
         problems.push(warning(
-            format!("the files of {names} are in no backup"),
+            format!("the files of {names} are not in any backup"),
             format!(
                 "on {master}: `forestay backup --backup-claims --to /var/lib/forestay-backup-{}`; for scheduled backups, start a master with --backup-claims",
                 now.strftime("%Y%m%d-%H%M%S")
@@ -120,7 +120,7 @@ fn check_volumes(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         warning(
             format!("backups keep the last copy of a lost volume of {claim}, from {copied}"),
             format!(
-                "on {master}: `forestay restore --to-time now --claims {claim} --volume {uid}`; or, to delete its files for good, `forestay backups --give-up-volume {uid}`"
+                "on {master}: `forestay restore --to-time now --claims {claim} --volume {uid}`; or, to delete its files permanently, `forestay backups --give-up-volume {uid}`"
             ),
         )
     }));

@@ -11,8 +11,8 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     versions.sort_unstable();
     versions.dedup();
     if versions.len() > 1 {
-        let what = format!("the masters are of several builds: {}", versions.join(", "));
-        problems.push(warning(what, "finish the upgrade, one master after the other"));
+        let what = format!("the masters run different builds: {}", versions.join(", "));
+        problems.push(warning(what, "finish the upgrade, one master at a time"));
     }
     problems
 }

@@ -11,13 +11,13 @@ use super::{Cluster, Problem, error, warning};
 
 /// Leases, and what stops without their holders.
 const ELECTED: [(&str, &str); 2] = [
-    ("kube-scheduler", "the scheduler does not work, so new pods get no node"),
-    ("kube-controller-manager", "the controllers do not work, so pods are not replaced"),
+    ("kube-scheduler", "the scheduler is not working, so new pods are not scheduled"),
+    ("kube-controller-manager", "the controllers are not working, so pods are not replaced"),
 ];
 /// Work that waits longer is stuck, or behind a long queue: a warning, as the two look alike.
 const WAIT_SECONDS_MAX: i64 = 60;
 const REMEDY: &str =
-    "read why in the masters' logs, and start what does not run; `stay support-bundle` collects the logs";
+    "check the masters' logs, and start any stopped component; `stay support-bundle` collects the logs";
 
 pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let found = &cluster.examined;
@@ -26,9 +26,9 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     // By a master's clock, which wrote the objects' times.
     let now = found.machines().next().map_or(now.as_second(), |(_, master)| master.machine.received_millis / 1000);
     let pods = found.pods.iter().filter(|pod| is_untried(pod)).map(Pod::meta);
-    problems.extend(overdue("the scheduler has not looked at pod", pods, now));
+    problems.extend(overdue("the scheduler has not processed pod", pods, now));
     let deployments = found.deployments.iter().filter(|deployment| is_unobserved(deployment)).map(Deployment::meta);
-    problems.extend(overdue("the controllers have not looked at deployment", deployments, now));
+    problems.extend(overdue("the controllers have not processed deployment", deployments, now));
     problems
 }
 
@@ -63,8 +63,9 @@ fn overdue<'a>(what: &str, waiting: impl Iterator<Item = &'a ObjectMeta>, now: i
     };
     let waiting = waiting.filter(|meta| meta.deletion_timestamp.is_none()).filter_map(with_last_change);
     let (changed, meta) = waiting.min_by_key(|(changed, _)| *changed)?;
-    (now.saturating_sub(changed) > WAIT_SECONDS_MAX)
-        .then(|| warning(format!("{what} {}/{}, which waits for over a minute", meta.namespace, meta.name), REMEDY))
+    (now.saturating_sub(changed) > WAIT_SECONDS_MAX).then(|| {
+        warning(format!("{what} {}/{}, which has been waiting for over a minute", meta.namespace, meta.name), REMEDY)
+    })
 }
 
 #[cfg(test)]
@@ -84,6 +85,6 @@ mod tests {
             text(&cluster)
         };
         assert_eq!(told(5), "");
-        assert!(told(61).starts_with("warning: the controllers have not looked at deployment"));
+        assert!(told(61).starts_with("warning: the controllers have not processed deployment"));
     }
 }

@@ -41,7 +41,7 @@ pub async fn observe(config: &Config) -> Result<Configuration, String> {
         // An earlier build, or roles in separate processes, have neither.
         Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(Configuration::default()),
         Ok(answer) => answer.map_err(|status| status.message().to_owned()),
-        Err(_) => Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
+        Err(_) => Err(format!("no response within {} s", ANSWER_WITHIN.as_secs())),
     }
 }
 
@@ -59,7 +59,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         });
     }
     for ManifestFolder { master, problems: found, .. } in folders {
-        let remedy = "correct the file, and keep the folder the same on all masters; nothing was deleted";
+        let remedy = "correct the file, and keep the directory identical on all masters; nothing was deleted";
         problems.extend(found.iter().map(|why| warning(format!("master {master} cannot apply {why}"), remedy)));
     }
     problems

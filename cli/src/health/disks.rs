@@ -52,11 +52,11 @@ fn of_space(name: &str, disk: &Disk) -> Option<Problem> {
     let (path, available, required) = (&disk.path, disk.available_bytes, disk.required_bytes.max(NODE_BYTES_MIN));
     let mut bytes = format!("{path} has {} of {} MiB free", available >> 20, disk.capacity_bytes >> 20);
     if disk.required_bytes > 0 {
-        bytes += &format!(", and the store needs {} MiB to take writes", required >> 20);
+        bytes += &format!(", and the store needs {} MiB to accept writes", required >> 20);
     }
     let inodes = format!("{path} has {} of {} inodes free", disk.inodes_free, disk.inodes);
     let remedy =
-        "delete files or unused images there, or enlarge the disk; what still runs continues without a restart";
+        "delete files or unused images there, or enlarge the disk; running processes recover without a restart";
     let full = |detail| error(format!("the disk of {name} is full: {detail}"), remedy);
     let nearly_full = |detail| warning(format!("the disk of {name} is nearly full: {detail}"), remedy);
     if available < required {
@@ -65,7 +65,7 @@ fn of_space(name: &str, disk: &Disk) -> Option<Problem> {
         Some(full(inodes))
     } else if !disk.error.is_empty() {
         let what = format!("the disk of {name} cannot be written: {path}: {}", disk.error);
-        Some(error(what, "`dmesg` there says whether the disk has failed, or was mounted read-only"))
+        Some(error(what, "`dmesg` on that machine shows whether the disk has failed, or was mounted read-only"))
     } else if available < required.saturating_mul(REQUIRED_TIMES).max(disk.capacity_bytes / FREE_SHARE_MIN) {
         Some(nearly_full(bytes))
     } else {

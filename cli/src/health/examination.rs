@@ -86,7 +86,7 @@ impl Cluster {
         cluster.examined.upgrade = super::upgrades::observe(session).await;
         cluster.examined.unready = unready(session).await;
         let keys = keys::observe(session).await;
-        cluster.examined.keys = cluster.examined.or_unchecked("the rotation of keys", keys);
+        cluster.examined.keys = cluster.examined.or_unchecked("key rotation", keys);
         let configuration = configuration::observe(&config).await;
         cluster.examined.configuration = cluster.examined.or_unchecked("settings and manifests", configuration);
         while !components::leaderless(&cluster).is_empty() && !disks::is_any_full(&cluster) {
@@ -126,7 +126,7 @@ impl Cluster {
             self.paths.extend(found.or_unchecked(&format!("the network of {node}"), paths));
         }
         for (node, lost) in probes {
-            let lost = found.or_unchecked(&format!("the pods' network on {node}"), lost);
+            let lost = found.or_unchecked(&format!("the pod network on {node}"), lost);
             found.lost_probes.extend(lost);
         }
         Ok(())
@@ -136,7 +136,7 @@ impl Cluster {
 async fn list<K: Resource>(client: &Client) -> Result<Vec<K>, String> {
     match timeout(2 * PATIENCE, client.list::<K>("", Selection::default())).await {
         Ok(listed) => listed.map(|(objects, _)| objects).map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", 2 * PATIENCE.as_secs())),
+        Err(_) => Err(format!("no response within {} s", 2 * PATIENCE.as_secs())),
     }
 }
 

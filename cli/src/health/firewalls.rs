@@ -12,11 +12,11 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     for (name, found) in machines {
         for firewall in &found.machine.firewalls {
             let effect = match firewall.blocks_forwarding && cluster.examined.nodes.contains_key(name) {
-                true => Some("forwards no connections of pods".to_owned()),
-                false => lost_at(cluster, name).map(|lost| format!("may be what blocks {lost}")),
+                true => Some("does not forward pod traffic".to_owned()),
+                false => lost_at(cluster, name).map(|lost| format!("may be blocking {lost}")),
             };
             let remedy = format!(
-                "`{}` there prints its rules; let them pass packets from and to --pod-cidr, and the ports in docs/operate/high-availability.md",
+                "`{}` there prints its rules; allow traffic to and from --pod-cidr, and the ports in docs/operate/high-availability.md",
                 firewall.list_command
             );
             problems.extend(

@@ -28,7 +28,7 @@ pub struct Keys {
 pub async fn observe(session: &Session) -> Result<Keys, String> {
     match tokio::time::timeout(ANSWER_WITHIN, fetch(session)).await {
         Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
+        Err(_) => Err(format!("no response within {} s", ANSWER_WITHIN.as_secs())),
     }
 }
 
@@ -83,8 +83,12 @@ fn unfinished(cluster: &Cluster) -> Option<Problem> {
     let (command, stage) = cluster.examined.keys.unfinished.as_ref()?;
     // Others than administrators may write the ConfigMap: its text must not become a command.
     let remedy = match command.ends_with("authorities") {
-        true => "run `forestay keys rotate-authorities` on a master; `forestay keys status` shows what it waits for",
-        false => "run `forestay keys rotate-encryption` on a master; `forestay keys status` shows what it waits for",
+        true => {
+            "run `forestay keys rotate-authorities` on a master; `forestay keys status` shows what it is waiting for"
+        }
+        false => {
+            "run `forestay keys rotate-encryption` on a master; `forestay keys status` shows what it is waiting for"
+        }
     };
-    Some(warning(format!("a rotation of keys is unfinished, at {}", stage.escape_debug()), remedy))
+    Some(warning(format!("a key rotation is unfinished, at {}", stage.escape_debug()), remedy))
 }

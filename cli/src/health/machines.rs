@@ -23,7 +23,7 @@ pub const PATIENCE: Duration = Duration::from_secs(12);
 /// For all nodes together. Those that are left count as not checked.
 const NODES_WITHIN: Duration = Duration::from_secs(40);
 const REQUESTS_MAX: usize = 32;
-const ANOTHER_BUILD: &str = "its build cannot be asked";
+const ANOTHER_BUILD: &str = "its version does not support this check";
 
 /// By the name of the machine.
 pub type Inspections = BTreeMap<String, Result<Inspection, Failure>>;
@@ -93,7 +93,7 @@ async fn ask_kubelet(session: &Session, node: &Node) -> Result<Machine, Failure>
 async fn timed(limit: Duration, asking: impl Future<Output = Result<Machine, Failure>>) -> Result<Inspection, Failure> {
     let sent = Timestamp::now().as_millisecond();
     let answer = timeout(limit, asking).await;
-    let machine = answer.map_err(|_| Failure::Unreachable(format!("no answer within {} s", limit.as_secs())))??;
+    let machine = answer.map_err(|_| Failure::Unreachable(format!("no response within {} s", limit.as_secs())))??;
     let least = machine.answered_millis.saturating_sub(Timestamp::now().as_millisecond());
     Ok(Inspection { ahead_millis: least..=machine.received_millis.saturating_sub(sent), machine })
 }

@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use super::{Cluster, Problem, error};
 
 /// The way on without a majority.
-pub const RECOVER: &str = "if half or more of them are gone for good, `forestay recover` on one that is left continues with every write that it has, and without those that only the lost masters have";
+pub const RECOVER: &str = "if half or more of them are permanently lost, `forestay recover` on a surviving master keeps \
+    its writes, and discards those that only the lost masters have";
 
 /// How to turn a master of another cluster into a member of the cluster of `successor`. `--force` is safe, because
 /// `--master-only` always saves the data; it is needed because the master's former peers may be gone.
@@ -50,7 +51,7 @@ impl Cluster {
         });
         match has_majority {
             true => format!(
-                "start it; if it is gone for good, `forestay members --remove {name}` on another master, then join a new one"
+                "start it; if it is permanently lost, `forestay members --remove {name}` on another master, then join a new one"
             ),
             false => format!("start it; {RECOVER}"),
         }
@@ -75,7 +76,7 @@ impl Cluster {
 
     pub fn of_old_masters(&self) -> Vec<Problem> {
         let problem = |((old, successor), serves)| {
-            let state = if serves { "it still runs, and may take writes" } else { "it has stopped serving" };
+            let state = if serves { "it is still running and may accept writes" } else { "it has stopped serving" };
             let what = format!(
                 "old master {old} belongs to another cluster than {successor}, where this one was recovered or restored: {state}; it may have writes that the cluster of {successor} lacks"
             );

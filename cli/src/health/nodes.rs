@@ -10,20 +10,23 @@ use super::{Cluster, Problem, conditions, error, is_ready, lacks, machines::Fail
 
 pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     if cluster.api.is_none() && cluster.nodes.is_empty() {
-        let remedy = "join one: `forestay token create --print-join-command` on a master says how";
-        return vec![warning("no node is there to run pods", remedy)];
+        let remedy = "join one: `forestay token create --print-join-command` on a master prints the command";
+        return vec![warning("the cluster has no nodes to run pods", remedy)];
     }
     let of_kubelet = |(name, port, why): (&str, u16, &str)| {
         let is_stock = cluster.nodes.iter().any(|node| node.meta().name == name && has_stock_kubelet(node));
         let remedy = match why.to_lowercase().contains("certificate") {
             true if is_stock => {
-                "give it `serverTLSBootstrap: true`, and approve its request: `kubectl get csr` lists it".to_owned()
+                "set `serverTLSBootstrap: true` on the kubelet, and approve its request: `kubectl get csr` lists it"
+                    .to_owned()
             }
-            true => "compare its clock with the masters', and read in its log why its certificate was not renewed"
+            true => "compare its clock with the masters', and check its log for why its certificate was not renewed"
                 .to_owned(),
-            false => format!("if it runs, a firewall or NAT is in the way: open its TCP port {port} to the masters"),
+            false => {
+                format!("if it is running, a firewall or NAT is blocking it: open its TCP port {port} to the masters")
+            }
         };
-        error(format!("the kubelet of {name} is not reached at port {port}, so logs and exec fail: {why}"), remedy)
+        error(format!("the kubelet of {name} is unreachable at port {port}, so logs and exec fail: {why}"), remedy)
     };
     let locked_out = with_untrusted_ca(cluster);
     let of_ca = |name: &&str| {
@@ -70,14 +73,14 @@ fn of_node(node: &Node) -> Vec<Problem> {
     if !is_ready(node) {
         let program = if has_stock_kubelet(node) { "its kubelet" } else { "`forestay node`" };
         let remedy = format!(
-            "start {program} and its container runtime on it; `stay why node {name}` says more; if it is gone for good, run `stay delete node {name}`"
+            "start {program} and its container runtime on it; `stay why node {name}` shows details; if it is permanently lost, run `stay delete node {name}`"
         );
         problems.push(error(format!("node {name} is not ready"), remedy));
         return problems;
     }
     let pressures = conditions(node).filter(|(condition, holds)| *holds && condition.ends_with("Pressure"));
     problems.extend(pressures.map(|(condition, _)| {
-        warning(format!("node {name} has {condition}"), "make room there, or move pods to other nodes")
+        warning(format!("node {name} has {condition}"), "free resources on the node, or move pods to other nodes")
     }));
     problems
 }

@@ -62,7 +62,7 @@ async fn lost(
             // The pod has ended, or the cluster has no DNS.
             Ok(Err(status)) if matches!(status.code(), Code::FailedPrecondition | Code::NotFound) => String::new(),
             Ok(Err(status)) => return Err(status.message().to_owned()),
-            Err(_) => return Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
+            Err(_) => return Err(format!("no response within {} s", ANSWER_WITHIN.as_secs())),
         };
         if reason.is_empty() {
             return Ok(None);
@@ -72,8 +72,7 @@ async fn lost(
 }
 
 pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
-    let remedy =
-        "let the node's firewall pass packets of --pod-cidr, and read in its log whether its proxy has set its rules";
-    let problem = |LostProbe { node, what }: &LostProbe| error(format!("pods on {node} do not reach {what}"), remedy);
+    let remedy = "allow --pod-cidr in the node's firewall, and check the node's log for proxy errors";
+    let problem = |LostProbe { node, what }: &LostProbe| error(format!("pods on {node} cannot reach {what}"), remedy);
     cluster.examined.lost_probes.iter().map(problem).collect()
 }

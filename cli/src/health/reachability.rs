@@ -130,7 +130,7 @@ async fn try_from(network: NetworkClient<Channel>, from: String, others: Vec<Pee
         let probes = probes.into_iter().map(|target| Probe { target: Some(target) }).collect();
         let request = ProbeRequest { node: from.clone(), probes, ..ProbeRequest::default() };
         let answer = timeout(ANSWER_WITHIN, network.clone().probe(request)).await;
-        let answer = answer.map_err(|_| format!("no answer within {} s", ANSWER_WITHIN.as_secs()))?;
+        let answer = answer.map_err(|_| format!("no response within {} s", ANSWER_WITHIN.as_secs()))?;
         answer.map(|answer| answer.into_inner().results).map_err(|status| status.message().to_owned())
     };
     let echo = |to: &Peer, packet_bytes| Target::Echo(Echo { address: to.pod.clone(), packet_bytes });
@@ -182,7 +182,7 @@ pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
             (
                 format!("packets of {sent} bytes to pods on {name} are lost, and those of {passes_bytes} are not"),
                 format!(
-                    "let the network between the nodes pass longer packets, or lower the MTU of the nodes' interfaces by \
+                    "allow larger packets between the nodes, or lower the MTU of the nodes' interfaces by \
                      {less}: `ip link set dev INTERFACE mtu SIZE`"
                 ),
             )
@@ -190,23 +190,23 @@ pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
             continue;
         } else if path.to.has_wireguard {
             (
-                format!("pods on {name} are not reached through WireGuard: {}", small.error),
+                format!("pods on {name} are unreachable through WireGuard: {}", small.error),
                 format!(
                     "open UDP port {WIREGUARD} of all nodes that are not behind NAT, and start those that are with --behind-nat"
                 ),
             )
         } else if node.is_answered {
             (
-                format!("pods on {name} are not reached, though the node is: {}", small.error),
+                format!("pods on {name} are unreachable, although the node is reachable: {}", small.error),
                 "open UDP port 8472 between all nodes, in both directions; if a router or a cloud drops packets with \
-                 addresses of pods, start all nodes with --always-tunnel"
+                 pod addresses, start all nodes with --always-tunnel"
                     .to_owned(),
             )
         } else {
             (
-                format!("{name} is not reached at {address}: {}", node.error),
+                format!("{name} is unreachable at {address}: {}", node.error),
                 "let the nodes reach each other: a firewall may drop their packets, or a route may be missing; `ip route \
-                 get ADDRESS` on a node says which way it takes"
+                 get ADDRESS` on a node shows the route"
                     .to_owned(),
             )
         };
@@ -252,9 +252,9 @@ mod tests {
         ];
         let told = problems(&paths).into_iter().map(|problem| format!("{}\n", problem.what)).collect::<String>();
         expect![[r#"
-            from n1, n2: n3 is not reached at 10.0.0.9: no answer
+            from n1, n2: n3 is unreachable at 10.0.0.9: no answer
             from n3: packets of 1450 bytes to pods on n2 are lost, and those of 1380 are not
-            from n2: pods on n1 are not reached, though the node is: no answer
+            from n2: pods on n1 are unreachable, although the node is reachable: no answer
         "#]]
         .assert_eq(&told);
     }

@@ -27,9 +27,13 @@ pub fn problems(nodes: &[Node]) -> Vec<Problem> {
     };
     let (hidden, plain) = (names(is_behind_nat), names(|node| !has_wireguard(node)));
     let (cut_off, why, remedy) = if plain.len() == nodes.len() {
-        (hidden, "behind NAT, that takes WireGuard", "run `forestay settings set wireguard=true` on a master")
+        (hidden, "nodes behind NAT need WireGuard", "run `forestay settings set wireguard=true` on a master")
     } else if !plain.is_empty() {
-        (plain, "those have WireGuard", "read the log of forestay there: the kernel or the build may lack WireGuard")
+        (
+            plain,
+            "the other nodes use WireGuard",
+            "check forestay's log on those nodes: the kernel or the build may lack WireGuard",
+        )
     } else if hidden.len() == nodes.len() {
         (hidden, "all ready nodes are behind NAT", "add a node that the others can connect to: it relays for them")
     } else if hidden.len() > 1 {
@@ -40,7 +44,7 @@ pub fn problems(nodes: &[Node]) -> Vec<Problem> {
     if cut_off.is_empty() || nodes.len() < 2 {
         return Vec::new();
     }
-    vec![error(format!("pods on {} do not reach those of other nodes: {why}", cut_off.join(", ")), remedy.to_owned())]
+    vec![error(format!("pods on {} cannot reach pods on other nodes: {why}", cut_off.join(", ")), remedy.to_owned())]
 }
 
 fn relay_permission(node: &Node) -> Option<bool> {
@@ -94,9 +98,9 @@ mod tests {
         assert_eq!([told(&["a", "b"]), told(&["nat"]), told(&["key", "nat-key"])], ["", "", ""]);
         assert_eq!(
             told(&["a", "nat"]),
-            "pods on nat do not reach those of other nodes: behind NAT, that takes WireGuard"
+            "pods on nat cannot reach pods on other nodes: nodes behind NAT need WireGuard"
         );
-        assert_eq!(told(&["a", "key"]), "pods on a do not reach those of other nodes: those have WireGuard");
+        assert_eq!(told(&["a", "key"]), "pods on a cannot reach pods on other nodes: the other nodes use WireGuard");
         assert!(told(&["nat-key-1", "nat-key-2"]).ends_with("all ready nodes are behind NAT"));
     }
 

@@ -19,7 +19,7 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
         if cluster.masters.get(&member.name).is_some_and(Result::is_ok) {
             problems.push(error(
                 format!(
-                    "{name} does not reach the store of {} at {}: {}",
+                    "{name} cannot reach the store of {} at {}: {}",
                     member.name,
                     member.urls.join(", "),
                     member.silence
@@ -32,19 +32,19 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
     let has_leader = cluster.stores().any(|(_, store)| store.members.iter().any(|member| member.leads));
     for alarm in store.errors.iter().filter(|alarm| has_leader || !alarm.contains("no leader")) {
         let remedy = match alarm.contains("NOSPACE") || alarm.contains("disk is full") {
-            true => "delete what is not needed, or make room on the disk: writes are taken again by themselves",
-            false => "docs/store/run.md says what each alarm means and how it clears",
+            true => "delete unused objects, or free disk space: writes resume automatically",
+            false => "docs/store/run.md explains what each alarm means and how it clears",
         };
         problems.push(error(format!("the store of {name} says: {}", alarm.trim()), remedy));
     }
     let lag = cluster.lag_of(store);
     if lag > LAG_MAX {
-        let remedy = "it catches up by itself; if it does not, its disk or its network is too slow";
+        let remedy = "it should catch up automatically; if it does not, its disk or its network is too slow";
         problems.push(warning(format!("{name} is {lag} entries behind"), remedy));
     }
     if store.quota_bytes > 0 && store.size_bytes > store.quota_bytes / 5 * 4 {
         let what = format!("the store of {name} holds {} of {} bytes", store.size_bytes, store.quota_bytes);
-        problems.push(warning(what, "delete what is not needed before writes are refused"));
+        problems.push(warning(what, "delete unused objects before writes are rejected"));
     }
     problems
 }

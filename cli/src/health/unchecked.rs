@@ -15,7 +15,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     }
     let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     let mut add = |what: String, why| by_reason.entry(why).or_default().push(what);
-    let unanswered = cluster.unanswered.as_deref().unwrap_or("the kubeconfig does not lead there");
+    let unanswered = cluster.unanswered.as_deref().unwrap_or("not reachable with this kubeconfig");
     if cluster.masters.is_empty() {
         add("the masters".to_owned(), unanswered);
     }
@@ -24,7 +24,9 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         match found.masters.get(&master.name) {
             None => add(what, unanswered),
             Some(Err(Failure::Refused(why) | Failure::Unreachable(why))) => add(what, why.as_str()),
-            Some(Ok(_)) if master.store.is_none() => add(format!("the store of {what}"), "it is a process of its own"),
+            Some(Ok(_)) if master.store.is_none() => {
+                add(format!("the store of {what}"), "it runs as a separate process")
+            }
             Some(Ok(_)) => {}
         }
     }
@@ -42,7 +44,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
             let more = names.split_off(NAMES_MAX).len();
             names.push(format!("and {more} more"));
         }
-        let remedy = "trouble there would go unseen; doctor sees most on a master, with its admin.kubeconfig";
+        let remedy = "problems there may be missed; for a full check, run doctor on a master with its admin.kubeconfig";
         warning(format!("could not check {}: {why}", names.join(", ")), remedy)
     };
     by_reason.into_iter().map(problem).collect()

@@ -103,7 +103,7 @@ fn unavailable(
             };
             (
                 format!("the files of claim {name} are on node {node}, which {state}"),
-                format!("bring {node} back; if it is gone for good, {otherwise}"),
+                format!("bring {node} back; if it is permanently lost, {otherwise}"),
             )
         }
     };
@@ -272,9 +272,9 @@ mod tests {
             error: the directory of claim shop/missing is missing on node w1
               run `forestay restore --to-time now --claims shop/missing` on a master; to start empty and let its backups expire, run `mkdir -p -m 777 /v/shop_missing_pv` on w1
             error: the files of claim shop/lost are on node w9, which has left the cluster
-              bring w9 back; if it is gone for good, run `forestay restore --to-time now --claims shop/lost --to-node w1` on a master
+              bring w9 back; if it is permanently lost, run `forestay restore --to-time now --claims shop/lost --to-node w1` on a master
             error: the files of claim shop/renamed are on node w9, which has left the cluster
-              bring w9 back; if it is gone for good, run `forestay restore --to-time now --claims shop/renamed --to-node w1` on a master. Node w1 has a copy; if that is newer than the backup, run `stay volume adopt shop_renamed_pv --node w1 --claim renamed -n shop`
+              bring w9 back; if it is permanently lost, run `forestay restore --to-time now --claims shop/renamed --to-node w1` on a master. Node w1 has a copy; if that is newer than the backup, run `stay volume adopt shop_renamed_pv --node w1 --claim renamed -n shop`
         "#]].assert_eq(&report(&cluster));
     }
 
@@ -308,7 +308,7 @@ mod tests {
         cluster.examined.nodes.insert("w1".into(), Ok(inspection));
         expect![[r#"
             error: the disk of w1 is full: / has 0 of 100 MiB free; its largest volumes: claim shop/db (60Mi), directory shop_deleted_pv (30Mi)
-              delete files or unused images there, or enlarge the disk; what still runs continues without a restart. `stay volume list` shows deleted volumes that are kept for undo; to free 30Mi now, run `stay volume purge shop_deleted_pv --node w1 --delete-files`
+              delete files or unused images there, or enlarge the disk; running processes recover without a restart. `stay volume list` shows deleted volumes that are kept for undo; to free 30Mi now, run `stay volume purge shop_deleted_pv --node w1 --delete-files`
             warning: claim shop/db uses 60Mi on node w1, more than its size of 10Mi
               sizes are not enforced, so it can fill the disk; delete files in it, or run `stay patch pvc db -n shop -p '{"spec":{"resources":{"requests":{"storage":"120Mi"}}}}'`
         "#]].assert_eq(&report(&cluster));

@@ -32,7 +32,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         let remedy = format!(
             "start it, and open that port to the masters; if they have moved, run `forestay reconnect` on it; if it is gone, {remove}, then join a new one"
         );
-        return vec![error(format!("witness {name} does not answer at {url}: {silence}"), remedy)];
+        return vec![error(format!("witness {name} does not respond at {url}: {silence}"), remedy)];
     }
     let mut problems = of_masters(cluster);
     problems.extend(of_itself(cluster, witness, now));
@@ -48,7 +48,7 @@ fn of_masters(cluster: &Cluster) -> Vec<Problem> {
     let leader = cluster.masters.keys().find(|master| cluster.part_of(master) == "leads");
     for (master, WitnessStatus { name, url, silence, is_ahead, .. }) in cluster.witness_reports() {
         if !silence.is_empty() {
-            let what = format!("{master} does not reach witness {name} at {url}: {silence}");
+            let what = format!("{master} cannot reach witness {name} at {url}: {silence}");
             problems.push(error(what, "open that port to all masters"));
         } else if *is_ahead {
             let what =
@@ -57,7 +57,7 @@ fn of_masters(cluster: &Cluster) -> Vec<Problem> {
                 Some(leader) => warning(what, format!("keep {leader} running until it has caught up")),
                 None => error(
                     what,
-                    "start that master; if it is gone for good, `forestay recover --force` continues without those writes",
+                    "start that master; if it is permanently lost, `forestay recover --force` continues without those writes",
                 ),
             });
         }
@@ -73,20 +73,21 @@ fn of_itself(cluster: &Cluster, witness: &WitnessStatus, now: Timestamp) -> Vec<
     let (mut problems, WitnessStatus { name, version, disk_error, .. }) = (Vec::new(), witness);
     if !disk_error.is_empty() {
         let what = format!("witness {name} cannot store a vote: {disk_error}");
-        problems.push(error(what, "make room on its disk, or repair it"));
+        problems.push(error(what, "free space on its disk, or repair it"));
     }
     if !witness.votes {
-        problems.push(error(format!("witness {name} does not vote yet"), "it does once the leading master reaches it"));
+        problems
+            .push(error(format!("witness {name} does not vote yet"), "it starts voting once the leader reaches it"));
     }
     let time = |second| Timestamp::from_second(second).unwrap_or_default();
     let validity = witness.certificate.as_ref().map(|own| Validity { issued: time(own.issued), ends: time(own.ends) });
     if let Some(Validity { ends, .. }) = validity.filter(|validity| validity.is_overdue(now)) {
-        let what = format!("the certificate of witness {name} ends at {ends}");
-        problems.push(warning(what, "the masters renew it: with -v, their log says why they cannot"));
+        let what = format!("the certificate of witness {name} expires at {ends}");
+        problems.push(warning(what, "the masters renew it: with -v, their logs show why renewal fails"));
     }
     // After the plus sign stands the version of the state machine, which a witness lacks.
     if !cluster.answering().any(|master| master.version.split('+').next() == Some(version.as_str())) {
-        let what = format!("witness {name} has another version than the masters: {version}");
+        let what = format!("witness {name} runs a different version from the masters: {version}");
         problems
             .push(warning(what, "run `stay upgrade` with their build, or install their package on it and restart it"));
     }
@@ -119,7 +120,7 @@ mod tests {
     fn two_masters_are_sound_while_their_witness_can_vote() {
         assert_eq!(text(&with_stores(|_, _| {})), "");
         let lost = with_stores(|_, witness| witness.silence = "refused".into());
-        assert_eq!(text(&lost), "error: witness w does not answer at https://w:2380: refused\n");
+        assert_eq!(text(&lost), "error: witness w does not respond at https://w:2380: refused\n");
         let full = with_stores(|_, witness| witness.disk_error = "no space".into());
         assert_eq!(text(&full), "error: witness w cannot store a vote: no space\n");
     }
@@ -129,7 +130,7 @@ mod tests {
         let mut cluster = with_stores(|store, _| store.members[1].silence = "refused".into());
         cluster.masters.insert("m2".into(), Err("refused".into()));
         expect![[r#"
-            error: master m2 does not answer: refused
+            error: master m2 does not respond: refused
             warning: new writes are only on m1
         "#]]
         .assert_eq(&text(&cluster));

@@ -24,26 +24,26 @@ const HELP: &str = "\
 Tables
   1 2 3 4, Tab    nodes, workloads, pods, events
   Up, Down        select; also j and k, PageUp and PageDown, Home and End
-  Enter, w        details: why it does not work, what helps, and its events
+  Enter, w        details: problems, suggested fixes and events
   l               follow the logs of a pod, or of all pods of a workload
   s               a shell in a container
   y               YAML
   p               the pods of a node or a workload
   r               set the replicas of a workload
-  d               delete a pod or a workload, after a question
+  d               delete a pod or a workload, after confirmation
   :               list any other kind: configmaps, ing, pvc
   o               order by name, CPU or memory
   n               choose a namespace
   /               filter by typing; Esc shows all again
-  !               only what fails; again or Esc: all
+  !               only failing; again or Esc: all
   q               quit
 
 Texts
-  /               only lines with what is typed
-  p               in a log: that of the containers before their last restart
+  /               filter lines
+  p               in a log: show the log from before the last restart
   Esc, q          back to the table
 
-Red is what fails, yellow what is changing. The number behind ! counts what fails.";
+Red means failing, and yellow means changing. The number after ! counts failures.";
 
 impl State {
     pub(super) fn press(&mut self, key: KeyEvent) -> Vec<Command> {
@@ -166,8 +166,8 @@ impl State {
                 table.select(0, height);
                 self.message = match self.table().order {
                     Order::Name => "Ordered by name".to_owned(),
-                    Order::Cpu => "Ordered by CPU, the most first".to_owned(),
-                    Order::Memory => "Ordered by memory, the most first".to_owned(),
+                    Order::Cpu => "Ordered by CPU, highest first".to_owned(),
+                    Order::Memory => "Ordered by memory, highest first".to_owned(),
                 };
             }
             _ => {}
@@ -233,7 +233,7 @@ impl State {
         let is_running = |status: &ContainerStatus| status.state.as_ref().is_some_and(|state| state.running.is_some());
         let mut running: Vec<Container> = pods.into_iter().flat_map(|pod| containers(pod, is_running)).collect();
         match running.len() {
-            0 => self.message = format!("No container of {} runs", subject.title()),
+            0 => self.message = format!("No container of {} is running", subject.title()),
             1 => return vec![Command::RunShell(running.remove(0))],
             _ => {
                 let name = |one: &Container| format!("{}/{}", one.pod, one.container);
@@ -271,7 +271,7 @@ impl State {
         // An Event is about another object, which its reader hardly means.
         let row = self.row(&subject.key).filter(|_| matches!(self.tab, Tab::Pods | Tab::Workloads));
         let Some(uid) = row.map(|row| row.item.meta().uid.clone()) else {
-            self.message = "Only pods and workloads are deleted here, on their tabs".to_owned();
+            self.message = "Only pods and workloads can be deleted here, on their tabs".to_owned();
             return;
         };
         let title = format!("Delete {}? Type yes", subject.title());

@@ -137,7 +137,8 @@ impl Answers {
 
 async fn yaml(client: &Client, target: Target) -> anyhow::Result<String> {
     let object = client.get_object(target, View::Full).await?;
-    let info = resource::of_kind(&object.api_version, &object.kind).context("find the resource of the object")?;
+    let info =
+        resource::of_kind(&object.api_version, &object.kind).context("cannot find the resource of the object")?;
     Ok(objects::yaml::to_string(&ResourceObject { info, object }.shown_value(false)?))
 }
 

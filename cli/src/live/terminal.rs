@@ -55,7 +55,7 @@ pub struct UserTerminal {
 impl UserTerminal {
     pub fn open() -> anyhow::Result<Self> {
         restore_on_panic();
-        let terminal = Terminal::new(CrosstermBackend::new(io::stdout())).context("open the terminal")?;
+        let terminal = Terminal::new(CrosstermBackend::new(io::stdout())).context("cannot open the terminal")?;
         let mut screen = Self { terminal, events: None };
         screen.enter()?;
         Ok(screen)
@@ -64,12 +64,12 @@ impl UserTerminal {
 
 impl Screen for UserTerminal {
     fn size(&self) -> anyhow::Result<(u16, u16)> {
-        let size = self.terminal.size().context("ask for the terminal's size")?;
+        let size = self.terminal.size().context("cannot get the terminal size")?;
         Ok((size.width, size.height))
     }
 
     fn draw(&mut self, state: &State) -> anyhow::Result<()> {
-        self.terminal.draw(|frame| view::draw(frame, state)).context("write to the terminal")?;
+        self.terminal.draw(|frame| view::draw(frame, state)).context("cannot write to the terminal")?;
         Ok(())
     }
 
@@ -87,10 +87,10 @@ impl Screen for UserTerminal {
 
     fn enter(&mut self) -> anyhow::Result<()> {
         IS_ENTERED.store(true, Ordering::SeqCst);
-        enable_raw_mode().context("set the terminal to raw")?;
-        execute!(io::stdout(), EnterAlternateScreen, Clear(ClearType::All)).context("write to the terminal")?;
+        enable_raw_mode().context("cannot set the terminal to raw mode")?;
+        execute!(io::stdout(), EnterAlternateScreen, Clear(ClearType::All)).context("cannot write to the terminal")?;
         // Everything is drawn anew. `Terminal::clear` would ask for the cursor, which not all terminals answer.
-        self.terminal = Terminal::new(CrosstermBackend::new(io::stdout())).context("open the terminal")?;
+        self.terminal = Terminal::new(CrosstermBackend::new(io::stdout())).context("cannot open the terminal")?;
         self.events = Some(EventStream::new());
         Ok(())
     }

@@ -247,7 +247,7 @@ status: {phase: Pending, containerStatuses: [{name: web, state: {waiting: {reaso
     person.sees(&["2 Workloads 1 3 Pods", "1 of 2 pods are not ready"]);
     person.type_text("3!");
     let screen = person.screen();
-    assert!(screen.contains("only what fails") && screen.contains("web-2") && !screen.contains("web-1"), "{screen}");
+    assert!(screen.contains("only failing") && screen.contains("web-2") && !screen.contains("web-1"), "{screen}");
     person.press(KeyCode::Esc);
     assert!(person.screen().contains("web-1"));
 }
@@ -323,7 +323,7 @@ fn a_shell_runs_in_the_chosen_container() {
     person.press(KeyCode::End);
     person.type_text("s");
     assert_eq!(person.commands, []);
-    assert!(person.screen().contains("No container of pod/web-2 -n shop runs"));
+    assert!(person.screen().contains("No container of pod/web-2 -n shop is running"));
 }
 
 #[test]
@@ -406,7 +406,7 @@ fn nothing_is_deleted_or_scaled_without_an_answer() {
     person.sees(&["pod/dns -n kube-system has no replicas"]);
     for tab in ["1", "4"] {
         person.type_text(&format!("{tab}d"));
-        person.sees(&["Only pods and workloads are deleted here"]);
+        person.sees(&["Only pods and workloads can be deleted here"]);
     }
     person.type_text("2r-1");
     person.press(KeyCode::Enter);

@@ -106,7 +106,7 @@ fn draw_tabs(buffer: &mut Buffer, state: &State) {
         }
         column += 3;
     }
-    let failing = state.table().is_failing_only.then(|| "only what fails".to_owned());
+    let failing = state.table().is_failing_only.then(|| "only failing".to_owned());
     let parts: Vec<String> = state.table().subset.iter().map(Subset::title).chain(failing).collect();
     put(buffer, column, 1, &parts.join(", "), HEADING);
 }
@@ -149,8 +149,8 @@ fn draw_table(buffer: &mut Buffer, state: &State) {
         let text = match state.connection {
             Connection::Reading => "Reading the cluster",
             _ if !state.table().filter.is_empty() => "Nothing matches the filter: Esc shows all",
-            _ if state.table().is_failing_only => "Nothing fails: Esc shows all",
-            _ => "There are none here",
+            _ if state.table().is_failing_only => "No failures: Esc shows all",
+            _ => "No objects found",
         };
         put(buffer, 0, 3, text, DIM);
     }

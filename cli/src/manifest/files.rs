@@ -31,7 +31,7 @@ pub fn documents(files: &Filenames, warnings: &mut dyn Write) -> anyhow::Result<
     for name in &files.filenames {
         for file in files_of(name, files.recursive, warnings)? {
             let source = if name == "-" { "STDIN".to_owned() } else { file.display().to_string() };
-            let text = user_files::text::decode(&content(&file)?).with_context(|| format!("read {source}"))?;
+            let text = user_files::text::decode(&content(&file)?).with_context(|| format!("cannot read {source}"))?;
             documents.extend(parse(&text, &source, warnings)?);
         }
     }
@@ -44,10 +44,10 @@ pub fn documents(files: &Filenames, warnings: &mut dyn Write) -> anyhow::Result<
 /// If it cannot be read.
 pub fn content(file: &Path) -> anyhow::Result<Vec<u8>> {
     if file != Path::new("-") {
-        return fs::read(file).with_context(|| format!("read {}", file.display()));
+        return fs::read(file).with_context(|| format!("cannot read {}", file.display()));
     }
     let mut bytes = Vec::new();
-    io::stdin().read_to_end(&mut bytes).context("read standard input")?;
+    io::stdin().read_to_end(&mut bytes).context("cannot read standard input")?;
     Ok(bytes)
 }
 
@@ -55,7 +55,7 @@ pub fn content(file: &Path) -> anyhow::Result<Vec<u8>> {
 fn parse(text: &str, source: &str, warnings: &mut dyn Write) -> anyhow::Result<Vec<Document>> {
     let (documents, duplicates) = user_files::documents::parse_lenient(text, source, usize::MAX)?;
     for duplicate in duplicates {
-        writeln!(warnings, "Warning: {duplicate}: the last value counts")?;
+        writeln!(warnings, "Warning: {duplicate}: the last value is used")?;
     }
     Ok(documents)
 }
@@ -66,12 +66,12 @@ fn kustomized(folder: &str, builders: &[(&str, &str)]) -> anyhow::Result<String>
         let output = match builder.args([command, "--", folder]).stdin(Stdio::null()).stderr(Stdio::inherit()).output()
         {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            output => output.with_context(|| format!("run {program}"))?,
+            output => output.with_context(|| format!("cannot run {program}"))?,
         };
         if !output.status.success() {
             bail!("`{program} {command} {folder}` failed: {}", output.status);
         }
-        return String::from_utf8(output.stdout).with_context(|| format!("read what {program} has printed"));
+        return String::from_utf8(output.stdout).with_context(|| format!("cannot read the output of {program}"));
     }
     bail!(
         "-k needs kustomize or kubectl in PATH to build {folder:?}: install one of them, or pass built manifests with -f"
@@ -100,7 +100,7 @@ fn files_in(
     files: &mut Vec<PathBuf>,
     warnings: &mut dyn Write,
 ) -> anyhow::Result<()> {
-    let entries = fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
+    let entries = fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?;
     let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
     paths.sort();
     let (folders, plain): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| path.is_dir());
@@ -128,8 +128,11 @@ mod tests {
     #[test]
     fn input_is_read_as_kubectl_reads_it() {
         for (text, warned) in [
-            ("port: 1\nport: 80\n", "Warning: x:2:1: key \"port\" already set in map: the last value counts\n"),
-            (r#"{"port": 1, "port": 80}"#, "Warning: x:1:13: key \"port\" already set in map: the last value counts\n"),
+            ("port: 1\nport: 80\n", "Warning: x:2:1: key \"port\" already set in map: the last value is used\n"),
+            (
+                r#"{"port": 1, "port": 80}"#,
+                "Warning: x:1:13: key \"port\" already set in map: the last value is used\n",
+            ),
             (r#"{"port": 80.0}"#, ""),
             ("# é\n{\"port\": 80}#comment\n", ""),
         ] {

@@ -29,7 +29,7 @@ pub fn opener() -> Option<&'static str> {
 
 /// Waits for a signal that ends the process. Returns the exit code that shells give it.
 pub fn termination() -> anyhow::Result<impl Future<Output = u8>> {
-    let listen = |kind| signal(kind).context("listen for signals");
+    let listen = |kind| signal(kind).context("cannot listen for signals");
     let (mut hangup, mut interrupt) = (listen(SignalKind::hangup())?, listen(SignalKind::interrupt())?);
     let (mut quit, mut terminate) = (listen(SignalKind::quit())?, listen(SignalKind::terminate())?);
     Ok(async move {
@@ -50,10 +50,11 @@ pub struct RawTerminal {
 
 impl RawTerminal {
     pub fn enter() -> anyhow::Result<Self> {
-        let before = termios::tcgetattr(rustix::stdio::stdin()).context("read the terminal's settings")?;
+        let before = termios::tcgetattr(rustix::stdio::stdin()).context("cannot read the terminal's settings")?;
         let mut raw = before.clone();
         raw.make_raw();
-        termios::tcsetattr(rustix::stdio::stdin(), OptionalActions::Now, &raw).context("set the terminal to raw")?;
+        termios::tcsetattr(rustix::stdio::stdin(), OptionalActions::Now, &raw)
+            .context("cannot set the terminal to raw mode")?;
         Ok(Self { before })
     }
 }

@@ -41,7 +41,7 @@ pub fn opener() -> Option<&'static str> {
 /// Waits for a console event that ends the process. Returns the exit code of the corresponding Unix signal.
 pub fn termination() -> anyhow::Result<impl Future<Output = u8>> {
     let listen = || io::Result::Ok((ctrl_close()?, ctrl_c()?, ctrl_break()?));
-    let (mut hangup, mut interrupt, mut quit) = listen().context("listen for console events")?;
+    let (mut hangup, mut interrupt, mut quit) = listen().context("cannot listen for console events")?;
     Ok(async move {
         tokio::select! {
             _ = hangup.recv() => 129,
@@ -64,7 +64,7 @@ impl RawTerminal {
         Handle::current_in_handle()
             .and_then(|input| terminal.change(input, |mode| (mode & !cooked) | ENABLE_VIRTUAL_TERMINAL_INPUT))
             .and_then(|()| terminal.change(Handle::current_out_handle()?, |mode| mode | output))
-            .context("set the console to raw mode; use Windows Terminal, or omit --tty")?;
+            .context("cannot set the console to raw mode; use Windows Terminal, or omit --tty")?;
         Ok(terminal)
     }
 

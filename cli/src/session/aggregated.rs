@@ -78,7 +78,7 @@ fn object_of(value: &Value) -> anyhow::Result<Object> {
     let scale = crate::resource::scale();
     let is_scale = kind == scale.resource.kind && api_version == scale.api_version();
     let (message, arm) = if is_scale { (scale.message, scale.arm) } else { (schema().custom_object(), CUSTOM_ARM) };
-    let decoded = value_to_proto(message, value).context("read the server's answer")?;
+    let decoded = value_to_proto(message, value).context("cannot read the server's response")?;
     Ok(Object::from_raw(&api_version, &kind, arm, decoded.bytes.into()))
 }
 
@@ -184,7 +184,7 @@ fn event(kind: Type, object: Object) -> WatchEvent {
 /// Reads the next line of a watch.
 async fn next_change(body: &mut Body, buffer: &mut Vec<u8>) -> Result<Option<WatchResponse>, Error> {
     // Not an error that passes: another watch would get the same line.
-    let unreadable = || Error::from_status(api_client::error::failure(406, "", "an event of the watch cannot be read"));
+    let unreadable = || Error::from_status(api_client::error::failure(406, "", "cannot decode a watch event"));
     let end = loop {
         match buffer.iter().position(|byte| *byte == b'\n') {
             Some(end) => break end,

@@ -57,7 +57,7 @@ impl Call {
             request = request.header(header::CONTENT_TYPE, content_type);
         }
         let request = request.body(Body::new(Full::new(Bytes::from(body))));
-        let request = request.with_context(|| format!("{path:?} is no valid URL path"))?;
+        let request = request.with_context(|| format!("{path:?} is not a valid URL path"))?;
         let began = Instant::now();
         let answer = channel.oneshot(request).await;
         let answer = answer.map_err(|error| Error::from(tonic::Status::from_error(error.into())))?;
@@ -94,13 +94,13 @@ impl Call {
     pub async fn json(self, session: &Session) -> anyhow::Result<Value> {
         let path = self.path.clone();
         let body = self.bytes(session).await?;
-        serde_json::from_slice(&body).with_context(|| format!("read the answer to {path}"))
+        serde_json::from_slice(&body).with_context(|| format!("cannot read the response to {path}"))
     }
 }
 
 async fn whole(body: Body) -> anyhow::Result<Bytes> {
     let collected = Limited::new(body, DOCUMENT_BYTES_MAX).collect().await;
-    Ok(collected.map_err(|error| anyhow::anyhow!("read the server's answer: {error}"))?.to_bytes())
+    Ok(collected.map_err(|error| anyhow::anyhow!("cannot read the server's response: {error}"))?.to_bytes())
 }
 
 /// The next bytes of a body; none at its end.

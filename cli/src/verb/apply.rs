@@ -312,8 +312,10 @@ impl Apply {
         match self.create(session, manifest, modified).await {
             Ok(created) => Ok(Applied { done: "configured", ..created }),
             Err(error) => Err(match session.create(manifest.target(), former, self.options()).await {
-                Ok(_) => error.context("the former object is created again"),
-                Err(lost) => error.context(format!("the former object is deleted and cannot be restored ({lost:#})")),
+                Ok(_) => error.context("the previous object was recreated"),
+                Err(lost) => {
+                    error.context(format!("the previous object was deleted and cannot be restored ({lost:#})"))
+                }
             }),
         }
     }

@@ -12,7 +12,7 @@ use crate::{
 /// Attach to the main process of a container: `stay attach -it web`
 #[derive(Debug, clap::Args)]
 pub struct Attach {
-    /// POD, or TYPE/NAME of what has pods
+    /// POD, or TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: String,
     /// The container

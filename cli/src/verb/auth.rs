@@ -40,7 +40,7 @@ pub enum Action {
 /// Check whether an action is allowed; exits with 1 if it is not
 #[derive(Debug, clap::Args)]
 pub struct CanI {
-    /// VERB and TYPE, TYPE/NAME or a path such as /healthz; * stands for all
+    /// VERB and TYPE, TYPE/NAME or a path such as /healthz; * matches all
     #[arg(value_name = "VERB TYPE | TYPE/NAME | PATH", num_args = 0..=2)]
     pub words: Vec<String>,
     /// A subresource, such as log or scale
@@ -55,12 +55,12 @@ pub struct CanI {
     /// Omit headers of the list
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
-    /// Print nothing; only the exit code tells
+    /// Print nothing; only set the exit code
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub quiet: bool,
 }
 
-/// Show the user name and groups under which the server knows the client
+/// Show the user name and groups that the server authenticates you as
 #[derive(Debug, clap::Args)]
 pub struct Whoami {
     /// Output format: yaml, json or jsonpath=TEMPLATE
@@ -172,7 +172,7 @@ impl Whoami {
         let answer = review(session, &SelfSubjectReview::default()).await?;
         if let Some(format) = &self.output {
             let info = resource::of_kind(SelfSubjectReview::API_VERSION, SelfSubjectReview::KIND)
-                .context("find the review")?;
+                .context("cannot find the review")?;
             return output::print_one(
                 streams.out,
                 format,

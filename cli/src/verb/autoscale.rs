@@ -14,27 +14,27 @@ use crate::{
     session::{Session, write_options},
 };
 
-/// Scale a workload by what its pods use: `stay autoscale deployment/web --max=10 --cpu=70%`
+/// Scale a workload based on its resource usage: `stay autoscale deployment/web --max=10 --cpu=70%`
 #[derive(Debug, clap::Args)]
 pub struct Autoscale {
     /// TYPE NAME... or TYPE/NAME...
     pub words: Vec<String>,
-    /// The fewest replicas; 1 by default
+    /// Minimum number of replicas; 1 by default
     #[arg(long, allow_negative_numbers = true)]
     pub min: Option<i32>,
-    /// The most replicas
+    /// Maximum number of replicas
     #[arg(long, required = true, allow_negative_numbers = true)]
     pub max: i32,
-    /// Mean CPU usage to keep to: 70% of the requests, or 500m
+    /// Target average CPU usage: 70% of the requests, or 500m
     #[arg(long)]
     pub cpu: Option<String>,
-    /// As --cpu, in percent
+    /// Same as --cpu, in percent
     #[arg(long, conflicts_with = "cpu", hide = true)]
     pub cpu_percent: Option<i32>,
-    /// Mean memory usage to keep to: 70% of the requests, or 200Mi
+    /// Target average memory usage: 70% of the requests, or 200Mi
     #[arg(long)]
     pub memory: Option<String>,
-    /// Name of the autoscaler; by default that of the workload
+    /// Name of the autoscaler; defaults to the workload's name
     #[arg(long)]
     pub name: Option<String>,
     #[command(flatten)]
@@ -125,7 +125,7 @@ impl Autoscale {
         let (api_version, kind) = ("autoscaling/v2", "HorizontalPodAutoscaler");
         let metadata = json!({"name": name, "namespace": namespace});
         let value = json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec});
-        let info = resource::of_kind(api_version, kind).context("find HorizontalPodAutoscalers")?;
+        let info = resource::of_kind(api_version, kind).context("cannot find HorizontalPodAutoscalers")?;
         let manifest = Manifest { source: String::new(), info, value, namespace: namespace.to_owned(), name };
         let declared = if self.save_config { last_applied::annotated(&manifest.value) } else { manifest.value.clone() };
         let mut object = manifest.object(&declared)?;

@@ -28,9 +28,9 @@ pub struct Certificate {
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
-    /// Let the signer issue the certificate: whoever has it is the user that the request names
+    /// Let the signer issue the certificate: its holder can authenticate as the requested user
     Approve(Requests),
-    /// Refuse the certificate
+    /// Deny the certificate request
     Deny(Requests),
 }
 
@@ -42,7 +42,7 @@ pub struct Requests {
     pub names: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,
-    /// Write the decision again, even if it is made already
+    /// Write the decision again, even if it is already recorded
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
     #[command(flatten)]
@@ -98,7 +98,7 @@ impl Decision {
         let approval = Target { subresource: "approval".to_owned(), ..target.clone() };
         for _ in 0..ATTEMPTS {
             let stored = session.get(target.clone()).await?;
-            let mut request: CertificateSigningRequest = stored.decode_as().context("read the request")?;
+            let mut request: CertificateSigningRequest = stored.decode_as().context("cannot read the request")?;
             if !self.apply(&mut request) && !force {
                 return Ok(stored);
             }
@@ -108,7 +108,7 @@ impl Decision {
                 written => return written,
             }
         }
-        bail!("the request changes all the time: try again")
+        bail!("the request keeps changing: try again")
     }
 
     /// Adds the condition; false if the request has it. The server dates it.

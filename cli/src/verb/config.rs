@@ -70,7 +70,7 @@ pub struct View {
     /// Include certificates, keys and other secrets
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub raw: bool,
-    /// Include the content of the files that are named; implies --raw
+    /// Include the content of referenced files; implies --raw
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub flatten: bool,
     /// Output format: yaml, json or jsonpath=TEMPLATE
@@ -211,7 +211,7 @@ fn save(path: &Path, value: &Value) -> anyhow::Result<()> {
         file.persist(&target)?;
         Ok(())
     };
-    written().with_context(|| format!("write kubeconfig {}", path.display()))
+    written().with_context(|| format!("cannot write kubeconfig {}", path.display()))
 }
 
 fn set_context(file: &mut Value, name: &str, connection: &Connection) {
@@ -317,7 +317,7 @@ fn flatten(entry: &mut Value, folder: &Path) -> anyhow::Result<()> {
     for field in FILES {
         let Some(path) = fields.shift_remove(field) else { continue };
         let path = folder.join(path.as_str().unwrap_or_default());
-        let content = fs::read(&path).with_context(|| format!("read {field} {}", path.display()))?;
+        let content = fs::read(&path).with_context(|| format!("cannot read {field} {}", path.display()))?;
         fields.insert(format!("{field}-data"), STANDARD.encode(content).into());
     }
     Ok(())

@@ -116,7 +116,7 @@ impl Cp {
         let (folder, name) = match (is_folder, local.file_name(), remote.file_name()) {
             (true, Some(name), _) => (remote, name),
             (false, _, Some(name)) => (remote.parent().unwrap_or(Path::new("/")), name),
-            _ => bail!("{} has no name: name the destination", local.display()),
+            _ => bail!("{} has no file name: specify the full destination path", local.display()),
         };
         let folder =
             if folder.as_os_str().is_empty() { "." } else { folder.to_str().context("the path is not UTF-8")? };
@@ -194,7 +194,7 @@ async fn run(
             Some(Output::ExitCode(0)) => return Ok(()),
             Some(Output::ExitCode(code)) => {
                 let errors = String::from_utf8_lossy(&errors);
-                bail!("{} in the container ended with exit code {code}: {}", command[0], errors.trim());
+                bail!("{} in the container exited with code {code}: {}", command[0], errors.trim());
             }
             None => {}
         }
@@ -236,14 +236,17 @@ fn unpack(archive: impl Read, prefix: &Path, destination: &Path) -> anyhow::Resu
             _ => destination.to_owned(),
         };
         if !is_safe || !(kind.is_file() || kind.is_dir()) {
-            skipped.push(format!("{:?}: it is no file or folder below the destination", stored.display().to_string()));
+            skipped.push(format!(
+                "{:?}: not a regular file or directory inside the destination",
+                stored.display().to_string()
+            ));
         } else if kind.is_dir() {
             fs::create_dir_all(&path)?;
         } else {
             if let Some(folder) = path.parent() {
                 fs::create_dir_all(folder)?;
             }
-            io::copy(content, &mut File::create(&path).with_context(|| format!("create {}", path.display()))?)?;
+            io::copy(content, &mut File::create(&path).with_context(|| format!("cannot create {}", path.display()))?)?;
         }
         Ok(ControlFlow::Continue(()))
     })?;
@@ -336,7 +339,7 @@ mod tests {
         pack(&source, Path::new("srv"), &mut archive).unwrap();
         let skipped = unpack(archive.as_slice(), Path::new("srv"), &destination).unwrap();
         assert_eq!(fs::read_to_string(destination.join("css/a.css")).unwrap(), "a");
-        assert_eq!(skipped, [r#""srv/link": it is no file or folder below the destination"#]);
+        assert_eq!(skipped, [r#""srv/link": not a regular file or directory inside the destination"#]);
         assert!(unpack(archive.as_slice(), Path::new("other"), &destination).is_err());
     }
 

@@ -36,7 +36,7 @@ pub struct Create {
     /// Only the objects of the files with these labels: key1=value1,key2!=value2
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// Send the file as it is with POST to a path of the REST API, and print the answer
+    /// Send the file unchanged with POST to a path of the REST API, and print the response
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
     #[command(subcommand)]
@@ -112,7 +112,7 @@ impl Create {
             return super::raw::run(http::Method::POST, path, &self.files, &others, session, streams).await;
         }
         if has_kind && self.selector.is_some() {
-            bail!("--selector before a kind has no meaning: it chooses among the objects of files");
+            bail!("--selector cannot be used before a kind: it only filters objects from files");
         }
         if let Some(kind) = &self.kind {
             if !self.files.is_empty() {
@@ -155,7 +155,7 @@ impl Kind {
         match self {
             Self::Namespace(named) => Ok(only_name("Namespace", &named.name)),
             Self::Serviceaccount(named) => Ok(only_name("ServiceAccount", &named.name)),
-            Self::Token(_) => bail!("a token is no object"),
+            Self::Token(_) => bail!("a token is not an object"),
             Self::Deployment(deployment) => deployment.object(),
             Self::Job(job) => job.object(session).await,
             Self::Cronjob(job) => Ok(job.object()),
@@ -245,7 +245,7 @@ fn named(words: &[String], session: &Session) -> anyhow::Result<Manifest> {
     };
     match resource::lookup(kind)?.resource.kind.as_str() {
         kind @ ("Namespace" | "ServiceAccount") => Manifest::generated(only_name(kind, name), session),
-        _ => bail!("{kind} cannot be made from a name alone: write a manifest and use stay create -f FILE"),
+        _ => bail!("{kind} cannot be created from a name alone: write a manifest and use stay create -f FILE"),
     }
 }
 

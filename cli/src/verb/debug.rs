@@ -29,7 +29,7 @@ use crate::{
 };
 use profile::{Keep, Profile, Style};
 
-/// Look into a pod or a node: `stay debug -it web --image=busybox`, `stay debug -it node/n1 --image=busybox`
+/// Debug a pod or a node: `stay debug -it web --image=busybox`, `stay debug -it node/n1 --image=busybox`
 #[derive(Debug, clap::Args)]
 pub struct Debug {
     /// POD, pod/NAME or node/NAME
@@ -40,13 +40,13 @@ pub struct Debug {
     /// Image of the new container
     #[arg(long)]
     pub image: Option<String>,
-    /// Name of the new container, or with --copy-to of one that is changed
+    /// Name of the new container, or with --copy-to, of an existing container to change
     #[arg(short, long)]
     pub container: Option<String>,
     /// See the processes of this container of the pod
     #[arg(long, value_name = "CONTAINER", conflicts_with = "copy_to")]
     pub target: Option<String>,
-    /// Make a copy of the pod with this name, and leave the pod alone
+    /// Make a copy of the pod with this name, and leave the original unchanged
     #[arg(long, value_name = "NAME")]
     pub copy_to: Option<String>,
     /// Delete the pod that is copied
@@ -55,7 +55,7 @@ pub struct Debug {
     /// Run the copy on the same node
     #[arg(long, requires = "copy_to", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub same_node: bool,
-    /// Other images for containers of the copy; * stands for all
+    /// Other images for containers of the copy; * matches all
     #[arg(long, requires = "copy_to", value_name = "CONTAINER=IMAGE", value_delimiter = ',')]
     pub set_image: Vec<String>,
     /// Let the containers of the copy see each other's processes [default: true, unless the pod says otherwise]
@@ -69,7 +69,7 @@ pub struct Debug {
     /// When to pull the image
     #[arg(long, value_parser = ["Always", "IfNotPresent", "Never"])]
     pub image_pull_policy: Option<String>,
-    /// What the container may do
+    /// Security profile of the container
     #[arg(long, value_enum, default_value_t = Profile::General)]
     pub profile: Profile,
     /// File with fields of a container, in JSON or YAML, that are merged into the new one
@@ -87,7 +87,7 @@ pub struct Debug {
     /// Print only the output of the container
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub quiet: bool,
-    /// Use the words after -- as arguments, not as command
+    /// Use the words after -- as arguments, not as the command
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub arguments_only: bool,
     /// The command and its arguments, after --
@@ -295,7 +295,7 @@ impl Debug {
     fn customized(&self, container: Value) -> anyhow::Result<Value> {
         let Some(file) = &self.custom else { return Ok(container) };
         let text = user_files::text::read(file)
-            .with_context(|| format!("must pass a container spec json file for custom profile: read {file}"))?;
+            .with_context(|| format!("must pass a container spec json file for custom profile: cannot read {file}"))?;
         container::merged(&container, &text, file)
     }
 

@@ -34,7 +34,7 @@ pub struct Delete {
     /// Wait until the objects are gone
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub wait: bool,
-    /// How long to wait: 30s, 5m; 0s for as long as it takes
+    /// How long to wait: 30s, 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
     /// Seconds for pods to terminate; -1 uses the grace period of each pod; 0 needs --force, else it means 1
@@ -58,7 +58,7 @@ pub struct Delete {
     /// List the objects, and ask before deleting them
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub interactive: bool,
-    /// Send DELETE to a path of the REST API, with the file of -f as it is, and print the answer
+    /// Send DELETE to a path of the REST API, with the -f file as the body, and print the response
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
 }

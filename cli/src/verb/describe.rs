@@ -126,7 +126,7 @@ async fn events(session: &Session, found: &ResourceObject, description: &mut Des
     let meta = found.meta()?;
     let kind = &found.info.resource.kind;
     if meta.name.contains([',', '=']) {
-        bail!("the name {:?} cannot be asked for", meta.name);
+        bail!("the name {:?} cannot be used in a request", meta.name);
     }
     let mut fields = format!("involvedObject.kind={kind},involvedObject.name={}", meta.name);
     if found.info.resource.namespaced {

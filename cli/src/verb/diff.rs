@@ -26,10 +26,10 @@ fn is_safe(argument: &&str) -> bool {
 /// Show what apply would change, or with --at what has changed since a time; exits with 1 if there are differences
 #[derive(Debug, clap::Args)]
 pub struct Diff {
-    /// With --at: TYPE or TYPE/NAME...; without any, all of the namespace
+    /// With --at: TYPE or TYPE/NAME...; defaults to the whole namespace
     #[arg(requires = "at")]
     pub words: Vec<String>,
-    /// Compare the objects at this time with the present ones: 09:30, 1h
+    /// Compare the objects at this time with the current ones: 09:30, 1h
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true, conflicts_with_all = ["filenames", "kustomize", "prune", "selector", "server_side"])]
     pub at: Option<i64>,
     #[command(flatten)]
@@ -61,7 +61,7 @@ impl Diff {
         manifest::select(&mut manifests, self.prune_flags.labels())?;
         let mut visited = Visited::default();
         let apply = Apply::dry_run(self.files.clone(), &self.field_manager, self.server_side_flags.clone());
-        let folder = tempfile::tempdir().context("create a temporary folder")?;
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let (live, merged) = (folder.path().join("LIVE"), folder.path().join("MERGED"));
         fs::create_dir(&live)?;
         fs::create_dir(&merged)?;
@@ -102,7 +102,7 @@ impl Diff {
         for scope in past::scopes(session, &self.words, false).await? {
             let (changes, _, start) = past::changes(session, &scope, time.saturating_add(1), usize::MAX).await?;
             if time < start {
-                bail!("the history begins at {}: name a later time", diagnosis::history::local_time(start));
+                bail!("the history begins at {}: specify a later time", diagnosis::history::local_time(start));
             }
             let targets = changes.into_iter().filter_map(|change| change.target);
             changed.extend(
@@ -110,7 +110,7 @@ impl Diff {
             );
         }
         let (folder, resources) =
-            (tempfile::tempdir().context("create a temporary folder")?, session.resources().await?);
+            (tempfile::tempdir().context("cannot create a temporary directory")?, session.resources().await?);
         let folders = ["THEN", "NOW"].map(|name| folder.path().join(name));
         folders.iter().try_for_each(fs::create_dir)?;
         for target in changed.into_values() {
@@ -119,7 +119,7 @@ impl Diff {
                 .find(|info| info.resource.group == target.group && info.resource.plural == target.resource)
             else {
                 session.warn(format!(
-                    "{}.{} is not served any more: `stay history` has its changes",
+                    "{}.{} is no longer served: `stay history` has its changes",
                     target.resource, target.group
                 ));
                 continue;
@@ -154,7 +154,7 @@ impl Diff {
         let name = format!("{group}{}.{}.{}.{}", resource.version, resource.kind, meta("namespace"), meta("name"));
         // RBAC names have colons. Windows would write a hidden data stream, which diff does not compare.
         let name = if cfg!(windows) { name.replace(':', "%3A") } else { name };
-        fs::write(folder.join(name), objects::yaml::to_string(&sorted(value))).context("write a temporary file")
+        fs::write(folder.join(name), objects::yaml::to_string(&sorted(value))).context("cannot write a temporary file")
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
     session::Session,
 };
 
-/// Diagnose the cluster: print problems with their remedies; exits with 1 on errors
+/// Diagnose the cluster: print problems with suggested fixes; exits with 1 on errors
 #[derive(Debug, clap::Args)]
 pub struct Doctor {
     /// Output format: yaml, json or jsonpath=TEMPLATE
@@ -30,5 +30,5 @@ impl Doctor {
 
 pub fn report(problems: &[Problem]) -> String {
     let lines = |Problem { severity, what, remedy }: &Problem| format!("{}: {what}\n    {remedy}\n", severity.name());
-    if problems.is_empty() { "No trouble found.\n".to_owned() } else { problems.iter().map(lines).collect() }
+    if problems.is_empty() { "No problems found.\n".to_owned() } else { problems.iter().map(lines).collect() }
 }

@@ -45,7 +45,7 @@ pub struct Drain {
     /// Seconds for pods to terminate; -1 uses the grace period of each pod
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub grace_period: i64,
-    /// How long to wait: 30s, 5m; 0s for as long as it takes
+    /// How long to wait: 30s, 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
     /// Label selector of the pods to evict

@@ -23,11 +23,11 @@ use crate::{
 
 const HEADER: &str = "\
 # Change the objects below and save the file. These lines are ignored; an empty file cancels the edit.
-# If the server refuses a change, the file is opened again with the reason.
+# If the server rejects a change, the file is reopened with the reason.
 #
 ";
 
-/// Change objects in an editor, the one of $KUBE_EDITOR, $EDITOR or vi: `stay edit deployment web`
+/// Edit objects with $KUBE_EDITOR, $EDITOR or vi: `stay edit deployment web`
 #[derive(Debug, clap::Args)]
 pub struct Edit {
     /// TYPE NAME..., TYPE/NAME..., or TYPE for all of its objects
@@ -81,13 +81,13 @@ impl Edit {
         let original = text(&objects)?;
         let file = tempfile::Builder::new().prefix("stay-edit-").suffix(".yaml").tempfile();
         // Closed, because some editors on Windows cannot save a file that is open.
-        let file = file.context("create a temporary file")?.into_temp_path();
+        let file = file.context("cannot create a temporary file")?.into_temp_path();
         let (mut edited, mut problems) = (original.clone(), Vec::new());
         loop {
             let given = header(&problems) + &edited;
-            fs::write(&file, &given).context("write the temporary file")?;
+            fs::write(&file, &given).context("cannot write the temporary file")?;
             streams.out.flush()?;
-            let read = || user_files::text::read(&file).context("read the edited file");
+            let read = || user_files::text::read(&file).context("cannot read the edited file");
             let saved = match editor(&file).and_then(|()| read()) {
                 Ok(saved) => without_header(&saved),
                 Err(error) if problems.is_empty() && has_content(&file, &given) => return Err(error),
@@ -213,7 +213,7 @@ fn has_content(path: &Path, text: &str) -> bool {
 
 /// Keeps the edited file, and fails.
 fn keep(file: TempPath, streams: &mut Streams<'_>, problem: &str) -> anyhow::Result<()> {
-    let path = file.keep().context("keep the edited file")?;
+    let path = file.keep().context("cannot keep the edited file")?;
     writeln!(streams.err, "A copy of your changes has been stored to {:?}", path.display().to_string())?;
     bail!("{problem}")
 }

@@ -16,7 +16,7 @@ use crate::{
     session::{Session, target},
 };
 
-/// Show events in the order of time: `stay events --for pod/web --watch`
+/// Show events in chronological order: `stay events --for pod/web --watch`
 #[derive(Debug, clap::Args)]
 pub struct Events {
     /// Only events of this object
@@ -40,7 +40,7 @@ pub struct Events {
 
 impl Events {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        let info = resource::of_kind(Event::API_VERSION, Event::KIND).context("find the resource of events")?;
+        let info = resource::of_kind(Event::API_VERSION, Event::KIND).context("cannot find the resource of events")?;
         let namespace = if self.all_namespaces { String::new() } else { session.namespace() };
         let (target, selection) = (target(info, &namespace, ""), self.selection(session).await?);
         let client = session.client()?;
@@ -108,7 +108,8 @@ impl Events {
         streams: &mut Streams<'_>,
     ) -> anyhow::Result<()> {
         if let Some(format) = &self.print_flags.output {
-            let info = resource::of_kind(Event::API_VERSION, Event::KIND).context("find the resource of events")?;
+            let info =
+                resource::of_kind(Event::API_VERSION, Event::KIND).context("cannot find the resource of events")?;
             let found: Vec<ResourceObject> =
                 events.iter().map(|event| ResourceObject { info, object: Object::of(event) }).collect();
             return output::print_list(streams.out, format, &found, self.print_flags.show_managed_fields);

@@ -12,7 +12,7 @@ use crate::{
 /// Run a command in a container: `stay exec -it web -- sh`
 #[derive(Debug, clap::Args)]
 pub struct Exec {
-    /// POD, or TYPE/NAME of what has pods
+    /// POD, or TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: String,
     /// In this container

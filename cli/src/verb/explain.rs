@@ -49,7 +49,7 @@ impl Explain {
         let mut field: Option<&Field> = None;
         for part in path.split('.').filter(|part| !part.is_empty()) {
             let inside = message
-                .ok_or_else(|| anyhow!("field {part:?} does not exist: {} is no object", type_of_field(field)))?;
+                .ok_or_else(|| anyhow!("field {part:?} does not exist: {} is not an object", type_of_field(field)))?;
             let found = schema().json_field(inside, part).ok_or_else(|| unknown(inside, part))?;
             (field, message) = (Some(found), message_of(found));
         }
@@ -279,7 +279,7 @@ mod tests {
             .check(
                 "explain pod.spec.nodeName.x",
                 expect![[r#"
-            stderr: error: field "x" does not exist: string is no object
+            stderr: error: field "x" does not exist: string is not an object
             exit code 1
         "#]],
             )

@@ -52,7 +52,7 @@ pub struct Expose {
     /// Address of the Service; None for a headless Service
     #[arg(long = "cluster-ip", value_name = "ADDRESS")]
     pub cluster_ip: Option<String>,
-    /// A further address at which nodes accept traffic for the Service
+    /// An additional address at which nodes accept traffic for the Service
     #[arg(long = "external-ip", value_name = "ADDRESS")]
     pub external_ip: Option<String>,
     /// Address of the load balancer

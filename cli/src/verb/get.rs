@@ -73,7 +73,7 @@ pub struct Get {
     /// Show the objects as they were declared at this time, without their status: 09:30, 1h
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true, conflicts_with_all = ["watch", "watch_only", "subresource", "raw", "field_selector"])]
     pub at: Option<i64>,
-    /// Print the server's answer for a path of the REST API: /readyz
+    /// Print the server's response for a path of the REST API: /readyz
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
 }

@@ -14,9 +14,9 @@ use crate::{
 /// Show who changed what, the newest change last: `stay history deployment/web`, `stay history --since 1h`
 #[derive(Debug, clap::Args)]
 pub struct History {
-    /// TYPE, TYPE NAME... or TYPE/NAME...; without any, all of the namespace
+    /// TYPE, TYPE NAME... or TYPE/NAME...; defaults to the whole namespace
     pub words: Vec<String>,
-    /// All namespaces, and the objects that are in none
+    /// All namespaces, and cluster-scoped objects
     #[arg(short = 'A', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_namespaces: bool,
     /// Only changes from this time on: 1h, 09:30, 2026-01-31 09:30
@@ -28,7 +28,7 @@ pub struct History {
     /// Show the values of Secrets, if they are kept
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub show_secrets: bool,
-    /// Remove the history of the named objects for good
+    /// Permanently delete the history of the named objects
     #[arg(long, requires = "words", conflicts_with_all = ["all_namespaces", "since", "limit", "show_secrets", "output"], num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub erase: bool,
     /// Output format: yaml, json or jsonpath=TEMPLATE

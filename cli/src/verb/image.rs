@@ -55,10 +55,10 @@ pub struct ListImages {
     pub nodes: ImageNodes,
 }
 
-/// Copy images to nodes, from archives of `docker save`, or from folders or archives in the OCI layout
+/// Copy images to nodes, from archives of `docker save`, or from directories or archives in the OCI layout
 #[derive(Debug, clap::Args)]
 pub struct ImportImages {
-    /// Archives or folders; - for an archive on standard input
+    /// Archives or directories; - for an archive on standard input
     #[arg(value_name = "FILE", required = true)]
     pub files: Vec<PathBuf>,
     /// Name for an image in the OCI layout that has none: NAME:TAG
@@ -68,10 +68,10 @@ pub struct ImportImages {
     pub nodes: ImageNodes,
 }
 
-/// Remove images from nodes; those that a container uses stay
+/// Remove images from nodes, except images in use
 #[derive(Debug, clap::Args)]
 pub struct RemoveImages {
-    /// Names or ids of images
+    /// Names or IDs of images
     #[arg(value_name = "IMAGE", required = true)]
     pub images: Vec<String>,
     #[command(flatten)]
@@ -156,7 +156,7 @@ impl ImportImages {
         for file in &self.files {
             let (path, name) = (file.clone(), self.name.clone());
             let archive = tokio::task::spawn_blocking(move || open(&path, name)).await?;
-            let archive = archive.with_context(|| format!("read {}", file.display()))?;
+            let archive = archive.with_context(|| format!("cannot read {}", file.display()))?;
             for node in &nodes {
                 match import(session, &archive, node).await {
                     Ok(names) => {

@@ -41,7 +41,7 @@ pub struct MetadataFlags {
     /// All objects of the type in the namespace
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
-    /// Allow changing keys that have another value
+    /// Allow changing keys that already have a value
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub overwrite: bool,
     /// Print the pairs as they would be, and change nothing

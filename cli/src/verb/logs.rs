@@ -35,10 +35,10 @@ pub struct PodFlags {
 /// Print logs of containers: `stay logs web`, `stay logs -f deploy/web -c app`
 #[derive(Debug, clap::Args)]
 pub struct Logs {
-    /// POD, or TYPE/NAME of what has pods
+    /// POD, or TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: Option<String>,
-    /// The container, as -c
+    /// The container; same as -c
     #[arg(value_name = "CONTAINER")]
     pub container_word: Option<String>,
     /// The container
@@ -77,10 +77,10 @@ pub struct Logs {
     /// Logs of all pods of a workload; implies --prefix
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_pods: bool,
-    /// Go on with the other containers where the log of one cannot be read
+    /// Continue with the other containers if a log cannot be read
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub ignore_errors: bool,
-    /// Refuse to follow more logs than this [default: no limit]
+    /// Maximum number of logs to follow [default: no limit]
     #[arg(long, value_name = "COUNT")]
     pub max_log_requests: Option<usize>,
     #[command(flatten)]

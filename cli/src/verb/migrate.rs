@@ -28,7 +28,7 @@ pub struct Migrate {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Read the Kubernetes cluster of the kubeconfig, and say what would and would not work on Forestay. Changes nothing
+    /// Inspect the current Kubernetes cluster, and report what would and would not work on Forestay. Changes nothing
     Check,
 }
 

@@ -4,7 +4,7 @@ use clap::Command;
 
 use crate::{flags::Connection, output::Streams};
 
-/// List the flags that all commands take
+/// List the flags that all commands accept
 #[derive(Debug, clap::Args)]
 pub struct Options {}
 
@@ -15,7 +15,7 @@ impl Options {
             .disable_help_flag(true)
             .max_term_width(110)
             .args(flags)
-            .help_template("All commands take these flags:\n\n{options}");
+            .help_template("All commands accept these flags:\n\n{options}");
         Ok(write!(streams.out, "{}", command.render_help())?)
     }
 }

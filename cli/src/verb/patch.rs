@@ -14,7 +14,7 @@ use crate::{
     session::{Session, write_options},
 };
 
-/// Change fields by a patch: `stay patch deployment web -p '{"spec":{"replicas":3}}'`
+/// Update fields with a patch: `stay patch deployment web -p '{"spec":{"replicas":3}}'`
 #[derive(Debug, clap::Args)]
 pub struct Patch {
     /// TYPE NAME... or TYPE/NAME...
@@ -26,7 +26,7 @@ pub struct Patch {
     /// File with the patch
     #[arg(long, value_name = "FILE")]
     pub patch_file: Option<String>,
-    /// strategic merges lists by their keys, merge replaces them (RFC 7386), json has single operations (RFC 6902)
+    /// strategic merges lists by their keys, merge replaces them (RFC 7386), json lists operations (RFC 6902)
     #[arg(long = "type", value_name = "TYPE", default_value = "strategic", value_parser = ["json", "merge", "strategic"], ignore_case = true)]
     pub kind: String,
     /// Patch a subresource: status or scale

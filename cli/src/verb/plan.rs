@@ -24,7 +24,7 @@ use crate::{
 
 /// Show what applying manifests, a drain, a lost node or a deletion would do; changes nothing
 ///
-/// Exits with 1 if something would be refused or lost, or a pod would not run.
+/// Exits with 1 if something would be rejected or lost, or a pod would not run.
 #[derive(Debug, clap::Args)]
 pub struct Plan {
     #[command(subcommand)]
@@ -41,7 +41,7 @@ impl Plan {
         if let Some(disruption) = self.disruption {
             ensure!(
                 self.files.is_empty(),
-                "-f and -k before the command are for a plan of an apply: plan one at a time"
+                "-f and -k plan an apply and cannot precede a subcommand: plan one operation at a time"
             );
             return Box::pin(disruption.run(self.output.as_ref(), session, streams)).await;
         }

@@ -29,10 +29,10 @@ const QUEUED_MAX: usize = 16;
 /// Connect local ports to a pod: `stay port-forward svc/web 8080:80`
 #[derive(Debug, clap::Args)]
 pub struct PortForward {
-    /// POD, or TYPE/NAME of what has pods
+    /// POD, or TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: String,
-    /// Local and remote port; without a local one a free port is taken. Names are those of the container or the Service
+    /// Local and remote port; the local port defaults to a free one. Port names refer to the container or the Service
     #[arg(required = true, value_name = "[LOCAL]:REMOTE | PORT")]
     pub ports: Vec<String>,
     /// Local addresses to listen on
@@ -150,7 +150,7 @@ pub async fn listen_for_service(
 ) -> anyhow::Result<SocketAddr> {
     // Its errors are told at once.
     ready_backend(&client, &namespace, &name, port).await?;
-    let listener = TcpListener::bind(("127.0.0.1", 0)).await.context("listen on a free port")?;
+    let listener = TcpListener::bind(("127.0.0.1", 0)).await.context("cannot listen on a free port")?;
     let address = listener.local_addr()?;
     tokio::spawn(async move {
         while let Ok((connection, _)) = listener.accept().await {

@@ -14,7 +14,7 @@ use crate::{
     session::{Session, write_options},
 };
 
-/// Replace objects by those of files; fields that the files lack are removed
+/// Replace objects from files; fields that the files lack are removed
 #[derive(Debug, clap::Args)]
 pub struct Replace {
     #[command(flatten)]
@@ -24,7 +24,7 @@ pub struct Replace {
     /// Replace a subresource, such as status
     #[arg(long)]
     pub subresource: Option<String>,
-    /// Send the file as it is with PUT to a path of the REST API, and print the answer
+    /// Send the file unchanged with PUT to a path of the REST API, and print the response
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
     /// Save the configuration in an annotation, for a later `stay apply`
@@ -89,7 +89,7 @@ impl Replace {
                 let grace_period =
                     self.deletion_flags.grace_period.map(|seconds| if seconds == 0 { 1 } else { seconds });
                 let deletion = DeletionFlags { grace_period, ..self.deletion_flags.clone() };
-                deletion.remove(session, manifest.target()).await.context("delete the present object")?;
+                deletion.remove(session, manifest.target()).await.context("cannot delete the existing object")?;
                 session.create(manifest.target(), object, options).await?
             }
             false => {

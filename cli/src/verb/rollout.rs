@@ -34,7 +34,7 @@ pub enum Action {
     Undo(undo::Undo),
     /// Restart the pods of a workload with a new rollout
     Restart(Change),
-    /// Pause a Deployment: changes of its pod template start no rollout
+    /// Pause a Deployment: changes to its pod template do not start a rollout
     Pause(Change),
     /// Resume a paused Deployment
     Resume(Change),

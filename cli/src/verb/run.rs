@@ -28,13 +28,13 @@ use crate::{
 pub struct Run {
     /// Name of the pod
     pub name: String,
-    /// Arguments of the container, best after --; with --command its command
+    /// Arguments of the container, preferably after --; with --command, its command
     #[arg(value_name = "ARGUMENT")]
     pub arguments: Vec<String>,
     /// Image to run
     #[arg(long, required = true)]
     pub image: String,
-    /// Use the arguments as command, in place of the image's
+    /// Use the arguments as the command, instead of the image's entrypoint
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub command: bool,
     /// An environment variable
@@ -76,10 +76,10 @@ pub struct Run {
     /// Attach to the container once it runs; the default with -i
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub attach: Option<bool>,
-    /// Keep standard input of the container open after the first client has gone
+    /// Keep standard input of the container open after the first client disconnects
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub leave_stdin_open: bool,
-    /// Delete the pod after it has ended
+    /// Delete the pod after it exits
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub rm: bool,
     /// Print only the output of the container
@@ -196,7 +196,7 @@ impl Run {
         let running = until(&mut states, |pod| pod::is_terminal(pod) || pod::is_ready(pod));
         let timeout = Duration::from_secs(self.pod_running_timeout.unsigned_abs());
         let running = tokio::time::timeout(timeout, running).await;
-        let running = running.map_err(|_| anyhow!("timed out waiting for the condition: the pod does not run"))??;
+        let running = running.map_err(|_| anyhow!("timed out waiting for the condition: the pod is not running"))??;
         let target = address(session, &self.name, "", &self.name);
         if pod::is_terminal(&running) {
             print_present(session, target, streams).await?;

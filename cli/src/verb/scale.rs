@@ -19,7 +19,7 @@ use crate::{
 /// Time between two looks at the number of replicas.
 const POLL_DELAY: Duration = Duration::from_millis(250);
 
-/// Set how many replicas run: `stay scale rc/web --replicas=5`
+/// Set the number of replicas: `stay scale rc/web --replicas=5`
 #[derive(Debug, clap::Args)]
 pub struct Scale {
     /// TYPE NAME... or TYPE/NAME...
@@ -27,7 +27,7 @@ pub struct Scale {
     /// The desired number of replicas
     #[arg(long, required = true)]
     pub replicas: u32,
-    /// Precondition: the present value of spec.replicas
+    /// Precondition: the current value of spec.replicas
     #[arg(long)]
     pub current_replicas: Option<u32>,
     /// Precondition: the resourceVersion of the object
@@ -89,7 +89,7 @@ impl Scale {
         let scale = Target { subresource: "scale".to_owned(), ..target.clone() };
         if let Some(expected) = self.current_replicas {
             let current = session.get(scale.clone()).await?;
-            let found: autoscaling::Scale = current.decode_as().context("read the scale")?;
+            let found: autoscaling::Scale = current.decode_as().context("cannot read the scale")?;
             let replicas = found.spec.map_or(0, |spec| spec.replicas);
             if i64::from(replicas) != i64::from(expected) {
                 bail!("Expected replicas to be {expected}, was {replicas}");
@@ -114,7 +114,8 @@ impl Scale {
     /// Follows `scaleHasDesiredReplicas`: ends too when somebody else wants another number.
     async fn wait(&self, session: &Session, scale: Target) -> anyhow::Result<()> {
         loop {
-            let found: autoscaling::Scale = session.get(scale.clone()).await?.decode_as().context("read the scale")?;
+            let found: autoscaling::Scale =
+                session.get(scale.clone()).await?.decode_as().context("cannot read the scale")?;
             let (wanted, present) =
                 (found.spec.unwrap_or_default().replicas, found.status.unwrap_or_default().replicas);
             if wanted == present || i64::from(wanted) != i64::from(self.replicas) {

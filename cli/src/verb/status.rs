@@ -40,7 +40,7 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
     for (name, master) in &cluster.masters {
         let mut row = vec![name.clone(), cluster.part_of(name).to_owned()];
         match master {
-            Err(_) => row.push("does not answer".to_owned()),
+            Err(_) => row.push("does not respond".to_owned()),
             Ok(status) => {
                 row.extend(match &status.store {
                     Some(store) => [
@@ -64,7 +64,7 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
         let mut row = vec![witness.name.as_str(), "witness"];
         match &days {
             Some(days) => row.extend(["-", "-", "-", "-", days.as_str(), witness.version.as_str()]),
-            None => row.push("does not answer"),
+            None => row.push("does not respond"),
         }
         rows.push(row.into_iter().map(str::to_owned).collect());
     }
@@ -84,7 +84,7 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
     writeln!(streams.out, "\nLast backup: {backup}")?;
     let problems = cluster.problems(now).len();
     if problems > 0 {
-        writeln!(streams.out, "Troubles: {problems}; `stay doctor` tells them, each with its remedy")?;
+        writeln!(streams.out, "Problems: {problems}; `stay doctor` lists them with suggested fixes")?;
     }
     Ok(())
 }
@@ -103,16 +103,16 @@ mod tests {
         let (mut out, mut err) = (Vec::new(), Vec::new());
         print(&cluster, now(), &mut Streams { out: &mut out, err: &mut err }).unwrap();
         expect![[r#"
-            MASTER   PART    TERM              APPLIED   LAG   SYNC P99   CERTIFICATE   VERSION
-            m1       leads   7                 9000      0     4.0ms      60d           0.1.0
-            m2       votes   7                 9000      0     4.0ms      60d           0.1.0
-            m3       votes   does not answer
+            MASTER   PART    TERM               APPLIED   LAG   SYNC P99   CERTIFICATE   VERSION
+            m1       leads   7                  9000      0     4.0ms      60d           0.1.0
+            m2       votes   7                  9000      0     4.0ms      60d           0.1.0
+            m3       votes   does not respond
 
             NODE   STATUS   ROLES
             w1     Ready    worker
 
             Last backup: 1970-04-10T21:00:00Z
-            Troubles: 1; `stay doctor` tells them, each with its remedy
+            Problems: 1; `stay doctor` lists them with suggested fixes
         "#]]
         .assert_eq(&String::from_utf8(out).unwrap());
         assert_eq!((exit_code(&cluster, now()), exit_code(&sound(), now())), (1, 0));

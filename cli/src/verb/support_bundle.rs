@@ -85,7 +85,7 @@ impl SupportBundle {
         let (logs, metrics): (Vec<_>, Vec<_>) = processes.unzip();
         files.extend(logs);
         if cluster.nodes.len() > NODES_MAX {
-            archive.note_missing("nodes", &format!("only {NODES_MAX} of {} were asked", cluster.nodes.len()));
+            archive.note_missing("nodes", &format!("only {NODES_MAX} of {} were queried", cluster.nodes.len()));
         }
         for (resource, list) in lists {
             let file = format!("objects/{resource}.jsonl");
@@ -105,11 +105,11 @@ impl SupportBundle {
         let missing = archive.finish()?;
         writeln!(
             streams.out,
-            "Wrote {}. It has names, labels, images and addresses: read it before you share it.",
+            "Wrote {}. It contains names, labels, images and addresses: review it before you share it.",
             path.display()
         )?;
         if missing > 0 {
-            writeln!(streams.out, "Parts that are missing or cut short: {missing}; its missing.txt says why.")?;
+            writeln!(streams.out, "Missing or truncated parts: {missing}; see missing.txt in the archive.")?;
         }
         Ok(())
     }
@@ -159,7 +159,7 @@ fn is_partial(list: &Value) -> bool {
 async fn masters(session: &Session, cluster: &Cluster) -> Vec<Process> {
     let asked = cluster.masters.keys().map(|name| async move {
         let channel = || {
-            let server = cluster.servers.get(name).context("it is not reached: read its log on that machine")?;
+            let server = cluster.servers.get(name).context("unreachable: read its log on that machine")?;
             anyhow::Ok(channel_to(&session.config()?, server)?)
         };
         let log = async {
@@ -207,5 +207,5 @@ async fn in_time<T>(asking: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::time::timeout(PATIENCE, asking)
         .await
         .ok()
-        .with_context(|| format!("no answer within {} s", PATIENCE.as_secs()))?
+        .with_context(|| format!("no response within {} s", PATIENCE.as_secs()))?
 }

@@ -28,7 +28,7 @@ pub struct Taint {
     /// All nodes
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
-    /// Allow changing taints that have another value
+    /// Allow changing taints that already have a value
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub overwrite: bool,
     #[command(flatten)]

@@ -42,10 +42,10 @@ pub fn for_each(
     let bytes_left = Cell::new(HEADER_BYTES_MAX);
     let mut archive = tar::Archive::new(Limited { inner: archive, bytes_left: &bytes_left });
     for entry in archive.entries()? {
-        let mut entry = entry.context("it is no tar archive")?;
+        let mut entry = entry.context("not a tar archive")?;
         let (path, kind) = (entry.path()?.into_owned(), entry.header().entry_type());
         // Its size is not what it takes of the archive.
-        ensure!(!kind.is_gnu_sparse(), "{path:?} is a sparse file: make the archive without --sparse");
+        ensure!(!kind.is_gnu_sparse(), "{path:?} is a sparse file: create the archive without --sparse");
         bytes_left.set(entry.size().saturating_add(HEADER_BYTES_MAX));
         if each(&path, kind, &mut entry)?.is_break() {
             break;

@@ -39,7 +39,7 @@ pub enum TopOf {
     Pods(TopPods),
 }
 
-/// Usage of nodes, also in percent of what pods may use
+/// Usage of nodes, also as a percentage of allocatable resources
 #[derive(Debug, clap::Args)]
 pub struct TopNodes {
     /// One node; by default all
@@ -48,7 +48,7 @@ pub struct TopNodes {
     /// Label selector: key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// The most first
+    /// Sort by this resource, highest first
     #[arg(long, value_enum)]
     pub sort_by: Option<SortBy>,
     /// Omit headers
@@ -62,12 +62,12 @@ pub struct TopNodes {
 /// Usage of pods or their containers
 #[derive(Debug, clap::Args)]
 pub struct TopPods {
-    /// One pod; by default all of the namespace
+    /// One pod; by default all pods in the namespace
     #[arg(conflicts_with_all = ["selector", "field_selector"])]
     pub name: Option<String>,
     #[command(flatten)]
     pub selector_flags: SelectorFlags,
-    /// The most first
+    /// Sort by this resource, highest first
     #[arg(long, value_enum)]
     pub sort_by: Option<SortBy>,
     /// A line for each container
@@ -76,7 +76,7 @@ pub struct TopPods {
     /// Omit headers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
-    /// Add the sum of all
+    /// Print the total
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub sum: bool,
 }

@@ -60,10 +60,10 @@ const NOT_FORWARDED: [HeaderName; 8] = [
     header::UPGRADE,
 ];
 
-/// Open the console in the browser, with the rights of the kubeconfig's user
+/// Open the console in the browser, with the permissions of the kubeconfig's user
 #[derive(Debug, clap::Args)]
 pub struct Ui {
-    /// Local port to listen on; 0 takes a free one
+    /// Local port to listen on; 0 picks a free port
     #[arg(long, default_value_t = 0)]
     pub port: u16,
     /// Only print the address
@@ -173,9 +173,9 @@ impl Proxy {
     /// No server answers, or it has no console.
     async fn check(&self) -> anyhow::Result<()> {
         let request = Request::get("/ui/").body(Body::empty())?;
-        let answer = self.channel.clone().oneshot(request).await.context("connect to the server")?;
+        let answer = self.channel.clone().oneshot(request).await.context("cannot connect to the server")?;
         if !answer.status().is_success() {
-            bail!("the server has no console: it answers {} at /ui/", answer.status());
+            bail!("the server has no console: it returned {} at /ui/", answer.status());
         }
         Ok(())
     }
@@ -186,7 +186,9 @@ impl Proxy {
         if request.method() == Method::POST && path == "/ui/login" {
             return match self.login.redeem(&token.unwrap_or_default(), Instant::now()) {
                 Some(token) => answer(StatusCode::OK, &json!({ "token": token })),
-                None => refuse(StatusCode::UNAUTHORIZED, "this address was used or has ended: start `stay ui` again"),
+                None => {
+                    refuse(StatusCode::UNAUTHORIZED, "this link was already used or has expired: start `stay ui` again")
+                }
             };
         }
         let is_forward = request.method() == Method::POST && path == "/ui/forward";
@@ -205,14 +207,14 @@ impl Proxy {
         let is_websocket = request.headers().get(header::UPGRADE).is_some_and(|name| name.as_bytes() == b"websocket");
         let answer = if is_websocket { self.upgrade(request).await } else { self.forward(request).await };
         answer.unwrap_or_else(|error| {
-            refuse(StatusCode::BAD_GATEWAY, &format!("the API server does not answer: {error:#}"))
+            refuse(StatusCode::BAD_GATEWAY, &format!("the API server does not respond: {error:#}"))
         })
     }
 
     /// Lets the browser open a Service: it has an origin of its own, so that its scripts cannot act for the console.
     async fn forward_port(&self, body: Incoming) -> anyhow::Result<SocketAddr> {
         let body = Limited::new(body, REQUEST_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
-        let wanted: ServicePort = serde_json::from_slice(&body.to_bytes()).context("read the request")?;
+        let wanted: ServicePort = serde_json::from_slice(&body.to_bytes()).context("cannot read the request")?;
         let mut forwarded = self.forwarded.lock().await;
         if let Some(address) = forwarded.get(&wanted) {
             return Ok(*address);

@@ -21,13 +21,13 @@ const SEARCHED_MAX: usize = 100;
 const DEFINITION_ATTEMPTS: usize = 20;
 const DEFINITION_DELAY: Duration = Duration::from_millis(250);
 
-/// Revert changes, deletions too: `stay undo 4711`, `stay undo configmap/settings`, `stay undo -n shop --to 09:30`
+/// Revert changes, including deletions: `stay undo 4711`, `stay undo configmap/settings`, `stay undo -n shop --to 09:30`
 #[derive(Debug, clap::Args)]
 pub struct Undo {
     /// The number of a change in `stay history`; or TYPE/NAME, for its last change; or both, for that object's part of the change
     #[arg(value_name = "CHANGE | TYPE/NAME", required_unless_present = "to")]
     pub words: Vec<String>,
-    /// Revert all changes after this time, of the namespace or of what is named: 09:30, 10m
+    /// Revert all changes after this time, in the namespace or to the named objects: 09:30, 10m
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true)]
     pub to: Option<i64>,
     /// Also revert the other changes of the same run of kubectl or stay, such as a whole apply
@@ -39,7 +39,7 @@ pub struct Undo {
     /// Only show what would be done
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub dry_run: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub yes: bool,
 }
@@ -109,7 +109,7 @@ impl Undo {
             let mut answer = String::new();
             std::io::stdin().read_line(&mut answer)?;
             if !answer.trim().eq_ignore_ascii_case("y") {
-                bail!("nothing was undone: answer y, or give --yes");
+                bail!("nothing was undone: answer y, or pass --yes");
             }
         }
         Ok(Some(undo::carry_out(&session.client()?, request, plan, "stay undo").await?))
@@ -119,17 +119,17 @@ impl Undo {
         let number = self.words.first().and_then(|word| word.parse().ok());
         let words = &self.words[usize::from(number.is_some())..];
         let [scope] = &past::scopes(session, words, false).await?[..] else {
-            bail!("name one object, or go back to a time with --to")
+            bail!("name one object, or roll back to a time with --to")
         };
         let changes = match (number, self.to) {
-            (Some(_), Some(_)) => bail!("give a change or --to, not both"),
+            (Some(_), Some(_)) => bail!("specify a change or --to, not both"),
             (Some(_), None) if !words.is_empty() && scope.name.is_empty() => {
                 bail!("name one object after the change, as in {}/NAME", scope.resource)
             }
             (Some(revision), None) => Changes::Revision(revision),
             (None, Some(time)) => Changes::Time(time),
             (None, None) if scope.name.is_empty() => {
-                bail!("name one object, as in {}/NAME, or go back to a time with --to", scope.resource)
+                bail!("name one object, as in {}/NAME, or roll back to a time with --to", scope.resource)
             }
             (None, None) => {
                 let (changes, ..) = past::changes(session, scope, 0, SEARCHED_MAX).await?;

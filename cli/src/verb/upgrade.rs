@@ -30,22 +30,22 @@ const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Masters = UpgradesClient<Channel>;
 
-/// Roll a build over the masters, the witness and the nodes, one at a time; all go back if one is not healthy with it
+/// Upgrade the masters, the witness and the nodes one at a time; all roll back if one becomes unhealthy
 #[derive(Debug, clap::Args)]
 pub struct Upgrade {
-    /// A release's .tar.gz, or the program `forestay`; one for each architecture
+    /// A release's .tar.gz, or a `forestay` binary; one for each architecture
     #[arg(value_name = "BUILD", required_unless_present_any = ["resume", "abort"])]
     builds: Vec<PathBuf>,
     #[command(flatten)]
     trust: files::Trust,
-    /// Only check the builds, the cluster's health, and that every machine would take its build
+    /// Only check the builds, the cluster's health, and that every machine would accept its build
     #[arg(long, conflicts_with_all = ["resume", "abort"])]
     #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     dry_run: bool,
-    /// Leave this node out; repeat for several
+    /// Skip this node; repeat for several
     #[arg(long, value_name = "NAME", conflicts_with_all = ["resume", "abort"])]
     skip_node: Vec<String>,
-    /// Leave the witness out
+    /// Skip the witness
     #[arg(long, conflicts_with_all = ["resume", "abort"])]
     #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     skip_witness: bool,
@@ -63,7 +63,7 @@ pub struct Upgrade {
     #[arg(long, conflicts_with_all = ["builds", "abort", "Trust"])]
     #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     resume: bool,
-    /// Make the upgrade in progress go back
+    /// Roll back the upgrade in progress
     #[arg(long, conflicts_with_all = ["builds", "Trust"])]
     #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     abort: bool,
@@ -71,7 +71,7 @@ pub struct Upgrade {
 
 fn seconds(text: &str) -> anyhow::Result<u32> {
     let seconds = u32::try_from(duration::seconds(text)?).ok();
-    seconds.filter(|seconds| *seconds <= 3600).context("expected a span between 0s and 1h")
+    seconds.filter(|seconds| *seconds <= 3600).context("expected a duration between 0s and 1h")
 }
 
 impl Upgrade {
@@ -103,7 +103,7 @@ impl Upgrade {
             self.min_ready,
             self.timeout
         );
-        ensure!(!self.builds.is_empty(), "name a build: a release's .tar.gz, or the program forestay");
+        ensure!(!self.builds.is_empty(), "specify a build: a release's .tar.gz, or a forestay binary");
         let mut spec = wire::UpgradeSpec {
             timeout_seconds: self.timeout,
             min_ready_seconds: self.min_ready,
@@ -141,7 +141,7 @@ async fn witness(session: &Session) -> Option<wire::WitnessStatus> {
 
 /// Returns where the other masters find the file.
 async fn upload(masters: &mut Masters, path: &Path, build: wire::Build) -> anyhow::Result<String> {
-    let file = tokio::fs::File::open(path).await.with_context(|| format!("open {}", path.display()))?;
+    let file = tokio::fs::File::open(path).await.with_context(|| format!("cannot open {}", path.display()))?;
     // A read that fails ends the stream, and the master refuses the digest.
     let pieces = stream::unfold(file, |mut file| async move {
         let mut piece = Vec::with_capacity(build_files::PIECE_BYTES);
@@ -154,7 +154,7 @@ async fn upload(masters: &mut Masters, path: &Path, build: wire::Build) -> anyho
 
 async fn get(masters: &mut Masters) -> Result<wire::Upgrade, Status> {
     let answer = timeout(ANSWER_TIMEOUT, masters.get(wire::GetUpgradeRequest {})).await;
-    Ok(answer.map_err(|_| Status::deadline_exceeded("the master does not answer"))??.into_inner())
+    Ok(answer.map_err(|_| Status::deadline_exceeded("the master does not respond"))??.into_inner())
 }
 
 /// Finds the last upgrade, or aborts it. It may just take a step, or restart the master that is asked.
@@ -216,7 +216,7 @@ async fn follow(
             }
             Err(status) => ensure!(
                 answered.elapsed() < patience,
-                "{}: the upgrade goes on without stay; see `stay upgrade --resume`",
+                "{}: the upgrade continues without stay; see `stay upgrade --resume`",
                 status.message()
             ),
         }
@@ -226,7 +226,7 @@ async fn follow(
 fn refused(status: Status) -> anyhow::Error {
     match status.code() {
         Code::Unimplemented => anyhow!(
-            "the build of the master that answers does not know `stay upgrade`: upgrade it by package (`stay status` lists the versions)"
+            "the responding master does not support `stay upgrade`: upgrade it by package (`stay status` lists the versions)"
         ),
         _ => api_client::Error::from(status).into(),
     }

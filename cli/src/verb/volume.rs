@@ -68,7 +68,7 @@ impl Location {
     fn find<'a>(&self, inventory: &'a Inventory) -> anyhow::Result<(&'a str, &'a VolumeDirectory)> {
         let Self { directory, node } = self;
         let listed = inventory.nodes.get(node).with_context(|| format!("node {node} has no built-in volumes"))?;
-        let listed = listed.as_ref().map_err(|why| anyhow!("list the volumes of node {node}: {why}"))?;
+        let listed = listed.as_ref().map_err(|why| anyhow!("cannot list the volumes of node {node}: {why}"))?;
         let found = listed.directories.iter().find(|found| found.name == *directory);
         let found =
             found.with_context(|| format!("node {node} has no directory {directory:?}: see `stay volume list`"))?;

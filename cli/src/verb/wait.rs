@@ -37,7 +37,7 @@ pub struct Wait {
     /// create, delete, condition=NAME[=STATUS] or jsonpath={PATH}[=VALUE]; several are waited for in turn
     #[arg(long = "for", value_name = "CONDITION", required = true, value_parser = Condition::parse)]
     pub conditions: Vec<Condition>,
-    /// How long to wait: 30s, 5m; 0s checks once, a negative span waits for a week
+    /// How long to wait: 30s, 5m; 0s checks once, a negative duration waits for a week
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = duration::signed, allow_hyphen_values = true)]
     pub timeout: SignedDuration,
     #[command(flatten)]

@@ -10,19 +10,19 @@ use crate::{
     session::Session,
 };
 
-/// Say why objects do not work, and what helps: `stay why pod/web`; exits with 1 on problems
+/// Explain why objects are failing and how to fix them: `stay why pod/web`; exits with 1 on problems
 #[derive(Debug, clap::Args)]
 pub struct Why {
-    /// TYPE NAME... or TYPE/NAME...; without any, all that does not work in the namespace
+    /// TYPE NAME... or TYPE/NAME...; defaults to all failing objects in the namespace
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
-    /// All that does not work in the namespace; the default without an object
+    /// All failing objects in the namespace; the default without an object
     #[arg(long, conflicts_with = "words", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
-    /// All that does not work in the cluster, with its nodes
+    /// All failing objects in the cluster, including nodes
     #[arg(short = 'A', long, conflicts_with = "words", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_namespaces: bool,
-    /// Try Services from this pod: its name, or NAMESPACE/POD
+    /// Test Services from this pod: its name, or NAMESPACE/POD
     #[arg(long, value_name = "POD", requires = "words")]
     pub from: Option<String>,
     /// Output format: yaml, json or jsonpath=TEMPLATE
@@ -50,7 +50,10 @@ async fn of_masters(session: &Session) -> Option<Diagnosis> {
         object: object.clone(),
         cause: format!("The control plane has an error: {what}."),
         steps: vec![Step { object, finding: what, is_problem: true, ..Step::default() }],
-        remedies: vec![Remedy { text: "See all errors, and what helps".to_owned(), command: "stay doctor".to_owned() }],
+        remedies: vec![Remedy {
+            text: "See all errors and suggested fixes".to_owned(),
+            command: "stay doctor".to_owned(),
+        }],
         ..Diagnosis::default()
     })
 }

@@ -58,13 +58,13 @@ async fn claim_of_a_lost_node_is_restored_elsewhere_from_the_newest_backup_that_
     let directory = claim(&master, &client, &lost).await;
     other.spawn(&join);
     fs::write(directory.join("rows"), "saved").unwrap();
-    assert!(master.stay("doctor").contains("the files of default/db are in no backup"));
+    assert!(master.stay("doctor").contains("the files of default/db are not in any backup"));
     master.until_state("m1", |state| state == "ok").await;
     let backups = master.settings.data_dir.join("backups");
     let backup =
         |name: &str| format!("backup --backup-claims --backup-free-percent=0 --to={}/{name}", backups.display());
     master.run(&backup("complete")).unwrap();
-    assert!(!master.stay("doctor").contains("in no backup") && master.run("backups").unwrap().contains("CLAIMS"));
+    assert!(!master.stay("doctor").contains("not in any backup") && master.run("backups").unwrap().contains("CLAIMS"));
 
     lost.stop();
     master.stay("delete node w1");

@@ -207,7 +207,7 @@ fn a_cluster_moves_to_forestay_and_back_under_traffic_and_no_pod_restarts() {
         testbed.machine_mut("w1").start_as("traffic", Path::new("sh"), &["-c", &traffic]);
         let before = pods(testbed);
         let checked = run(testbed, "stay migrate check", "");
-        assert!(checked.starts_with("No trouble found") && checked.contains("1 statefulsets"), "{checked}");
+        assert!(checked.starts_with("No problems found") && checked.contains("1 statefulsets"), "{checked}");
 
         run(testbed, &format!("ETCDCTL_API=3 etcdctl --endpoints {ETCD} put /calico/pool 1"), "");
         stop_kubernetes(testbed, &CONTROL_PLANE);

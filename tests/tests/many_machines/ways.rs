@@ -65,7 +65,7 @@ fn what_is_in_the_way_between_nodes_is_named() {
         let rules = "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; \
                      add rule inet cut in iifname \"fsp*\" meta l4proto udp drop";
         cluster.testbed.machine("w1").run("nft", &[rules]);
-        let told = ["a firewall on w1 (nftables table inet cut)", "pods on w1 do not reach the cluster's DNS"];
+        let told = ["a firewall on w1 (nftables table inet cut)", "pods on w1 cannot reach the cluster's DNS"];
         let said = until_stay_says(&cluster, "doctor", &told).await;
         assert!(!said.contains("pods on w2 do not") && !said.contains("the API's Service"), "{said}");
         open(&cluster, "w1");
@@ -74,8 +74,11 @@ fn what_is_in_the_way_between_nodes_is_named() {
         close(&cluster, "w2", "udp dport 8472");
         let lost = "pod/client on w1 cannot reach pod/web, which accepts connections on w2";
         until_stay_says(&cluster, why, &[lost, "stay doctor"]).await;
-        let told =
-            ["from w1: pods on w2 are not reached, though the node is", "open UDP port 8472", "a firewall on w2"];
+        let told = [
+            "from w1: pods on w2 are unreachable, although the node is reachable",
+            "open UDP port 8472",
+            "a firewall on w2",
+        ];
         until_stay_says(&cluster, "doctor", &told).await;
         open(&cluster, "w2");
 
@@ -88,7 +91,7 @@ fn what_is_in_the_way_between_nodes_is_named() {
         // No way at all, though both reach the master.
         let address = cluster.testbed.machine("w1").address;
         close(&cluster, "w2", &format!("ip saddr {address}"));
-        until_stay_says(&cluster, "doctor", &["from w1: w2 is not reached at"]).await;
+        until_stay_says(&cluster, "doctor", &["from w1: w2 is unreachable at"]).await;
         open(&cluster, "w2");
     });
 }

@@ -46,7 +46,10 @@ pub fn printf(format: &str, arguments: &[Value<'_>], bytes_max: usize) -> anyhow
             continue;
         };
         let padding = (directive.width + directive.precision.unwrap_or(0)).saturating_mul(count(value));
-        ensure!(printed.len().saturating_add(padding) <= bytes_max, "the template prints or repeats too much");
+        ensure!(
+            printed.len().saturating_add(padding) <= bytes_max,
+            "the template exceeds the limit on output or iterations"
+        );
         printed.extend(directive.format(value));
     }
     printed.extend(reader.rest.as_bytes());

@@ -70,7 +70,7 @@ impl Apply {
         for manifest in manifests {
             if session.is_aggregated(&manifest.target()) {
                 bail!(
-                    "{} belongs to another API server, which no transaction reaches: apply it by itself",
+                    "{} belongs to another API server, so it cannot be part of the transaction: apply it separately",
                     manifest.line_name()
                 );
             }
@@ -106,7 +106,8 @@ impl Apply {
             return self.commit(session, &planned, streams).await.map(drop);
         }
         let keeps_secrets = keeps_secret_values(&session.client()?, &scope.namespace).await;
-        let keeps_secrets = keeps_secrets.context("--wait undoes a release by the history, so nothing was applied")?;
+        let keeps_secrets =
+            keeps_secrets.context("--wait needs the history to roll back a release, so nothing was applied")?;
         let is_irreversible = |one: &Planned| one.holds_data() || (one.is_secret() && !keeps_secrets);
         let (deferred, planned): (Vec<_>, Vec<_>) =
             planned.into_iter().partition(|one| one.done == "pruned" && is_irreversible(one));
@@ -229,7 +230,7 @@ impl Apply {
         };
         let Err(error) = duration::within(timeout, all).await else { return Ok(()) };
         if error.downcast_ref::<Error>().is_some() {
-            return Err(error.context("the release stays applied, but whether it is ready cannot be seen"));
+            return Err(error.context("the release stays applied, but its readiness cannot be checked"));
         }
         let why = format!("{} has not become ready ({error:#})", awaited.map(ObjectRef::line_name).unwrap_or_default());
         if let Some(object) = awaited

@@ -40,10 +40,10 @@ pub struct PruneFlags {
     /// Only objects with these labels, in the files and for --prune: key1=value1,key2!=value2
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// Objects that were applied earlier and are not in the files are deleted; also Namespaces and PersistentVolumes
+    /// Delete previously applied objects that are not in the files, including Namespaces and PersistentVolumes
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub prune: bool,
-    /// Prune this kind in place of the usual ones: core/v1/ConfigMap, apps/v1/Deployment; can be repeated
+    /// Prune this kind instead of the default kinds: core/v1/ConfigMap, apps/v1/Deployment; can be repeated
     #[arg(long, value_name = "GROUP/VERSION/KIND")]
     pub prune_allowlist: Vec<String>,
 }

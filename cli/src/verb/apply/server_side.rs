@@ -93,7 +93,7 @@ impl Apply {
                 Ok(_) => return Ok(true),
                 // Somebody has changed the object, such as its controller the status.
                 Err(error) if is_conflict(&error) => found.object = session.get(manifest.target()).await?,
-                Err(error) => return Err(error.context("take over the fields of client-side apply")),
+                Err(error) => return Err(error.context("cannot take over the fields of client-side apply")),
             }
         }
         // The next apply tries again.

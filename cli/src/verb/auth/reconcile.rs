@@ -78,7 +78,7 @@ impl Reconcile {
                 self.write::<ClusterRoleBinding>(session, manifest, |it, file| compare(it, file, subjects)).await
             }
             "RoleBinding" => self.write::<RoleBinding>(session, manifest, |it, file| compare(it, file, subjects)).await,
-            kind => bail!("{kind} is no role or binding"),
+            kind => bail!("{kind} is not a role or binding"),
         }
     }
 
@@ -121,7 +121,10 @@ impl Reconcile {
             Operation::None => return Ok(object),
             Operation::Update => return session.update(manifest.target(), object, options()).await,
             Operation::Recreate => {
-                session.delete(manifest.target(), Default::default()).await.context("delete the present binding")?;
+                session
+                    .delete(manifest.target(), Default::default())
+                    .await
+                    .context("cannot delete the existing binding")?;
             }
             Operation::Create => {}
         }
@@ -131,7 +134,10 @@ impl Reconcile {
                 let mut namespace = Namespace::default();
                 namespace.meta_mut().name.clone_from(&manifest.namespace);
                 let target = api_client::target::<Namespace>("", "");
-                session.create(target, Object::of(&namespace), options()).await.context("create the namespace")?;
+                session
+                    .create(target, Object::of(&namespace), options())
+                    .await
+                    .context("cannot create the namespace")?;
                 session.create(manifest.target(), object, options()).await
             }
             created => created,

@@ -43,7 +43,7 @@ pub struct ClusterRole {
     pub name: String,
     #[command(flatten)]
     pub rule: Rule,
-    /// Path that the rule covers; * stands for any end
+    /// Path that the rule covers; a trailing * matches any suffix
     #[arg(long, value_name = "PATH", value_delimiter = ',')]
     pub non_resource_url: Vec<String>,
     /// Combine ClusterRoles with these labels instead: key=value

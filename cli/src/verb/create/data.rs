@@ -48,10 +48,10 @@ pub enum SecretKind {
     Tls {
         /// Name of the Secret
         name: String,
-        /// File of the certificate, in PEM
+        /// Path to the certificate, in PEM
         #[arg(long, value_name = "FILE")]
         cert: String,
-        /// File of the private key, in PEM
+        /// Path to the private key, in PEM
         #[arg(long, value_name = "FILE")]
         key: String,
     },
@@ -65,7 +65,7 @@ pub enum SecretKind {
         /// Password
         #[arg(long, required_unless_present = "from_file")]
         docker_password: Option<String>,
-        /// Mail address
+        /// Email address
         #[arg(long)]
         docker_email: Option<String>,
         /// Address of the registry

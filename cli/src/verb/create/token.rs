@@ -23,19 +23,19 @@ pub struct Token {
     /// Name of the service account
     #[arg(value_name = "SERVICE_ACCOUNT")]
     pub name: String,
-    /// Who is to accept the token, by default the API; can be repeated
+    /// Audience of the token, by default the API server; can be repeated
     #[arg(long, value_name = "NAME")]
     pub audience: Vec<String>,
-    /// How long the token is to be valid: 30m, 24h [default: 1h]
+    /// Lifetime of the token: 30m, 24h [default: 1h]
     #[arg(long, value_name = "DURATION")]
     pub duration: Option<String>,
-    /// Kind of the object with which the token ends: Pod, Secret or Node
+    /// Kind of the object that the token is bound to: Pod, Secret or Node
     #[arg(long, value_name = "KIND", requires = "bound_object_name")]
     pub bound_object_kind: Option<String>,
     /// Name of that object
     #[arg(long, value_name = "NAME", requires = "bound_object_kind")]
     pub bound_object_name: Option<String>,
-    /// Uid of that object; without it the present object of that name counts
+    /// UID of that object; defaults to the UID of the existing object
     #[arg(long, value_name = "UID", requires = "bound_object_kind")]
     pub bound_object_uid: Option<String>,
 }
@@ -52,13 +52,14 @@ impl Token {
         let created = session.create(target, proto::Object::of(&request), options).await;
         let created = created.context("failed to create token")?;
         if let Some(format) = &flags.print_flags.output {
-            let message = schema().message(<TokenRequest as proto::Kind>::MESSAGE).context("encode the token")?;
+            let message =
+                schema().message(<TokenRequest as proto::Kind>::MESSAGE).context("cannot encode the token")?;
             let value = proto_to_value(message, &created.raw, Some((&created.api_version, &created.kind)))?;
             return output::print_value(streams.out, format, &value);
         }
         let status = created.decode_as::<TokenRequest>()?.status.unwrap_or_default();
         if status.token.is_empty() {
-            bail!("failed to create token: the server has sent none");
+            bail!("failed to create token: the server returned no token");
         }
         writeln!(streams.out, "{}", status.token)?;
         Ok(())

@@ -14,7 +14,7 @@ use crate::{
 pub struct Deployment {
     /// Name of the Deployment
     pub name: String,
-    /// Image to run; several make as many containers
+    /// Image to run; repeat for multiple containers
     #[arg(long, required = true, value_delimiter = ',')]
     pub image: Vec<String>,
     /// Number of replicas
@@ -52,7 +52,7 @@ pub struct CronJob {
     /// Image to run
     #[arg(long, required = true)]
     pub image: String,
-    /// When it runs, in cron's format: minute, hour, day of month, month, day of week
+    /// Schedule in cron format: minute, hour, day of month, month, day of week
     #[arg(long, required = true)]
     pub schedule: String,
     /// Restart policy of the pods

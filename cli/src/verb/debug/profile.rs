@@ -8,7 +8,7 @@ use super::container::{push, remove};
 /// What the copy of a pod keeps.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Keep {
-    /// Keep the labels in the copy: Services and workloads may take it for one of their pods
+    /// Keep the labels in the copy: Services and workloads may treat it as one of their pods
     #[arg(long, requires = "copy_to", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub keep_labels: bool,
     /// Keep the annotations in the copy
@@ -45,11 +45,11 @@ impl Keep {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
-    /// Trace processes; on nodes their files and namespaces
+    /// Trace processes; on a node, access the host's files and namespaces
     General,
-    /// Within the security standard "baseline"
+    /// Comply with the Pod Security Standard "baseline"
     Baseline,
-    /// Within the security standard "restricted"
+    /// Comply with the Pod Security Standard "restricted"
     Restricted,
     /// Administer networks
     Netadmin,

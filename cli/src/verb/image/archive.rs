@@ -65,7 +65,7 @@ impl Archive {
 
     fn open_file(path: &Path, name: Option<String>, temporary: Option<NamedTempFile>) -> anyhow::Result<Self> {
         if path.is_dir() {
-            ensure!(path.join("index.json").is_file(), "the folder is no OCI layout: it has no index.json");
+            ensure!(path.join("index.json").is_file(), "the directory is not an OCI layout: it has no index.json");
             return Ok(Self::Layout { folder: path.to_owned(), name, _temporary: None });
         }
         let (mut has_index, mut has_manifest) = (false, false);
@@ -75,10 +75,10 @@ impl Archive {
             Ok(if has_manifest { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         if has_manifest {
-            ensure!(name.is_none(), "--name is for images in the OCI layout; these have names");
+            ensure!(name.is_none(), "--name is for images in the OCI layout; these images already have names");
             return Ok(Self::Saved { path: path.to_owned(), _temporary: temporary });
         }
-        ensure!(has_index, "it holds no image: there is neither a manifest.json nor an index.json in it");
+        ensure!(has_index, "no image found: the archive has neither manifest.json nor index.json");
         let folder = tempfile::tempdir()?;
         unpack_layout(reader(path)?, folder.path())?;
         Ok(Self::Layout { folder: folder.path().to_owned(), name, _temporary: Some(folder) })
@@ -149,7 +149,8 @@ impl Source {
         let blobs: BTreeSet<&String> =
             images.iter().flat_map(|image| image.layers.iter().chain([&image.config])).collect();
         for blob in blobs {
-            let mut file = File::open(folder.join(blob)).with_context(|| format!("{blob} is missing in the layout"))?;
+            let mut file =
+                File::open(folder.join(blob)).with_context(|| format!("{blob} is missing from the layout"))?;
             archive.append_file(blob, &mut file)?;
         }
         archive.finish()?;
@@ -160,7 +161,7 @@ impl Source {
 fn images(folder: &Path, architecture: &str, given: Option<&str>) -> anyhow::Result<Vec<OciImage>> {
     let index = read_json(&folder.join("index.json"))?;
     let entries = index["manifests"].as_array().map(Vec::as_slice).unwrap_or_default();
-    ensure!(!entries.is_empty(), "the layout holds no image");
+    ensure!(!entries.is_empty(), "the layout contains no image");
     ensure!(entries.len() <= IMAGES_MAX, "the layout has more than {IMAGES_MAX} images: split it");
     ensure!(
         given.is_none() || entries.len() == 1,
@@ -173,7 +174,7 @@ fn images(folder: &Path, architecture: &str, given: Option<&str>) -> anyhow::Res
             bail!("an image of the layout has no name: give it one with --name NAME:TAG");
         };
         let manifest = manifest(folder, entry, architecture, INDEX_DEPTH_MAX)?;
-        let manifest = manifest.with_context(|| format!("{name} is not there for linux/{architecture}"))?;
+        let manifest = manifest.with_context(|| format!("{name} is not available for linux/{architecture}"))?;
         let layers = manifest["layers"].as_array().map(Vec::as_slice).unwrap_or_default();
         ensure!(layers.len() <= LAYERS_MAX, "{name} has more than {LAYERS_MAX} layers, which no node can run");
         let layers = layers.iter().map(blob).collect::<anyhow::Result<_>>()?;
@@ -191,7 +192,7 @@ fn name(entry: &Value) -> Option<String> {
 
 /// The manifest that a descriptor leads to. Of an index, the one for this processor.
 fn manifest(folder: &Path, descriptor: &Value, architecture: &str, depth: usize) -> anyhow::Result<Option<Value>> {
-    ensure!(depth > 0, "the layout's indexes refer to each other too deeply");
+    ensure!(depth > 0, "the layout's indexes are nested too deeply");
     let content = read_json(&folder.join(blob(descriptor)?))?;
     let Some(entries) = content["manifests"].as_array() else { return Ok(Some(content)) };
     let ranked = entries.iter().filter_map(|entry| {
@@ -224,10 +225,10 @@ fn is_word(text: &str) -> bool {
 }
 
 fn read_json(path: &Path) -> anyhow::Result<Value> {
-    let context = || format!("read {}", path.display());
+    let context = || format!("cannot read {}", path.display());
     let found = fs::metadata(path).with_context(context)?;
     // Devices and pipes have no size, and may have no end.
-    ensure!(found.is_file(), "{} is no regular file", path.display());
+    ensure!(found.is_file(), "{} is not a regular file", path.display());
     ensure!(found.len() <= MANIFEST_BYTES_MAX, "{} is too large for a manifest: {} bytes", path.display(), found.len());
     serde_json::from_slice(&fs::read(path).with_context(context)?).with_context(context)
 }
@@ -274,7 +275,7 @@ pub mod tests {
         archive.source("arm64").unwrap().write_to(&mut written).unwrap();
         assert_eq!(entries(&written), ["manifest.json", "blobs/sha256/aa", "blobs/sha256/carm64"]);
         let missing = archive.source("riscv64").unwrap_err().to_string();
-        assert_eq!(missing, "web:1.0 is not there for linux/riscv64");
+        assert_eq!(missing, "web:1.0 is not available for linux/riscv64");
 
         // The same layout as a compressed archive.
         let packed = NamedTempFile::new().unwrap();
@@ -335,7 +336,7 @@ pub mod tests {
         builder.append_link(&mut header, "blobs/sha256/c", secret.path()).unwrap();
         let rest = tar_entries::tests::archive(&[("index.json", INDEX), ("blobs/sha256/b", MANIFEST)]);
         let refused = sent(&[builder.get_ref().as_slice(), &rest].concat()).unwrap_err();
-        assert_eq!(refused.to_string(), "blobs/sha256/c is missing in the layout");
+        assert_eq!(refused.to_string(), "blobs/sha256/c is missing from the layout");
     }
 
     #[test]

@@ -67,10 +67,10 @@ impl Findings {
         if !MINORS.contains(&minor) {
             let (first, last) = (MINORS.start(), MINORS.end());
             let what = format!(
-                "the cluster runs {}, and Forestay is made for 1.{first} to 1.{last}",
+                "the cluster runs {}, but Forestay supports 1.{first} to 1.{last}",
                 text(&version["gitVersion"])
             );
-            self.add(warning(what, "try the move and the way back on a copy first"), "");
+            self.add(warning(what, "test the migration and its rollback on a copy first"), "");
         }
     }
 
@@ -81,7 +81,7 @@ impl Findings {
 
     pub fn unreadable(&mut self, path: &str, why: &anyhow::Error) {
         let what = format!("{path} was not checked: {why:#}");
-        self.add(error(what, "run this as a user who may list all resources but Secrets"), "");
+        self.add(error(what, "run this as a user who may list all resources except Secrets"), "");
     }
 
     pub fn object(&mut self, resource: Resource<'_>, object: &Value) {
@@ -89,7 +89,7 @@ impl Findings {
         let parts = [plural, text(&object["metadata"]["namespace"]), text(&object["metadata"]["name"])];
         let name = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
         let Some(message) = schema().kind(api_version, kind) else {
-            let remedy = "delete these objects, or give their keys to `forestay import --leave-out`";
+            let remedy = "delete these objects, or pass their keys to `forestay import --leave-out`";
             return self.add(error(format!("Forestay has no {kind} of {api_version}"), remedy), &name);
         };
         match value_to_proto(message, object).map(|decoded| decoded.issues) {
@@ -149,7 +149,7 @@ impl Findings {
 
     fn node(&mut self, name: &str, node: &Value) {
         if node["status"]["nodeInfo"]["operatingSystem"] == "windows" {
-            self.add(warning("nodes with Windows were never tried with Forestay", "try it on a copy first"), name);
+            self.add(warning("Windows nodes are untested with Forestay", "try it on a copy first"), name);
         }
         let Some(arguments) = node["metadata"]["annotations"][k3s::NODE_ARGS].as_str() else { return };
         self.has_k3s = true;
@@ -172,7 +172,7 @@ impl Findings {
             if !TAKEN_FLAGS.split(' ').any(|taken| taken == name || taken == whole) {
                 let what = format!("`forestay import` does not carry over these flags of {component}");
                 let remedy =
-                    "give those that `forestay master --help` has to every master; the others have no counterpart";
+                    "pass those that `forestay master --help` lists to every master; the others have no counterpart";
                 self.add_all(warning(what, remedy), &format!("--{name}"), usize::MAX);
             }
         }
@@ -195,17 +195,24 @@ impl Findings {
     /// Errors first.
     pub fn problems(&mut self) -> Vec<Problem> {
         if self.has_k3s {
-            let what = "the controllers inside k3s end with it: HelmCharts, its manifests folder and its load balancer";
-            self.add(warning(what, "what they have made stays: change it with Helm and kubectl from then on"), "");
+            let what =
+                "the controllers inside k3s stop with it: HelmCharts, its manifests directory and its load balancer";
+            self.add(
+                warning(what, "the objects they created remain: manage them with Helm and kubectl from then on"),
+                "",
+            );
         } else if !self.has_kubeadm {
-            let what = "this is no cluster of kubeadm or k3s, and `forestay import` takes no other";
-            self.add(error(what, "create a cluster of Forestay, and apply your manifests there"), "");
+            let what = "this is not a kubeadm or k3s cluster, and `forestay import` supports only those";
+            self.add(error(what, "create a Forestay cluster, and apply your manifests there"), "");
         } else if !self.has_signed_kubelets {
             let remedy = "set `serverTLSBootstrap: true` in the ConfigMap kube-system/kubelet-config and on each node, restart the kubelets, and approve their requests";
             let what = "kubelets have self-signed certificates, which Forestay does not trust";
             self.add(warning(format!("{what}: logs and exec would fail"), remedy), "");
             for name in std::mem::take(&mut self.callers) {
-                self.add(error(format!("{what}: it could not call the pods of these"), remedy), &name);
+                self.add(
+                    error(format!("{what}: the API server could not call the pods behind these objects"), remedy),
+                    &name,
+                );
             }
         }
         let named = |(problem, count, names): &(Problem, usize, Vec<String>)| {
@@ -221,7 +228,7 @@ impl Findings {
     pub fn summary(&self) -> String {
         let taken: Vec<String> = self.taken.iter().map(|(plural, count)| format!("{count} {plural}")).collect();
         format!(
-            "\nForestay takes these as they are: {}.\nSecrets, Events and custom objects were not read. `forestay import --dry-run` tries all that is stored.\n",
+            "\nForestay accepts these unchanged: {}.\nSecrets, Events and custom objects were not read. `forestay import --dry-run` checks every stored object.\n",
             taken.join(", ")
         )
     }
@@ -303,6 +310,6 @@ mod tests {
             (webhook(json!({"url": "https://a"})), webhook(json!({"service": {"name": "a"}}))),
             ("warning".into(), "error".into())
         );
-        assert!(said(&[])[0].contains("no cluster of kubeadm"));
+        assert!(said(&[])[0].contains("not a kubeadm or k3s cluster"));
     }
 }

@@ -15,7 +15,7 @@ use crate::{
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Disrupt {
-    /// Show where the pods of drained nodes would go, and which disruption budgets are in the way
+    /// Show where the pods of drained nodes would go, and which disruption budgets would block the drain
     Drain(Nodes),
     /// Show what would happen if nodes or a zone failed
     Lose {
@@ -25,7 +25,7 @@ pub enum Disrupt {
         #[arg(long, value_name = "ZONE", value_delimiter = ',', conflicts_with_all = ["names", "selector"])]
         zone: Vec<String>,
     },
-    /// Show what a deletion would take along, and what needs it
+    /// Show what else a deletion would remove, and what depends on the deleted objects
     Delete {
         /// TYPE NAME..., TYPE/NAME..., or TYPE with a selector
         #[arg(value_name = "TYPE NAME | TYPE/NAME")]

@@ -31,7 +31,7 @@ pub struct RolloutStatus {
     /// Fail if another revision is rolled out; 0 for the latest one
     #[arg(long, default_value_t = 0)]
     pub revision: u32,
-    /// How long to wait: 30s, 5m; 0s for as long as it takes
+    /// How long to wait: 30s, 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
 }

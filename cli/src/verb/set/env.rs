@@ -33,10 +33,10 @@ pub struct Env {
     /// Prefix of the names of the variables
     #[arg(long, default_value = "")]
     pub prefix: String,
-    /// Names of the containers; * stands for any text
+    /// Names of the containers; * matches any text
     #[arg(short, long, default_value = "*")]
     pub containers: String,
-    /// Allow changing variables that have another value
+    /// Allow changing variables that already have a value
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub overwrite: bool,
     /// Print the variables, and change nothing
@@ -130,7 +130,7 @@ fn parse(changes: &[String]) -> anyhow::Result<(Vec<Value>, Vec<String>)> {
     for change in changes {
         if change == "-" {
             let mut lines = String::new();
-            std::io::stdin().read_to_string(&mut lines).context("read standard input")?;
+            std::io::stdin().read_to_string(&mut lines).context("cannot read standard input")?;
             let lines = lines.lines().map(|line| line.split('#').next().unwrap_or_default());
             let pairs = lines.filter_map(|line| line.split_once('='));
             variables.extend(pairs.map(|(name, value)| json!({"name": name, "value": value})));

@@ -8,7 +8,7 @@ use crate::{output::Streams, pairs, session::Session};
 /// Change images of containers: `stay set image deployment/web web=nginx:1.29`
 #[derive(Debug, clap::Args)]
 pub struct Image {
-    /// TYPE NAME... or TYPE/NAME..., then CONTAINER=IMAGE...; * stands for all containers
+    /// TYPE NAME... or TYPE/NAME..., then CONTAINER=IMAGE...; * matches all containers
     #[arg(value_name = "TYPE NAME | TYPE/NAME | CONTAINER=IMAGE")]
     pub words: Vec<String>,
     #[command(flatten)]

@@ -20,7 +20,7 @@ pub struct Resources {
     /// Requests: cpu=100m,memory=256Mi
     #[arg(long, value_name = "RESOURCES")]
     pub requests: Option<String>,
-    /// Names of the containers; * stands for any text
+    /// Names of the containers; * matches any text
     #[arg(short, long, default_value = "*")]
     pub containers: String,
     #[command(flatten)]

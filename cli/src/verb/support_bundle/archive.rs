@@ -20,9 +20,9 @@ pub struct Archive {
 
 impl Archive {
     pub fn create(path: &Path) -> Result<Self> {
-        ensure!(!path.exists(), "{} exists: name a new file with --to", path.display());
+        ensure!(!path.exists(), "{} already exists: choose a new file with --to", path.display());
         let file = NamedTempFile::new_in(path.parent().unwrap_or(path))
-            .with_context(|| format!("create {}", path.display()))?;
+            .with_context(|| format!("cannot create {}", path.display()))?;
         let tar = tar::Builder::new(GzEncoder::new(file, Compression::default()));
         Ok(Self { path: path.to_owned(), tar, room_bytes: BYTES_MAX, missing: Vec::new() })
     }
@@ -32,7 +32,7 @@ impl Archive {
         let (mut content, room) = (content.as_bytes(), self.room_bytes.min(FILE_BYTES_MAX));
         if content.len() > room {
             content = &content[..content[..room].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1)];
-            self.note_missing(name, &format!("cut after {} bytes", content.len()));
+            self.note_missing(name, &format!("truncated after {} bytes", content.len()));
         }
         self.room_bytes -= content.len();
         self.append(name, content)
@@ -48,7 +48,7 @@ impl Archive {
         self.append("missing.txt", missing.as_bytes())?;
         let file = self.tar.into_inner().and_then(GzEncoder::finish);
         let named = file.and_then(|file| file.persist_noclobber(&self.path).map_err(|failed| failed.error));
-        named.with_context(|| format!("write {}", self.path.display()))?;
+        named.with_context(|| format!("cannot write {}", self.path.display()))?;
         Ok(self.missing.len())
     }
 
@@ -58,7 +58,7 @@ impl Archive {
         header.set_mode(0o600);
         header.set_mtime(Timestamp::now().as_second().unsigned_abs());
         let appended = self.tar.append_data(&mut header, format!("forestay-support/{name}"), content);
-        appended.with_context(|| format!("write {}", self.path.display()))
+        appended.with_context(|| format!("cannot write {}", self.path.display()))
     }
 }
 
@@ -72,7 +72,7 @@ mod tests {
         let mut archive = Archive { room_bytes: 10, ..Archive::create(&folder.path().join("bundle")).unwrap() };
         archive.add("a", "one\ntwo\nthree\n").unwrap();
         archive.add("b", "four\n").unwrap();
-        assert_eq!(archive.missing, ["a: cut after 8 bytes\n", "b: cut after 0 bytes\n"]);
+        assert_eq!(archive.missing, ["a: truncated after 8 bytes\n", "b: truncated after 0 bytes\n"]);
         drop(archive);
         assert_eq!(folder.path().read_dir().unwrap().count(), 0);
     }

@@ -15,7 +15,7 @@ pub struct Trust {
     /// The SHA-256 digest of a build, instead of a list; repeat for several
     #[arg(long, value_name = "HEX", conflicts_with_all = ["checksums", "public_key"])]
     sha256: Vec<String>,
-    /// A list as sha256sum writes it; FILE.sig is its signature, if it exists [default: SHA256SUMS beside the first build]
+    /// Checksum list in sha256sum format; FILE.sig is its signature, if it exists [default: SHA256SUMS beside the first build]
     #[arg(long, value_name = "FILE")]
     checksums: Option<PathBuf>,
     /// Require that one of the Ed25519 public keys in this PEM file has signed the list
@@ -58,7 +58,7 @@ impl Trust {
         let signature = read_small(&path)?;
         ensure!(
             keys.have_signed(checksums, &signature),
-            "{} is no signature of {} by {}",
+            "{} is not a valid signature of {} by {}",
             path.display(),
             list.display(),
             key.display()
@@ -71,7 +71,7 @@ fn read_build(path: &Path, checksums: &[u8], origin: &str) -> Result<Build> {
     let file = build_files::copy(&mut File::open(path)?, &mut io::sink())?;
     ensure!(
         build_files::is_listed(checksums, &file.sha256),
-        "its SHA-256 digest {} is not in {origin}: it is damaged, or another build",
+        "its SHA-256 digest {} is not in {origin}: the file is damaged, or is a different build",
         file.sha256
     );
     let program = build_files::unpack(&mut File::open(path)?, &mut io::sink())?;
@@ -88,7 +88,7 @@ fn read_build(path: &Path, checksums: &[u8], origin: &str) -> Result<Build> {
 fn read_small(path: &Path) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(CHECKSUMS_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    read.with_context(|| format!("read {}", path.display()))?;
+    read.with_context(|| format!("cannot read {}", path.display()))?;
     ensure!(bytes.len() <= CHECKSUMS_BYTES_MAX, "{} has more than {CHECKSUMS_BYTES_MAX} bytes", path.display());
     Ok(bytes)
 }

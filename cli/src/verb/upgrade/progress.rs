@@ -11,21 +11,21 @@ pub fn lines(upgrade: &Upgrade) -> Vec<String> {
     let (phase, is_dry_run) = (upgrade.phase(), is_dry_run(upgrade));
     let mut lines = vec![format!("Upgrade {}, started by {}", upgrade.id, upgrade.user)];
     match phase {
-        Phase::Staging => lines.push("The machines download the build".to_owned()),
-        Phase::RollingBack => lines.extend(upgrade.errors.first().map(|cause| format!("Going back: {cause}"))),
+        Phase::Staging => lines.push("The machines are downloading the build".to_owned()),
+        Phase::RollingBack => lines.extend(upgrade.errors.first().map(|cause| format!("Rolling back: {cause}"))),
         _ => {}
     }
     for (machine, turn) in upgrade.machines.iter().zip(1..) {
         let Some(report) = upgrade.reports.iter().find(|report| report.machine == *machine) else { continue };
         let text = match phase {
             _ if report.state() == State::Failed => continue,
-            Phase::Rolling | Phase::Succeeded if report.up_to_date => "runs this build already".to_owned(),
+            Phase::Rolling | Phase::Succeeded if report.up_to_date => "already runs this build".to_owned(),
             Phase::Succeeded if is_dry_run => format!("would be upgraded from {}", report.version),
             Phase::Rolling | Phase::Succeeded if turn <= upgrade.accepted => {
                 format!("is healthy with {}", report.version)
             }
             Phase::Rolling if turn == upgrade.switched => "restarts".to_owned(),
-            Phase::RollingBack if turn == upgrade.switched => "goes back".to_owned(),
+            Phase::RollingBack if turn == upgrade.switched => "is rolling back".to_owned(),
             _ => continue,
         };
         lines.push(format!("{machine} {text}"));
@@ -50,6 +50,6 @@ pub fn outcome(upgrade: &Upgrade) -> String {
     };
     match unconfirmed(upgrade).as_slice() {
         [] => outcome.to_owned(),
-        machines => format!("{outcome}, but these have not confirmed it: {}", machines.join(", ")),
+        machines => format!("{outcome}, but these machines have not confirmed it: {}", machines.join(", ")),
     }
 }

@@ -60,7 +60,7 @@ impl Adopt {
         local::set_existing_location(&mut volume, node, format!("{root}/{name}"));
         volume.meta_mut().annotations.remove(RESTORING_TO_NODE);
         let written = if current.is_some() { client.update(&volume).await } else { client.create(&volume).await };
-        written.with_context(|| format!("write volume {}", volume.meta().name))?;
+        written.with_context(|| format!("cannot write volume {}", volume.meta().name))?;
         writeln!(streams.out, "persistentvolumeclaim/{} now uses {name} on node {node_name}", self.claim)?;
         if current.is_some() {
             restart_pods(&client, &claim, &ready, streams).await?;
@@ -164,7 +164,7 @@ async fn restart_pods(
         };
         match client.delete::<Pod>(&meta.namespace, &meta.name, options).await {
             Err(error) if error.is_not_found() || error.is_conflict() => continue,
-            deleted => deleted.with_context(|| format!("delete pod {}", meta.name))?,
+            deleted => deleted.with_context(|| format!("cannot delete pod {}", meta.name))?,
         };
         let next = if controller_of(meta).is_some() { "its controller replaces it" } else { "create it again" };
         writeln!(streams.out, "pod/{} deleted: {next}", meta.name)?;

@@ -27,7 +27,8 @@ pub async fn is_ca_dropped(config: &Config) -> bool {
 }
 
 async fn chain_of((host, port): (String, u16)) -> Option<Vec<PeerCertificate>> {
-    let handshake = async { tls::connect_unverified(&host, TcpStream::connect((host.as_str(), port)).await?).await };
+    let handshake =
+        async { tls::connect_unverified(&host, TcpStream::connect((host.as_str(), port)).await?, &[]).await };
     let stream = timeout(ANSWER_WITHIN, handshake).await.ok()?.ok()?;
     Some(stream.get_ref().1.peer_certificates()?.iter().map(PeerCertificate::new).collect())
 }

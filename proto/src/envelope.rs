@@ -22,13 +22,13 @@ const METADATA: u32 = 1;
 pub enum Error {
     #[error("the object does not start with Kubernetes' protobuf prefix \"k8s\\0\"")]
     Magic,
-    #[error("read the object's envelope: {0}")]
+    #[error("cannot read the object's envelope: {0}")]
     Envelope(Malformed),
-    #[error("read the object's envelope: its {0} is not UTF-8")]
+    #[error("cannot read the object's envelope: its {0} is not UTF-8")]
     Text(&'static str),
-    #[error("read the object's metadata: {0}")]
+    #[error("cannot read the object's metadata: {0}")]
     Object(Malformed),
-    #[error("read the object's metadata: {0}")]
+    #[error("cannot read the object's metadata: {0}")]
     Metadata(#[from] prost::DecodeError),
 }
 

@@ -73,9 +73,9 @@ pub struct Object {
 /// Why an [`Object`] is not what was asked for.
 #[derive(Debug, thiserror::Error)]
 pub enum ObjectError {
-    #[error("the object is not a {wanted} but {found}")]
+    #[error("expected a {wanted}, found {found}")]
     OtherKind { wanted: &'static str, found: String },
-    #[error("decode the object: {0}")]
+    #[error("cannot decode the object: {0}")]
     Bytes(#[from] DecodeError),
 }
 

@@ -54,7 +54,7 @@ impl<'a> Fields<'a> {
                 Value::Bytes(self.take(length)?)
             }
             5 => Value::Fixed32(u32::from_le_bytes(self.take(4)?.try_into().expect("four bytes were taken"))),
-            _ => return Err(Malformed("a wire type that proto3 does not have")),
+            _ => return Err(Malformed("unsupported wire type")),
         };
         Ok(Some((number, value)))
     }
@@ -75,7 +75,7 @@ impl<'a> Fields<'a> {
     pub fn varint(&mut self) -> Result<u64, Malformed> {
         let mut value = 0u64;
         for shift in (0..70).step_by(7) {
-            let byte = *self.whole.get(self.at).ok_or(Malformed("a number that ends too early"))?;
+            let byte = *self.whole.get(self.at).ok_or(Malformed("truncated number"))?;
             self.at += 1;
             if shift == 63 && byte > 1 {
                 return Err(Malformed("a number longer than 64 bits"));

@@ -68,7 +68,7 @@ fn a_typed_object_comes_back_as_it_went() {
 #[test]
 fn another_kind_is_refused_by_name() {
     let error = Object::of(&pod()).decode_as::<Service>().unwrap_err();
-    assert_eq!(error.to_string(), "the object is not a Service but v1 Pod (arm 12)");
+    assert_eq!(error.to_string(), "expected a Service, found v1 Pod (arm 12)");
     let broken = Object { raw: Bytes::from_static(b"\xff"), ..Object::of(&pod()) };
     assert!(matches!(broken.decode_as::<Pod>(), Err(ObjectError::Bytes(_))));
 }

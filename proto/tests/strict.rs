@@ -138,7 +138,7 @@ fn wrong_values_name_field_value_and_rule() {
         ),
         (r#"{"spec":{"#, expect!["invalid JSON at line 1, column 10: unexpected end of JSON input"]),
         ("{\n  \"spec\": {]\n}", expect!["invalid JSON at line 2, column 12: expected a key in quotes"]),
-        ("{} {}", expect!["invalid JSON at line 1, column 4: characters behind the end of the document"]),
+        ("{} {}", expect!["invalid JSON at line 1, column 4: unexpected characters after the end of the document"]),
     ] {
         check(json, wanted);
     }

@@ -128,8 +128,8 @@ async fn a_deleted_namespace_comes_back_with_what_was_declared_in_it() {
     shell.says("stay plan delete namespace/shop", &["secret/login", flags]).await;
     shell.says("kubectl delete ns shop", &[flags]).await;
     let warnings = [
-        "secrets shop/login cannot come back",
-        "jobs.batch shop/once is left out",
+        "secrets shop/login cannot be restored",
+        "jobs.batch shop/once is skipped",
         flags,
         "only partly undone",
         "[exit 1]",
@@ -150,7 +150,7 @@ async fn an_undo_neither_deletes_nor_unbinds_a_claim_and_brings_back_that_of_a_s
     shell
         .until("stay get pvc data-web-0 -o 'jsonpath={.status.phase} {..ownerReferences[0].kind}'", "Bound StatefulSet")
         .await;
-    shell.says("stay undo statefulset/web --yes", &["all that it holds would go with it", "[exit 1]"]).await;
+    shell.says("stay undo statefulset/web --yes", &["its contents would be lost", "[exit 1]"]).await;
     let created = shell.says("stay history pvc/data-web-0 -o 'jsonpath={.changes[0].time}'", &[]).await;
     let unbound = jiff::Timestamp::from_millisecond(created.parse().unwrap()).unwrap();
     shell.says(&format!("stay undo pvc/data-web-0 --to {unbound} --yes"), &["does not unbind", "[exit 1]"]).await;
@@ -176,11 +176,11 @@ async fn the_history_needs_its_own_right_and_that_to_read_and_an_undo_that_to_wr
         .says("kubectl get --raw '/apis/forestay.dev/v1/changes?resource=secrets'", &[r#""withheldKeys":["word"]"#])
         .await;
     assert!(["first", "Zmlyc3Q", "second", "c2Vjb25k"].iter().all(|value| !stored.contains(value)), "{stored}");
-    shell.says("stay undo secret/login --yes", &["is left as it is", "[exit 1]"]).await;
+    shell.says("stay undo secret/login --yes", &["is left unchanged", "[exit 1]"]).await;
     shell
         .says(
             "stay create secret generic new --from-literal=a=b && stay undo secret/new --yes",
-            &["is left as it is", "[exit 1]"],
+            &["is left unchanged", "[exit 1]"],
         )
         .await;
 
@@ -216,7 +216,7 @@ async fn the_history_needs_its_own_right_and_that_to_read_and_an_undo_that_to_wr
     shell.until(&format!("stay annotate pvc/data {restore}=old --as bob"), "has no deleted claim").await;
     assert!(!shell.says("stay history --as ann", &["configmap/settings"]).await.contains("secret"));
     let of_secret = shell.last("secret/login").await;
-    shell.says(&format!("stay undo {of_secret} --as ann --yes"), &["you may not read them", "[exit 1]"]).await;
+    shell.says(&format!("stay undo {of_secret} --as ann --yes"), &["permission to read them", "[exit 1]"]).await;
     for line in [
         "history secrets",
         "history -A",

@@ -238,7 +238,7 @@ impl Encoder {
                     let at = separate(out);
                     self.scalar(scalar, value, out).map_err(|error| error.within(format_args!("[{at}]")))?;
                 }
-                _ => return Err(wrong("a number where a message should be")),
+                _ => return Err(wrong("expected a message, found a number")),
             }
         }
         out.push(b']');
@@ -257,7 +257,7 @@ impl Encoder {
         }
         let mut entries: Vec<(&[u8], Option<Value<'_>>)> = Vec::with_capacity(present.len());
         for (_, entry) in present {
-            let Value::Bytes(entry) = entry else { return Err(wrong("a number where a map entry should be")) };
+            let Value::Bytes(entry) = entry else { return Err(wrong("expected a map entry, found a number")) };
             let (mut key, mut value) = (&b""[..], None);
             let mut fields = Fields::new(entry);
             while let Some(field) = fields.next()? {
@@ -289,7 +289,7 @@ impl Encoder {
             let written = match (value_type, value) {
                 (FieldType::Message(id), None) => self.message(id, b"", depth + 1, out),
                 (FieldType::Message(id), Some(Value::Bytes(bytes))) => self.message(id, bytes, depth + 1, out),
-                (FieldType::Message(_), Some(_)) => Err(wrong("a number where a message should be")),
+                (FieldType::Message(_), Some(_)) => Err(wrong("expected a message, found a number")),
                 (FieldType::Scalar(scalar), value) => self.scalar(scalar, value.unwrap_or(zero(scalar)), out),
             };
             written.map_err(|error| error.within(format_args!("{key}")))?;
@@ -370,11 +370,11 @@ impl Encoder {
         if raw.starts_with(envelope::MAGIC) {
             let (api_version, kind, object) = envelope::parts(raw).map_err(|error| wrong(&error.to_string()))?;
             let id = self.schema.kind(api_version, kind);
-            let id = id.ok_or_else(|| wrong(&format!("an object of the unknown kind {kind:?} of {api_version:?}")))?;
+            let id = id.ok_or_else(|| wrong(&format!("unknown kind {kind:?} in {api_version:?}")))?;
             return self.object(id, object, Some((api_version, kind)), depth + 1, out);
         }
         let copied = Reader::new(raw).and_then(|mut reader| reader.copy(out).and_then(|()| reader.end()));
-        copied.map_err(|error| wrong(&format!("bytes that are not JSON: {error}")))
+        copied.map_err(|error| wrong(&format!("invalid JSON: {error}")))
     }
 
     fn scalar(&self, scalar: Scalar, value: Value<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -393,11 +393,11 @@ impl Encoder {
             (Scalar::Int64, Value::Varint(value)) => text::push_integer(value as i64, out),
             (Scalar::Double, Value::Fixed64(bits)) => {
                 let value = f64::from_bits(bits);
-                let text =
-                    text::float(value).ok_or_else(|| wrong(&format!("the float {value}, which JSON cannot say")))?;
+                let text = text::float(value)
+                    .ok_or_else(|| wrong(&format!("the number {value} cannot be represented in JSON")))?;
                 out.extend_from_slice(text.as_bytes());
             }
-            _ => return Err(wrong(&format!("another wire type than {} has", scalar.name()))),
+            _ => return Err(wrong(&format!("wrong wire type for {}", scalar.name()))),
         }
         Ok(())
     }
@@ -428,14 +428,14 @@ fn is_zero(value: Value<'_>) -> bool {
 }
 
 fn utf8(bytes: &[u8]) -> Result<&str, Error> {
-    std::str::from_utf8(bytes).map_err(|_| wrong("a string that is not UTF-8"))
+    std::str::from_utf8(bytes).map_err(|_| wrong("string is not valid UTF-8"))
 }
 
 /// A message that came in several parts is their concatenation, which is protobuf's merge.
 pub(super) fn joined<'b>(present: &[(u16, Value<'b>)]) -> Result<Cow<'b, [u8]>, Error> {
     let bytes = |value: &Value<'b>| match value {
         Value::Bytes(bytes) => Ok(*bytes),
-        _ => Err(wrong("a number where a message should be")),
+        _ => Err(wrong("expected a message, found a number")),
     };
     match present {
         [] => Ok(Cow::Borrowed(b"")),
@@ -463,7 +463,7 @@ fn varint(bytes: &[u8], number: u32) -> Result<u64, Error> {
     let mut fields = Fields::new(bytes);
     while let Some((n, value)) = fields.next()? {
         if n == number {
-            let Value::Varint(value) = value else { return Err(wrong("another wire type than a number has")) };
+            let Value::Varint(value) = value else { return Err(wrong("wrong wire type for a number")) };
             found = value;
         }
     }
@@ -475,7 +475,7 @@ fn content(bytes: &[u8], number: u32) -> Result<&[u8], Error> {
     let mut fields = Fields::new(bytes);
     while let Some((n, value)) = fields.next()? {
         if n == number {
-            let Value::Bytes(value) = value else { return Err(wrong("a number where bytes should be")) };
+            let Value::Bytes(value) = value else { return Err(wrong("expected bytes, found a number")) };
             found = value;
         }
     }

@@ -46,7 +46,7 @@ impl<'a> Reader<'a> {
     pub fn end(&mut self) -> Result<(), Error> {
         match self.peek() {
             Err(_) => Ok(()),
-            Ok(_) => self.fail("characters behind the end of the document"),
+            Ok(_) => self.fail("unexpected characters after the end of the document"),
         }
     }
 
@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
     pub fn open(&mut self) -> Result<(), Error> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return self.fail("objects and arrays nest too deep");
+            return self.fail("objects and arrays are nested too deeply");
         }
         self.at += 1;
         Ok(())
@@ -81,7 +81,7 @@ impl<'a> Reader<'a> {
         }
         let key = self.string()?;
         if self.peek()? != b':' {
-            return self.fail("expected : behind the key");
+            return self.fail("expected : after the key");
         }
         self.at += 1;
         Ok(Some(key))
@@ -100,7 +100,7 @@ impl<'a> Reader<'a> {
             (b',', false) => {
                 self.at += 1;
                 if self.peek()? == b']' {
-                    return self.fail("expected a value behind the comma");
+                    return self.fail("expected a value after the comma");
                 }
                 return Ok(true);
             }
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
                     return self.fail(if at < bytes.len() {
                         "a control character in a string"
                     } else {
-                        "a string that does not end"
+                        "unterminated string"
                     });
                 }
             }
@@ -168,13 +168,13 @@ impl<'a> Reader<'a> {
                     value.push(character);
                 }
                 Some(_) => return self.fail("a control character in a string"),
-                None => return self.fail("a string that does not end"),
+                None => return self.fail("unterminated string"),
             }
         }
     }
 
     fn escape(&mut self) -> Result<char, Error> {
-        let Some(letter) = self.byte() else { return self.fail("a string that does not end") };
+        let Some(letter) = self.byte() else { return self.fail("unterminated string") };
         let character = match letter {
             b'"' | b'\\' | b'/' => letter as char,
             b'b' => '\u{8}',

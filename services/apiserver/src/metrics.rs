@@ -129,33 +129,33 @@ impl Metrics {
             requests: counters(
                 registry,
                 "apiserver_request_total",
-                "Requests answered.",
+                "Completed requests.",
                 &of_requests(&["component", "dry_run", "code"]),
             ),
             durations: histograms(
                 registry,
                 "apiserver_request_duration_seconds",
-                "Time until a request was answered.",
+                "Request latency.",
                 &of_requests(&["component", "dry_run"]),
                 &DURATIONS,
             ),
             own_durations: histograms(
                 registry,
                 "apiserver_request_sli_duration_seconds",
-                "Time until a request was answered, without its time in a queue.",
+                "Request latency, excluding time in a queue.",
                 &of_requests(&["component"]),
                 &DURATIONS,
             ),
             in_flight: gauges(
                 registry,
                 "apiserver_current_inflight_requests",
-                "Running requests, without those that last.",
+                "Requests in flight, excluding long-running ones.",
                 &["request_kind"],
             ),
             long_running: gauges(
                 registry,
                 "apiserver_longrunning_requests",
-                "Running watches, logs and the like.",
+                "Active long-running requests, such as watches and logs.",
                 &of_requests(&["component"]),
             ),
             flow: FlowFamilies::new(registry),
@@ -177,7 +177,7 @@ impl Metrics {
             ),
             request_panics: registered(
                 registry,
-                IntCounter::new("forestay_request_panics_total", "Requests that a panic has failed."),
+                IntCounter::new("forestay_request_panics_total", "Requests that failed because of a panic."),
             ),
             audit_events: registered(
                 registry,
@@ -186,7 +186,7 @@ impl Metrics {
             audit_errors: counters(
                 registry,
                 "apiserver_audit_error_total",
-                "Events that the audit log, or its webhook, has lost.",
+                "Events lost by the audit log or its webhook.",
                 &["plugin"],
             ),
         };

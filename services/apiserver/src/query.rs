@@ -22,7 +22,7 @@ impl Query {
         let pairs = extract::Query::<Vec<(String, String)>>::try_from_uri(uri);
         pairs
             .map(|extract::Query(pairs)| Self(pairs))
-            .map_err(|error| StatusError::bad_request(format!("read the query: {error}")))
+            .map_err(|error| StatusError::bad_request(format!("cannot read the query: {error}")))
     }
 
     /// The first value of a parameter; `None` if it is empty.
@@ -193,7 +193,7 @@ pub fn list(query: &Query) -> Result<ListOptions> {
 /// Follows `ValidateListOptions`.
 fn check_list_options(query: &Query, is_watch: bool) -> Result<()> {
     if let Some(selector) = query.get("labelSelector").filter(|selector| has_empty_requirement(selector)) {
-        return Err(unparsable("labelSelector", selector, "requirements with one comma between two of them"));
+        return Err(unparsable("labelSelector", selector, "a comma-separated list of requirements"));
     }
     let (matching, revision) = (query.get(MATCH), query.get("resourceVersion"));
     let names_initial_events = query.boolean("sendInitialEvents").is_some();

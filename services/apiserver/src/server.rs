@@ -174,7 +174,7 @@ impl Server {
                     let context = authentication::of_certificate(info.peer.as_ref());
                     match anonymous.admit(&context, info.address.ip()) {
                         Some(permit) => self.serve_connection(connection, context, Origin::Socket(info, &open, permit)),
-                        None => debug!(address = %info.address, "closed a connection: too many have no known user"),
+                        None => debug!(address = %info.address, "closed a connection: too many are unauthenticated"),
                     }
                 }
                 Some(Err(error)) => warn!(%error, "cannot accept a connection"),

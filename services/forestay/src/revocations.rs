@@ -291,7 +291,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let identity = Ca::create("test").unwrap().issue(&Subject::client("ann", &[]), CHECK_INTERVAL).unwrap();
         let path = folder.path().join("ann.crt").display().to_string();
-        assert!(name_of(&path).unwrap_err().to_string().contains("write user:NAME"));
+        assert!(name_of(&path).unwrap_err().to_string().contains("use user:NAME"));
         fs::write(&path, &identity.cert_pem).unwrap();
         assert_eq!(name_of(&path).unwrap(), Name::Serial(identity.certificate().unwrap().serial_number().unwrap()));
         assert_eq!(name_of("user:ann").unwrap(), Name::User("ann".into()));

@@ -132,7 +132,8 @@ fn kind_name(object: &Value) -> String {
 
 /// The objects of an answer.
 fn answered(answer: &Bytes, version: &str, uid: &str) -> std::result::Result<Vec<Value>, String> {
-    let review: Review = serde_json::from_slice(answer).map_err(|error| format!("the answer is no review: {error}"))?;
+    let review: Review =
+        serde_json::from_slice(answer).map_err(|error| format!("the response is not a ConversionReview: {error}"))?;
     let expected = format!("{GROUP}/{version}");
     // Webhooks of the older version need not name the review.
     if version == "v1" && (review.api_version != expected || review.kind != "ConversionReview") {
@@ -178,7 +179,7 @@ fn restored(original: &Value, mut converted: Value, desired: &str) -> std::resul
                 }
                 metadata.insert(name.to_owned(), found[name].clone());
             }
-            _ => return Err(format!("metadata.{name} is no object")),
+            _ => return Err(format!("metadata.{name} is not an object")),
         }
     }
     converted["metadata"] = metadata.into();

@@ -62,7 +62,7 @@ impl Attempt<'_> {
             };
             verdict
                 .await
-                .inspect_err(|error| debug!(rule = rule.name, code = error.code(), "admission refused a write"))?;
+                .inspect_err(|error| debug!(rule = rule.name, code = error.code(), "admission rejected a write"))?;
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// Ignored fields of other resources: group, resource, path, effect. `[]` means each element, `=` requires a value.
 const FIELDS: &[(&str, &str, &str, &str)] = &[
-    ("", "persistentvolumes", "spec.persistentVolumeReclaimPolicy=Recycle", "is not done: delete the data by hand"),
+    ("", "persistentvolumes", "spec.persistentVolumeReclaimPolicy=Recycle", "is ignored: delete the data manually"),
     ("storage.k8s.io", "csidrivers", "spec.seLinuxMount=true", "is ignored: volumes are relabelled file by file"),
 ];
 
@@ -27,7 +27,7 @@ const POD_FIELDS: &[(&str, &str)] = &[
     ("volumes[].projected.sources[].podCertificate.keyType=RSA3072", NO_SUCH_KEYS),
     ("volumes[].projected.sources[].podCertificate.keyType=RSA4096", NO_SUCH_KEYS),
 ];
-const NO_SUCH_KEYS: &str = "is refused by nodes: use ED25519, ECDSAP256 or ECDSAP384";
+const NO_SUCH_KEYS: &str = "is rejected by nodes: use ED25519, ECDSAP256 or ECDSAP384";
 const WINDOWS_ONLY: &str = "is for Windows, and all nodes are Linux";
 
 /// Warnings per response; a pod may have many containers.

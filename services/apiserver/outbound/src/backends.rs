@@ -220,7 +220,7 @@ async fn connect_to_pod(through: ThroughKubelet, port: u16) -> anyhow::Result<Du
 /// The server that a Service of type ExternalName stands for.
 async fn external(host: &str, port: u16) -> Result<Endpoint> {
     let found = tokio::net::lookup_host((host, port)).await;
-    let found = found.map_err(|error| StatusError::unavailable(format!("look up {host:?}: {error}")))?;
+    let found = found.map_err(|error| StatusError::unavailable(format!("cannot look up {host:?}: {error}")))?;
     let address = found.into_iter().find(|address| is_global(&address.ip())).ok_or_else(not_allowed)?;
     Ok(Endpoint { address, pod: None })
 }

@@ -95,7 +95,7 @@ impl KubeletClients {
         }
         let channel = self
             .open(name, address, way, tls)
-            .map_err(|error| StatusError::unavailable(format!("reach node {name:?} at {address}: {error}")))?;
+            .map_err(|error| StatusError::unavailable(format!("cannot reach node {name:?} at {address}: {error}")))?;
         known.insert(name.to_owned(), (way, channel.clone()));
         Ok(channel)
     }
@@ -192,7 +192,7 @@ pub fn kubelet_error(node: &str, status: tonic::Status) -> StatusError {
     match status.code() {
         Code::NotFound => StatusError::new(404, "NotFound", status.message()),
         Code::InvalidArgument | Code::FailedPrecondition => StatusError::bad_request(status.message()),
-        Code::Unavailable => StatusError::unavailable(format!("node {node:?} does not answer: {}", status.message())),
+        Code::Unavailable => StatusError::unavailable(format!("node {node:?} is not responding: {}", status.message())),
         Code::Unimplemented => StatusError::new(405, "MethodNotAllowed", status.message()),
         _ => StatusError::internal(format!("node {node:?}: {}", status.message())),
     }

@@ -68,11 +68,11 @@ async fn answer_in_time(
     match tokio::time::timeout(ANSWER_MAX, answer).await {
         Ok(Ok(stats)) => Some(stats),
         Ok(Err(error)) => {
-            debug!(node, %error, "no stats of a node");
+            debug!(node, %error, "cannot get a node's stats");
             None
         }
         Err(_) => {
-            debug!(node, "no stats of a node: it did not answer in time");
+            debug!(node, "cannot get a node's stats: the request timed out");
             None
         }
     }

@@ -146,7 +146,7 @@ impl ServiceClient {
         } else if server.ca_bundle.is_empty() {
             Trust::Certificates(http_client::system_roots())
         } else {
-            Trust::from_pem(std::str::from_utf8(&server.ca_bundle).context("the caBundle is no text")?)?
+            Trust::from_pem(std::str::from_utf8(&server.ca_bundle).context("the caBundle is not valid PEM text")?)?
         };
         let mut options = Options::new(trust);
         if let Some(identity) = identity {
@@ -198,9 +198,12 @@ impl ServiceClient {
         let answer = async {
             let (parts, body) = self.http.send(self.with_absolute_url(request)?).await?.into_parts();
             let body = http_client::read_body(body, bytes_max).await;
-            Ok(Response::from_parts(parts, body.with_context(|| format!("read the response of {}", self.location))?))
+            Ok(Response::from_parts(
+                parts,
+                body.with_context(|| format!("cannot read the response of {}", self.location))?,
+            ))
         };
-        let timed_out = || format!("{} did not answer within {} s", self.location, timeout.as_secs_f32());
+        let timed_out = || format!("{} did not respond within {} s", self.location, timeout.as_secs_f32());
         tokio::time::timeout(timeout, answer).await.with_context(timed_out)?
     }
 

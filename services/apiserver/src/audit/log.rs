@@ -112,12 +112,15 @@ impl Log {
                 let Err(error) = writer.write(&batch) else { continue };
                 lost.fetch_add(batch.len(), Ordering::Relaxed);
                 if warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
-                    warn!(%error, "cannot write the audit log: its events are lost until this is mended");
+                    warn!(%error, "cannot write the audit log: its events are lost until this is fixed");
                     warned = Some(Instant::now());
                 }
             }
         };
-        thread::Builder::new().name("audit-log".to_owned()).spawn(write).context("start the audit log's thread")?;
+        thread::Builder::new()
+            .name("audit-log".to_owned())
+            .spawn(write)
+            .context("cannot start the audit log's thread")?;
         Ok(log)
     }
 
@@ -157,7 +160,7 @@ impl Writer {
         let mut writer = Self { options, clock, file: None, size: 0, disk: None };
         if !writer.is_standard_output() {
             let path = writer.options.path.display().to_string();
-            writer.open_file().with_context(|| format!("open the audit log {path}"))?;
+            writer.open_file().with_context(|| format!("cannot open the audit log {path}"))?;
         }
         Ok(writer)
     }

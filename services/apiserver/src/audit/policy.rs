@@ -126,23 +126,23 @@ impl Policy {
         let wrong =
             |path: &str, why: &str| Err(document.error(document.position_of(path), format!("{path}: {why}")).into());
         if self.rules.is_empty() {
-            return wrong("rules", "write at least one rule, such as `- level: Metadata`");
+            return wrong("rules", "specify at least one rule, such as `- level: Metadata`");
         }
         for (index, rule) in self.rules.iter().enumerate() {
             let path = format!("rules[{index}]");
             let is_for_resources = !rule.resources.is_empty() || !rule.namespaces.is_empty();
             if is_for_resources && !rule.non_resource_urls.is_empty() {
-                return wrong(&path, "a rule is for resources or for nonResourceURLs: write two rules");
+                return wrong(&path, "a rule cannot have both resources and nonResourceURLs: use two rules");
             }
             for url in &rule.non_resource_urls {
                 let is_valid = url == "*" || (url.starts_with('/') && !url.trim_end_matches('*').contains('*'));
                 if !is_valid {
-                    return wrong(&path, &format!("{url:?} is no path that begins with / and has a * at its end only"));
+                    return wrong(&path, &format!("{url:?} must start with /, and may contain * only at the end"));
                 }
             }
             for GroupResources { group, resources, resource_names } in &rule.resources {
                 if group.contains('/') {
-                    return wrong(&path, &format!("{group:?} has a version: write the group alone"));
+                    return wrong(&path, &format!("{group:?} includes a version: specify only the group"));
                 }
                 if !resource_names.is_empty() && resources.is_empty() {
                     return wrong(&path, "resourceNames need resources");
@@ -298,11 +298,11 @@ mod tests {
         ]
         .map(|rules| format!("{:#}\n", policy(rules).unwrap_err()));
         expect![[r#"
-            read f as a Policy: unknown variant `Everything`, expected one of `None`, `Metadata`, `Request`, `RequestResponse`
-            read f as a Policy: unknown field `user`, expected one of `level`, `users`, `userGroups`, `verbs`, `resources`, `namespaces`, `nonResourceURLs`, `omitStages`, `omitManagedFields`
-            f:4:3: rules[0]: "version" is no path that begins with / and has a * at its end only
-            f:4:3: rules[0]: a rule is for resources or for nonResourceURLs: write two rules
-            f:4:3: rules[0]: "apps/v1" has a version: write the group alone
+            cannot read f as a Policy: unknown variant `Everything`, expected one of `None`, `Metadata`, `Request`, `RequestResponse`
+            cannot read f as a Policy: unknown field `user`, expected one of `level`, `users`, `userGroups`, `verbs`, `resources`, `namespaces`, `nonResourceURLs`, `omitStages`, `omitManagedFields`
+            f:4:3: rules[0]: "version" must start with /, and may contain * only at the end
+            f:4:3: rules[0]: a rule cannot have both resources and nonResourceURLs: use two rules
+            f:4:3: rules[0]: "apps/v1" includes a version: specify only the group
             f:4:3: rules[0]: resourceNames need resources
         "#]]
         .assert_eq(&shown.concat());

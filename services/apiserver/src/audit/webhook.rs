@@ -65,7 +65,7 @@ impl Webhook {
         thread::Builder::new()
             .name("audit-webhook".to_owned())
             .spawn(send)
-            .context("start the thread that sends audit events")?;
+            .context("cannot start the thread that sends audit events")?;
         Ok(webhook)
     }
 
@@ -135,7 +135,7 @@ impl Sender {
             warn!(
                 error = error.message,
                 events = events.len(),
-                "the webhook for audit events has not taken some: they are lost"
+                "the audit webhook did not accept some events: they are lost"
             );
         }
     }

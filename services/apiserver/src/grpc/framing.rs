@@ -50,7 +50,7 @@ fn end_of_message(read: &[u8], limit: usize) -> Result<Option<usize>> {
     let Some([is_compressed, length @ ..]) = read.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
     if *is_compressed != 0 {
         return Err(StatusError::unsupported_media_type(
-            "compressed messages are not supported: send them as they are",
+            "compressed messages are not supported: send them uncompressed",
         ));
     }
     match u32::from_be_bytes(*length) as usize {
@@ -62,7 +62,7 @@ fn end_of_message(read: &[u8], limit: usize) -> Result<Option<usize>> {
 /// The next frame that has bytes.
 async fn next(frames: &mut BodyDataStream) -> Result<Option<Bytes>> {
     while let Some(frame) = frames.next().await {
-        let frame = frame.map_err(|error| StatusError::bad_request(format!("read the request: {error}")))?;
+        let frame = frame.map_err(|error| StatusError::bad_request(format!("cannot read the request: {error}")))?;
         if !frame.is_empty() {
             return Ok(Some(frame));
         }

@@ -163,7 +163,7 @@ fn decode<M: Message + Default>(sent: Bytes) -> Result<M> {
         COUNTED.iter().map(|path| protobuf_field::count(&sent, path)).find(|count| *count > ENTRIES_MAX)
     {
         return Err(StatusError::bad_request(format!(
-            "a call takes at most {ENTRIES_MAX} bindings, sets or other entries, not {count}: send them in several calls"
+            "a call accepts at most {ENTRIES_MAX} bindings, sets or other entries, not {count}: send them in several calls"
         )));
     }
     M::decode(sent).map_err(|error| StatusError::bad_request(format!("the request cannot be read: {error}")))
@@ -381,7 +381,7 @@ mod tests {
         for name in ["Bind", "Watch"] {
             assert_eq!(described(&api, name, &b"\n\0".repeat(4096)).unwrap().lines().count(), 4096);
             let refusal = described(&api, name, &b"\n\0".repeat(4097)).unwrap_err();
-            assert!(refusal.message().starts_with("a call takes at most 4096 bindings"), "{refusal}");
+            assert!(refusal.message().starts_with("a call accepts at most 4096 bindings"), "{refusal}");
         }
         let owner_references = vec![Default::default(); 4097];
         let metadata = Some(proto::k8s::meta::v1::ObjectMeta { owner_references, ..Default::default() });

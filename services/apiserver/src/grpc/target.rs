@@ -67,7 +67,7 @@ impl OwnedTarget {
         let is_other_kind = expected.arm == CUSTOM_ARM && object.kind != expected.kind;
         if object.arm != expected.arm || is_other_kind {
             return Err(StatusError::bad_request(format!(
-                "{} takes a {}, the request carries {:?} (field {})",
+                "{} expects a {}, but the request contains {:?} (field {})",
                 resource.resource.plural, expected.kind, object.kind, object.arm
             )));
         }
@@ -131,7 +131,7 @@ fn find(api: &Api, target: &wire::Target) -> Result<&'static ResourceInfo> {
         StatusError::new(
             404,
             "NotFound",
-            format!("the server has no resource {shown:?}: name a plural, such as \"pods\""),
+            format!("the server has no resource {shown:?}: use a plural name, such as \"pods\""),
         )
     })
 }

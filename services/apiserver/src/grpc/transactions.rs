@@ -41,7 +41,7 @@ enum Decoded {
 impl Decoded {
     fn of(api: &Api, write: wire::Write, user_agent: &str, dry_run: bool) -> Result<(OwnedTarget, Self)> {
         let by_itself =
-            || StatusError::bad_request("only a whole transaction can be a dry run: set dry_run of the request");
+            || StatusError::bad_request("only a whole transaction can be a dry run: set dry_run on the request");
         let options = |options: Option<wire::WriteOptions>| match write_options(options, user_agent.to_owned()) {
             WriteOptions { dry_run: true, .. } => Err(by_itself()),
             options => Ok(WriteOptions { dry_run, ..options }),
@@ -128,7 +128,7 @@ impl Transactions for TransactionsService {
             let others = if accepted {
                 Outcome { status: "Success".to_owned(), code: 200, ..Outcome::default() }
             } else {
-                StatusError::new(424, "FailedDependency", "another write of the transaction was refused").into_status()
+                StatusError::new(424, "FailedDependency", "another write in the transaction was rejected").into_status()
             };
             let outcomes = results.iter().map(|result| result.failure.clone().unwrap_or_else(|| others.clone()));
             response.extensions_mut().insert(Outcomes(outcomes.collect()));

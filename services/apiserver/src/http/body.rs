@@ -59,7 +59,8 @@ async fn read_whole(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
     let mut kept = BytesMut::new();
     let mut size = 0;
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| StatusError::bad_request(format!("read the request's body: {error}")))?;
+        let frame =
+            frame.map_err(|error| StatusError::bad_request(format!("cannot read the request's body: {error}")))?;
         let Ok(chunk) = frame.into_data() else { continue };
         size += chunk.len();
         if size <= BODY_BYTES_MAX {
@@ -135,7 +136,7 @@ pub fn options(content_type: Option<&str>, body: &Bytes, message_name: &str) -> 
         return Ok(Bytes::new());
     }
     let unreadable =
-        |error: &dyn std::fmt::Display| StatusError::bad_request(format!("read the {message_name}: {error}"));
+        |error: &dyn std::fmt::Display| StatusError::bad_request(format!("cannot read the {message_name}: {error}"));
     let check_kind = |kind: &str| match kind {
         kind if kind.is_empty() || kind == message_name => Ok(()),
         other => Err(StatusError::bad_request(format!("{other} cannot be handled as {message_name}"))),
@@ -163,15 +164,15 @@ fn as_json(encoding: Encoding, body: &Bytes) -> Result<(Bytes, Vec<String>)> {
     if body.len() > YAML_BYTES_MAX {
         return Err(StatusError::too_large(body.len(), YAML_BYTES_MAX));
     }
-    let text =
-        std::str::from_utf8(body).map_err(|error| StatusError::bad_request(format!("read the YAML body: {error}")))?;
+    let text = std::str::from_utf8(body)
+        .map_err(|error| StatusError::bad_request(format!("cannot read the YAML body: {error}")))?;
     let (documents, duplicates) = objects::yaml::parse_with_duplicates_within(text, "body", YAML_VALUES_MAX)
-        .map_err(|error| StatusError::bad_request(format!("read the YAML {error}")))?;
+        .map_err(|error| StatusError::bad_request(format!("cannot read the YAML {error}")))?;
     match documents.as_slice() {
         [] => Ok((Bytes::from_static(b"null"), Vec::new())),
         [document] => Ok((document.value.to_string().into(), duplicate_keys(&duplicates))),
         documents => {
-            let message = format!("the body has {} YAML documents; exactly one is wanted", documents.len());
+            let message = format!("the body has {} YAML documents; exactly one is expected", documents.len());
             Err(StatusError::bad_request(message))
         }
     }
@@ -218,7 +219,7 @@ fn check_kind(api_version: &str, kind: &str, gvk: GroupVersionKind) -> Result<()
     if !kind.is_empty() && kind != gvk.kind {
         let version = if api_version.is_empty() { gvk.api_version } else { api_version };
         let message = format!(
-            "{kind} in version {version:?} cannot be handled as a {}: this path takes a {}",
+            "{kind} in version {version:?} cannot be handled as a {}: this path expects a {}",
             gvk.kind, gvk.kind
         );
         return Err(StatusError::bad_request(message));
@@ -326,7 +327,7 @@ mod tests {
             "application/json",
             r#"{"apiVersion":"v1","kind":"Secret"}"#,
             FieldValidation::Warn,
-            expect![[r#"400 Secret in version "v1" cannot be handled as a ConfigMap: this path takes a ConfigMap"#]],
+            expect![[r#"400 Secret in version "v1" cannot be handled as a ConfigMap: this path expects a ConfigMap"#]],
         );
         check_error(
             "application/json",
@@ -362,13 +363,13 @@ mod tests {
             "application/yaml",
             "a: 1\n---\nb: 2\n",
             FieldValidation::Warn,
-            expect!["400 the body has 2 YAML documents; exactly one is wanted"],
+            expect!["400 the body has 2 YAML documents; exactly one is expected"],
         );
         check_error(
             "application/yaml",
             &format!("data:\n{}", "- 0\n".repeat(YAML_VALUES_MAX)),
             FieldValidation::Warn,
-            expect!["400 read the YAML body:99999:3: more than 100000 values"],
+            expect!["400 cannot read the YAML body:99999:3: more than 100000 values"],
         );
         let large = " ".repeat(YAML_BYTES_MAX + 1);
         assert_eq!(take("application/yaml", &large, FieldValidation::Warn).unwrap_err().code(), 413);

@@ -117,6 +117,6 @@ pub async fn metrics(api: &Api) -> Response {
 async fn check_store(api: &Api) -> Result<(), StatusError> {
     match tokio::time::timeout(STORE_TIMEOUT, api.check_store()).await {
         Ok(result) => result,
-        Err(_) => Err(StatusError::timeout(format!("no answer within {} s", STORE_TIMEOUT.as_secs()))),
+        Err(_) => Err(StatusError::timeout(format!("no response within {} s", STORE_TIMEOUT.as_secs()))),
     }
 }

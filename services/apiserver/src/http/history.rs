@@ -64,7 +64,7 @@ pub async fn serve(api: &Api, state: &RequestState, info: &RequestInfo, parts: &
             return Err(StatusError::new(
                 405,
                 "MethodNotAllowed",
-                "the history takes GET, and DELETE without a dry run or a time",
+                "the history supports only GET, and DELETE without a dry run or a time",
             ));
         }
     };
@@ -81,7 +81,9 @@ fn time(query: &Query, name: &str) -> Result<Option<i64>> {
     let parse = |text: &str| {
         let time = text.parse().map(Timestamp::as_millisecond);
         time.map_err(|_| {
-            StatusError::bad_request(format!("{name}={text:?} is no time: write it as 2026-01-31T09:30:00Z"))
+            StatusError::bad_request(format!(
+                "{name}={text:?} is not a valid time: use the format 2026-01-31T09:30:00Z"
+            ))
         })
     };
     query.get(name).map(parse).transpose()

@@ -53,7 +53,7 @@ pub async fn answer(
         async move {
             let _seat = seat;
             if let Err(error) = send(encoder, head, first, rest, &sender).await {
-                debug!(%error, "the answer to a list breaks off");
+                debug!(%error, "a list response was aborted");
             }
         }
         .in_current_span(),
@@ -87,7 +87,7 @@ async fn send(
 
 async fn send_chunk(sender: &mpsc::Sender<Bytes>, chunk: Vec<u8>) -> Result<()> {
     let sent = sender.send_timeout(chunk.into(), SEND_TIMEOUT).await;
-    sent.map_err(|_| StatusError::timeout("the client does not read on"))
+    sent.map_err(|_| StatusError::timeout("the client stopped reading the response"))
 }
 
 /// The chunks up to the empty one. If that is missing, the answer breaks off: no client may take it for the whole list.
@@ -97,7 +97,7 @@ fn chunks(receiver: mpsc::Receiver<Bytes>) -> impl Stream<Item = io::Result<Byte
         match receiver.recv().await {
             Some(chunk) if chunk.is_empty() => None,
             Some(chunk) => Some((Ok(chunk), Some(receiver))),
-            None => Some((Err(io::Error::other("the list cannot be read to its end")), None)),
+            None => Some((Err(io::Error::other("cannot read the rest of the list")), None)),
         }
     })
 }

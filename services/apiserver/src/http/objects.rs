@@ -324,7 +324,7 @@ impl ObjectRequest<'_> {
         }
         let raw: Bytes = body::options(text(&self.parts.headers, header::CONTENT_TYPE), &bytes, "DeleteOptions")?;
         let mut options = DeleteOptions::decode(raw)
-            .map_err(|error| StatusError::bad_request(format!("read the DeleteOptions: {error}")))?;
+            .map_err(|error| StatusError::bad_request(format!("cannot read the DeleteOptions: {error}")))?;
         // Kubernetes ignores the query then, and deletes for real.
         if options.dry_run.is_empty() {
             options.dry_run = self.query.dry_run();

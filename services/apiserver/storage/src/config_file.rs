@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 /// # Errors
 /// Names the file, and the place of what is wrong.
 pub fn read<T: DeserializeOwned>(path: &Path, api_versions: &[&str], kind: &str) -> Result<(Document, T)> {
-    let text = user_files::text::read(path).with_context(|| format!("read {}", path.display()))?;
+    let text = user_files::text::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     parse(&text, &path.display().to_string(), api_versions, kind)
 }
 
@@ -37,6 +37,7 @@ pub fn parse<T: DeserializeOwned>(
     if let Some(fields) = document.value.as_object_mut() {
         fields.retain(|name, _| name != "apiVersion" && name != "kind" && name != "metadata");
     }
-    let value = serde_json::from_value(document.value.clone()).with_context(|| format!("read {source} as a {kind}"))?;
+    let value =
+        serde_json::from_value(document.value.clone()).with_context(|| format!("cannot read {source} as a {kind}"))?;
     Ok((document, value))
 }

@@ -95,7 +95,7 @@ fn with_deadline<T>(message: T) -> Request<T> {
 fn outage(status: Status) -> Status {
     let Some(cause) = status.source() else { return status };
     if successors(Some(cause), |&cause| cause.source()).any(|cause| cause.is::<TimeoutExpired>()) {
-        return Status::deadline_exceeded(format!("no answer within {} s", DEADLINE.as_secs()));
+        return Status::deadline_exceeded(format!("no response within {} s", DEADLINE.as_secs()));
     }
     Status::unavailable(format!("the connection broke: {cause}"))
 }
@@ -163,7 +163,7 @@ impl Store for EtcdStore {
         let answers = member.lease.clone().lease_keep_alive(with_deadline(requests)).await;
         let answer = self.check_outage(turn, answers)?.into_inner().message().await;
         // A closed stream says nothing about the lease.
-        let closed = || Status::unavailable("the store closed the connection before it answered");
+        let closed = || Status::unavailable("the store closed the connection before it responded");
         self.check_outage(turn, answer.and_then(|answer| answer.ok_or_else(closed))).map(|answer| answer.ttl)
     }
 

@@ -43,7 +43,7 @@ impl Entry {
     pub(super) fn read(pair: KeyValue) -> Result<Self> {
         let key = String::from_utf8(pair.key.to_vec()).map_err(StatusError::internal)?;
         let (api_version, _, raw) = envelope::parts(&pair.value)
-            .map_err(|error| StatusError::internal(format!("read the stored object {key}: {error}")))?;
+            .map_err(|error| StatusError::internal(format!("cannot read the stored object {key}: {error}")))?;
         let (api_version, raw) = (pair.value.slice_ref(api_version.as_bytes()), pair.value.slice_ref(raw));
         Ok(Self { key, revision: pair.mod_revision, api_version, raw })
     }
@@ -272,7 +272,7 @@ impl Objects {
         let answer = match self.store.txn(transaction(write)).await {
             // A full store takes only deletions, which are the way out.
             Err(status) if is_full(&status) && write.value.is_none() && write.history.is_some() => {
-                warn!(key = write.key, "the store is full: this deletion is missing in the history");
+                warn!(key = write.key, "the store is full: this deletion is not recorded in the history");
                 self.store.txn(transaction(&Write { history: None, ..write.clone() })).await
             }
             answer => answer,
@@ -294,7 +294,7 @@ impl Objects {
             && let Some(term) = found.next().flatten().filter(|term| term.mod_revision > token.revision)
         {
             let message = format!(
-                "the fencing token {token} is of an earlier leader: the Lease was acquired again at revision {}",
+                "the fencing token {token} belongs to an earlier leader: the Lease was acquired again at revision {}",
                 term.mod_revision
             );
             return Err(StatusError::new(409, "Conflict", message));
@@ -392,9 +392,9 @@ pub fn store_error(status: tonic::Status) -> StatusError {
             "The resourceVersion for the provided list or watch is too old; start again from a fresh list",
         ),
         Code::OutOfRange => StatusError::resource_version_too_large(status.message()),
-        Code::Unavailable => StatusError::unavailable(format!("the store does not answer: {}", status.message())),
+        Code::Unavailable => StatusError::unavailable(format!("the store is not responding: {}", status.message())),
         Code::DeadlineExceeded | Code::Cancelled => {
-            StatusError::timeout(format!("the store did not answer in time: {}", status.message()))
+            StatusError::timeout(format!("the store did not respond in time: {}", status.message()))
         }
         // 500 as in Kubernetes. After a 429, clients would retry in silence what only an operator can mend.
         _ if is_full(&status) => StatusError::internal(format!(

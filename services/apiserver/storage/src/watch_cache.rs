@@ -170,10 +170,7 @@ impl WatchCache {
             let response = response?;
             if response.compact_revision > 0 {
                 let compacted = response.compact_revision;
-                warn!(
-                    revision = after,
-                    compacted, "the store compacted changes that were not read yet, reading all again"
-                );
+                warn!(revision = after, compacted, "the store compacted changes before they were read, listing again");
                 return Ok(FollowEnd::Compacted);
             }
             if response.canceled {

@@ -144,7 +144,7 @@ impl Warnings {
 
     fn report(&mut self, error: &StatusError) {
         if let Some(remedy) = self.remedy(error) {
-            warn!(%error, remedy, "cannot read signing keys, roles and namespaces, trying again; a new server serves after that");
+            warn!(%error, remedy, "cannot read signing keys, roles and namespaces, retrying; a new server cannot serve requests until this succeeds");
         }
     }
 
@@ -161,7 +161,7 @@ impl Warnings {
         }
         *last = Some(Instant::now());
         Some(if is_outage {
-            "check that most members of the store run, and that this server reaches them"
+            "check that a majority of store members are running and reachable from this server"
         } else {
             "if the store is encrypted, give this server the --encryption-provider-config of the other masters, with all keys"
         })
@@ -189,8 +189,8 @@ mod tests {
         expect![[r#"
             500 after 0 s: if the store is encrypted, give this server the --encryption-provider-config of the other masters, with all keys
             500 after 30 s: if the store is encrypted, give this server the --encryption-provider-config of the other masters, with all keys
-            503 after 5 s: check that most members of the store run, and that this server reaches them
-            503 after 35 s: check that most members of the store run, and that this server reaches them
+            503 after 5 s: check that a majority of store members are running and reachable from this server
+            503 after 35 s: check that a majority of store members are running and reachable from this server
         "#]]
         .assert_eq(&shown);
     }

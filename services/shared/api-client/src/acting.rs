@@ -49,7 +49,7 @@ where
             answer => return answer,
         };
         if acting.is_some_and(|acting| !acting.has_warned.swap(true, Ordering::Relaxed)) {
-            warn!(%error, "impersonation refused; sending requests with the client's own identity");
+            warn!(%error, "impersonation denied; sending requests with the client's own identity");
         }
     }
 }

@@ -445,7 +445,7 @@ impl Client {
                 Ok(Err(status)) if retry == Retry::Once && is_broken(&status) => retry = Retry::Never,
                 Ok(Err(status)) => return Err(status.into()),
                 Err(_) => {
-                    let message = format!("the server did not answer within {CALL_SECONDS_MAX} s");
+                    let message = format!("the server did not respond within {CALL_SECONDS_MAX} s");
                     return Err(Error::from_status(crate::error::failure(504, "Timeout", message)));
                 }
             }

@@ -57,7 +57,7 @@ pub fn servers_of(cluster: &Value) -> Vec<String> {
 /// A kubeconfig cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    #[error("read kubeconfig {path}: {reason}")]
+    #[error("cannot read kubeconfig {path}: {reason}")]
     Read { path: PathBuf, reason: String },
     #[error("{0}")]
     Syntax(#[from] objects::yaml::Error),
@@ -78,12 +78,14 @@ impl Config {
     pub fn channel(&self) -> Result<Channel, Error> {
         let has_path = |server: &&String| server.parse::<http::Uri>().is_ok_and(|uri| uri.path().len() > 1);
         if let Some(server) = self.servers.iter().find(has_path) {
-            let message = format!("the server {server} has a path, which gRPC cannot use: name the API server itself");
+            let message =
+                format!("the server {server} has a path, which gRPC cannot use: use the API server's own URL");
             return Err(Error::from_status(failure(400, "BadRequest", message)));
         }
         let tls = process_runtime::tls::ClientTls { ca_pem: self.ca_pem.clone(), identity: self.identity.clone() };
-        process_runtime::tls::channel(&self.servers, &tls)
-            .map_err(|error| Error::from_status(failure(400, "BadRequest", format!("configure the client: {error}"))))
+        process_runtime::tls::channel(&self.servers, &tls).map_err(|error| {
+            Error::from_status(failure(400, "BadRequest", format!("cannot configure the client: {error}")))
+        })
     }
 
     /// Reads the current context of a kubeconfig.
@@ -103,10 +105,10 @@ impl Config {
         let (Some(host), Some(port)) = (variable("KUBERNETES_SERVICE_HOST"), variable("KUBERNETES_SERVICE_PORT"))
         else {
             let problem =
-                "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set: this program runs in no pod";
+                "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set: this process is not running in a pod";
             return Err(of_pod(problem.to_owned()));
         };
-        let port = port.parse().map_err(|_| of_pod(format!("KUBERNETES_SERVICE_PORT {port:?} is no port")))?;
+        let port = port.parse().map_err(|_| of_pod(format!("KUBERNETES_SERVICE_PORT {port:?} is not a valid port")))?;
         Self::of_account(Path::new(ACCOUNT_FILES), &host, port)
     }
 
@@ -114,7 +116,7 @@ impl Config {
         let read = |name: &str| {
             let path = folder.join(name);
             let text = std::fs::read_to_string(&path);
-            text.map_err(|error| of_pod(format!("read {}: {error}", path.display())))
+            text.map_err(|error| of_pod(format!("cannot read {}: {error}", path.display())))
         };
         read("token")?;
         let token = Some(Arc::new(Token::of_file(folder.join("token"))));
@@ -213,8 +215,8 @@ users:
     fn a_broken_kubeconfig_is_refused_by_what_it_lacks() {
         let (_folder, path) = written();
         let error = Config::from_kubeconfig_context(&path, Some("lost")).unwrap_err().to_string();
-        assert!(error.ends_with("it has no cluster named \"nowhere\""), "{error}");
+        assert!(error.ends_with("there is no cluster named \"nowhere\""), "{error}");
         let error = Config::from_kubeconfig_context(&path, Some("none")).unwrap_err().to_string();
-        assert!(error.ends_with("it has no context named \"none\""), "{error}");
+        assert!(error.ends_with("there is no context named \"none\""), "{error}");
     }
 }

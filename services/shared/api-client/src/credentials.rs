@@ -43,7 +43,7 @@ impl Token {
                     Ok(text) => Ok(read.insert((Instant::now(), text.trim().to_owned())).1.clone()),
                     // The file is being replaced: the last token is valid for a while.
                     Err(error) => read.as_ref().map(|(_, token)| token.clone()).ok_or_else(|| {
-                        io::Error::new(error.kind(), format!("read the token file {}: {error}", path.display()))
+                        io::Error::new(error.kind(), format!("cannot read the token file {}: {error}", path.display()))
                     }),
                 }
             }
@@ -76,7 +76,7 @@ impl CredentialSource for Credentials {
                     Token::Text(_) | Token::File { .. } => token.current()?,
                 };
                 let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
-                    .map_err(|_| io::Error::other("the token has letters that no token has"))?;
+                    .map_err(|_| io::Error::other("the token contains invalid characters"))?;
                 value.set_sensitive(true);
                 headers.insert(header::AUTHORIZATION, value);
             }

@@ -210,7 +210,7 @@ impl From<tonic::Status> for Error {
 
 impl From<proto::ObjectError> for Error {
     fn from(error: proto::ObjectError) -> Self {
-        Self::internal(format!("the server's answer cannot be read: {error}"))
+        Self::internal(format!("cannot read the server's response: {error}"))
     }
 }
 

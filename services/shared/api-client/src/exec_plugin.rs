@@ -74,7 +74,7 @@ impl ExecPlugin {
     pub fn run(&self) -> Result<ExecCredential, String> {
         let is_terminal = std::io::stdin().is_terminal();
         if self.interactive_mode == "Always" && !is_terminal {
-            return Err(format!("{} needs a terminal to log in: standard input is none", self.command));
+            return Err(format!("{} needs a terminal to log in, but standard input is not a terminal", self.command));
         }
         let is_interactive = is_terminal && self.interactive_mode != "Never";
         let mut spec = json!({ "interactive": is_interactive });
@@ -91,10 +91,10 @@ impl ExecPlugin {
             .output();
         let finished = finished.map_err(|error| {
             let hint = if self.install_hint.is_empty() { String::new() } else { format!("\n\n{}", self.install_hint) };
-            format!("run {}, which logs the user in: {error}{hint}", self.command)
+            format!("cannot run the credential plugin {}: {error}{hint}", self.command)
         })?;
         if !finished.status.success() {
-            return Err(format!("{}, which logs the user in, failed: {}", self.command, finished.status));
+            return Err(format!("the credential plugin {} failed: {}", self.command, finished.status));
         }
         self.parse(&finished.stdout)
     }
@@ -104,7 +104,7 @@ impl ExecPlugin {
         let printed: Value = serde_json::from_slice(printed).map_err(|_| wrong("no ExecCredential in JSON"))?;
         if printed["apiVersion"] != self.api_version.as_str() {
             return Err(wrong(&format!(
-                "apiVersion {}, and the kubeconfig wants {}",
+                "apiVersion {}, but the kubeconfig expects {}",
                 printed["apiVersion"], self.api_version
             )));
         }
@@ -118,7 +118,7 @@ impl ExecPlugin {
         }
         let expires = match text("expirationTimestamp").as_str() {
             "" => None,
-            time => Some(time.parse().map_err(|_| wrong(&format!("the wrong expirationTimestamp {time:?}")))?),
+            time => Some(time.parse().map_err(|_| wrong(&format!("an invalid expirationTimestamp {time:?}")))?),
         };
         Ok(ExecCredential { token, expires, certificate: (!key.is_empty()).then_some((certificate, key)) })
     }
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(problem("echo hello"), "sh printed no ExecCredential in JSON");
         let empty = r#"echo '{"apiVersion":"client.authentication.k8s.io/v1","status":{}}'"#;
         assert_eq!(problem(empty), "sh printed neither a token nor a certificate");
-        assert!(problem(r#"echo '{"apiVersion":"v1"}'"#).contains("the kubeconfig wants"));
+        assert!(problem(r#"echo '{"apiVersion":"v1"}'"#).contains("the kubeconfig expects"));
         let exec = json!({ "apiVersion": "v1", "command": "x" });
         assert!(ExecPlugin::read(&exec, &Value::Null, Path::new("")).err().unwrap().contains("apiVersion \"v1\""));
     }

@@ -124,7 +124,7 @@ impl Kubeconfig {
                 .collect::<Vec<_>>(),
         };
         if servers.is_empty() {
-            return Err(self.problem("it names no server: choose a context whose cluster has one"));
+            return Err(self.problem("no server is configured: choose a context whose cluster has one"));
         }
         let settings = cluster.map_or(&Value::Null, |cluster| cluster.value);
         let transport = cluster::transport(settings, overrides, flags).map_err(|problem| self.problem(&problem))?;
@@ -132,7 +132,7 @@ impl Kubeconfig {
         let ca_pem = self.pem(overrides.certificate_authority.as_deref(), with_authority, "certificate-authority")?;
         if transport.is_unverified && ca_pem.is_some() {
             return Err(
-                self.problem("insecure-skip-tls-verify and certificate-authority exclude each other: remove one")
+                self.problem("insecure-skip-tls-verify and certificate-authority are mutually exclusive: remove one")
             );
         }
         let ca_pem = ca_pem.unwrap_or_default();
@@ -160,7 +160,7 @@ impl Kubeconfig {
         };
         let mut headers = impersonation.headers().map_err(problem)?;
         if impersonation.user.is_empty() && !headers.is_empty() {
-            return Err(self.problem("as-groups, as-uid and as-user-extra need as, the user to act as"));
+            return Err(self.problem("as-groups, as-uid and as-user-extra require `as`, the user to impersonate"));
         }
         let mut certificate = None;
         let token = match (&overrides.token, user) {
@@ -218,7 +218,7 @@ impl Kubeconfig {
             .entries(list)
             .get(name)
             .map(|&(path, entry)| Entry { value: &entry[field], folder: path.parent().unwrap_or(Path::new("")) });
-        found.ok_or_else(|| self.problem(&format!("it has no {field} named \"{name}\"")))
+        found.ok_or_else(|| self.problem(&format!("there is no {field} named \"{name}\"")))
     }
 
     /// A certificate or key: from the file that is given, inline as base64 (`<field>-data`), or from the file that the
@@ -226,7 +226,7 @@ impl Kubeconfig {
     fn pem(&self, given: Option<&str>, entry: Option<Entry<'_>>, field: &str) -> Result<Option<String>, ConfigError> {
         let read = |path: &Path| {
             std::fs::read_to_string(path)
-                .map_err(|error| self.problem(&format!("read {field} {}: {error}", path.display())))
+                .map_err(|error| self.problem(&format!("cannot read {field} {}: {error}", path.display())))
         };
         if let Some(path) = given {
             return read(Path::new(path)).map(Some);
@@ -235,7 +235,7 @@ impl Kubeconfig {
         let packed: String = text(value, &format!("{field}-data")).split_whitespace().collect();
         if !packed.is_empty() {
             let decoded = STANDARD.decode(packed).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-            return decoded.map(Some).ok_or_else(|| self.problem(&format!("{field}-data is not base64 of a PEM text")));
+            return decoded.map(Some).ok_or_else(|| self.problem(&format!("{field}-data is not base64-encoded PEM")));
         }
         match text(value, field) {
             "" => Ok(None),
@@ -390,9 +390,12 @@ users:
             kubeconfig().config(&Overrides { context, ..Default::default() }).unwrap_err().to_string()
         };
         let files = "kubeconfig /nowhere/config:/else/config";
-        assert_eq!(problem("nope"), format!("{files}: it has no context named \"nope\""));
+        assert_eq!(problem("nope"), format!("{files}: there is no context named \"nope\""));
         // A file is looked for beside the kubeconfig that names it.
         let problem = problem("away");
-        assert!(problem.starts_with(&format!("{files}: read certificate-authority /nowhere/ca.pem: ")), "{problem}");
+        assert!(
+            problem.starts_with(&format!("{files}: cannot read certificate-authority /nowhere/ca.pem: ")),
+            "{problem}"
+        );
     }
 }

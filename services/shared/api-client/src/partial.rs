@@ -31,6 +31,6 @@ fn decode_metadata(raw: &bytes::Bytes) -> Result<ObjectMeta, Error> {
         metadata: Option<ObjectMeta>,
     }
     let with_meta = <WithMeta as prost::Message>::decode(raw.clone())
-        .map_err(|error| Error::internal(format!("decode an object's metadata: {error}")))?;
+        .map_err(|error| Error::internal(format!("cannot decode an object's metadata: {error}")))?;
     Ok(with_meta.metadata.unwrap_or_default())
 }

@@ -26,7 +26,7 @@ impl Client {
 
     async fn get_json_with(&self, path: &str, headers: HeaderMap) -> Result<Value, Error> {
         let request = Request::get(path).header(header::ACCEPT, "application/json").body(tonic::body::Body::empty());
-        let mut request = request.map_err(|error| Error::internal(format!("the path {path:?}: {error}")))?;
+        let mut request = request.map_err(|error| Error::internal(format!("invalid path {path:?}: {error}")))?;
         request.headers_mut().extend(headers);
         let answer = async {
             let answer = self.channel().oneshot(request).await.map_err(unreachable)?;
@@ -35,23 +35,23 @@ impl Client {
             Ok::<_, Error>((code, body.to_bytes()))
         };
         let (code, body) = tokio::time::timeout(TIMEOUT, answer).await.map_err(|_| {
-            let message = format!("the server did not answer within {} s", TIMEOUT.as_secs());
+            let message = format!("the server did not respond within {} s", TIMEOUT.as_secs());
             Error::from_status(failure(504, "Timeout", message))
         })??;
         let document = serde_json::from_slice::<Value>(&body);
         if (200..300).contains(&code) {
-            return document.map_err(|error| Error::internal(format!("read {path}: {error}")));
+            return document.map_err(|error| Error::internal(format!("cannot read {path}: {error}")));
         }
         let status = document.unwrap_or_default();
         let text = |field: &str| status[field].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
-        let message = text("message").unwrap_or_else(|| format!("the server answered with the code {code}"));
+        let message = text("message").unwrap_or_else(|| format!("the server responded with status {code}"));
         Err(Error::from_status(failure(i32::from(code), &text("reason").unwrap_or_default(), message)))
     }
 }
 
 fn unreachable(error: impl Into<tower::BoxError>) -> Error {
     let error = error.into();
-    let mut status = failure(503, "ServiceUnavailable", format!("the API server does not answer: {error}"));
+    let mut status = failure(503, "ServiceUnavailable", format!("the API server is not responding: {error}"));
     status.details = connection_details(&*error);
     Error::from_status(status)
 }

@@ -53,7 +53,7 @@ impl Metrics {
             registered(&registry, HistogramVec::new(options, &["name"]))
         };
         let request_durations =
-            HistogramOpts::new("rest_client_request_duration_seconds", "Time until the API server answered.");
+            HistogramOpts::new("rest_client_request_duration_seconds", "Latency of requests to the API server.");
         Self {
             depth: registered(
                 &registry,
@@ -65,18 +65,18 @@ impl Metrics {
                 IntCounterVec::new(of_queue("retries_total", "Keys added again after a failure."), &["name"]),
             ),
             waited: durations("queue_duration_seconds", "Time that keys waited for a worker."),
-            worked: durations("work_duration_seconds", "Time that a worker had a key."),
+            worked: durations("work_duration_seconds", "Time spent processing a key."),
             unfinished: registered(
                 &registry,
                 GaugeVec::new(
-                    of_queue("unfinished_work_seconds", "Time that workers have had their keys, in sum."),
+                    of_queue("unfinished_work_seconds", "Total time spent on keys that are still being processed."),
                     &["name"],
                 ),
             ),
             longest: registered(
                 &registry,
                 GaugeVec::new(
-                    of_queue("longest_running_processor_seconds", "Time that the slowest worker has had its key."),
+                    of_queue("longest_running_processor_seconds", "Time spent on the longest-running key."),
                     &["name"],
                 ),
             ),
@@ -94,15 +94,15 @@ impl Metrics {
             ),
             leaders: registered(
                 &registry,
-                IntGaugeVec::new(Opts::new("leader_election_master_status", "Whether this process leads."), &["name"]),
+                IntGaugeVec::new(
+                    Opts::new("leader_election_master_status", "Whether this process is the leader."),
+                    &["name"],
+                ),
             ),
             panics: Mutex::new(registered(
                 &registry,
                 IntCounterVec::new(
-                    Opts::new(
-                        "controller_runtime_reconcile_panics_total",
-                        "Panics that failed the work on one object.",
-                    ),
+                    Opts::new("controller_runtime_reconcile_panics_total", "Panics while reconciling an object."),
                     &["controller"],
                 ),
             )),

@@ -282,7 +282,7 @@ async fn a_creation_whose_answer_is_lost_is_not_repeated() {
         let mut secret: Secret = object.unwrap().decode_as().unwrap();
         secret.meta_mut().name = "stored".into();
         server.put(&secret);
-        Err(failure(504, "Timeout", "the store did not answer in time"))
+        Err(failure(504, "Timeout", "the store did not respond in time"))
     });
     let _running = start(client, &tasks, &shutdown);
     logs.until(LAGGING).await;
@@ -306,7 +306,7 @@ async fn a_creation_that_may_still_arrive_is_not_repeated_before_it_is_fenced() 
     let (sent, mut in_flight) = tokio::sync::mpsc::unbounded_channel::<Secret>();
     fake.refuse(move |_, _, object| {
         sent.send(object.unwrap().decode_as().unwrap()).unwrap();
-        Err(failure(504, "Timeout", "the store did not answer in time"))
+        Err(failure(504, "Timeout", "the store did not respond in time"))
     });
     let _running = start(client.with_fence(fence.clone()), &tasks, &shutdown);
     logs.until(LAGGING).await;

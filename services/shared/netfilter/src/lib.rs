@@ -48,7 +48,9 @@ pub async fn remove_table(table: &str) -> anyhow::Result<()> {
     // "table inet filter"
     for family in tables.lines().filter_map(|line| line.strip_prefix("table ")?.strip_suffix(table)?.strip_suffix(' '))
     {
-        nft(&["delete", "table", family, table], "").await.with_context(|| format!("remove the table {table}"))?;
+        nft(&["delete", "table", family, table], "")
+            .await
+            .with_context(|| format!("cannot remove the table {table}"))?;
     }
     Ok(())
 }
@@ -80,8 +82,8 @@ pub async fn run(program: &str, arguments: &[&str], script: &str) -> anyhow::Res
     };
     let output = tokio::time::timeout(TIMEOUT, running)
         .await
-        .with_context(|| format!("{program} did not end within {TIMEOUT:?}"))?
-        .with_context(|| format!("wait for {program}"))?;
+        .with_context(|| format!("{program} did not finish within {TIMEOUT:?}"))?
+        .with_context(|| format!("cannot wait for {program}"))?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
         bail!("{program}: {}", stderr.lines().take(4).collect::<Vec<_>>().join(" | "));

@@ -121,12 +121,12 @@ impl FromStr for Cidrs {
         let network = |text: &str| {
             let text = text.trim();
             text.parse::<IpNet>()
-                .map_err(|_| format!("{text:?} is no network: use one such as 10.0.0.0/16 or fd00::/112"))
+                .map_err(|_| format!("{text:?} is not a valid CIDR: use a range such as 10.0.0.0/16 or fd00::/112"))
         };
         let Some((first, second)) = text.split_once(',') else { return network(text).map(Self::from) };
         let (first, second) = (network(first)?, network(second)?);
         if Family::of_network(first) == Family::of_network(second) {
-            return Err(format!("{first} and {second} are of one IP family: use one network of each"));
+            return Err(format!("{first} and {second} are in the same IP family: use one IPv4 and one IPv6 range"));
         }
         Ok(Self { first, second: Some(second) })
     }
@@ -159,10 +159,13 @@ mod tests {
             ("fd00::/112, 10.96.0.1/16", "fd00::/112,10.96.0.1/16"),
             (
                 "10.96.0.0/16,10.97.0.0/16",
-                "10.96.0.0/16 and 10.97.0.0/16 are of one IP family: use one network of each",
+                "10.96.0.0/16 and 10.97.0.0/16 are in the same IP family: use one IPv4 and one IPv6 range",
             ),
-            ("10.96.0.0", "\"10.96.0.0\" is no network: use one such as 10.0.0.0/16 or fd00::/112"),
-            ("10.96.0.0/16,fd00::/112,", "\"fd00::/112,\" is no network: use one such as 10.0.0.0/16 or fd00::/112"),
+            ("10.96.0.0", "\"10.96.0.0\" is not a valid CIDR: use a range such as 10.0.0.0/16 or fd00::/112"),
+            (
+                "10.96.0.0/16,fd00::/112,",
+                "\"fd00::/112,\" is not a valid CIDR: use a range such as 10.0.0.0/16 or fd00::/112",
+            ),
         ] {
             let shown = text.parse::<Cidrs>().map_or_else(|error| error, |range| range.to_string());
             assert_eq!(shown, expected, "{text}");

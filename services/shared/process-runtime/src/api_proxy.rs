@@ -187,7 +187,7 @@ async fn forward(
     tokio::select! {
         copied = copy_both_ways(&mut client, &mut master) => copied,
         () = servers.until_refused(server.clone()) => {
-            Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the master is refused"))
+            Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the master was rejected"))
         }
         () = dead => {
             let reason = format!("{} does not respond to health probes", authority(&server.0, server.1));

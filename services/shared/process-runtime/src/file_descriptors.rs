@@ -43,8 +43,8 @@ pub fn raise_open_files() {
         set_open_files_max(wanted, hard).map(|()| (soft, wanted))
     });
     match raised {
-        Ok((from, to)) => debug!(from, to, "limit of open files"),
-        Err(error) => warn!(%error, "cannot raise the limit of open files"),
+        Ok((from, to)) => debug!(from, to, "open file limit"),
+        Err(error) => warn!(%error, "cannot raise the open file limit"),
     }
 }
 

@@ -24,7 +24,7 @@ const EARLY_FRAMES_MAX: usize = 16;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The server has not switched protocols.
-    #[error("it answers {status}: {message}")]
+    #[error("the server responded with {status}: {message}")]
     Refused { status: StatusCode, message: String },
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -79,7 +79,7 @@ pub(crate) async fn open(
                 Some(frame @ (Frame::Data { .. } | Frame::Ping { .. })) if early.len() < EARLY_FRAMES_MAX => {
                     early.push_back(frame);
                 }
-                _ => return Err(io::Error::other(format!("it refuses the stream {headers:?}")).into()),
+                _ => return Err(io::Error::other(format!("the server rejected the stream {headers:?}")).into()),
             }
         }
     }

@@ -35,7 +35,7 @@ pub enum Output {
 /// Why a session has no exit code.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Failure {
-    #[error("it has ended the session without an exit code")]
+    #[error("the session ended without an exit code")]
     Cut,
     #[error("{0}")]
     Reported(String),

@@ -99,7 +99,7 @@ impl FrameDecoder {
             SYN_STREAM => {
                 let stream = payload.try_get_u32()?;
                 // The parent stream, the priority and a credential slot.
-                payload = payload.get(6..).ok_or_else(|| invalid("a SYN_STREAM frame ends early"))?;
+                payload = payload.get(6..).ok_or_else(|| invalid("truncated SYN_STREAM frame"))?;
                 Some(Frame::Open { stream, headers: self.headers.decode(payload)?, is_last })
             }
             // Every header block belongs to the compressed stream, also those that nobody reads.

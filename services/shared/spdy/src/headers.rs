@@ -78,7 +78,7 @@ impl HeaderDecoder {
         loop {
             let consumed = usize::try_from(self.0.total_in() - before).map_err(io::Error::other)?;
             match self.0.decompress_vec(&block[consumed..], &mut plain, FlushDecompress::Sync) {
-                Ok(Status::StreamEnd) => return Err(invalid("the compressed headers have ended")),
+                Ok(Status::StreamEnd) => return Err(invalid("unexpected end of the compressed headers")),
                 Ok(Status::Ok | Status::BufError) if plain.len() < plain.capacity() => return Ok(plain),
                 Ok(Status::Ok | Status::BufError) if plain.len() >= BLOCK_BYTES_MAX => {
                     return Err(invalid("the headers are too large"));
@@ -120,7 +120,7 @@ impl HeaderEncoder {
 
 fn text(rest: &mut &[u8]) -> io::Result<String> {
     let length = rest.try_get_u32()? as usize;
-    let (text, after) = rest.split_at_checked(length).ok_or_else(|| invalid("a header ends early"))?;
+    let (text, after) = rest.split_at_checked(length).ok_or_else(|| invalid("truncated header"))?;
     *rest = after;
     Ok(String::from_utf8_lossy(text).into_owned())
 }

@@ -82,7 +82,7 @@ impl MutatingPolicy {
 
     fn fail(&self, request: &AdmissionRequest<'_>, binding: Option<&Binding>, why: &str) -> Result<()> {
         if self.fails_open {
-            warn!(policy = self.name, why, "cannot apply an admission policy, going on without it");
+            warn!(policy = self.name, why, "cannot apply an admission policy, continuing without it");
             return Ok(());
         }
         let message = match binding {

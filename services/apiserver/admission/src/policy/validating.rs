@@ -134,7 +134,7 @@ impl ValidatingPolicy {
 
     fn fail(&self, binding: Option<&Binding>, why: &str, refusals: &mut Vec<Refusal>) {
         if self.fails_open {
-            warn!(policy = self.name, why, "cannot apply an admission policy, going on without it");
+            warn!(policy = self.name, why, "cannot apply an admission policy, continuing without it");
         } else {
             refusals.push(self.refusal(binding, why, "Invalid"));
         }

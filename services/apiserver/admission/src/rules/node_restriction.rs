@@ -168,7 +168,7 @@ fn validate_update(
     } else if let (Some(new), Some(old)) = (new.as_kind::<PersistentVolume>(), old.as_kind::<PersistentVolume>())
         && !storage::reports_folder(new, old, node)
     {
-        Err(format!("node {node:?} may only report whether the folders of its own volumes exist"))
+        Err(format!("node {node:?} may only report whether the directories of its own volumes exist"))
     } else if old.as_kind::<PodCertificateRequest>().is_some() {
         Err("unexpected operation UPDATE".to_owned())
     } else {

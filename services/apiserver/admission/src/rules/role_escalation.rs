@@ -127,8 +127,8 @@ impl Writer<'_> {
         if count > COMBINATIONS_MAX {
             let mut causes = Causes::default();
             let detail = format!(
-                "the role has {count} combinations of verbs, apiGroups, resources and resourceNames, too many to compare \
-                 with what you may do: split it into roles with at most {COMBINATIONS_MAX}"
+                "the role has {count} combinations of verbs, apiGroups, resources and resourceNames, too many to \
+                 compare with your permissions: split it into roles with at most {COMBINATIONS_MAX}"
             );
             causes.inconsistent(field, detail);
             return Err(StatusError::invalid(self.target.resource, self.object_name, causes.into_causes()));

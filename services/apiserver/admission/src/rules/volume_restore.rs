@@ -32,7 +32,7 @@ pub(super) async fn validate(attempt: &Attempt<'_>, claim: &dyn AnyObject) -> Re
     causes.forbidden(
         format!("metadata.annotations[{RESTORE_VOLUME}]"),
         format!(
-            "user {user} may not list changes.{GROUP} in {namespace}: ask for that right, or remove the annotation"
+            "user {user} may not list changes.{GROUP} in {namespace}: request that permission, or remove the annotation"
         ),
     );
     Err(StatusError::invalid(attempt.info, &claim.meta().name, causes.into_causes()))

@@ -163,13 +163,13 @@ impl Hook {
         match failure {
             Failure::Refused(status) | Failure::Unusable(status) => Err(status.denied_by(DeniedBy::Webhook(name))),
             Failure::Call(CallError { message, .. }) if self.fails_open => {
-                warn!(webhook = name, configuration, message, "cannot call a webhook, going on without it");
+                warn!(webhook = name, configuration, message, "cannot call a webhook, continuing without it");
                 request.cluster.metrics.failed_open(name, self.phase.as_str());
                 request.notes().annotate(key(), name.clone());
                 Ok(())
             }
             Failure::Call(CallError { message, .. }) => {
-                warn!(webhook = name, configuration, message, "cannot call a webhook, refusing the request");
+                warn!(webhook = name, configuration, message, "cannot call a webhook, rejecting the request");
                 let error = StatusError::internal(format!("failed calling webhook {name:?}: {message}"));
                 Err(error.denied_by(DeniedBy::Webhook(name)))
             }

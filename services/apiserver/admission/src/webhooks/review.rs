@@ -98,7 +98,8 @@ pub(super) struct Verdict {
 /// # Errors
 /// Why it is no answer to the question with this uid.
 pub(super) fn verdict(answer: &[u8], phase: Phase, version: &str, uid: &str) -> Result<Verdict, String> {
-    let review: Review = serde_json::from_slice(answer).map_err(|error| format!("it is no {KIND}: {error}"))?;
+    let review: Review =
+        serde_json::from_slice(answer).map_err(|error| format!("the response is not an {KIND}: {error}"))?;
     let response = review.response.ok_or("webhook response was absent")?;
     // Webhooks of the older version need not repeat the uid.
     let is_strict = version == "v1";

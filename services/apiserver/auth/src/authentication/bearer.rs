@@ -17,7 +17,7 @@ pub(crate) fn take_token(headers: &mut HeaderMap) -> Result<Option<String>> {
         let (scheme, token) = value.to_str().unwrap_or_default().trim().split_once(' ').unwrap_or_default();
         if !scheme.eq_ignore_ascii_case("bearer") || token.trim().is_empty() {
             return Err(unauthorized(
-                "the header Authorization must be \"Bearer TOKEN\", other schemes are not supported",
+                "the Authorization header must be \"Bearer TOKEN\"; other schemes are not supported",
             ));
         }
         return Ok(Some(token.trim().to_owned()));
@@ -37,16 +37,17 @@ fn take_protocol(headers: &mut HeaderMap) -> Result<Option<String>> {
         [token] => {
             URL_SAFE_NO_PAD.decode(&token[PROTOCOL.len()..]).ok().and_then(|token| String::from_utf8(token).ok())
         }
-        _ => return Err(unauthorized("several subprotocols are tokens: send one")),
+        _ => return Err(unauthorized("several subprotocols contain tokens: send only one")),
     };
     let token =
         token.ok_or_else(|| unauthorized("the token in the subprotocol is not in base64url without padding"))?;
     // The server has to choose a subprotocol, and must not send the token back.
     if others.is_empty() {
-        return Err(unauthorized("a second subprotocol is missing, beside the one with the token"));
+        return Err(unauthorized("a second subprotocol is required in addition to the one with the token"));
     }
     let others = HeaderValue::from_str(&others.join(", "));
-    headers.insert(header::SEC_WEBSOCKET_PROTOCOL, others.map_err(|_| unauthorized("a subprotocol is no text"))?);
+    headers
+        .insert(header::SEC_WEBSOCKET_PROTOCOL, others.map_err(|_| unauthorized("a subprotocol is not valid text"))?);
     Ok(Some(token))
 }
 

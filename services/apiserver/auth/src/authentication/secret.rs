@@ -29,7 +29,8 @@ impl Authentication {
         let (namespace, account) = (secret.meta().namespace.clone(), account_of(secret).to_owned());
         let Some(account) = self.objects.read::<ServiceAccount>(&namespace, &account).await? else { return Ok(()) };
         let keys = self.keys.current();
-        let key = keys.signing().ok_or_else(|| StatusError::unavailable("the signing keys are not read yet"))?;
+        let key =
+            keys.signing().ok_or_else(|| StatusError::unavailable("the signing keys have not been loaded yet"))?;
         let rotated = self.rotated_ca_pem.read().clone();
         fill(secret, &account, key, rotated.as_ref().unwrap_or(&self.options.root_ca_pem))
     }

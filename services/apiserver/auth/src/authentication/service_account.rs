@@ -56,7 +56,7 @@ impl Authentication {
             None => self.keys.current().iter().find(|key| key.is_imported()).map(SigningKey::public_key),
         };
         let key = key.filter(|key| algorithm_of(key) == unverified.algorithm);
-        let key = key.ok_or_else(|| unauthorized("no key of this cluster has signed the token: request a new one"))?;
+        let key = key.ok_or_else(|| unauthorized("the token was not signed by this cluster: request a new one"))?;
         let verified = if is_legacy {
             self.verify_legacy(read(token, &key)?, token, labels).await?
         } else {
@@ -107,10 +107,12 @@ impl Authentication {
         let kept = std::str::from_utf8(kept).unwrap_or_default();
         let meta = found.as_ref().map(Kind::meta).filter(|meta| meta.deletion_timestamp.is_none());
         let meta = meta.filter(|_| same_text(kept, token) && *sub == account_user(namespace, account));
-        let why = "the Secret of the token was deleted, or has another token now: read the Secret again";
+        let why = "the token's Secret was deleted or now holds a different token: read the Secret again";
         let meta = meta.ok_or_else(|| unauthorized(why))?;
         if meta.labels.get(INVALID_SINCE).is_some_and(|since| !since.is_empty()) {
-            let why = format!("the token was not used for long: remove the label {INVALID_SINCE} from Secret {name}");
+            let why = format!(
+                "the token was invalidated after a long period without use: remove the label {INVALID_SINCE} from Secret {name}"
+            );
             return Err(unauthorized(&why));
         }
         let bound = Reference { name: account.clone(), uid: account_uid.clone() };
@@ -137,7 +139,7 @@ impl Authentication {
         if last != Some(&today)
             && let Err(error) = labels.set_label(namespace, name, LAST_USED, &today).await
         {
-            debug!(namespace, name, %error, "cannot note the use of a Secret's token");
+            debug!(namespace, name, %error, "cannot record the use of a Secret's token");
         }
     }
 }
@@ -149,8 +151,8 @@ fn algorithm_of(key: &DecodingKey) -> Algorithm {
 /// The claims of a token that this key has signed.
 fn read<T: DeserializeOwned>(token: &str, key: &DecodingKey) -> Result<T> {
     jose::verify(token, key, algorithm_of(key)).map_err(|error| {
-        debug!(%error, "rejected a token of a service account");
-        unauthorized("the token's signature or claims are wrong: request a new one")
+        debug!(%error, "rejected a service account token");
+        unauthorized("the token's signature or claims are invalid: request a new one")
     })
 }
 
@@ -163,7 +165,8 @@ fn check<K: Kind>(found: Option<&K>, bound: &Reference, now: i64) -> Result<()> 
     match found.map(Kind::meta) {
         Some(meta) if meta.uid == bound.uid && !is_over(meta) => Ok(()),
         _ => {
-            let why = format!("the token has ended with its {} {}: request a new one", K::KIND, bound.name);
+            let why =
+                format!("the token is bound to {} {}, which no longer exists: request a new one", K::KIND, bound.name);
             Err(unauthorized(&why))
         }
     }

@@ -22,7 +22,7 @@ impl Authentication {
     /// 401 for an invalid token, 5xx if that cannot be found out.
     pub async fn verify_token(&self, token: &str, labels: &dyn SecretLabels) -> Result<Arc<VerifiedToken>> {
         if token.len() > TOKEN_BYTES_MAX {
-            return Err(unauthorized("this is no token: it is too long"));
+            return Err(unauthorized("the token is too long"));
         }
         let (hash, now, known) = (Sha256::digest(token).into(), self.clock.now().as_second(), &self.verified);
         if let Some(found) = known.get(&hash, now) {
@@ -67,7 +67,7 @@ impl Authentication {
         }
         match &options.webhook {
             Some(webhook) => Box::pin(webhook.verify(token, hash, &options.audiences)).await,
-            None => Err(unauthorized("the token is of no issuer that this cluster accepts: request a new one")),
+            None => Err(unauthorized("the token's issuer is not trusted by this cluster: request a new token")),
         }
     }
 }

@@ -223,7 +223,7 @@ impl Relations {
         let pod = match Pod::decode(raw) {
             Ok(pod) => pod,
             Err(error) => {
-                return warn!(namespace, name, %error, "cannot decode a pod: its node may not read what it uses");
+                return warn!(namespace, name, %error, "cannot decode a pod: its node cannot read the objects that it references");
             }
         };
         let node = objects::pod::spec(&pod).node_name.as_str();

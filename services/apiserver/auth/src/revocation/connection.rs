@@ -128,7 +128,7 @@ impl Cut {
         }
         match self {
             Self::Never | Self::When(_) => Ok(()),
-            Self::Done => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the client certificate is refused")),
+            Self::Done => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the client certificate was rejected")),
         }
     }
 }

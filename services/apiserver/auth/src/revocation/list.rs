@@ -27,7 +27,7 @@ pub enum Name {
 /// The text is no [`Name`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} names no certificate: write user:NAME, or serial:HEX with the number that `openssl x509 -serial` prints"
+    "{0:?} does not identify a certificate: use user:NAME, or serial:HEX with the number that `openssl x509 -serial` prints"
 )]
 pub struct InvalidName(String);
 

@@ -191,7 +191,7 @@ impl Revocations {
             loop {
                 let followed = self.follow_once().await;
                 if let (Err(error), false) = (&followed, has_failed) {
-                    warn!(%error, "cannot follow the revoked certificates, trying again");
+                    warn!(%error, "cannot watch certificate revocations, retrying");
                 }
                 has_failed = followed.is_err();
                 tokio::time::sleep(RETRY).await;

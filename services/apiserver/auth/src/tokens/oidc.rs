@@ -63,7 +63,7 @@ impl OidcOptions {
     pub fn check(&self) -> AnyResult<()> {
         let uri: Option<Uri> = self.issuer_url.parse().ok();
         let is_https = uri.is_some_and(|uri| uri.scheme_str() == Some("https") && uri.query().is_none());
-        ensure!(is_https, "--oidc-issuer-url {:?} is no URL of the form https://host/path", self.issuer_url);
+        ensure!(is_https, "--oidc-issuer-url {:?} is not a URL of the form https://host/path", self.issuer_url);
         ensure!(!self.client_id.is_empty(), "--oidc-issuer-url needs --oidc-client-id: the audience of the tokens");
         ensure!(!self.username_claim.is_empty(), "--oidc-username-claim must name a claim, such as sub");
         self.algorithms()?;
@@ -74,7 +74,7 @@ impl OidcOptions {
         let read = |name: &String| {
             let known = name.parse::<Algorithm>().ok().filter(|_| !name.starts_with("HS"));
             known.with_context(|| {
-                format!("--oidc-signing-algs {name} is not supported: choose of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA")
+                format!("--oidc-signing-algs {name} is not supported: choose from RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA")
             })
         };
         self.signing_algs.iter().map(read).collect()
@@ -100,11 +100,11 @@ impl OidcOptions {
         self.check_claims(claims, now)?;
         let name = claims.get(&self.username_claim).and_then(Value::as_str).filter(|name| !name.is_empty());
         let name = name.ok_or_else(|| {
-            let why = format!("the token has no claim {:?} with the name of its user", self.username_claim);
+            let why = format!("the token has no username claim {:?}", self.username_claim);
             unauthorized(&why)
         })?;
         if self.username_claim == "email" && claims.get("email_verified").is_some_and(|verified| *verified != true) {
-            return Err(unauthorized("the issuer has not verified the user's mail address"));
+            return Err(unauthorized("the issuer has not verified the user's email address"));
         }
         let prefix = match &self.username_prefix {
             Some(prefix) if prefix == "-" => String::new(),
@@ -128,7 +128,7 @@ impl OidcOptions {
     }
 
     fn check_claims(&self, claims: &Map<String, Value>, now: i64) -> Result<()> {
-        let expires = expiry(claims).ok_or_else(|| unauthorized("the token does not say when it expires"))?;
+        let expires = expiry(claims).ok_or_else(|| unauthorized("the token has no expiration time"))?;
         if expires <= now {
             return Err(unauthorized("the token has expired: log in again"));
         }
@@ -187,7 +187,7 @@ impl OidcIssuer {
         }
         let key = self.key(&unverified, now).await?;
         let claims: Map<String, Value> = jose::verify(token, &key, unverified.algorithm)
-            .map_err(|_| unauthorized("the token's signature is wrong: log in again"))?;
+            .map_err(|_| unauthorized("the token's signature is invalid: log in again"))?;
         let context = self.options.context(&claims, now)?;
         Ok(Some(VerifiedToken {
             user: Arc::new(context),
@@ -219,7 +219,7 @@ impl OidcIssuer {
             return Err(StatusError::unavailable(message));
         }
         let known = self.known_key(unverified);
-        known.ok_or_else(|| unauthorized("no key of the issuer has signed the token: log in again"))
+        known.ok_or_else(|| unauthorized("the token was not signed by any of the issuer's keys: log in again"))
     }
 
     fn known_key(&self, unverified: &UnverifiedClaims) -> Option<DecodingKey> {
@@ -239,15 +239,15 @@ impl OidcIssuer {
         let configuration = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let configuration: Value = self.fetch(&configuration).await?;
         let named = configuration["issuer"].as_str().unwrap_or_default();
-        ensure!(named == issuer, "the issuer calls itself {named:?}: correct --oidc-issuer-url");
+        ensure!(named == issuer, "the issuer identifies itself as {named:?}: correct --oidc-issuer-url");
         let keys = configuration["jwks_uri"].as_str().context("the issuer's configuration has no jwks_uri")?;
         self.fetch(keys).await
     }
 
     async fn fetch<T: DeserializeOwned>(&self, url: &str) -> AnyResult<T> {
         let fetched = tokio::time::timeout(TIMEOUT, get(url, self.options.client()?)).await;
-        let body = fetched.context("no answer in time").flatten().with_context(|| format!("get {url}"))?;
-        serde_json::from_slice(&body).with_context(|| format!("read {url}"))
+        let body = fetched.context("the request timed out").flatten().with_context(|| format!("get {url}"))?;
+        serde_json::from_slice(&body).with_context(|| format!("cannot read {url}"))
     }
 }
 

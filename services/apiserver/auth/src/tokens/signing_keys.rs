@@ -73,19 +73,20 @@ struct StoredKey {
 impl SigningKey {
     fn generate(now: Timestamp) -> Result<Self> {
         let private = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new());
-        let private = private.map_err(|_| StatusError::internal("the machine has no random numbers for a new key"))?;
+        let private = private.map_err(|_| StatusError::internal("cannot generate random numbers for a new key"))?;
         Self::of(private.as_ref().to_vec(), now, false)
     }
 
     fn of(private: Vec<u8>, created: Timestamp, is_imported: bool) -> Result<Self> {
-        let why = "a key of service-account tokens is neither ECDSA on P-256 nor RSA with 2048 to 4096 bits";
+        let why = "a service account signing key is neither ECDSA on P-256 nor RSA with 2048 to 4096 bits";
         let public = PublicKey::of(&private).ok_or_else(|| StatusError::internal(why))?;
         let hash = if is_imported { Sha256::digest(public.to_der()) } else { Sha256::digest(public.bytes()) };
         Ok(Self { id: URL_SAFE_NO_PAD.encode(hash), created, private, public, is_imported })
     }
 
     fn read(stored: &StoredKey) -> Result<Self> {
-        let damaged = |error: &dyn fmt::Display| StatusError::internal(format!("a stored signing key: {error}"));
+        let damaged =
+            |error: &dyn fmt::Display| StatusError::internal(format!("cannot read a stored signing key: {error}"));
         let created = stored.created.parse().map_err(|error: jiff::Error| damaged(&error))?;
         Self::of(STANDARD.decode(&stored.private_key).map_err(|error| damaged(&error))?, created, stored.is_imported)
     }
@@ -132,7 +133,7 @@ impl KeySet {
     /// If that is no private key of a supported type.
     pub fn import(pem: &str, now: Timestamp) -> Result<Self> {
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
-            .map_err(|_| StatusError::bad_request("it has no private key in PEM format"))?;
+            .map_err(|_| StatusError::bad_request("no private key in PEM format was found"))?;
         Ok(Self(vec![Arc::new(SigningKey::of(to_pkcs8(&key), now, true)?)]))
     }
 
@@ -142,7 +143,7 @@ impl KeySet {
     /// If it is damaged.
     pub fn read(value: &[u8]) -> Result<Self> {
         let stored: Vec<StoredKey> = serde_json::from_slice(value)
-            .map_err(|error| StatusError::internal(format!("the stored signing keys: {error}")))?;
+            .map_err(|error| StatusError::internal(format!("cannot read the stored signing keys: {error}")))?;
         Ok(Self(stored.iter().map(|key| SigningKey::read(key).map(Arc::new)).collect::<Result<_>>()?))
     }
 
@@ -241,7 +242,7 @@ impl SigningKeys {
     /// As [`SigningKeys::load`].
     pub async fn rotate(&self, now: Timestamp) -> Result<Arc<KeySet>> {
         let keys = self.change(|keys| keys.with_new(now)).await?;
-        info!(key = keys.signing().map(|key| &key.id), "a new key signs service-account tokens");
+        info!(key = keys.signing().map(|key| &key.id), "service account tokens are now signed with a new key");
         Ok(keys)
     }
 
@@ -251,7 +252,7 @@ impl SigningKeys {
     /// For an unknown key, and for the one that signs.
     pub async fn remove(&self, id: &str) -> Result<Arc<KeySet>> {
         let keys = self.change(|keys| keys.without(id)).await?;
-        info!(key = id, "removed a key of service-account tokens");
+        info!(key = id, "removed a service account signing key");
         Ok(keys)
     }
 
@@ -287,7 +288,7 @@ impl SigningKeys {
                 () = shutdown.triggered() => return,
                 followed = self.follow_once(&changed) => {
                     if let Err(error) = followed {
-                        warn!(%error, "cannot follow the keys of service-account tokens, trying again");
+                        warn!(%error, "cannot watch the service account signing keys, retrying");
                     }
                 }
             }

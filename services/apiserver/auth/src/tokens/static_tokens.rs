@@ -31,7 +31,7 @@ impl StaticTokens {
             .trim(csv::Trim::All)
             .from_reader(text.as_bytes());
         for line in lines.records() {
-            let line = line.map_err(|_| "it is not in the format CSV".to_owned())?;
+            let line = line.map_err(|_| "the file is not valid CSV".to_owned())?;
             let number = line.position().map_or(0, csv::Position::line);
             let fields: Vec<&str> = line.iter().collect();
             let [token, user, uid, groups @ ..] = &fields[..] else {

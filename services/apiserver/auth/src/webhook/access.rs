@@ -88,7 +88,7 @@ impl AccessWebhook {
             Ok(ReviewStatus { reason, .. }) => Opinion::None(reason),
             Err(why) => {
                 let why: String = why;
-                warn!(why, "cannot ask the webhook for authorization, going on without it");
+                warn!(why, "cannot call the authorization webhook, continuing without it");
                 Opinion::None(String::new())
             }
         }

@@ -58,6 +58,6 @@ fn answer_of<T: DeserializeOwned + Default>(answer: &[u8]) -> Result<T, String> 
         status: Option<T>,
     }
     let review: Review<T> =
-        serde_json::from_slice(answer).map_err(|error| format!("the answer is no review: {error}"))?;
+        serde_json::from_slice(answer).map_err(|error| format!("the response is not a ConversionReview: {error}"))?;
     Ok(review.status.unwrap_or_default())
 }

@@ -77,11 +77,11 @@ impl TokenWebhook {
         match status {
             Ok(status) => Ok((verified(status), self.options.cache_ttl)),
             Err(why) => {
-                warn!(why, "cannot ask the webhook for tokens");
+                warn!(why, "cannot call the token webhook");
                 Err(StatusError::new(
                     401,
                     "Unauthorized",
-                    "Unauthorized: the webhook for tokens does not answer: try again later",
+                    "Unauthorized: the token webhook is not responding: try again later",
                 ))
             }
         }
@@ -93,11 +93,11 @@ impl TokenWebhook {
 fn verified(status: ReviewStatus) -> Result<Arc<VerifiedToken>, String> {
     let ReviewStatus { authenticated, user, audiences, error } = status;
     if !authenticated {
-        let unknown = || "no issuer that this cluster accepts knows the token: request a new one".to_owned();
+        let unknown = || "no trusted issuer recognizes the token: request a new one".to_owned();
         return Err(if error.is_empty() { unknown() } else { error });
     }
     if user.username.is_empty() {
-        return Err("the webhook for tokens names no user".to_owned());
+        return Err("the token webhook returned no user".to_owned());
     }
     let mut context: RequestContext = user.into();
     if !context.groups.iter().any(|group| group == AUTHENTICATED) {
@@ -124,7 +124,7 @@ mod tests {
         let known = status(json!({ "authenticated": true, "user": user })).unwrap();
         assert_eq!((known.user.user.as_str(), &*known.user.groups), ("jane", &[AUTHENTICATED.to_owned()][..]));
         assert_eq!((&*known.user.extra["scope"], &known.audiences), (&["read".to_owned()][..], &None));
-        assert_eq!(status(json!({ "authenticated": true })).unwrap_err(), "the webhook for tokens names no user");
+        assert_eq!(status(json!({ "authenticated": true })).unwrap_err(), "the token webhook returned no user");
         assert_eq!(status(json!({ "error": "expired" })).unwrap_err(), "expired");
     }
 }

@@ -161,7 +161,11 @@ fn validate_features(node: &Node, causes: &mut Causes) {
         if feature.len() > FEATURE_BYTES_MAX {
             causes.invalid(&field, feature, format!("must be no more than {FEATURE_BYTES_MAX} characters"));
         } else if !feature.starts_with(|first: char| first.is_ascii_uppercase()) || !feature.split('/').all(is_word) {
-            causes.invalid(&field, feature, "must be words in camel case with '/' between, as MyFeature/mySubFeature");
+            causes.invalid(
+                &field,
+                feature,
+                "must be camel case words separated by '/', such as MyFeature/mySubFeature",
+            );
         }
         match previous.replace(feature) {
             Some(previous) if previous == feature => causes.duplicate(&field, feature),

@@ -164,7 +164,7 @@ fn validate_rule(rule: &ScopedResourceSelectorRequirement, causes: &mut Causes) 
     let (operator, values) = (format!("{SELECTOR}.operator"), format!("{SELECTOR}.values"));
     let scope = rule.scope_name.as_str();
     if SCOPES.contains(&scope) && !NAMED_SCOPES.contains(&scope) && rule.operator != "Exists" {
-        let detail = "must be 'Exists' for every scope but PriorityClass and VolumeAttributesClass";
+        let detail = "must be 'Exists' for every scope except PriorityClass and VolumeAttributesClass";
         causes.invalid(&operator, &rule.operator, detail);
     }
     match (rule.operator.as_str(), rule.values.is_empty()) {
@@ -282,7 +282,7 @@ mod tests {
             expect![[r#"
             spec.scopeSelector.matchExpressions.scopeName: Invalid value: "Class": unsupported scope
             spec.scopeSelector.matchExpressions.values: Required value: must be at least one value when `operator` is 'In' or 'NotIn' for scope selector
-            spec.scopeSelector.matchExpressions.operator: Invalid value: "In": must be 'Exists' for every scope but PriorityClass and VolumeAttributesClass
+            spec.scopeSelector.matchExpressions.operator: Invalid value: "In": must be 'Exists' for every scope except PriorityClass and VolumeAttributesClass
             spec.scopeSelector.matchExpressions.operator: Invalid value: "Is": not a valid selector operator
         "#]],
         );

@@ -97,7 +97,7 @@ fn refusal(status: StatusCode, message: String) -> Status {
         StatusCode::NOT_FOUND => Status::not_found(message),
         StatusCode::METHOD_NOT_ALLOWED => Status::unimplemented(message),
         StatusCode::UNAUTHORIZED => Status::internal(
-            "its kubelet refuses the API server's certificate: set authentication.x509.clientCAFile to the cluster's ca.crt",
+            "the kubelet rejects the API server's certificate: set authentication.x509.clientCAFile to the cluster's ca.crt",
         ),
         _ => Status::internal(message),
     }
@@ -159,7 +159,7 @@ impl StockKubelet {
         mut requests: Streaming<StreamRequest>,
     ) -> Result<Response<Responses<StreamResponse>>, Status> {
         let Some(Input::Start(start)) = requests.message().await?.and_then(|request| request.input) else {
-            return Err(Status::invalid_argument("the first request carries `start`"));
+            return Err(Status::invalid_argument("the first request must carry `start`"));
         };
         let is_silent = !start.stdin && !start.stdout && !start.stderr;
         // A terminal has no separate errors.
@@ -222,7 +222,9 @@ impl Node for StockKubelet {
     }
 
     async fn stats(&self, _: Request<wire::StatsRequest>) -> Result<Response<wire::StatsResponse>, Status> {
-        let unreadable = |error: &dyn std::fmt::Display| Status::internal(format!("read its summary: {error}"));
+        let unreadable = |error: &dyn std::fmt::Display| {
+            Status::internal(format!("cannot read the kubelet's stats summary: {error}"))
+        };
         let json = Limited::new(self.get(paths::SUMMARY).await?, SUMMARY_BYTES_MAX).collect().await;
         let json = json.map_err(|error| unreadable(&error))?.to_bytes();
         summary::read(&json).map(Response::new).map_err(|error| unreadable(&error))
@@ -232,6 +234,6 @@ impl Node for StockKubelet {
         &self,
         _: Request<Streaming<wire::ImportImageRequest>>,
     ) -> Result<Response<wire::ImportImageResponse>, Status> {
-        Err(Status::unimplemented("Kubernetes' kubelet imports no images: use `ctr` on its machine"))
+        Err(Status::unimplemented("Kubernetes' kubelet cannot import images: use `ctr` on its machine"))
     }
 }

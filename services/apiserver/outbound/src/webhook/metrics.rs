@@ -31,7 +31,7 @@ impl WebhookMetrics {
             durations: histograms(
                 registry,
                 &name("admission_duration_seconds"),
-                "Time until an admission webhook answered.",
+                "Latency of admission webhooks.",
                 &["name", "type", "operation", "rejected"],
                 &ADMISSION_DURATIONS,
             ),
@@ -44,13 +44,13 @@ impl WebhookMetrics {
             rejections: counters(
                 registry,
                 &name("rejection_count"),
-                "Requests that an admission webhook, or its failure, has refused.",
+                "Requests rejected by an admission webhook or because it failed.",
                 &["name", "type", "operation", "error_type", "rejection_code"],
             ),
             failed_open: counters(
                 registry,
                 &name("fail_open_count"),
-                "Requests that went on although an admission webhook failed.",
+                "Requests that were allowed although an admission webhook failed.",
                 &["name", "type"],
             ),
             conversions: counters(
@@ -62,20 +62,20 @@ impl WebhookMetrics {
             conversion_durations: histograms(
                 registry,
                 "apiserver_conversion_webhook_duration_seconds",
-                "Time until a conversion webhook answered.",
+                "Latency of conversion webhooks.",
                 &converted,
                 &CONVERSION_DURATIONS,
             ),
             authorizations: counters(
                 registry,
                 "apiserver_authorization_webhook_evaluations_total",
-                "Calls of the webhook for authorization.",
+                "Calls to the authorization webhook.",
                 &["name", "result"],
             ),
             authorization_durations: histograms(
                 registry,
                 "apiserver_authorization_webhook_duration_seconds",
-                "Time until the webhook for authorization answered.",
+                "Latency of the authorization webhook.",
                 &["name", "result"],
                 prometheus::DEFAULT_BUCKETS,
             ),

@@ -18,7 +18,7 @@ pub const ISSUER: [(&str, &str, &str, &str); 2] = [
 /// The operation at `/apis/apps/v1/` and its like, which answers with `kind`.
 pub fn path_item(path: &str, kind: Option<&str>) -> Option<(String, Value)> {
     let item = |id: &str, tag: &str, responses: Value| {
-        let description = "What this path offers.";
+        let description = "The APIs available at this path.";
         let get = json!({ "operationId": id, "tags": [tag], "description": description, "responses": responses });
         (format!("/{path}/"), json!({ "get": get }))
     };

@@ -129,7 +129,7 @@ pub fn render(name: &str, definition: &Definition) -> Value {
             json!({ "type": "object", "description": description, "required": required, "properties": properties })
         }
         Definition::Special => {
-            json!({ "type": "object", "description": "Changes, in the form that the Content-Type names." })
+            json!({ "type": "object", "description": "A patch, in the format given by the Content-Type." })
         }
     }
 }
@@ -215,7 +215,7 @@ pub fn type_meta() -> [(String, Value); 2] {
             "apiVersion".to_owned(),
             text("APIVersion defines the schema of this object, by group and version, such as apps/v1."),
         ),
-        ("kind".to_owned(), text("What this object is, such as Pod.")),
+        ("kind".to_owned(), text("The kind of this object, such as Pod.")),
     ]
 }
 

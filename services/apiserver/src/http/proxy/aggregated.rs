@@ -80,7 +80,7 @@ pub fn serve<'a>(
 async fn within<T>(timeout: Duration, aggregated: &AggregatedApi, answer: impl Future<Output = T>) -> Result<T> {
     tokio::time::timeout(timeout, answer).await.map_err(|_| {
         let (name, seconds) = (&aggregated.name, timeout.as_secs());
-        StatusError::timeout(format!("the server behind APIService {name} did not answer within {seconds} s"))
+        StatusError::timeout(format!("the server behind APIService {name} did not respond within {seconds} s"))
     })
 }
 
@@ -123,7 +123,8 @@ fn request(parts: &Parts, context: &RequestContext, is_upgrade: bool, body: Body
     set_identity(&mut headers, context)?;
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
     let request = Request::builder().method(&parts.method).uri(path).body(body);
-    let mut request = request.map_err(|error| StatusError::bad_request(format!("forward the request: {error}")))?;
+    let mut request =
+        request.map_err(|error| StatusError::bad_request(format!("cannot forward the request: {error}")))?;
     *request.headers_mut() = headers;
     Ok(request)
 }

@@ -142,7 +142,7 @@ fn host(parts: &Parts) -> &str {
 fn request(parts: &Parts, location: &str, links: &Links, is_upgrade: bool, body: Body) -> Result<Request<Body>> {
     let client = parts.extensions.get::<ConnectInfo>().map(|info| info.address.ip());
     let mut headers = headers::of_request(&parts.headers, client, is_upgrade);
-    let invalid = |error: http::Error| StatusError::bad_request(format!("forward the request: {error}"));
+    let invalid = |error: http::Error| StatusError::bad_request(format!("cannot forward the request: {error}"));
     let mut insert = |name: &'static str, value: String| {
         let value = HeaderValue::try_from(value).map_err(|error| invalid(error.into()))?;
         headers.insert(name, value);

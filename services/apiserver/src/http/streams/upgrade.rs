@@ -85,7 +85,7 @@ pub async fn websocket(parts: &mut Parts, served: &[&'static str]) -> Result<(We
     })?;
     let mut upgrade = WebSocketUpgrade::from_request_parts(parts, &())
         .await
-        .map_err(|rejection| StatusError::bad_request(format!("upgrade to a WebSocket: {rejection}")))?
+        .map_err(|rejection| StatusError::bad_request(format!("cannot upgrade to a WebSocket: {rejection}")))?
         .max_message_size(MESSAGE_BYTES_MAX)
         .max_write_buffer_size(UNSENT_BYTES_MAX);
     if !name.is_empty() {
@@ -179,7 +179,7 @@ mod tests {
             400 Upgrade request required: this path needs a WebSocket or SPDY/3.1 connection
             400 WebSocket protocols soap, wamp are not supported: use one of v5.channel.k8s.io, channel.k8s.io
             403 unable to upgrade: unable to negotiate protocol: client supports [v9.channel.k8s.io], server accepts [v4.channel.k8s.io channel.k8s.io]
-            400 upgrade to a WebSocket: `Sec-WebSocket-Key` header missing
+            400 cannot upgrade to a WebSocket: `Sec-WebSocket-Key` header missing
             400 this connection cannot be upgraded to SPDY/3.1: send the request over HTTP/1.1"#]]
         .assert_eq(&texts.join("\n"));
     }

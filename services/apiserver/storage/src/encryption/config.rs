@@ -71,7 +71,7 @@ type OpenCipher = fn(&[u8]) -> Option<Box<dyn Cipher>>;
 
 /// Reads the file; returns its text, too. Plugins that are configured as `before` are kept.
 pub(super) fn read(path: &Path, before: &[Arc<KmsPlugin>]) -> Result<(String, Providers)> {
-    let text = user_files::text::read(path).with_context(|| format!("read {}", path.display()))?;
+    let text = user_files::text::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let providers = parse(&text, &path.display().to_string(), before)?;
     Ok((text, providers))
 }
@@ -121,7 +121,7 @@ impl Plugins<'_> {
             Some((known_place, known)) if known_place == place => return Ok(known.clone()),
             Some((known_place, _)) => {
                 return Err(format!(
-                    "{known_place} is named {:?}, too: give each KMS plugin a name of its own",
+                    "{known_place} is also named {:?}: give each KMS plugin a unique name",
                     options.name
                 ));
             }
@@ -138,16 +138,16 @@ impl Plugins<'_> {
 fn resource(name: &str, earlier: &Providers, beside: &[String]) -> Result<(String, String), &'static str> {
     let (plural, group) = name.split_once('.').unwrap_or((name, ""));
     if name == "*" {
-        return Err("write '*.' for all resources of the core group, or '*.*' for all");
+        return Err("use '*.' for all resources of the core group, or '*.*' for all");
     }
     if name.chars().any(char::is_uppercase) {
-        return Err("resources are named in lower case, as in `kubectl api-resources`");
+        return Err("resource names must be lowercase, as in `kubectl api-resources`");
     }
     if group == "events.k8s.io" {
-        return Err("events are stored in the core group: write 'events'");
+        return Err("events are stored in the core group: use 'events'");
     }
     if group == "*" && plural != "*" {
-        return Err("a resource is of one group: name it, or write '*.*' for all resources");
+        return Err("a resource belongs to one group: specify the group, or use '*.*' for all resources");
     }
     let overlaps = |other: &String| {
         let (other_plural, other_group) = other.split_once('.').unwrap_or((other, ""));
@@ -155,13 +155,13 @@ fn resource(name: &str, earlier: &Providers, beside: &[String]) -> Result<(Strin
         is_all || (group == other_group && (plural == other_plural || plural == "*" || other_plural == "*"))
     };
     if beside.iter().any(overlaps) {
-        return Err("another one in this list covers it, or is covered by it: write a rule for each");
+        return Err("overlaps another resource in this list: use a separate rule for each");
     }
     let has = |group: &str, plural: &str| earlier.rules.contains_key(&(group.to_owned(), plural.to_owned()));
     // A wildcard hides what follows it; Kubernetes refuses that, too.
     let is_hidden = (plural != "*" && has(group, "*")) || (group != "*" && has("*", "*"));
     if is_hidden {
-        return Err("an earlier wildcard applies to it already: put the wildcard last");
+        return Err("already covered by an earlier wildcard: put the wildcard last");
     }
     Ok((group.to_owned(), plural.to_owned()))
 }
@@ -170,15 +170,15 @@ fn resource(name: &str, earlier: &Providers, beside: &[String]) -> Result<(Strin
 /// What is wrong with the configuration of a KMS plugin.
 fn kms_options(value: &Value) -> Result<KmsOptions, String> {
     let Kms { api_version, name, endpoint, timeout } = Kms::deserialize(value)
-        .map_err(|error| format!("kms takes apiVersion, name, endpoint and timeout: {error}"))?;
+        .map_err(|error| format!("kms accepts apiVersion, name, endpoint and timeout: {error}"))?;
     if api_version != "v2" {
-        return Err("only version 2 of the KMS API is supported: write `apiVersion: v2`".to_owned());
+        return Err("only version 2 of the KMS API is supported: set `apiVersion: v2`".to_owned());
     }
     if name.is_empty() || name.contains(':') {
         return Err("kms needs a name without ':'".to_owned());
     }
     let Some(path) = endpoint.strip_prefix("unix://").filter(|path| path.starts_with('/')) else {
-        return Err(format!("the endpoint {endpoint:?} is no Unix socket: write unix:///PATH"));
+        return Err(format!("the endpoint {endpoint:?} is not a Unix socket: use unix:///PATH"));
     };
     // Linux has sockets without a file.
     let socket = path.strip_prefix("/@").map_or_else(|| path.to_owned(), |name| format!("\0{name}"));
@@ -197,7 +197,7 @@ fn providers(element: &Map<String, Value>, place: &str, plugins: &mut Plugins<'_
     let mut found = element.iter().filter(|(_, value)| !value.is_null());
     let (Some((name, value)), None) = (found.next(), found.next()) else {
         return Err(
-            "write one provider for each element of the list: kms, aescbc, aesgcm, secretbox or identity".to_owned()
+            "each list element must have exactly one provider: kms, aescbc, aesgcm, secretbox or identity".to_owned()
         );
     };
     let (open, lengths): (OpenCipher, _) = match name.as_str() {
@@ -206,10 +206,13 @@ fn providers(element: &Map<String, Value>, place: &str, plugins: &mut Plugins<'_
         "aesgcm" => (cipher::aes_gcm, "16, 24 or 32"),
         "secretbox" => (cipher::secretbox, "32"),
         "kms" => return Ok(vec![Provider::Kms(plugins.add(place, kms_options(value)?)?)]),
-        other => return Err(format!("{other:?} is no provider: use kms, secretbox, aescbc, aesgcm or identity")),
+        other => {
+            return Err(format!("{other:?} is not a known provider: use kms, secretbox, aescbc, aesgcm or identity"));
+        }
     };
     // The error of serde could quote a secret.
-    let keys = Keys::deserialize(value).map_err(|_| format!("{name} takes keys, each with a name and a secret"))?.keys;
+    let keys =
+        Keys::deserialize(value).map_err(|_| format!("{name} requires keys, each with a name and a secret"))?.keys;
     if keys.is_empty() {
         return Err(format!("{name} needs at least one key"));
     }
@@ -221,7 +224,7 @@ fn providers(element: &Map<String, Value>, place: &str, plugins: &mut Plugins<'_
             BASE64_STANDARD.decode(secret).map_err(|_| format!("the secret of key {key:?} is not in base64"))?;
         let length = secret.len();
         let cipher = open(&secret)
-            .ok_or_else(|| format!("the secret of key {key:?} has {length} bytes: {name} takes {lengths}"))?;
+            .ok_or_else(|| format!("the secret of key {key:?} has {length} bytes: {name} requires {lengths}"))?;
         Ok(Provider::Cipher(format!("k8s:enc:{name}:v1:{key}:"), cipher.into()))
     };
     keys.into_iter().map(key).collect()
@@ -265,17 +268,17 @@ mod tests {
         .collect();
         expect![[r#"
             accepted
-            f:5:16: resources[1].resources[0] "secrets": an earlier wildcard applies to it already: put the wildcard last
-            f:4:25: resources[0].resources[1] "secrets": another one in this list covers it, or is covered by it: write a rule for each
-            f:5:16: resources[1].resources[0] "*": write '*.' for all resources of the core group, or '*.*' for all
+            f:5:16: resources[1].resources[0] "secrets": already covered by an earlier wildcard: put the wildcard last
+            f:4:25: resources[0].resources[1] "secrets": overlaps another resource in this list: use a separate rule for each
+            f:5:16: resources[1].resources[0] "*": use '*.' for all resources of the core group, or '*.*' for all
             f:4:3: resources[0] needs both resources and providers
             accepted
-            f:4:38: resources[0].providers[0]: only version 2 of the KMS API is supported: write `apiVersion: v2`
-            f:4:38: resources[0].providers[0]: the endpoint "tcp://a" is no Unix socket: write unix:///PATH
-            f:4:38: resources[0].providers[0]: kms takes apiVersion, name, endpoint and timeout: unknown field `cachesize`, expected one of `apiVersion`, `name`, `endpoint`, `timeout`
-            f:4:95: resources[0].providers[1]: resources[0].providers[0] is named "a", too: give each KMS plugin a name of its own
-            f:4:38: resources[0].providers[0]: write one provider for each element of the list: kms, aescbc, aesgcm, secretbox or identity
-            f:4:38: resources[0].providers[0]: the secret of key "a" has 3 bytes: aescbc takes 16, 24 or 32
+            f:4:38: resources[0].providers[0]: only version 2 of the KMS API is supported: set `apiVersion: v2`
+            f:4:38: resources[0].providers[0]: the endpoint "tcp://a" is not a Unix socket: use unix:///PATH
+            f:4:38: resources[0].providers[0]: kms accepts apiVersion, name, endpoint and timeout: unknown field `cachesize`, expected one of `apiVersion`, `name`, `endpoint`, `timeout`
+            f:4:95: resources[0].providers[1]: resources[0].providers[0] is also named "a": give each KMS plugin a unique name
+            f:4:38: resources[0].providers[0]: each list element must have exactly one provider: kms, aescbc, aesgcm, secretbox or identity
+            f:4:38: resources[0].providers[0]: the secret of key "a" has 3 bytes: aescbc requires 16, 24 or 32
             f:4:38: resources[0].providers[0]: the secret of key "a" is not in base64
         "#]]
         .assert_eq(&(results.join("\n") + "\n"));

@@ -28,7 +28,7 @@ impl Default for EncryptionMetrics {
             durations: histograms(
                 &registry,
                 &name("kms_operations_latency_seconds"),
-                "Time until a KMS plugin answered.",
+                "Latency of KMS plugins.",
                 &["provider_name", "method_name", "grpc_status_code"],
                 &durations,
             ),
@@ -41,19 +41,19 @@ impl Default for EncryptionMetrics {
             named_keys: gauges(
                 &registry,
                 &name("key_id_hash_status_last_timestamp_seconds"),
-                "When a KMS plugin last said that this is its key.",
+                "When a KMS plugin last reported this key.",
                 &by_key[1..],
             ),
             invalid_key_ids: counters(
                 &registry,
                 &name("invalid_key_id_from_status_total"),
-                "Times that a KMS plugin has named no valid key.",
+                "Times that a KMS plugin reported an invalid key ID.",
                 &["provider_name", "error"],
             ),
             sources: gauges(
                 &registry,
                 &name("dek_source_cache_size"),
-                "Keys that a KMS plugin has decrypted, and that are kept.",
+                "Cached keys that a KMS plugin has decrypted.",
                 &["provider_name"],
             ),
             registry,

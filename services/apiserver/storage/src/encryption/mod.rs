@@ -118,13 +118,15 @@ async fn decrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Re
     let is_encrypted = value.starts_with(ENCRYPTED);
     let Some(providers) = providers else {
         return match is_encrypted {
-            true => Err("it is encrypted, and --encryption-provider-config has no provider for its resource".into()),
+            true => {
+                Err("the value is encrypted, but --encryption-provider-config has no provider for its resource".into())
+            }
             false => Ok(Decrypted { value, is_stale: false }),
         };
     };
     let mut failure = Cow::Borrowed(match is_encrypted {
         true => "--encryption-provider-config lacks the key that it was encrypted with",
-        false => "it is not encrypted, and --encryption-provider-config has no `identity: {}` for its resource",
+        false => "the value is not encrypted, but --encryption-provider-config has no `identity: {}` for its resource",
     });
     for (index, provider) in providers.iter().enumerate() {
         let is_first = index == 0;
@@ -136,7 +138,8 @@ async fn decrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Re
                 if let Some(decrypted) = cipher.decrypt(encrypted, key) {
                     return Ok(Decrypted { value: decrypted.into(), is_stale: !is_first });
                 }
-                failure = "it was encrypted with another key of this name, for another object, or is damaged".into();
+                failure =
+                    "the value is corrupt, or was encrypted for another object or with another key of this name".into();
             }
             Provider::Kms(plugin) => {
                 let Some(encrypted) = value.strip_prefix(plugin.prefix.as_bytes()) else { continue };
@@ -201,13 +204,13 @@ impl Configuration {
                 Ok((text, _)) if text == current.text => {}
                 Ok((text, providers)) => {
                     providers.start(&self.metrics);
-                    info!(file = %path.display(), "read the changed encryption configuration");
+                    info!(file = %path.display(), "reloaded the encryption configuration");
                     current.providers = providers.with(&current.own).into();
                     (current.text, current.of_file) = (text, providers);
                 }
                 Err(error) => warn!(
                     error = format!("{error:#}"),
-                    "cannot read the encryption configuration, going on with the one before"
+                    "cannot read the encryption configuration, keeping the previous one"
                 ),
             }
         }

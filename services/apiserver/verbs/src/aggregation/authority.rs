@@ -164,7 +164,7 @@ impl Authorities {
 }
 
 fn damaged(error: impl std::fmt::Display) -> StatusError {
-    StatusError::internal(format!("the stored authority for requests to aggregated API servers: {error}"))
+    StatusError::internal(format!("cannot read the stored CA for aggregated API servers: {error}"))
 }
 
 #[cfg(test)]

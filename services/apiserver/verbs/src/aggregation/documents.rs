@@ -57,7 +57,7 @@ async fn get(aggregation: &Aggregation, aggregated: &AggregatedApi, path: &str, 
     let answer = async {
         let client = aggregated.client(aggregation)?;
         let answer = client.call(request(path, accept)?, TIMEOUT, DOCUMENT_BYTES_MAX).await?;
-        anyhow::ensure!(answer.status().is_success(), "the answer is {}", answer.status());
+        anyhow::ensure!(answer.status().is_success(), "the response status is {}", answer.status());
         Ok(serde_json::from_slice(answer.body())?)
     };
     let answer: anyhow::Result<Value> = answer.await;

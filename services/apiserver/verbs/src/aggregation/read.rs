@@ -78,13 +78,14 @@ impl AggregatedApi {
 fn decoded(answer: Response<Bytes>) -> Result<Value> {
     let value = serde_json::from_slice::<Value>(answer.body());
     if answer.status().is_success() {
-        return value
-            .map_err(|error| StatusError::internal(format!("read an aggregated API server's answer: {error}")));
+        return value.map_err(|error| {
+            StatusError::internal(format!("cannot read an aggregated API server's response: {error}"))
+        });
     }
     let status = value.unwrap_or_default();
     let text = |field: &str, other: &str| status[field].as_str().unwrap_or(other).to_owned();
     let reason = text("reason", "InternalError");
-    let message = text("message", "an aggregated API server answered with an error");
+    let message = text("message", "an aggregated API server responded with an error");
     Err(StatusError::new(i32::from(answer.status().as_u16()), &reason, message))
 }
 

@@ -45,7 +45,9 @@ pub(crate) async fn run(api: Arc<Api>) {
     let (mut lease, mut retry, mut has_default_roles) = (0, RETRY, false);
     let (mut has_older_masters, mut advertised) = (None, api.advertised.subscribe());
     if api.options.advertise.is_some_and(|(address, _)| address.is_loopback()) {
-        warn!("the advertised address is a loopback address: this apiserver is no endpoint of the kubernetes Service");
+        warn!(
+            "the advertised address is a loopback address: this API server is not an endpoint of the kubernetes Service"
+        );
     }
     loop {
         let pause = match reconcile(&api, &mut lease, &mut has_default_roles, &mut has_older_masters).await {
@@ -112,7 +114,7 @@ async fn reconcile(
     }
     if let Err(error) = older_masters::follow(api, has_older_masters).await {
         // The rest does not depend on it.
-        warn!(%error, "cannot set the rights of the controller manager, trying again");
+        warn!(%error, "cannot set the permissions of the controller manager, trying again");
     }
     let apiservers = running_apiservers(api).await?;
     ensure(api, service(api, apiservers.first().copied()), |desired, found| {

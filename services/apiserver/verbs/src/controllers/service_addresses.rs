@@ -107,8 +107,8 @@ pub(crate) async fn ensure_default_range(api: &Api) -> Result<()> {
             WARNED.call_once(|| {
                 warn!(
                     range = missing,
-                    "Services get no addresses of this range of --service-cidr, as the ServiceCIDR kubernetes has {}: create another \
-                     ServiceCIDR with it",
+                    "this range of --service-cidr is not used, because the ServiceCIDR kubernetes has {}: create another \
+                     ServiceCIDR for the range",
                     found.cidrs.join(",")
                 );
             });

@@ -52,7 +52,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(crate) async fn run(api: &Api) {
     for (group, plural) in RESOURCES {
         while let Err(error) = set_defaults(api, group, plural).await {
-            warn!(%error, resource = plural, "cannot fill in the defaults of stored objects yet, trying again");
+            warn!(%error, resource = plural, "cannot apply defaults to stored objects yet, trying again");
             tokio::select! {
                 () = api.shutdown.triggered() => return,
                 () = tokio::time::sleep(RETRY) => {}
@@ -82,13 +82,13 @@ async fn set_defaults(api: &Api, group: &str, plural: &str) -> Result<()> {
         });
         match updated.await {
             Ok(object) if object.revision == before.unsigned_abs() => {}
-            Ok(_) => info!(%key, "filled in the defaults of an object of an earlier version"),
+            Ok(_) => info!(%key, "applied defaults to an object stored by an earlier version"),
             Err(error) if error.code() == 404 => {}
             Err(error) if error.code() >= 500 => return Err(error),
-            Err(error) => warn!(%key, %error, "cannot fill in the defaults of an object of an earlier version"),
+            Err(error) => warn!(%key, %error, "cannot apply defaults to an object stored by an earlier version"),
         }
         for StatusCause { field, message, .. } in mistakes.into_causes() {
-            warn!(%key, field, mistake = message, "an object of an earlier version breaks a rule of its kind");
+            warn!(%key, field, mistake = message, "an object stored by an earlier version fails validation");
         }
     }
     Ok(())

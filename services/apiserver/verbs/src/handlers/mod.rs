@@ -238,7 +238,7 @@ impl Api {
         })?;
         if registered.info.resource.namespaced && target.namespace.is_empty() && !target.name.is_empty() {
             return Err(StatusError::bad_request(format!(
-                "an object of {} is in a namespace: name it in the request",
+                "{} is a namespaced resource: specify a namespace in the request",
                 registered.info.resource.plural
             )));
         }

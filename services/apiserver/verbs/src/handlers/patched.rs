@@ -36,7 +36,7 @@ pub(super) fn patched(
         let Some(Value::String(found)) = value.get_mut(name) else { continue };
         // A strategic patch may name any: Ansible sends `kind: Deployment` to a Scale.
         if patch.kind != PatchKind::Strategic && !found.is_empty() && found != own {
-            return Err(invalid(patch, &format!("it changes {name} from {own:?} to {:?}", abridged(found))));
+            return Err(invalid(patch, &format!("the patch changes {name} from {own:?} to {:?}", abridged(found))));
         }
         own.clone_into(found);
     }

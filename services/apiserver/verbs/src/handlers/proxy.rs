@@ -67,7 +67,7 @@ impl<'a> ProxyTarget<'a> {
             "" => Ok(80),
             port => port.parse().ok().filter(|port| *port > 0).ok_or_else(|| {
                 StatusError::unavailable(format!(
-                    "error trying to reach service: {port:?} is not a port: name it by its number"
+                    "error trying to reach service: {port:?} is not a port: use the port number"
                 ))
             }),
         }
@@ -169,7 +169,7 @@ impl Api {
         }
         if kubelet_client::is_behind_nat(&node) {
             return Err(StatusError::bad_request(format!(
-                "node {:?} is behind NAT, where only its kubelet and its pods are reached: use the proxy of a pod for port {}",
+                "node {:?} is behind NAT, where only its kubelet and its pods are reachable: use the proxy of a pod for port {}",
                 requested.name, requested.port
             )));
         }

@@ -284,7 +284,7 @@ pub(super) fn effective_namespace<'a>(target: &Target<'a>, filter: &'a Filter) -
 fn start(options: &ListOptions, prefix: &str) -> Result<(String, i64)> {
     if !options.continue_.is_empty() {
         let token = ContinueToken::decode(&options.continue_)
-            .ok_or_else(|| StatusError::bad_request("continue key is not valid: take it from the list before"))?;
+            .ok_or_else(|| StatusError::bad_request("continue key is not valid: use the one from the previous page"))?;
         return Ok((format!("{prefix}{}", token.last), token.revision));
     }
     let exact = if options.exact { i64::try_from(options.revision).unwrap_or(i64::MAX) } else { 0 };
@@ -294,8 +294,9 @@ fn start(options: &ListOptions, prefix: &str) -> Result<(String, i64)> {
 /// 410. The Status carries a token with which the client can continue at the newest revision.
 fn expired_continue_token(last: &str) -> StatusError {
     let mut status = StatusError::expired(
-        "The provided continue parameter is too old to display a consistent list result. Start a new list without it, \
-         or go on with the continue token of this answer: what follows is then of a later moment than what came before.",
+        "The provided continue parameter is too old to display a consistent list result. Start a new list \
+         without it, or use the continue token in this response to get the remaining items from a newer \
+         snapshot.",
     )
     .into_status();
     status.metadata.get_or_insert_default().r#continue = ContinueToken { revision: 0, last: last.to_owned() }.encode();

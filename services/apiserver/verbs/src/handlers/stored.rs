@@ -40,7 +40,7 @@ pub(super) fn decode_stored(registered: &RegisteredResource, entry: &Entry) -> R
     registered
         .strategy
         .decode(&entry.raw)
-        .map_err(|error| StatusError::internal(format!("read the stored object {}: {error}", entry.key)))
+        .map_err(|error| StatusError::internal(format!("cannot read the stored object {}: {error}", entry.key)))
 }
 
 impl Api {

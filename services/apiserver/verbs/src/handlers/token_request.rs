@@ -99,7 +99,9 @@ impl Api {
             kubernetes: binding,
         };
         let keys = self.authentication.keys.current();
-        keys.signing().ok_or_else(|| StatusError::unavailable("the signing keys are not read yet"))?.sign(&claims)
+        keys.signing()
+            .ok_or_else(|| StatusError::unavailable("the signing keys have not been loaded yet"))?
+            .sign(&claims)
     }
 
     /// What the token says of its account, and of the object with which it ends. A pod is returned, too.

@@ -61,7 +61,7 @@ impl Api {
     ) -> Result<Committed> {
         if writes.is_empty() || writes.len() > WRITES_MAX {
             return Err(StatusError::bad_request(format!(
-                "a transaction takes 1 to {WRITES_MAX} writes, not {}",
+                "a transaction must have 1 to {WRITES_MAX} writes, not {}",
                 writes.len()
             )));
         }
@@ -94,7 +94,7 @@ impl Api {
         Err(StatusError::new(
             409,
             "Conflict",
-            "others keep changing these objects, their namespaces or their quotas: try again",
+            "other clients keep changing these objects, their namespaces or their quotas: try again",
         ))
     }
 
@@ -139,7 +139,7 @@ impl Api {
         let is_node_lease = keys::object(target.resource, target.namespace, target.name).starts_with(keys::NODE_LEASES);
         if !target.subresource.is_empty() || self.catalog.of(target.resource).is_none() || is_node_lease {
             return Err(StatusError::bad_request(
-                "a transaction takes only whole objects that are stored, and no Leases of nodes: send this by itself",
+                "a transaction supports only whole, stored objects other than node Leases: send this write separately",
             ));
         }
         match operation {

@@ -134,7 +134,7 @@ impl Api {
         Box::pin(async move {
             if sets.is_empty() || sets.len() > SETS_MAX {
                 return Err(StatusError::bad_request(format!(
-                    "a watch takes 1 to {SETS_MAX} sets, not {}",
+                    "a watch must have 1 to {SETS_MAX} sets, not {}",
                     sets.len()
                 )));
             }
@@ -290,7 +290,7 @@ impl Watcher {
                 tokio::time::sleep(LAST_CHANGES).await;
             } => return,
             () = watch_cache.store_lost() => {
-                StatusError::unavailable("the store does not answer this server: watch on at another one")
+                StatusError::unavailable("this server cannot reach the store: resume the watch on another server")
             }
             ended = self.deliver() => match ended {
                 Err(WatchEnd::Failed(error)) => error,

@@ -43,7 +43,7 @@ impl Past {
                 self.revert_update(change, before, after)
             }
             _ if change.terminating && self.object.is_none() => return,
-            (Operation::Update, Some(_), Some(_)) => self.gap = Some("it was deleted since"),
+            (Operation::Update, Some(_), Some(_)) => self.gap = Some("it has since been deleted"),
             (Operation::Erase, ..) => self.gap = Some("its history was erased"),
             _ if change.too_large => self.gap = Some("a change was too large to be kept"),
             _ => self.gap = Some("a change cannot be decrypted or read"),

@@ -54,7 +54,7 @@ pub(super) fn check_size(bytes: usize) -> Result<()> {
         return Ok(());
     }
     let message =
-        format!("the answer would have more than {ANSWER_BYTES_MAX} bytes: ask for one namespace, resource or object");
+        format!("the response would exceed {ANSWER_BYTES_MAX} bytes: ask for one namespace, resource or object");
     Err(StatusError::new(413, "RequestEntityTooLarge", message))
 }
 
@@ -92,9 +92,9 @@ impl Api {
         };
         self.authorize_attributes(user, &attributes).await?;
         match [namespace, group, plural, name].into_iter().find(|part| part.contains('/')) {
-            Some(part) => Err(StatusError::bad_request(format!("{part:?} is no name: it has a slash"))),
+            Some(part) => Err(StatusError::bad_request(format!("{part:?} is not a valid name: it contains a slash"))),
             None if plural.is_empty() && !(name.is_empty() && group.is_empty()) => {
-                Err(StatusError::bad_request("a name or group needs its resource"))
+                Err(StatusError::bad_request("a name or group requires a resource"))
             }
             None => Ok(()),
         }
@@ -129,7 +129,7 @@ impl Api {
             return Ok(());
         }
         let shown = jiff::Timestamp::from_millisecond(start).unwrap_or_default();
-        Err(StatusError::expired(format!("the history begins at {shown}: name a later time")))
+        Err(StatusError::expired(format!("the history begins at {shown}: specify a later time")))
     }
 
     async fn history_start(&self, scope: &ObjectKey) -> Result<i64> {
@@ -138,7 +138,7 @@ impl Api {
         let namespace = (is_cluster_scoped || !scope.namespace.is_empty()).then_some(scope.namespace.as_str());
         let later = self.objects.namespace_starts(namespace).await?;
         let start = self.objects.history_start().await?.ok_or_else(|| {
-            StatusError::expired("this cluster keeps no history: give its masters a --history-retention")
+            StatusError::expired("this cluster keeps no history: set --history-retention on its masters")
         })?;
         Ok(later.iter().map(|start| start.time).fold(start, i64::max))
     }
@@ -236,7 +236,7 @@ impl Api {
         let (mut present, machine_made) = self.declared_entries(registered, &target, revision).await?;
         let mut warnings = Vec::from_iter((!machine_made.is_empty()).then(|| {
             format!(
-                "left out {} {} that controllers or nodes make: their past is not kept",
+                "omitted {} {} created by controllers or nodes: their history is not kept",
                 machine_made.len(),
                 qualified(info)
             )
@@ -259,7 +259,7 @@ impl Api {
                     && change.operation() != Operation::Create
                     && change.api_version != info.api_version()
                 {
-                    past.gap.get_or_insert("it was changed in another version: ask for that one");
+                    past.gap.get_or_insert("it was changed in another API version: request that version");
                 }
             }
             if past.object.is_some() && (is_cut_after(&rows, time, false) || is_cut_after(&rows, time, true)) {
@@ -327,7 +327,7 @@ impl Api {
         self.authorize_history(state, Verb::DeleteCollection, object).await?;
         if object.name.is_empty() {
             return Err(StatusError::bad_request(
-                "only the history of one object can be erased: give its resource and name",
+                "only the history of one object can be erased: specify its resource and name",
             ));
         }
         self.authorize_reading(state, object).await?;

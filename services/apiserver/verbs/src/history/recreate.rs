@@ -91,12 +91,12 @@ pub fn unbind(claim: &mut Value, volume: &Volume) -> String {
             annotations[annotation::SELECTED_NODE] = node.as_str().into();
             annotations[annotation::RESTORE_VOLUME] = name.into();
             format!(
-                "gets its files back if node {node} still keeps them, by default for a day; otherwise its pods wait and say so"
+                "gets its files back if node {node} still has them (by default for a day); otherwise its pods stay Pending"
             )
         }
         Volume::Abandoned => {
-            format!("gets an empty volume: the files of {name} stay where they were, by its reclaim policy")
+            format!("gets an empty volume: the files of {name} stay in place because of its reclaim policy")
         }
-        Volume::Lost => format!("gets an empty volume: the files of {name} cannot come back"),
+        Volume::Lost => format!("gets an empty volume: the files of {name} cannot be restored"),
     }
 }

@@ -73,7 +73,7 @@ impl Rollback {
                 *self = Self::of(self.newest.take());
                 return ControlFlow::Break(());
             }
-            (Operation::Delete, Some(user)) => self.conflicts.push(format!("{user} has created it again since")),
+            (Operation::Delete, Some(user)) => self.conflicts.push(format!("{user} has since recreated it")),
             (Operation::Create, Some(user)) => self.conflicts.push(format!("{user} has changed it since")),
             _ => {}
         }
@@ -96,7 +96,7 @@ impl Rollback {
         if let (Some(object), Some(newest)) = (&mut self.past.object, &self.newest) {
             copy_fields(&self.state_fields, newest, object);
         }
-        let by = self.later_user.as_ref().map(|user| format!(" (its last change is by {user})")).unwrap_or_default();
+        let by = self.later_user.as_ref().map(|user| format!(" (last changed by {user})")).unwrap_or_default();
         let paths = self
             .past
             .conflicts

@@ -58,7 +58,7 @@ impl Api {
     ) -> Result<Vec<Trail>> {
         if scope.namespace.is_empty() && scope.name.is_empty() {
             return Err(StatusError::bad_request(
-                "going back to a time needs a namespace or an object: restore a backup for the whole cluster",
+                "rolling back to a time requires a namespace or an object: restore a backup for the whole cluster",
             ));
         }
         let rows = self
@@ -95,7 +95,7 @@ impl Api {
         let command = named.first().ok_or_else(missing)?.command;
         if is_whole_command && command == 0 {
             let message = format!(
-                "the program that made change {wanted} does not tell its runs apart: go back to the time before it"
+                "change {wanted} cannot be grouped with the other changes of its command: run `stay undo --to TIME` with a time before it"
             );
             return Err(StatusError::bad_request(message));
         }

@@ -78,9 +78,9 @@ impl Api {
             planner.plan.steps.extend(step);
         }
         let mut plan = planner.plan;
-        plan.omissions.extend(
-            (unreadable > 0).then(|| format!("left out {unreadable} objects: you may not read them, or their history")),
-        );
+        plan.omissions.extend((unreadable > 0).then(|| {
+            format!("skipped {unreadable} objects: you do not have permission to read them or their history")
+        }));
         plan.warnings.extend(plan.left_alone.iter().chain(&plan.omissions).cloned());
         // A workload that is restored without its claim would start on an empty volume.
         if plan.blocked_claims.iter().any(|claim| !claim.replaced) {
@@ -94,7 +94,7 @@ impl Api {
         }
         plan.conflicts.extend(reused_names.iter().map(|name| {
             format!(
-                "these changes belong to an earlier namespace named {name}, which had another uid. Undoing them gives its objects to the users of the present namespace, and its RoleBindings apply there. Delete the present namespace first, unless both have the same users"
+                "these changes belong to an earlier namespace named {name}, which had another uid. Undoing them gives its objects to the users of the current namespace, and its RoleBindings apply there. Delete the current namespace first, unless both have the same users"
             )
         }));
         if !is_forced && !plan.conflicts.is_empty() {
@@ -199,7 +199,7 @@ impl Planner<'_> {
         let (api, key, target) = (self.api, &trail.object, target_of(&trail.object));
         let Some(registered) = api.resource_of_trail(trail).await? else {
             return Ok(
-                self.omit(key, "is left out until its CustomResourceDefinition serves the version of its changes")
+                self.omit(key, "is skipped until its CustomResourceDefinition serves the version of its changes")
             );
         };
         let entry =
@@ -220,13 +220,13 @@ impl Planner<'_> {
             ));
         }
         if let Some(gap) = past.gap.or(trail.is_cut.then_some("it has changed too often since then")) {
-            return Ok(self.omit(key, &format!("is left out: {gap}")));
+            return Ok(self.omit(key, &format!("is skipped: {gap}")));
         }
         // Nothing could bring back the values that this write would replace.
         let is_final =
             key.is("", "secrets") && present.is_some() && present != past.object && !api.keeps_secret_values();
         if is_final || !past.lost_keys.is_empty() || past.has_lost_annotations {
-            let fate = if present.is_some() { "is left as it is" } else { "cannot come back" };
+            let fate = if present.is_some() { "is left unchanged" } else { "cannot be restored" };
             let why =
                 if api.keeps_secret_values() { "the values of Secrets were not kept at that time" } else { NOT_KEPT };
             return Ok(self.omit(key, &format!("{fate}, since {why}")));
@@ -236,7 +236,7 @@ impl Planner<'_> {
                 self.block_claim(key, &deleted, deletion, false).await?
             }
             (None, Some(_), _) if is_terminating => {
-                let message = format!("{} is still being deleted: undo that once it is gone", shown(key));
+                let message = format!("{} is still being deleted: undo the deletion once it is gone", shown(key));
                 return Err(StatusError::new(409, "Conflict", message));
             }
             (None, None, _) if is_terminating && meta.is_some_and(|meta| !meta.finalizers.is_empty()) => {
@@ -250,10 +250,10 @@ impl Planner<'_> {
                 self.block_claim(key, &earlier, deletion, true).await?
             }
             (Some(_), Some(_), _) if past.is_earlier_object && recreate::is_immutable(key) => {
-                self.skip(key, "exists again, and is left as it is")
+                self.skip(key, "exists again, and is left unchanged")
             }
             (Some(present), Some(earlier), _) if is_storage(key) && present["spec"] != earlier["spec"] => {
-                self.skip(key, "is left as it is: an undo does not unbind or shrink storage, or change its policy")
+                self.skip(key, "is left unchanged: an undo does not unbind or shrink storage, or change its policy")
             }
             (Some(present), Some(mut earlier), Some(entry)) => {
                 if past.is_earlier_object {
@@ -282,10 +282,12 @@ impl Planner<'_> {
         if is_made_by_machine(registered.info, &meta)
             || (!holds_data(key) && (is_of_pod || controller_of(&meta).is_some()))
         {
-            return Ok(self.skip(key, "is left to the controller or node that makes it"));
+            return Ok(self.skip(key, "is left to the controller or node that manages it"));
         }
         if key.is("batch", "jobs") && is_implied {
-            return Ok(self.skip(key, "is left out, since it would run again: undo its deletion by itself for that"));
+            return Ok(
+                self.skip(key, "is skipped because it would run again: to restore it, undo its deletion separately")
+            );
         }
         if is_claim(key)
             && let Some(volume) = self.api.volume_of_deleted_claim(&object, self.revision).await?
@@ -298,7 +300,7 @@ impl Planner<'_> {
             }
         }
         for owner in recreate::as_new(key, &mut object) {
-            self.warn(key, &format!("comes back without its owner {owner}"));
+            self.warn(key, &format!("is restored without its owner {owner}"));
         }
         creation(registered, target_of(key), &object).map(Some)
     }
@@ -319,9 +321,7 @@ impl Planner<'_> {
             .chain([key])
             .any(|object| is_storage(object) || object.is("", "namespaces") || is_definition(object))
         {
-            return Ok(
-                self.skip(key, "did not exist before, but is not deleted, since all that it holds would go with it")
-            );
+            return Ok(self.skip(key, "did not exist before, but is not deleted, because its contents would be lost"));
         }
         let mut names = Vec::new();
         for dependent in dependents.iter().take(DEPENDENTS_SHOWN_MAX) {

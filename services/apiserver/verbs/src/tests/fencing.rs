@@ -74,5 +74,5 @@ async fn a_lease_that_is_deleted_and_created_again_ends_the_term() {
     cluster.delete::<Lease>("kube-system", SCHEDULER, DeleteOptions::default()).await.unwrap();
     acquire(&cluster, SCHEDULER, 1).await;
     let refused = cluster.create_in(&first, &pod("late")).await.unwrap_err();
-    assert!(refused.message().contains("is of an earlier leader"), "{}", refused.message());
+    assert!(refused.message().contains("belongs to an earlier leader"), "{}", refused.message());
 }

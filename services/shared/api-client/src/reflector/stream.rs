@@ -99,10 +99,10 @@ impl Stream {
                 }
                 Err(error) if error.is_not_found() || error.is_invalid() => {
                     if backoff.failures() == 3 {
-                        warn!(%error, "the server keeps refusing the watch; retrying with backoff");
+                        warn!(%error, "the server keeps rejecting the watch; retrying with backoff");
                     }
                     // As after the deletion of a CustomResourceDefinition.
-                    debug!(%error, "the server refuses the watch; retrying without resources that it does not have");
+                    debug!(%error, "the server rejected the watch; retrying without the resources that it does not serve");
                     tokio::select! {
                         () = shutdown.triggered() => break,
                         () = self.leave_out_missing() => {}
@@ -272,7 +272,11 @@ impl Stream {
         self.end(|set| {
             let is_ended = set.slot.entry == TypeId::of::<Partial>() && is_missing(&set.id);
             if is_ended {
-                info!(group = set.id.0, resource = set.id.1, "no longer watching a resource that the server lacks");
+                info!(
+                    group = set.id.0,
+                    resource = set.id.1,
+                    "no longer watching a resource that the server does not serve"
+                );
                 shared.requested.lock().remove(&set.id);
             }
             is_ended

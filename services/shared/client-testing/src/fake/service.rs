@@ -128,7 +128,7 @@ impl Objects for ObjectsService {
         }
         let sets: Arc<[api::WatchSet]> = request.into_inner().sets.into();
         if sets.is_empty() || sets.len() > WATCH_SETS_MAX {
-            let why = format!("a watch takes 1 to {WATCH_SETS_MAX} sets, not {}", sets.len());
+            let why = format!("a watch must have 1 to {WATCH_SETS_MAX} sets, not {}", sets.len());
             return Err(to_grpc(&errors::bad_request(why)));
         }
         let mut filters = Vec::new();

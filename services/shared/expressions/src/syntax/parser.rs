@@ -403,7 +403,7 @@ fn fold(
     }
     let filter = if has_filter { arguments.next() } else { None };
     let (Some(step), Some(variable)) = (arguments.next(), names.first().cloned()) else {
-        return Err(Issue::new(at, "invalid arguments of a macro"));
+        return Err(Issue::new(at, "invalid macro arguments"));
     };
     let second = names.into_iter().nth(1);
     node(at, Node::Fold(Box::new(Fold { kind, range, variable, second, filter, step })))

@@ -83,7 +83,7 @@ fn outside(text: &str, is_wanted: impl Fn(char) -> bool) -> Option<usize> {
 fn operand(text: &str, filters: usize) -> Result<Operand, Error> {
     let text = text.trim();
     let literal: Value = match text.chars().next() {
-        Some('"' | '\'') => unquote(text).ok_or_else(|| error!("the text {text} is not understood"))?.into(),
+        Some('"' | '\'') => unquote(text).ok_or_else(|| error!("cannot parse the text {text}"))?.into(),
         Some('+' | '-' | '0'..='9') => match text.parse::<i64>() {
             Ok(number) => number.into(),
             Err(_) => text.parse::<f64>().map_err(|_| error!("cannot parse number {text}"))?.into(),
@@ -165,7 +165,7 @@ pub fn steps(path: &str, filters: usize) -> Result<Vec<Step>, Error> {
             rest = &inside[end..];
         } else {
             return Err(error!(
-                "{path:?} is not understood at {rest:?}: a path begins with a dot, and text needs quotes"
+                "cannot parse {path:?} at {rest:?}: a path must start with a dot, and text must be quoted"
             ));
         }
     }

@@ -74,7 +74,7 @@ where
     let mut found = Vec::with_capacity(keys.len());
     for key in keys {
         let value = match fields.get(key) {
-            Some(value) => Some(Scalar::of(value).ok_or_else(|| format!("the key field {key} is no scalar"))?),
+            Some(value) => Some(Scalar::of(value).ok_or_else(|| format!("the key field {key} is not a scalar"))?),
             None => element.field(key).and_then(Schema::key_default).and_then(Scalar::of_value),
         };
         found.extend(value.map(|value| (key.as_str().into(), value)));

@@ -34,10 +34,7 @@ pub(super) fn apply(object: &Value, patch: &[u8]) -> Result<Value, JsonPatchErro
         })?;
     }
     if !result.is_object() {
-        return Err(Error::Inapplicable(
-            "the JSON patch replaces the object by something that is no object".to_owned(),
-        )
-        .into());
+        return Err(Error::Inapplicable("the result of the JSON patch is not an object".to_owned()).into());
     }
     Ok(result)
 }

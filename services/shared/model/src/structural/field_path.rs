@@ -51,7 +51,7 @@ fn quoted_name(text: &str) -> Result<(String, &str), String> {
             },
             '\'' => {
                 let rest = quoted[at + 1..].strip_prefix(']');
-                return Ok((name, rest.ok_or("expected ] behind the name")?));
+                return Ok((name, rest.ok_or("expected ] after the name")?));
             }
             letter => name.push(letter),
         }

@@ -15,11 +15,11 @@ use super::{AGE, Column, NAME, Printer, Row, age, or, span, text};
 
 const BINDING_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Role", "The role that it grants."),
+    Column::text("Role", "The role that is granted."),
     AGE,
-    Column::text("Users", "The users who get the role.").wide(),
-    Column::text("Groups", "The groups whose members get the role.").wide(),
-    Column::text("ServiceAccounts", "The service accounts that get the role.").wide(),
+    Column::text("Users", "The users who are granted the role.").wide(),
+    Column::text("Groups", "The groups that are granted the role.").wide(),
+    Column::text("ServiceAccounts", "The service accounts that are granted the role.").wide(),
 ];
 
 pub static ROLE_BINDINGS: Printer = printer!(BINDING_COLUMNS, RoleBinding, |binding: &RoleBinding, now| {
@@ -54,10 +54,10 @@ pub static CERTIFICATE_REQUESTS: Printer = printer!(
     &[
         NAME,
         AGE,
-        Column::text("SignerName", "Who is asked to sign the certificate."),
-        Column::text("Requestor", "The user who asks for the certificate."),
+        Column::text("SignerName", "The requested signer."),
+        Column::text("Requestor", "The user who requested the certificate."),
         Column::text("RequestedDuration", "How long the certificate should be valid."),
-        Column::text("Condition", "Whether it was approved, denied, and issued."),
+        Column::text("Condition", "Whether the request was approved, denied or issued."),
     ],
     CertificateSigningRequest,
     |request: &CertificateSigningRequest, now| {

@@ -31,14 +31,14 @@ pub fn admission(kind: &str) -> &'static Printer {
     }
 }
 
-const WEBHOOK_COLUMNS: &[Column] = &[NAME, Column::integer("Webhooks", "How many webhooks it has."), AGE];
+const WEBHOOK_COLUMNS: &[Column] = &[NAME, Column::integer("Webhooks", "The number of webhooks."), AGE];
 const BINDING_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("PolicyName", "The policy that it puts to use."),
+    Column::text("PolicyName", "The policy that this binding applies."),
     Column::text("ParamRef", "The parameters of the policy."),
     AGE,
 ];
-const PARAM_KIND: Column = Column::text("ParamKind", "The kind of the parameters of its expressions.");
+const PARAM_KIND: Column = Column::text("ParamKind", "The kind of the policy's parameters.");
 
 static MUTATING_WEBHOOKS: Printer =
     printer!(WEBHOOK_COLUMNS, MutatingWebhookConfiguration, |hooks: &MutatingWebhookConfiguration, now| {
@@ -54,7 +54,7 @@ fn counted(meta: &ObjectMeta, count: usize, now: i64) -> Row {
 }
 
 static MUTATING_POLICIES: Printer = printer!(
-    &[NAME, Column::integer("Mutations", "How many changes it makes."), PARAM_KIND, AGE],
+    &[NAME, Column::integer("Mutations", "The number of mutations."), PARAM_KIND, AGE],
     MutatingAdmissionPolicy,
     |policy: &MutatingAdmissionPolicy, now| {
         let spec = policy.spec.clone().unwrap_or_default();
@@ -62,7 +62,7 @@ static MUTATING_POLICIES: Printer = printer!(
     }
 );
 static VALIDATING_POLICIES: Printer = printer!(
-    &[NAME, Column::integer("Validations", "How many rules it has."), PARAM_KIND, AGE],
+    &[NAME, Column::integer("Validations", "The number of rules."), PARAM_KIND, AGE],
     ValidatingAdmissionPolicy,
     |policy: &ValidatingAdmissionPolicy, now| {
         let spec = policy.spec.clone().unwrap_or_default();
@@ -101,8 +101,8 @@ fn binding_row(meta: &ObjectMeta, policy: &str, params: Option<&ParamRef>, now: 
 pub static API_SERVICES: Printer = printer!(
     &[
         NAME,
-        Column::text("Service", "The Service of the API server behind it, or Local."),
-        Column::text("Available", "Whether that server answers."),
+        Column::text("Service", "The Service of the backing API server, or Local."),
+        Column::text("Available", "Whether the backing API server is available."),
         AGE,
     ],
     ApiService,
@@ -128,10 +128,10 @@ pub static FLOW_SCHEMAS: Printer = printer!(
     &[
         NAME,
         Column::text("PriorityLevel", "The priority level of the requests that match."),
-        Column::text("MatchingPrecedence", "The schema with the lowest number that matches counts."),
-        Column::text("DistinguisherMethod", "What tells the flows of requests apart."),
+        Column::text("MatchingPrecedence", "The matching schema with the lowest number applies."),
+        Column::text("DistinguisherMethod", "How requests are divided into flows."),
         AGE,
-        Column::text("MissingPL", "Whether its priority level does not exist."),
+        Column::text("MissingPL", "Whether the priority level is missing."),
     ],
     FlowSchema,
     |schema: &FlowSchema, now| {
@@ -153,10 +153,10 @@ pub static PRIORITY_LEVELS: Printer = printer!(
     &[
         NAME,
         Column::text("Type", "Limited, or Exempt from all limits."),
-        Column::text("NominalConcurrencyShares", "Its share of the requests that run at a time."),
-        Column::text("Queues", "How many queues hold requests that have to wait."),
+        Column::text("NominalConcurrencyShares", "The level's share of concurrent requests."),
+        Column::text("Queues", "The number of queues for waiting requests."),
         Column::text("HandSize", "How many queues one flow of requests may use."),
-        Column::text("QueueLengthLimit", "How many requests wait in one queue."),
+        Column::text("QueueLengthLimit", "The maximum length of a queue."),
         AGE,
     ],
     PriorityLevelConfiguration,
@@ -181,7 +181,7 @@ pub static PRIORITY_LEVELS: Printer = printer!(
 pub static STORAGE_MIGRATIONS: Printer = printer!(
     &[
         Column::text("Name", NAME.description),
-        Column::text("Resource", "The resource whose objects are written again."),
+        Column::text("Resource", "The resource whose objects are migrated."),
         Column::text("Status", "Running, Succeeded or Failed."),
     ],
     StorageVersionMigration,

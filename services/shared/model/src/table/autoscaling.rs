@@ -38,18 +38,18 @@ pub static POD_METRICS: Printer = printer!(METRICS_COLUMNS, PodMetrics, |pod: &P
 
 const AUTOSCALER_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Reference", "Kind and name of what it scales."),
-    Column::text("Targets", "Each metric: its present value, and the one to keep to."),
-    Column::text("MinPods", "The fewest replicas."),
-    Column::text("MaxPods", "The most replicas."),
-    Column::text("Replicas", "The replicas when it looked last."),
+    Column::text("Reference", "The kind and name of the scale target."),
+    Column::text("Targets", "The current and target value of each metric."),
+    Column::text("MinPods", "The minimum number of replicas."),
+    Column::text("MaxPods", "The maximum number of replicas."),
+    Column::text("Replicas", "The last observed number of replicas."),
     AGE,
 ];
 
 const SCALE_COLUMNS: &[Column] = &[
     Column::text("Name", NAME.description),
-    Column::integer("Desired", "Replicas wanted."),
-    Column::integer("Available", "Replicas that exist."),
+    Column::integer("Desired", "The desired number of replicas."),
+    Column::integer("Available", "The current number of replicas."),
     AGE,
 ];
 
@@ -57,7 +57,7 @@ const METRICS_COLUMNS: &[Column] = &[
     NAME,
     Column::text("cpu", "Mean usage in cores."),
     Column::text("memory", "Working set in bytes."),
-    Column::text("Window", "The time over which it was measured."),
+    Column::text("Window", "The measurement window."),
 ];
 
 /// Metrics shown; the others are counted.

@@ -23,26 +23,26 @@ pub static CRON_JOBS: Printer = printer!(CRON_JOB_COLUMNS, CronJob, cron_job);
 
 const JOB_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Status", "Whether it runs, and how it ended."),
-    Column::text("Completions", "Pods that succeeded, of those that have to."),
+    Column::text("Status", "The status of the Job."),
+    Column::text("Completions", "Succeeded pods out of the required number."),
     Column::text("Duration", "Time from its start to its completion, or until now."),
     AGE,
     Column::text("Containers", "Names of the template's containers.").wide(),
     Column::text("Images", "Images of the template's containers.").wide(),
-    Column::text("Selector", "The labels of the pods it counts.").wide(),
+    Column::text("Selector", "The label selector for pods.").wide(),
 ];
 
 const CRON_JOB_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Schedule", "When it starts a Job, as a cron expression."),
+    Column::text("Schedule", "The schedule, as a cron expression."),
     Column::text("Timezone", "The time zone of the schedule."),
-    Column::text("Suspend", "Whether it starts no more Jobs."),
-    Column::integer("Active", "Its Jobs that have not ended."),
-    Column::text("Last Schedule", "Time since it last started a Job."),
+    Column::text("Suspend", "Whether new Jobs are suspended."),
+    Column::integer("Active", "The number of active Jobs."),
+    Column::text("Last Schedule", "Time since the last Job was scheduled."),
     AGE,
     Column::text("Containers", "Names of the template's containers.").wide(),
     Column::text("Images", "Images of the template's containers.").wide(),
-    Column::text("Selector", "The labels of the pods it counts.").wide(),
+    Column::text("Selector", "The label selector for pods.").wide(),
 ];
 
 fn job(job: &Job, now: i64) -> Row {

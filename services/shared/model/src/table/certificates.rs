@@ -10,7 +10,7 @@ use proto::{
 use super::{Column, NAME, Printer, Row, or, selector, text};
 
 pub static TRUST_BUNDLES: Printer = printer!(
-    &[NAME, Column::text("SignerName", "The signer whose trust anchors these are.")],
+    &[NAME, Column::text("SignerName", "The signer that these trust anchors belong to.")],
     ClusterTrustBundle,
     |bundle: &ClusterTrustBundle, _now| {
         let signer = bundle.spec.as_ref().map_or("", |spec| spec.signer_name.as_str());
@@ -24,9 +24,9 @@ pub static POD_REQUESTS: Printer = printer!(
         Column::text("PodName", "The pod that gets the certificate."),
         Column::text("ServiceAccountName", "The service account that the pod runs as."),
         Column::text("NodeName", "The node that runs the pod."),
-        Column::text("SignerName", "Who is asked to sign the certificate."),
+        Column::text("SignerName", "The requested signer."),
         Column::text("State", "Pending, Issued, Denied or Failed."),
-        Column::text("UnverifiedUserAnnotations", "What the pod's author tells the signer."),
+        Column::text("UnverifiedUserAnnotations", "Annotations that the pod passes to the signer."),
     ],
     PodCertificateRequest,
     |request: &PodCertificateRequest, _now| {

@@ -30,28 +30,25 @@ pub static NAMESPACES: Printer = printer!(
 );
 
 // The number of keys is a number in JSON, though the column is described as text.
-const DATA: Column = Column::text("Data", "How many keys it holds.");
+const DATA: Column = Column::text("Data", "The number of keys.");
 
 pub static CONFIG_MAPS: Printer = printer!(&[NAME, DATA, AGE], ConfigMap, |map: &ConfigMap, now| {
     let keys = (map.data.len() + map.binary_data.len()) as i64;
     Row::of([text(&map.meta().name), keys.into(), age(map.meta().creation_timestamp.as_ref(), now).into()])
 });
 
-pub static SECRETS: Printer = printer!(
-    &[NAME, Column::text("Type", "What its keys are meant for."), DATA, AGE],
-    Secret,
-    |secret: &Secret, now| {
+pub static SECRETS: Printer =
+    printer!(&[NAME, Column::text("Type", "The type of the Secret."), DATA, AGE], Secret, |secret: &Secret, now| {
         let keys = secret.data.len() as i64;
         let age = age(secret.meta().creation_timestamp.as_ref(), now);
         Row::of([text(&secret.meta().name), text(&secret.r#type), keys.into(), age.into()])
-    }
-);
+    });
 
 pub static RESOURCE_QUOTAS: Printer = printer!(
     &[
         NAME,
-        Column::text("Request", "Used and allowed, of what is counted or requested."),
-        Column::text("Limit", "Used and allowed, of limits."),
+        Column::text("Request", "Usage and quota for requests and object counts."),
+        Column::text("Limit", "Usage and quota for limits."),
         AGE,
     ],
     ResourceQuota,
@@ -64,7 +61,7 @@ pub static RESOURCE_QUOTAS: Printer = printer!(
 );
 
 pub static LEASES: Printer =
-    printer!(&[NAME, Column::text("Holder", "Who holds the lease now."), AGE], Lease, |lease: &Lease, now| {
+    printer!(&[NAME, Column::text("Holder", "The current holder of the lease."), AGE], Lease, |lease: &Lease, now| {
         let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default();
         Row::of([text(&lease.meta().name), text(holder), age(lease.meta().creation_timestamp.as_ref(), now).into()])
     });
@@ -73,8 +70,8 @@ pub static COMPONENT_STATUSES: Printer = printer!(
     &[
         NAME,
         Column::text("Status", "Healthy or Unhealthy, where that is known."),
-        Column::text("Message", "What was seen."),
-        Column::text("Error", "What is wrong."),
+        Column::text("Message", "The result of the health check."),
+        Column::text("Error", "The error from the health check."),
     ],
     ComponentStatus,
     |component: &ComponentStatus, _now| {
@@ -94,7 +91,7 @@ pub static POD_TEMPLATES: Printer = printer!(
         NAME,
         Column::text("Containers", "Names of the template's containers."),
         Column::text("Images", "Images of the template's containers."),
-        Column::text("Pod Labels", "The labels of pods that are made of it."),
+        Column::text("Pod Labels", "The labels of pods created from this template."),
     ],
     PodTemplate,
     |object: &PodTemplate, _now| {
@@ -105,7 +102,7 @@ pub static POD_TEMPLATES: Printer = printer!(
 );
 
 pub static RUNTIME_CLASSES: Printer = printer!(
-    &[NAME, Column::text("Handler", "What the container runtime calls it."), AGE],
+    &[NAME, Column::text("Handler", "The name of the container runtime's handler."), AGE],
     RuntimeClass,
     |class: &RuntimeClass, now| {
         let age = age(class.meta().creation_timestamp.as_ref(), now);

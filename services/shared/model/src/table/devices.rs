@@ -9,7 +9,7 @@ use proto::{
 use super::{AGE, Column, NAME, Printer, Row, age, text};
 
 pub static RESOURCE_CLAIMS: Printer = printer!(
-    &[NAME, Column::text("State", "Whether devices are allocated to it, and reserved for pods."), AGE],
+    &[NAME, Column::text("State", "Whether the claim is allocated and reserved for pods."), AGE],
     ResourceClaim,
     |claim: &ResourceClaim, now| {
         let status = claim.status.clone().unwrap_or_default();

@@ -16,15 +16,15 @@ pub static CORE: Printer = printer!(COLUMNS, Event, core);
 pub static EVENTS: Printer = printer!(COLUMNS, NewEvent, new);
 
 const COLUMNS: &[Column] = &[
-    Column::text("Last Seen", "Time since it happened last."),
+    Column::text("Last Seen", "Time since the event last occurred."),
     Column::text("Type", "Normal or Warning."),
-    Column::text("Reason", "What happened, in one word for programs."),
-    Column::text("Object", "What it happened to."),
-    Column::text("Subobject", "The part it happened to.").wide(),
-    Column::text("Source", "Who saw it.").wide(),
-    Column::text("Message", "What happened, for people."),
-    Column::text("First Seen", "Time since it happened first.").wide(),
-    Column::text("Count", "How often it happened.").wide(),
+    Column::text("Reason", "A short, machine-readable reason."),
+    Column::text("Object", "The object that the event is about."),
+    Column::text("Subobject", "The part of the object that the event is about.").wide(),
+    Column::text("Source", "The component that reported the event.").wide(),
+    Column::text("Message", "A human-readable description."),
+    Column::text("First Seen", "Time since the event first occurred.").wide(),
+    Column::text("Count", "The number of occurrences.").wide(),
     NAME.wide(),
 ];
 

@@ -14,10 +14,10 @@ use super::{AGE, Column, NAME, Printer, Row, age, text, workloads::labels};
 pub static INGRESSES: Printer = printer!(
     &[
         NAME,
-        Column::text("Class", "The IngressClass whose controller serves it."),
+        Column::text("Class", "The IngressClass of this Ingress."),
         Column::text("Hosts", "The host names that it routes; * for all."),
-        Column::text("Address", "Where it is reached, once a controller serves it."),
-        Column::text("Ports", "80, and 443 if it has certificates."),
+        Column::text("Address", "The address assigned by the ingress controller."),
+        Column::text("Ports", "80, and 443 if TLS is configured."),
         AGE,
     ],
     Ingress,

@@ -14,12 +14,12 @@ use super::{AGE, Column, NAME, Printer, Row, age, first_three, or, selector, tex
 pub static SERVICES: Printer = printer!(
     &[
         NAME,
-        Column::text("Type", "How it is reached: ClusterIP, NodePort, LoadBalancer or ExternalName."),
-        Column::text("Cluster-IP", "Its address inside the cluster."),
-        Column::text("External-IP", "Addresses it has outside the cluster."),
-        Column::text("Port(s)", "Its ports, with the node port after a colon."),
+        Column::text("Type", "The Service type: ClusterIP, NodePort, LoadBalancer or ExternalName."),
+        Column::text("Cluster-IP", "The internal IP address."),
+        Column::text("External-IP", "The external IP addresses."),
+        Column::text("Port(s)", "The ports, with the node port after a colon."),
         AGE,
-        Column::text("Selector", "The labels of the pods behind it.").wide(),
+        Column::text("Selector", "The label selector for backing pods.").wide(),
     ],
     Service,
     service

@@ -13,14 +13,14 @@ pub static PRINTER: Printer = printer!(COLUMNS, Node, row);
 
 const COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Status", "Whether the node answers, and whether it takes new pods."),
-    Column::text("Roles", "The roles its labels give it."),
+    Column::text("Status", "Whether the node is ready and schedulable."),
+    Column::text("Roles", "The node's roles, from its labels."),
     AGE,
-    Column::text("Version", "The version its kubelet reports."),
-    Column::text("Internal-IP", "Its address inside the cluster.").wide(),
-    Column::text("External-IP", "Its address outside the cluster.").wide(),
-    Column::text("OS-Image", "The operating system it reports.").wide(),
-    Column::text("Kernel-Version", "The kernel it reports, and its architecture.").wide(),
+    Column::text("Version", "The kubelet version."),
+    Column::text("Internal-IP", "The internal IP address.").wide(),
+    Column::text("External-IP", "The external IP address.").wide(),
+    Column::text("OS-Image", "The operating system image.").wide(),
+    Column::text("Kernel-Version", "The kernel version and architecture.").wide(),
     Column::text("Container-Runtime", "The container runtime and its version.").wide(),
 ];
 

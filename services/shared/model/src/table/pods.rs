@@ -13,14 +13,14 @@ pub static PRINTER: Printer = printer!(COLUMNS, Pod, row);
 
 const COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Ready", "Containers that are ready, of all that should be."),
-    Column::text("Status", "The pod in one word: its phase, or what holds it up."),
-    Column::text("Restarts", "How often its containers were restarted, and when last."),
+    Column::text("Ready", "Ready containers out of the total."),
+    Column::text("Status", "The pod's phase, or the reason why it is not running."),
+    Column::text("Restarts", "The number of container restarts, and the time since the last one."),
     AGE,
     Column::text("IP", "The pod's address.").wide(),
-    Column::text("Node", "The node it runs on.").wide(),
-    Column::text("Nominated Node", "The node being freed for it by preemption.").wide(),
-    Column::text("Readiness Gates", "Extra readiness conditions that hold, of all it names.").wide(),
+    Column::text("Node", "The node that runs the pod.").wide(),
+    Column::text("Nominated Node", "The node nominated for the pod by preemption.").wide(),
+    Column::text("Readiness Gates", "Satisfied readiness gates out of the total.").wide(),
 ];
 
 fn row(pod: &Pod, now: i64) -> Row {

@@ -11,9 +11,9 @@ use super::{AGE, Column, NAME, Printer, Row, age, text};
 pub static POD_DISRUPTION_BUDGETS: Printer = printer!(
     &[
         NAME,
-        Column::text("Min Available", "How many of its pods have to stay healthy."),
-        Column::text("Max Unavailable", "How many of its pods may be missing."),
-        Column::integer("Allowed Disruptions", "How many of its pods may be evicted now."),
+        Column::text("Min Available", "The minimum number of available pods."),
+        Column::text("Max Unavailable", "The maximum number of unavailable pods."),
+        Column::integer("Allowed Disruptions", "The number of pods that can be evicted now."),
         AGE,
     ],
     PodDisruptionBudget,

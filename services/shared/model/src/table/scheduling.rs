@@ -9,7 +9,7 @@ pub static PRIORITY_CLASSES: Printer = printer!(
     &[
         NAME,
         Column::integer("Value", "The priority of its pods."),
-        Column::text("Global-Default", "Whether pods without a class get this one."),
+        Column::text("Global-Default", "Whether this is the default class."),
         AGE,
         Column::text("PreemptionPolicy", "Whether its pods evict others of lower priority."),
     ],

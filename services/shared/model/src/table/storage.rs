@@ -17,12 +17,12 @@ use proto::{
 use super::{AGE, Cell, Column, NAME, Printer, Row, age, or, text};
 
 const UNSET: &str = "<unset>";
-const CAPACITY: Column = Column::text("Capacity", "How much data it can hold.");
+const CAPACITY: Column = Column::text("Capacity", "The storage capacity.");
 const ACCESS_MODES: Column = Column::text(
     "Access Modes",
-    "From where it can be used: one node (RWO), many (RWX), many for reading (ROX), one pod (RWOP).",
+    "Access modes: one node (RWO), many nodes (RWX), many nodes read-only (ROX), one pod (RWOP).",
 );
-const CLASS: Column = Column::text("StorageClass", "The class that it belongs to.");
+const CLASS: Column = Column::text("StorageClass", "The StorageClass.");
 const ATTRIBUTES_CLASS: Column =
     Column::text("VolumeAttributesClass", "The class of attributes that may change, such as throughput.");
 const MODE: Column = Column::text("VolumeMode", "Filesystem, or Block for a raw device.").wide();
@@ -34,10 +34,10 @@ pub static VOLUMES: Printer = printer!(
         ACCESS_MODES,
         Column::text("Reclaim Policy", "What happens to the data once the claim is deleted."),
         Column::text("Status", "Available, Bound, or Released after its claim is gone."),
-        Column::text("Claim", "The claim that has it."),
+        Column::text("Claim", "The bound claim."),
         CLASS,
         ATTRIBUTES_CLASS,
-        Column::text("Reason", "Why it has this status."),
+        Column::text("Reason", "The reason for the status."),
         AGE,
         MODE,
     ],
@@ -64,8 +64,8 @@ pub static VOLUMES: Printer = printer!(
 pub static CLAIMS: Printer = printer!(
     &[
         NAME,
-        Column::text("Status", "Pending until it has a volume, then Bound."),
-        Column::text("Volume", "The volume that it has."),
+        Column::text("Status", "Pending until the claim has a volume, then Bound."),
+        Column::text("Volume", "The bound volume."),
         CAPACITY,
         ACCESS_MODES,
         CLASS,
@@ -99,10 +99,10 @@ pub static CLAIMS: Printer = printer!(
 pub static CLASSES: Printer = printer!(
     &[
         NAME,
-        Column::text("Provisioner", "Who makes the volumes."),
+        Column::text("Provisioner", "The provisioner that creates the volumes."),
         Column::text("ReclaimPolicy", "What happens to the data once the claim is deleted."),
-        Column::text("VolumeBindingMode", "Whether a claim gets its volume at once, or with its first pod."),
-        Column::text("AllowVolumeExpansion", "Whether claims may grow."),
+        Column::text("VolumeBindingMode", "Whether a claim is bound immediately or when a pod first uses it."),
+        Column::text("AllowVolumeExpansion", "Whether claims can be expanded."),
         AGE,
     ],
     StorageClass,
@@ -123,10 +123,10 @@ pub static CSI_DRIVERS: Printer = printer!(
     &[
         NAME,
         Column::text("AttachRequired", "Whether its volumes have to be attached to a node first."),
-        Column::text("PodInfoOnMount", "Whether it is told of the pod that a volume is for."),
-        Column::text("StorageCapacity", "Whether it publishes how much room there is."),
-        Column::text("TokenRequests", "Who the tokens are for that it gets."),
-        Column::text("RequiresRepublish", "Whether it is called again while a volume is mounted."),
+        Column::text("PodInfoOnMount", "Whether the driver receives pod information on mount."),
+        Column::text("StorageCapacity", "Whether the driver publishes its storage capacity."),
+        Column::text("TokenRequests", "The audiences of the tokens that the driver receives."),
+        Column::text("RequiresRepublish", "Whether mounted volumes are periodically republished."),
         Column::text("Modes", "Persistent, Ephemeral or both."),
         AGE,
     ],
@@ -162,8 +162,8 @@ pub static ATTACHMENTS: Printer = printer!(
         NAME,
         Column { name: "Attacher", description: "The CSI driver that attaches the volume.", ..NAME },
         Column::text("PV", "The volume."),
-        Column::text("Node", "The node that it is attached to."),
-        Column::text("Attached", "Whether that is done."),
+        Column::text("Node", "The node that the volume is attached to."),
+        Column::text("Attached", "Whether the volume is attached."),
         AGE,
     ],
     VolumeAttachment,
@@ -182,7 +182,7 @@ pub static ATTACHMENTS: Printer = printer!(
 );
 
 pub static ATTRIBUTES_CLASSES: Printer = printer!(
-    &[NAME, Column::text("DriverName", "The CSI driver that knows the attributes."), AGE],
+    &[NAME, Column::text("DriverName", "The CSI driver that the attributes apply to."), AGE],
     VolumeAttributesClass,
     |class: &VolumeAttributesClass, now| {
         let age = age(class.meta().creation_timestamp.as_ref(), now);

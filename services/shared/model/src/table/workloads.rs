@@ -22,30 +22,30 @@ pub static CONTROLLER_REVISIONS: Printer = printer!(REVISION_COLUMNS, Controller
 
 const COLUMNS: &[Column] = &[
     NAME,
-    Column::integer("Desired", "Pods wanted."),
-    Column::integer("Current", "Pods that exist."),
+    Column::integer("Desired", "The desired number of pods."),
+    Column::integer("Current", "The current number of pods."),
     Column::integer("Ready", "Pods that are ready."),
     AGE,
     Column::text("Containers", "Names of the template's containers.").wide(),
     Column::text("Images", "Images of the template's containers.").wide(),
-    Column::text("Selector", "The labels of the pods it counts.").wide(),
+    Column::text("Selector", "The label selector for pods.").wide(),
 ];
 
 const DEPLOYMENT_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Ready", "Ready pods, of those wanted."),
+    Column::text("Ready", "Ready pods out of the desired number."),
     // Numbers, though the columns are described as text.
-    Column::text("Up-to-date", "Pods of the present template."),
+    Column::text("Up-to-date", "Pods that match the current template."),
     Column::text("Available", "Pods that have been ready for long enough."),
     AGE,
     Column::text("Containers", "Names of the template's containers.").wide(),
     Column::text("Images", "Images of the template's containers.").wide(),
-    Column::text("Selector", "The labels of the pods it counts.").wide(),
+    Column::text("Selector", "The label selector for pods.").wide(),
 ];
 
 const STATEFUL_SET_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Ready", "Ready pods, of those wanted."),
+    Column::text("Ready", "Ready pods out of the desired number."),
     AGE,
     Column::text("Containers", "Names of the template's containers.").wide(),
     Column::text("Images", "Images of the template's containers.").wide(),
@@ -54,22 +54,22 @@ const STATEFUL_SET_COLUMNS: &[Column] = &[
 const DAEMON_SET_COLUMNS: &[Column] = &[
     NAME,
     Column::integer("Desired", "Nodes that should run a pod."),
-    Column::integer("Current", "Those that have one."),
-    Column::integer("Ready", "Those whose pod is ready."),
-    Column::integer("Up-to-date", "Those whose pod is of the present template."),
-    Column::integer("Available", "Those whose pod has been ready for long enough."),
-    Column::text("Node Selector", "The labels of the nodes it runs on."),
+    Column::integer("Current", "Nodes that run a pod."),
+    Column::integer("Ready", "Nodes whose pod is ready."),
+    Column::integer("Up-to-date", "Nodes whose pod matches the current template."),
+    Column::integer("Available", "Nodes whose pod has been ready for long enough."),
+    Column::text("Node Selector", "The node selector."),
     AGE,
     Column::text("Containers", "Names of the template's containers.").wide(),
     Column::text("Images", "Images of the template's containers.").wide(),
-    Column::text("Selector", "The labels of the pods it counts.").wide(),
+    Column::text("Selector", "The label selector for pods.").wide(),
 ];
 
 const REVISION_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Controller", "The object whose state it keeps."),
+    Column::text("Controller", "The object that this revision belongs to."),
     // A number in JSON, though the column is described as text.
-    Column::text("Revision", "Its number among the object's revisions."),
+    Column::text("Revision", "The revision number."),
     AGE,
 ];
 

@@ -68,7 +68,7 @@ impl Iptables {
                 Err(error) => debug!(error = format!("{error:#}"), "legacy iptables does not work either"),
             }
         }
-        Err(failure.context("try iptables (Debian: apt-get install iptables; it needs root or CAP_NET_ADMIN)"))
+        Err(failure.context("cannot run iptables (Debian: apt-get install iptables; it needs root or CAP_NET_ADMIN)"))
     }
 
     /// Reads the kernel's chains with these prefixes.
@@ -99,7 +99,7 @@ pub async fn remove(prefixes: ChainPrefixes) -> anyhow::Result<()> {
         match variant.current(prefixes).await {
             Ok(current) => {
                 let removed = variant.replace(&current, &Chains::new(prefixes)).await;
-                removed.with_context(|| format!("remove the chains {prefixes:?}"))?
+                removed.with_context(|| format!("cannot remove the chains {prefixes:?}"))?
             }
             Err(error) if error.root_cause().is::<io::Error>() => debug!(program = variant.save, "not installed"),
             Err(error) if family == Family::IPv6 => {
@@ -130,9 +130,9 @@ impl Variant {
     }
 
     async fn current(self, prefixes: ChainPrefixes) -> anyhow::Result<Chains> {
-        let saved = run(self.save, &[], "").await.context("read the iptables chains")?;
+        let saved = run(self.save, &[], "").await.context("cannot read the iptables chains")?;
         Chains::parse(prefixes, &String::from_utf8_lossy(&saved))
-            .with_context(|| format!("parse the output of {}", self.save))
+            .with_context(|| format!("cannot parse the output of {}", self.save))
     }
 
     async fn restore(self, options: &[&str], script: &str) -> anyhow::Result<()> {

@@ -90,7 +90,7 @@ impl<'a> Reader<'a> {
         match self.parser.next_event() {
             Some(Ok(event)) => Ok(event),
             Some(Err(problem)) => Err(error(self.source, position(problem.marker()), explained(&problem.info()))),
-            None => Err(error(self.source, Position::default(), "the text ends too early")),
+            None => Err(error(self.source, Position::default(), "unexpected end of input")),
         }
     }
 
@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
             Event::Alias { anchor_id: id, .. } => {
                 let known = self.anchors.get(&id).map(|node| (node.size, node.height));
                 let (size, height) =
-                    known.ok_or_else(|| self.error(at, "an alias may not stand inside its own anchor"))?;
+                    known.ok_or_else(|| self.error(at, "an alias may not appear inside its own anchor"))?;
                 self.check_depth(at, depth + height)?;
                 self.repeat(at, size)?;
                 return Ok(Node { position: at, ..self.anchors[&id].clone() });
@@ -125,7 +125,7 @@ impl<'a> Reader<'a> {
 
     fn check_depth(&self, at: Position, depth: usize) -> Result<(), Error> {
         if depth > DEPTH_MAX {
-            return Err(self.error(at, format!("values nest deeper than {DEPTH_MAX} levels")));
+            return Err(self.error(at, format!("values are nested deeper than {DEPTH_MAX} levels")));
         }
         Ok(())
     }
@@ -142,7 +142,7 @@ impl<'a> Reader<'a> {
     fn repeat(&mut self, at: Position, size: usize) -> Result<(), Error> {
         self.aliased = self.aliased.saturating_add(size);
         if self.aliased > ALIASED_MAX {
-            return Err(self.error(at, format!("anchors and aliases stand for more than {ALIASED_MAX} values")));
+            return Err(self.error(at, format!("anchors and aliases expand to more than {ALIASED_MAX} values")));
         }
         self.count(at, size)
     }
@@ -198,8 +198,7 @@ impl<'a> Reader<'a> {
                 Content::Scalar(value) => scalar::key(value),
                 _ => None,
             };
-            let name =
-                name.ok_or_else(|| self.error(key.position, "a field's name must be text, a number or a boolean"))?;
+            let name = name.ok_or_else(|| self.error(key.position, "a key must be a string, a number or a boolean"))?;
             if !seen.insert(name.clone()) {
                 // Of the two fields, `flatten` keeps the later one.
                 duplicate(&mut self.duplicates, self.source, key.position, &name)?;
@@ -269,7 +268,7 @@ fn position(marker: &Marker) -> Position {
 fn explained(message: &str) -> String {
     match message {
         _ if message.contains("tab") => format!("{message}: indent with spaces"),
-        _ if message.contains("recursion limit") => format!("values nest deeper than {DEPTH_MAX} levels"),
+        _ if message.contains("recursion limit") => format!("values are nested deeper than {DEPTH_MAX} levels"),
         _ => message.to_owned(),
     }
 }

@@ -46,7 +46,7 @@ pub fn parse(
 impl Reader<'_> {
     fn value(&mut self, path: Path, depth: usize) -> Result<Value, Error> {
         if depth > DEPTH_MAX {
-            return Err(self.error(format!("values nest deeper than {DEPTH_MAX} levels")));
+            return Err(self.error(format!("values are nested deeper than {DEPTH_MAX} levels")));
         }
         self.values += 1;
         if self.values > self.values_max {
@@ -57,7 +57,7 @@ impl Reader<'_> {
             Some(b'[') => self.list(path, depth),
             Some(b'"') => self.string().map(Value::String),
             Some(_) => self.bare(),
-            None => Err(self.error("the text ends where a value was expected")),
+            None => Err(self.error("unexpected end of input: expected a value")),
         }
     }
 
@@ -118,7 +118,7 @@ impl Reader<'_> {
         while end < bytes.len() && bytes[end] != b'"' {
             end += if bytes[end] == b'\\' { 2 } else { 1 };
         }
-        let raw = self.text.get(start..=end).ok_or_else(|| self.error("the text ends inside a string"))?;
+        let raw = self.text.get(start..=end).ok_or_else(|| self.error("unterminated string"))?;
         let text =
             serde_json::from_str(raw).map_err(|_| self.error("a string with a bad escape or a control character"))?;
         self.at = end + 1;

@@ -16,7 +16,7 @@ pub fn plain(text: &str) -> Result<Value, String> {
         "n" | "N" | "no" | "No" | "NO" | "false" | "False" | "FALSE" | "off" | "Off" | "OFF" => Value::Bool(false),
         ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" | "-.inf" | "-.Inf" | "-.INF" | ".nan" | ".NaN"
         | ".NAN" => {
-            return Err(format!("{text} has no form in JSON: quote it if it is meant as text"));
+            return Err(format!("{text} cannot be represented in JSON: quote it if it is a string"));
         }
         _ => number(text).unwrap_or_else(|| Value::String(text.to_owned())),
     })
@@ -33,7 +33,7 @@ pub fn tagged(tag: &str, text: &str) -> Result<Value, String> {
             let packed: String = text.split_whitespace().collect();
             let bytes = base64::engine::general_purpose::STANDARD.decode(packed).ok();
             let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-            return text.map(Value::String).ok_or_else(|| "!!binary value is not base64 of text".to_owned());
+            return text.map(Value::String).ok_or_else(|| "!!binary value is not base64-encoded text".to_owned());
         }
         _ => plain(text)?,
     };

@@ -116,10 +116,10 @@ fn fields_of_json_have_positions() {
 fn errors_have_a_position() {
     for (text, message) in [
         ("a: 1\nb: 2\na: 3\n", "x.yaml:3:1: key \"a\" already set in map"),
-        ("a: .inf\n", "x.yaml:1:4: .inf has no form in JSON: quote it if it is meant as text"),
+        ("a: .inf\n", "x.yaml:1:4: .inf cannot be represented in JSON: quote it if it is a string"),
         ("a:\n  <<: 3\n", "x.yaml:2:7: map merge requires map or sequence of maps as the value"),
-        ("a: &x [*x]\n", "x.yaml:1:8: an alias may not stand inside its own anchor"),
-        ("x: {[a]: 1}\n", "x.yaml:1:5: a field's name must be text, a number or a boolean"),
+        ("a: &x [*x]\n", "x.yaml:1:8: an alias may not appear inside its own anchor"),
+        ("x: {[a]: 1}\n", "x.yaml:1:5: a key must be a string, a number or a boolean"),
     ] {
         assert_eq!(problem(text), message, "{text}");
     }
@@ -137,8 +137,8 @@ fn expanded_aliases_are_limited() {
         text += &format!("a{level}: &a{level} [{aliases}]\n");
     }
     assert!(problem(&text).contains("more than 400000 values"));
-    assert!(problem(&"[".repeat(10_000)).contains("nest deeper than 120 levels"));
-    assert!(problem(&format!("a: {}", "[".repeat(10_000))).contains("nest deeper than 120 levels"));
+    assert!(problem(&"[".repeat(10_000)).contains("nested deeper than 120 levels"));
+    assert!(problem(&format!("a: {}", "[".repeat(10_000))).contains("nested deeper than 120 levels"));
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn nested_anchors_are_limited() {
 fn aliases_cannot_nest_deeper_than_what_is_written() {
     let nested = |inner: &str| format!("{}{inner}{}", "[".repeat(100), "]".repeat(100));
     let text = format!("a: &a {}\nb: {}\n", nested("0"), nested("*a "));
-    assert!(problem(&text).contains("nest deeper than 120 levels"));
+    assert!(problem(&text).contains("nested deeper than 120 levels"));
 }
 
 /// Otherwise a body of three megabytes could need a terabyte.

@@ -201,7 +201,7 @@ impl AsyncRead for UntilRefused {
             self.refusal = None;
             return Poll::Ready(Err(std::io::Error::new(
                 std::io::ErrorKind::ConnectionAborted,
-                "the server is refused",
+                "the server was rejected",
             )));
         }
         Pin::new(&mut self.stream).poll_read(context, buffer)

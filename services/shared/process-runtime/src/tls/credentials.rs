@@ -96,7 +96,7 @@ async fn forward(
     credentials: &RequestCredentials,
 ) -> Result<Response<Body>, Status> {
     let headers = credentials.headers().await;
-    let headers = headers.map_err(|error| Status::unauthenticated(format!("get credentials: {error}")))?;
+    let headers = headers.map_err(|error| Status::unauthenticated(format!("cannot get credentials: {error}")))?;
     let mut request = request.map(Body::new);
     request.headers_mut().extend(headers);
     let failed = |error: tonic::transport::Error| Status::from_error(error.into());

@@ -59,8 +59,8 @@ fn of_client(error: &CertificateError) -> (&'static str, &'static str) {
         ),
         // The error of webpki, which rustls has no variant for.
         CertificateError::Other(other) if other.to_string().contains("UnsupportedCertVersion") => (
-            "the client's certificate is of X.509 version 1",
-            "issue one of version 3: with openssl x509 -req, name extensions by -extfile",
+            "the client's certificate uses X.509 version 1",
+            "issue a version 3 certificate: with openssl x509 -req, pass extensions with -extfile",
         ),
         _ => {
             ("the client's certificate cannot be verified", "issue a new one that is signed by this server's client CA")
@@ -94,7 +94,7 @@ impl Problems {
     pub fn report(&self, address: IpAddr, error: &io::Error) {
         match Problem::of(error) {
             Some(Problem { reason, remedy }) if self.is_due(address, reason, Instant::now()) => {
-                warn!(%address, reason, remedy, %error, "TLS handshake failed; the next such failure of this client is logged in 24 hours");
+                warn!(%address, reason, remedy, %error, "TLS handshake failed; further failures of this client are not logged for 24 hours");
             }
             _ => debug!(%address, %error, "TLS handshake failed"),
         }
@@ -178,7 +178,7 @@ mod tests {
         let expired = identity(include_str!("testdata/expired.crt"));
         assert_eq!(problem(authority, Some(&expired)).await, Some("the client's certificate has expired"));
         let version_1 = identity(include_str!("testdata/version-1.crt"));
-        let of_version_1 = Some("the client's certificate is of X.509 version 1");
+        let of_version_1 = Some("the client's certificate uses X.509 version 1");
         assert_eq!(problem(authority, Some(&version_1)).await, of_version_1);
     }
 

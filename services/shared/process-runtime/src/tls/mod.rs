@@ -45,15 +45,15 @@ pub use unverified::connect_unverified;
 /// A certificate cannot be issued, read or used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{action} {path}: {source}")]
+    #[error("cannot {action} {path}: {source}")]
     File { action: &'static str, path: String, source: std::io::Error },
-    #[error("issue a certificate for {subject}: {source}")]
+    #[error("cannot issue a certificate for {subject}: {source}")]
     Issue { subject: String, source: rcgen::Error },
-    #[error("read {what}: {reason}")]
+    #[error("cannot read {what}: {reason}")]
     Pem { what: &'static str, reason: String },
-    #[error("the certificate authority has ended at {ended}: it signs nothing any more")]
+    #[error("the CA expired at {ended} and can no longer sign certificates")]
     AuthorityEnded { ended: String },
-    #[error("set up TLS: {0}")]
+    #[error("cannot set up TLS: {0}")]
     Rustls(#[from] rustls::Error),
     #[error("the server address {address:?} is not of the form https://host:port")]
     Address { address: String },
@@ -248,7 +248,7 @@ fn client_verifier(client_ca_pem: &str, client_auth: ClientAuth) -> Result<Arc<d
         ClientAuth::Optional => verifier.allow_unauthenticated(),
         ClientAuth::Required => verifier,
     };
-    verifier.build().map_err(|error| Error::Pem { what: "the client authority", reason: error.to_string() })
+    verifier.build().map_err(|error| Error::Pem { what: "the client CA", reason: error.to_string() })
 }
 
 fn server_config_of(
@@ -385,7 +385,7 @@ fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match found {
         Ok(chain) if !chain.is_empty() => Ok(chain),
-        Ok(_) => Err(Error::Pem { what: "certificates", reason: "the text holds none".to_owned() }),
+        Ok(_) => Err(Error::Pem { what: "certificates", reason: "no certificate found".to_owned() }),
         Err(error) => Err(Error::Pem { what: "certificates", reason: error.to_string() }),
     }
 }

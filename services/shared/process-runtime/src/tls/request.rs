@@ -25,7 +25,7 @@ pub enum RequestError {
     Malformed(String),
     #[error("x509: invalid signature: {0}")]
     Signature(String),
-    #[error("the subject's {0} is no UTF-8 text: create the request with `openssl req -utf8`")]
+    #[error("the subject's {0} is not valid UTF-8: create the request with `openssl req -utf8`")]
     NoText(&'static str),
 }
 

@@ -183,7 +183,7 @@ fn add_usage(params: &mut CertificateParams, usage: &str) -> Result<(), String> 
                 "ipsec user" => Extended::Other(vec![1, 3, 6, 1, 5, 5, 7, 3, 7]),
                 "microsoft sgc" => Extended::Other(vec![1, 3, 6, 1, 4, 1, 311, 10, 3, 3]),
                 "netscape sgc" => Extended::Other(vec![2, 16, 840, 1, 113_730, 4, 1]),
-                _ => return Err(format!("there is no key usage {usage:?}")),
+                _ => return Err(format!("unknown key usage {usage:?}")),
             };
             if !params.extended_key_usages.contains(&extended) {
                 params.extended_key_usages.push(extended);

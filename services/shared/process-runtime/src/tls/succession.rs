@@ -19,29 +19,33 @@ const CHAIN_MAX: usize = 5;
 /// Why a certificate and a key cannot be the authority of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unfit {
-    #[error("the certificate cannot be read ({0}): give it in PEM format, before those of its issuers")]
+    #[error("the certificate cannot be read ({0}): provide it in PEM format, followed by its issuers' certificates")]
     Unreadable(String),
-    #[error("the certificate is of no authority: it needs basicConstraints with CA:TRUE")]
+    #[error("the certificate is not a CA certificate: it needs basicConstraints with CA:TRUE")]
     NoAuthority,
-    #[error("the certificate's keyUsage lacks keyCertSign: issue it again with that")]
+    #[error("the certificate's keyUsage lacks keyCertSign: reissue it with that usage")]
     KeyUsage,
     #[error(
-        "the certificate's extendedKeyUsage lacks serverAuth or clientAuth: issue it again with both, or without any"
+        "the certificate's extendedKeyUsage lacks serverAuth or clientAuth: reissue it with both, or without the extension"
     )]
     ExtendedKeyUsage,
-    #[error("the certificate has nameConstraints, which the cluster would not keep: issue it again without them")]
+    #[error("the certificate has nameConstraints, which the cluster cannot honor: reissue it without them")]
     NameConstraints,
-    #[error("the certificate is valid from {0}: check the clock, or wait")]
+    #[error("the certificate is not valid until {0}: check the clock, or wait")]
     NotYetValid(String),
-    #[error("the certificate's validity ends {0}: give one with at least {DAYS_LEFT_MIN} days left")]
+    #[error("the certificate expires {0}: provide one that is valid for at least {DAYS_LEFT_MIN} more days")]
     Ending(String),
-    #[error("the certificates are no chain: each must be followed by that of its issuer, {CHAIN_MAX} at most")]
+    #[error(
+        "the certificates do not form a chain: each must be followed by its issuer's certificate, up to {CHAIN_MAX} in total"
+    )]
     Chain,
-    #[error("the key is encrypted, or not in PEM format: `openssl pkey` converts it")]
+    #[error("the key is encrypted, or not in PEM format: convert it with `openssl pkey`")]
     UnreadableKey,
-    #[error("the key is not the certificate's, or is neither RSA with 2048 to 4096 bits nor ECDSA on P-256 or P-384")]
+    #[error(
+        "the key does not match the certificate, or is neither RSA with 2048 to 4096 bits nor ECDSA on P-256 or P-384"
+    )]
     KeyType,
-    #[error("the key does not belong to the certificate: put the authority's own certificate first")]
+    #[error("the key does not belong to the certificate: put the CA's own certificate first")]
     OtherKey,
 }
 

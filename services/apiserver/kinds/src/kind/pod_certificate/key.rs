@@ -27,7 +27,7 @@ enum Error {
     PublicKey,
     #[error("elliptic public keys must use curve P256 or P384")]
     Curve,
-    #[error("signatures of curve P521 cannot be verified here: use ED25519, P256, P384 or RSA")]
+    #[error("P521 signatures are not supported: use ED25519, P256, P384 or RSA")]
     P521,
     #[error("\"{0}-bit modulus\": RSA keys must have modulus size 3072 or 4096")]
     Modulus(usize),

@@ -26,9 +26,9 @@ impl KeySource {
                 Ok(Self::Seed(Prk::new_less_safe(HKDF_SHA256, secret)))
             }
             SourceType::AesGcmKey if matches!(secret.len(), 16 | 24 | 32) => {
-                cipher::aes_gcm(secret).map(Self::Key).ok_or_else(|| "the key has a wrong length".to_owned())
+                cipher::aes_gcm(secret).map(Self::Key).ok_or_else(|| "the key has the wrong length".to_owned())
             }
-            _ => Err(format!("the plugin returned {} bytes, which are no key", secret.len())),
+            _ => Err(format!("the plugin returned {} bytes, which are not a valid key", secret.len())),
         }
     }
 

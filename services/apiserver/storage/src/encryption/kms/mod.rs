@@ -123,7 +123,7 @@ impl Source {
         }
         let is_domain = |key: &&String| key.contains('.') && objects::validate::dns_subdomain(key).is_empty();
         match annotations.keys().find(|key| !is_domain(key)) {
-            Some(key) => Err(format!("the annotation {key:?}, whose name is no domain")),
+            Some(key) => Err(format!("the annotation {key:?}, whose name is not a domain")),
             None => Ok(self),
         }
     }
@@ -172,7 +172,7 @@ impl KmsPlugin {
     /// Why the plugin cannot be used.
     pub fn health(&self) -> Result<(), String> {
         let state = self.running.get().map(|running| running.connection.state.borrow().clone()).unwrap_or_default();
-        state.health.unwrap_or_else(|| Err("it was not checked yet".to_owned()))
+        state.health.unwrap_or_else(|| Err("the plugin has not been checked yet".to_owned()))
     }
 
     /// Encrypts a value for a place in the store.
@@ -198,7 +198,7 @@ impl KmsPlugin {
     /// The plugin cannot decrypt the value's key, or the value is damaged.
     pub async fn decrypt(&self, stored: &[u8], place: &[u8]) -> Result<(Vec<u8>, bool), String> {
         let connection = self.connection()?;
-        let stored = EncryptedObject::decode(stored).map_err(|error| format!("it is damaged: {error}"))?;
+        let stored = EncryptedObject::decode(stored).map_err(|error| format!("the value is corrupt: {error}"))?;
         let EncryptedObject { encrypted_data, key_id, encrypted_dek_source, annotations, encrypted_dek_source_type } =
             stored;
         let source =
@@ -215,12 +215,12 @@ impl KmsPlugin {
         let value = keys.decrypt(&encrypted_data, place);
         value
             .map(|value| (value, is_old))
-            .ok_or_else(|| "it is damaged, or was encrypted for another object".to_owned())
+            .ok_or_else(|| "the value is corrupt, or was encrypted for another object".to_owned())
     }
 
     fn connection(&self) -> Result<&Connection, String> {
         let running =
-            self.running.get().ok_or_else(|| format!("the KMS plugin {:?} is not used yet", self.options.name))?;
+            self.running.get().ok_or_else(|| format!("the KMS plugin {:?} is not in use yet", self.options.name))?;
         Ok(&running.connection)
     }
 }
@@ -248,14 +248,14 @@ impl Connection {
         let mut client = self.client.clone();
         let status = self.answer("Status", client.status(StatusRequest {})).await?;
         if status.healthz != "ok" {
-            return Err(format!("it says: {}", status.healthz));
+            return Err(format!("the plugin reports: {}", status.healthz));
         }
         if !VERSIONS.contains(&status.version.as_str()) {
-            return Err(format!("it has version {:?} of the API, and v2 is wanted", status.version));
+            return Err(format!("the plugin uses API version {:?}, but v2 is required", status.version));
         }
         if let Err(why) = check_key_id(&status.key_id) {
             self.metrics.invalid_key_id(&self.options.name, status.key_id.is_empty());
-            return Err(format!("it names {why}"));
+            return Err(format!("the plugin reported {why}"));
         }
         self.metrics.named_key(&self.options.name, &status.key_id);
         let current = self.state.borrow().seed.as_ref().map(|(seed, _)| seed.clone());
@@ -274,7 +274,9 @@ impl Connection {
         let mut client = self.client.clone();
         let encrypted = self.answer("Encrypt", client.encrypt(request)).await?;
         if encrypted.key_id != key_id {
-            return Err("it names one key, and encrypts with another: its key may be changing".to_owned());
+            return Err(
+                "the plugin reports one key but encrypts with another: a key rotation may be in progress".to_owned()
+            );
         }
         let source = Source {
             source_type: source_type.into(),
@@ -282,15 +284,16 @@ impl Connection {
             key_id: encrypted.key_id,
             annotations: encrypted.annotations,
         };
-        let source = source.check().map_err(|why| format!("it returned {why}"))?;
+        let source = source.check().map_err(|why| format!("the plugin returned {why}"))?;
         info!(name = self.options.name, "new values are encrypted with another key of the KMS plugin");
         Ok(Seed { source, keys: Arc::new(KeySource::new(source_type, &secret)?) })
     }
 
     async fn decrypt_source(&self, source: Source) -> Result<(Arc<KeySource>, Duration), String> {
         let source_type = SourceType::try_from(source.source_type)
-            .map_err(|_| format!("its key is of the unknown type {}", source.source_type))?;
-        let Source { encrypted, key_id, annotations, .. } = source.check().map_err(|why| format!("it has {why}"))?;
+            .map_err(|_| format!("the value's key has the unknown type {}", source.source_type))?;
+        let Source { encrypted, key_id, annotations, .. } =
+            source.check().map_err(|why| format!("the value has {why}"))?;
         let request = DecryptRequest { ciphertext: encrypted, uid: Uuid::new_v4().to_string(), key_id, annotations };
         let mut client = self.client.clone();
         let decrypted = self.answer("Decrypt", client.decrypt(request)).await;
@@ -307,7 +310,8 @@ impl Connection {
     ) -> Result<T, String> {
         let (began, timeout) = (Instant::now(), self.options.timeout);
         let answer = tokio::time::timeout(timeout, call).await;
-        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("no answer within {timeout:?}"))));
+        let answer =
+            answer.unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("no response within {timeout:?}"))));
         let code = answer.as_ref().map_or_else(|status| status.code(), |_| tonic::Code::Ok);
         self.metrics.called(&self.options.name, method, code, began.elapsed());
         answer.map(Response::into_inner).map_err(|status| status.message().to_owned())

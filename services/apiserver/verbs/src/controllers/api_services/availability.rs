@@ -59,7 +59,7 @@ pub(super) async fn follow(api: Arc<Api>, aggregated: Arc<AggregatedApi>) {
         documents::refresh(&api.aggregation, &aggregated, is_available).await;
         let reported = report(&api, &aggregated, problem).await;
         if let Err(error) = &reported {
-            debug!(%error, name = aggregated.name, "cannot write whether an APIService is available, trying again");
+            debug!(%error, name = aggregated.name, "cannot update the availability of an APIService, retrying");
         }
         let (pause, next) =
             if is_available && reported.is_ok() { (INTERVAL, RETRY) } else { (retry, (retry * 2).min(INTERVAL)) };
@@ -154,7 +154,7 @@ async fn report(api: &Api, aggregated: &AggregatedApi, problem: Option<Problem>)
         return Ok(());
     }
     if known.is_none_or(|known| known.status != status) {
-        info!(name = aggregated.name, status, reason, message, "the availability of an APIService changes");
+        info!(name = aggregated.name, status, reason, message, "the availability of an APIService changed");
         if status != condition::TRUE {
             api.metrics.lost_apis.with_label_values(&[aggregated.name.as_str(), reason]).inc();
         }

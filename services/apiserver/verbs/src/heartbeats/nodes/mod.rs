@@ -156,7 +156,7 @@ impl NodeRenewals {
         let mut failed_at = self.storing_all.lock().await;
         // Or the readers in the queue would wait for a hanging disk one after the other.
         if failed_at.is_some_and(|at| at > wanted_at) {
-            return Err(StatusError::unavailable("the store has just failed to take renewals"));
+            return Err(StatusError::unavailable("a recent attempt to store lease renewals failed"));
         }
         let nodes = self.table.lock().unstored_nodes(wanted);
         let store = |node: Arc<str>| async move { self.store_one(objects, &node).await };
@@ -172,12 +172,12 @@ impl NodeRenewals {
         let Some((value, revision)) = unstored else { return Ok(()) };
         let key = format!("{}{node}", keys::NODE_LEASES);
         let write = Write { key, expected_revision: revision, value: Some(value), ..Write::default() };
-        let late = |_| StatusError::timeout("the store did not answer in time");
+        let late = |_| StatusError::timeout("the store did not respond in time");
         let stored = match timeout(FLUSH_WAIT_MAX, objects.commit(&write)).await.map_err(late)?? {
             Outcome::Written { revision } => Some(revision),
             // Another server has stored it, or a later write has replaced it.
             Outcome::Conflict(entry) => entry.map(|entry| entry.revision),
-            other => return Err(StatusError::internal(format!("a renewal was refused: {other:?}"))),
+            other => return Err(StatusError::internal(format!("a renewal was rejected: {other:?}"))),
         };
         self.table.lock().set_stored(node, stored);
         Ok(())
@@ -192,7 +192,7 @@ impl NodeRenewals {
         }
         let (asked_at, question) = (Instant::now(), Question { since: asked.1, is_watched: self.is_watched() });
         let answer = timeout(ASK_TIMEOUT, servers.ask(id, question.encode_to_vec().into())).await;
-        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
+        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")));
         let answer =
             answer.and_then(|answer| Answer::decode(answer).map_err(|error| Status::internal(error.to_string())));
         other.is_silent.store(answer.is_err(), Ordering::Relaxed);
@@ -240,7 +240,7 @@ impl NodeRenewals {
             tokio::time::sleep(LATE_INTERVAL).await;
             let is_due = |renewal: &Renewal| self.is_watched() || renewal.arrived_at.elapsed() >= renewal.patience;
             if let Err(error) = self.store_all(objects, is_due).await {
-                debug!(%error, "cannot store the renewals of nodes");
+                debug!(%error, "cannot store node lease renewals");
             }
         }
     }

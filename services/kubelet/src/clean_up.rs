@@ -8,13 +8,7 @@ use tracing::warn;
 use crate::{
     Options, cgroup,
     devices::registration,
-    runtime::{
-        Error, Runtime,
-        builtin::{Builtin, needrestart},
-        cri::Cri,
-        docker::Docker,
-        logs::LogFolders,
-    },
+    runtime::{Error, Runtime, builtin::Builtin, cri::Cri, docker::Docker, logs::LogFolders},
     setup::{RuntimeKind, Setup, has_running_pods, root_cgroups},
     volume::csi,
 };
@@ -99,9 +93,6 @@ pub async fn clean_up(options: &Options, unreachable: UnreachableRuntime) -> any
     }
     if let Some(root) = &options.plugin_root {
         remove_plugin_folders(root);
-    }
-    if Builtin::folder(&options.root_dir).exists() {
-        needrestart::remove_exemption().context("remove the settings for needrestart")?;
     }
     crate::node_shutdown::logind::remove_settings().context("remove the settings for logind")
 }

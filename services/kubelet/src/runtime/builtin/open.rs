@@ -19,7 +19,7 @@ use super::{
     docker_images::DockerImages,
     file_error,
     host::Host,
-    images, needrestart, programs,
+    images, legacy_units, programs,
     records::{self, ContainerRecord, SandboxRecord},
     sandbox,
 };
@@ -74,8 +74,10 @@ impl Builtin {
         let handlers = programs::handlers(&host, &settings.handlers).await;
         let own_dir = dir.clone();
         let (lock, store) = blocking(move || open_folder(&own_dir)).await?;
-        if host.is_service {
-            needrestart::exempt_monitors();
+        if host.is_service
+            && let Err(error) = legacy_units::protect().await
+        {
+            warn!(%error, "cannot protect containers started by version 0.3 from restarts after library upgrades");
         }
         let shared = Arc::new(Shared {
             node: node.name.to_owned(),

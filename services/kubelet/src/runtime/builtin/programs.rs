@@ -19,6 +19,7 @@ use crate::runtime::{CgroupDriver, Error};
 /// The OCI runtimes' own state, which must not outlive a boot. The ids of containers are random, so kubelets can share it.
 const STATE_DIR: &str = "/run/forestay-oci";
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+pub const SLICE: &str = "forestay-monitors.slice";
 /// A unit opens the standard streams of its `systemd-run` by path, because SELinux may forbid passing them through D-Bus.
 /// Comparing the working directories guards against a reused process ID.
 const OPEN_CLIENT_STREAMS: &str =
@@ -44,7 +45,7 @@ pub async fn output(command: &mut Command) -> Result<Vec<u8>, Error> {
 }
 
 /// Without the kubelet's variables: runc would take `NOTIFY_SOCKET` for the container's.
-fn plain(program: impl AsRef<std::ffi::OsStr>) -> Command {
+pub fn plain(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     command.env_clear().env("PATH", SYSTEM_PATH).stdin(Stdio::null());
     command
@@ -64,7 +65,7 @@ pub fn unrestricted(host: &Host, dir: &Path, line: &str, words: Vec<OsString>) -
     }
     // Nothing removes a seccomp filter: only systemd itself can start a process without it.
     command.args(["-c", r#"exec systemd-run --setenv=CLIENT=/proc/$$ "$@""#, "sh"]);
-    command.args(["--quiet", "--no-ask-password", "--collect", "--wait", "--slice=forestay-monitors.slice"]);
+    command.args(["--quiet", "--no-ask-password", "--collect", "--wait", "--slice", SLICE]);
     command.args(["--description=Forestay: a container's monitor or command", "--working-directory"]).arg(dir);
     command.args(UNIT_PROPERTIES.map(|property| format!("--property={property}")));
     command.arg("/bin/sh").args(words.map(|word| word.to_string_lossy().replace('$', "$$")));

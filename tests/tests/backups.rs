@@ -241,7 +241,7 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     let trial = format!("restore --from={kept} --dry-run --backup-free-percent=0");
     replace(&kept, "claim-1.tar", &whole[512..]);
     master.refuses(&trial, "the claim default/db cannot be restored from claim-1.tar");
-    master.refuses(&format!("{restore}=all"), "does not follow its folder");
+    master.refuses(&format!("{restore}=all"), "does not follow its directory");
     replace(&kept, "claim-1.tar", &whole);
     assert!(master.run(&trial).unwrap().contains("the data of 1 claims"));
     assert!(!folder.exists());

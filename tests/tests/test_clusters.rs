@@ -208,7 +208,7 @@ async fn fake_pods_do_what_their_annotation_says() {
         ("ends", "exit 0", r#""phase":"Succeeded""#),
         ("crashes", "exit 3 after 50ms", r#""exitCode":3"#),
         ("fails", "fail", r#""exitCode":128"#),
-        ("wrong", "sleep", "is none of run, fail, hang"),
+        ("wrong", "sleep", "is not one of run, fail, hang"),
     ];
     for (name, script, _) in cases.iter().chain([&("hangs", "hang", "")]) {
         client.create(&pod(name, script)).await.unwrap();
@@ -230,7 +230,7 @@ async fn fake_pods_do_what_their_annotation_says() {
     eventually("it is ready", || async { client.get("default", "runs").await.ok().filter(objects::pod::is_ready) })
         .await;
     assert!(stay("logs runs").contains("says nothing"));
-    eventually("a probe times out", || async { stay("get events").contains("no answer within 1s").then_some(()) })
+    eventually("a probe times out", || async { stay("get events").contains("no response within 1s").then_some(()) })
         .await;
     assert!(!objects::pod::is_ready(&client.get("default", "hangs").await.unwrap()));
 }

@@ -148,7 +148,7 @@ pub fn kill_as_a_whole(parent: &str, container_id: &str) {
         if differs(&file, "1")
             && let Err(error) = fs::write(&file, "1")
         {
-            debug!(path = %file.display(), %error, "cannot have a container killed as a whole");
+            debug!(path = %file.display(), %error, "cannot enable group OOM kill for a container");
         }
     }
 }

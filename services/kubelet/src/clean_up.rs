@@ -51,7 +51,7 @@ pub async fn find_runtime(
     if setup.runtime == RuntimeKind::Builtin && !Builtin::folder(&options.root_dir).exists() {
         ensure!(
             !has_running_pods(options),
-            "pods are still running, and {} has none of them: name their node's folder with --data-dir",
+            "pods are still running, but none of them belongs to {}: specify their node's data directory with --data-dir",
             options.root_dir.display()
         );
         return Ok(None);
@@ -63,7 +63,7 @@ pub async fn find_runtime(
     let (name, remedy) = match setup.runtime {
         RuntimeKind::Docker => ("Docker", "start Docker (`systemctl start docker`), and try again"),
         RuntimeKind::Cri => ("containerd", "start containerd (`systemctl start containerd`), and try again"),
-        RuntimeKind::Builtin => ("the built-in runtime", "give it what it lacks, and try again"),
+        RuntimeKind::Builtin => ("the built-in runtime", "cannot install its missing dependencies, and try again"),
     };
     ensure!(!has_running_pods(options), "pods are still running, and only {name} can stop them: {remedy} ({error})");
     // A master without pods needs no runtime.
@@ -73,7 +73,7 @@ pub async fn find_runtime(
         "{name} may still have containers of {pods} pods: {remedy}, or leave them in {name} with --force ({error})"
     );
     if pods > 0 {
-        warn!(pods, %error, "{name} does not answer, leaving stopped containers in it");
+        warn!(pods, %error, "{name} is not responding, leaving stopped containers in it");
     }
     Ok(None)
 }
@@ -86,10 +86,11 @@ pub async fn clean_up(options: &Options, unreachable: UnreachableRuntime) -> any
     remove_containers(options, unreachable).await?;
     let volumes = options.volumes();
     if let Some(root) = &options.plugin_root {
-        csi::clean_up(root, &options.node_name, &volumes.uids()).context("unmount the volumes of CSI drivers")?;
+        csi::clean_up(root, &options.node_name, &volumes.uids())
+            .context("cannot unmount the volumes of CSI drivers")?;
     }
     for uid in volumes.uids() {
-        volumes.remove(&uid).await.with_context(|| format!("remove the files of pod {uid}"))?;
+        volumes.remove(&uid).await.with_context(|| format!("cannot remove the files of pod {uid}"))?;
     }
     if let Some(root) = &options.plugin_root {
         remove_plugin_folders(root);
@@ -120,33 +121,33 @@ fn remove_plugin_folders(root: &Path) {
 /// Names what could not be removed. Nothing is removed if [`find_runtime`] fails.
 pub async fn remove_containers(options: &Options, unreachable: UnreachableRuntime) -> anyhow::Result<()> {
     if let Some(runtime) = find_runtime(options, unreachable).await? {
-        let mut all = runtime.pods().await.context("list containers")?;
+        let mut all = runtime.pods().await.context("cannot list containers")?;
         // The machine may have had another node name when these were started.
         for uid in options.volumes().uids() {
-            all.extend(runtime.containers_of_any_node(&uid).await.context("list containers")?);
+            all.extend(runtime.containers_of_any_node(&uid).await.context("cannot list containers")?);
         }
         let mut seen = BTreeSet::new();
         all.retain(|summary| seen.insert(summary.id.clone()));
         let (containers, sandboxes): (Vec<_>, Vec<_>) = all.iter().partition(|summary| summary.container.is_some());
         for summary in containers {
-            runtime.remove_container(&summary.id).await.with_context(|| format!("remove {}", summary.id))?;
+            runtime.remove_container(&summary.id).await.with_context(|| format!("cannot remove {}", summary.id))?;
         }
         for summary in sandboxes {
             match runtime.remove_sandbox(&summary.id).await {
                 Err(error) if unreachable == UnreachableRuntime::LeaveContainers && runtime.calls_network_plugins() => {
                     warn!(pod = %summary.pod, %error, "leaving a sandbox in the runtime");
                 }
-                removed => removed.with_context(|| format!("remove the sandbox of {}", summary.pod))?,
+                removed => removed.with_context(|| format!("cannot remove the sandbox of {}", summary.pod))?,
             }
         }
     }
-    LogFolders::new(&options.root_dir).remove_all().context("remove the logs of pods")?;
+    LogFolders::new(&options.root_dir).remove_all().context("cannot remove the logs of pods")?;
     for cgroup in root_cgroups(options) {
         cgroup::remove(&cgroup).await;
     }
     match setup(options)? {
         Some(setup) => setup.remove_network(options).await,
-        None => crate::network::clean_up(&options.network()).await.context("remove the pod network"),
+        None => crate::network::clean_up(&options.network()).await.context("cannot remove the pod network"),
     }
 }
 

@@ -102,7 +102,7 @@ impl ConfigWatcher {
             None => read.await,
             Some(_) => tokio::time::timeout(ANSWER_MAX, read)
                 .await
-                .unwrap_or_else(|_| Err(ReadError::Unavailable(format!("no answer within {ANSWER_MAX:?}")))),
+                .unwrap_or_else(|_| Err(ReadError::Unavailable(format!("no response within {ANSWER_MAX:?}")))),
         };
         match (answer, last_read) {
             (Ok(objects), _) => {
@@ -113,7 +113,7 @@ impl ConfigWatcher {
                 Ok(objects)
             }
             (Err(ReadError::Unavailable(error)), Some(last_read)) => {
-                debug!(error, "using the ConfigMaps and Secrets that were read before");
+                debug!(error, "using cached ConfigMaps and Secrets");
                 Ok(last_read)
             }
             (Err(ReadError::Unavailable(error) | ReadError::Refused(error)), _) => Err(error),
@@ -140,7 +140,7 @@ impl ConfigWatcher {
             Ok(found) => Ok(Some(found)),
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => {
-                let message = format!("get {} {namespace}/{name}: {error}", K::PLURAL);
+                let message = format!("cannot get {} {namespace}/{name}: {error}", K::PLURAL);
                 Err(if error.is_transient() { ReadError::Unavailable(message) } else { ReadError::Refused(message) })
             }
         }

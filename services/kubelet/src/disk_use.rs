@@ -75,7 +75,7 @@ fn disk_use_within(path: &Path, memory_bytes_max: usize) -> io::Result<FileUse> 
     });
     // What was counted until then is nearer to the truth than nothing.
     if let Err(error) = walked {
-        tracing::debug!(path = %path.display(), %error, "cannot measure all of a folder");
+        tracing::debug!(path = %path.display(), %error, "cannot measure the full disk usage of a directory");
     }
     Ok(used)
 }

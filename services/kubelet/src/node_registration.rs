@@ -97,7 +97,7 @@ pub fn parse_label(text: &str) -> Result<(String, String), String> {
     }
     if !label::is_allowed_for_kubelet(key) {
         return Err(format!(
-            "a node may not give itself this label of Kubernetes: run `stay label node NAME {key}={value}`, or choose a key \
+            "a node may not set this reserved label on itself: run `stay label node NAME {key}={value}`, or choose a key \
              below node.kubernetes.io or a domain of your own"
         ));
     }

@@ -92,7 +92,7 @@ impl Setup {
     /// That of the last kubelet; None if none has recorded it.
     pub fn recorded(options: &Options) -> anyhow::Result<Option<Self>> {
         let path = path(&options.root_dir);
-        state_file::read(&path).with_context(|| format!("read {}", path.display()))
+        state_file::read(&path).with_context(|| format!("cannot read {}", path.display()))
     }
 
     /// Records this as the node's setup, and removes the network of an earlier one.
@@ -109,7 +109,7 @@ impl Setup {
             if is_other_cri || (before.runtime, before.pod_network) != (self.runtime, self.pod_network) {
                 ensure!(
                     !has_running_pods(options),
-                    "this node's pods run with {before}: go back to that, or drain the node and run \
+                    "this node's pods run with {before}: keep that setting, or drain the node and run \
                      `forestay reset --keep-data` before you change to {self}"
                 );
                 before.remove_network(options).await?;
@@ -118,19 +118,19 @@ impl Setup {
             }
             if before.runtime != self.runtime {
                 pull_records::put_aside(&options.root_dir, before.runtime.name())
-                    .context("keep the records of pulls")?;
+                    .context("cannot keep the image pull records")?;
             }
         }
         let path = path(&options.root_dir);
         state_file::write(&path, self).with_context(|| format!("write {}", path.display()))?;
-        pull_records::take_back(&options.root_dir, self.runtime.name()).context("restore the records of pulls")
+        pull_records::take_back(&options.root_dir, self.runtime.name()).context("cannot restore the image pull records")
     }
 
     /// Removes what the kubelet has made for the pod network. What plugins have made for the node stays.
     pub async fn remove_network(&self, options: &Options) -> anyhow::Result<()> {
         self.remove_plugin()?;
         match self.pod_network {
-            PodNetwork::Builtin => network::clean_up(&options.network()).await.context("remove the pod network"),
+            PodNetwork::Builtin => network::clean_up(&options.network()).await.context("cannot remove the pod network"),
             PodNetwork::Cni => Ok(()),
         }
     }
@@ -141,7 +141,11 @@ impl Setup {
     }
 
     fn remove_plugin(&self) -> anyhow::Result<()> {
-        if self.has_own_plugin() { cni_plugin::uninstall(&self.cni).context("remove the CNI plugin") } else { Ok(()) }
+        if self.has_own_plugin() {
+            cni_plugin::uninstall(&self.cni).context("cannot remove the CNI plugin")
+        } else {
+            Ok(())
+        }
     }
 }
 

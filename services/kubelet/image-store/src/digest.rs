@@ -32,7 +32,7 @@ impl Digest {
     /// # Errors
     /// The content that should have this digest has `found`.
     pub(crate) fn check(&self, found: &Self) -> Result<(), String> {
-        if self == found { Ok(()) } else { Err(format!("its digest is {found}, and should be {self}")) }
+        if self == found { Ok(()) } else { Err(format!("digest mismatch: expected {self}, got {found}")) }
     }
 }
 
@@ -43,7 +43,7 @@ impl TryFrom<String> for Digest {
         let is_hash = |hex: &str| hex.len() == 64 && hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         match text.strip_prefix(PREFIX).is_some_and(is_hash) {
             true => Ok(Self(text)),
-            false => Err(format!("{text:.80?} is no SHA-256 digest")),
+            false => Err(format!("{text:.80?} is not a SHA-256 digest")),
         }
     }
 }

@@ -145,7 +145,7 @@ impl Config {
         }
         match config.rootfs.diff_ids.len() {
             count if count != layers => {
-                Err(Error(format!("the image's manifest has {layers} layers, and its configuration {count}")))
+                Err(Error(format!("the image's manifest has {layers} layers, but its configuration lists {count}")))
             }
             count if count > LAYERS_MAX => {
                 Err(Error(format!("the image has {count} layers: build it with at most {LAYERS_MAX}")))
@@ -157,6 +157,5 @@ impl Config {
 
 /// The error does not quote the document: it may come from a server that is no registry, and that the pod cannot reach.
 pub fn parse<T: DeserializeOwned>(what: &str, bytes: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(bytes)
-        .map_err(|_| Error(format!("the image's {what} is neither in OCI's format nor in Docker's of version 2")))
+    serde_json::from_slice(bytes).map_err(|_| Error(format!("the image's {what} is not in OCI or Docker v2 format")))
 }

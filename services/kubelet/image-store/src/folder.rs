@@ -56,7 +56,7 @@ pub fn open_in_root(root: impl AsFd, path: &Path, flags: OFlags) -> io::Result<O
 }
 
 fn too_deep() -> io::Error {
-    io::Error::other(format!("it is more than {DEPTH_MAX} folders deep"))
+    io::Error::other(format!("the path is more than {DEPTH_MAX} directories deep"))
 }
 
 pub fn path_of(folder: &OwnedFd) -> PathBuf {

@@ -55,8 +55,11 @@ fn correct_below(
     archive: &mut tar::Builder<Vec<u8>>,
     lookups: &mut usize,
 ) -> io::Result<bool> {
-    let too_many =
-        || io::Error::other("its layers use folders without listing them, and have too many files: list them");
+    let too_many = || {
+        io::Error::other(
+            "the layers have too many files in implicit directories: rebuild the image with directory entries",
+        )
+    };
     let mut names = BTreeSet::new();
     for folder in merged.split_last().map(|(_, upper)| upper).unwrap_or_default() {
         for entry in fs::read_dir(folder)? {

@@ -204,6 +204,6 @@ async fn verified(from: &Repository, kind: &str, digest: &Digest) -> Result<Vec<
     let document = from.document(&format!("{kind}/{digest}")).await?;
     digest
         .check(&Digest::of(&document))
-        .map_err(|error| Error(format!("one of the image's {kind} is wrong: {error}")))?;
+        .map_err(|error| Error(format!("one of the image's {kind} is invalid: {error}")))?;
     Ok(document)
 }

@@ -33,7 +33,7 @@ impl FromStr for Mirror {
                 Err("other users can read flags: put USER:PASSWORD in /etc/forestay/certs.d/HOST[:PORT]/mirror-login".into())
             }
             Some(url) => Ok(Self { registry: registry.to_owned(), url }),
-            None => Err("name a registry and a URL, as in docker.io=https://mirror.example or docker.io=https://harbor.example/v2/PROJECT".into()),
+            None => Err("specify a registry and a URL, as in docker.io=https://mirror.example or docker.io=https://harbor.example/v2/PROJECT".into()),
         }
     }
 }

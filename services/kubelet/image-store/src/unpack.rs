@@ -54,7 +54,9 @@ pub fn unpack(layer: impl Read, target: &Path, limits: Limits) -> io::Result<Dig
         let bytes = file_bytes.max(archive.position().saturating_add(entry.size));
         if bytes > limits.bytes || count + unpacker.folder.implied > limits.entries {
             let Limits { bytes, entries } = limits;
-            return Err(io::Error::other(format!("it has more than {bytes} bytes or {entries} files: split it")));
+            return Err(io::Error::other(format!(
+                "the layer has more than {bytes} bytes or {entries} files: split it"
+            )));
         }
         let named =
             |error: io::Error| io::Error::new(error.kind(), format!("{:.200}: {error}", format!("{:?}", entry.path)));
@@ -138,7 +140,7 @@ impl Unpacker {
             Kind::OverlayWhiteout => return hide(&parent, name.as_bytes()),
             // No device is made. Containers get those of their pod.
             Kind::Device => return Ok(()),
-            Kind::Unknown(flag) => return Err(io::Error::other(format!("its type {:?} is unknown", char::from(flag)))),
+            Kind::Unknown(flag) => return Err(io::Error::other(format!("unknown entry type {:?}", char::from(flag)))),
         }
         attributes::apply(entry, &parent, name)
     }

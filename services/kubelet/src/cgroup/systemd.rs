@@ -91,9 +91,9 @@ async fn systemctl(args: &[&str]) -> Result<(), String> {
     command.args(["--no-ask-password", "--quiet"]).args(args).stdin(Stdio::null()).kill_on_drop(true);
     let output = match timeout(SYSTEMCTL_TIMEOUT, command.output()).await {
         Ok(output) => output,
-        Err(_) => return Err(format!("systemctl {} did not end within {SYSTEMCTL_TIMEOUT:?}", args.join(" "))),
+        Err(_) => return Err(format!("systemctl {} did not finish within {SYSTEMCTL_TIMEOUT:?}", args.join(" "))),
     };
-    let output = output.map_err(|error| format!("run systemctl: {error}"))?;
+    let output = output.map_err(|error| format!("cannot run systemctl: {error}"))?;
     if output.status.success() {
         return Ok(());
     }

@@ -101,12 +101,13 @@ impl CpuManager {
             format!("more CPUs are reserved than this machine has: it has {}", topology::text(&all))
         })?;
         ensure!(!reserved.is_empty(), "no CPU is reserved: set --reserved-cpus");
-        let read = state_file::read(&checkpoint).with_context(|| format!("read {}: remove it", checkpoint.display()));
+        let read =
+            state_file::read(&checkpoint).with_context(|| format!("cannot read {}: remove it", checkpoint.display()));
         let (mut assigned, usable): (BTreeMap<String, PodCpus>, _) = (read?.unwrap_or_default(), &all - &reserved);
         assigned.retain(|uid, pod| {
             let is_usable = pod.values().all(|cpus| cpus.is_subset(&usable));
             if !is_usable {
-                warn!(uid, "a pod's CPUs are reserved or offline now: it shares CPUs until a container of it restarts");
+                warn!(uid, "a pod's exclusive CPUs are now reserved or offline: it uses shared CPUs until one of its containers restarts");
             }
             is_usable
         });
@@ -145,7 +146,7 @@ impl CpuManager {
         let uid = &pod.meta().uid;
         if !exclusive_counts(pod).is_empty() {
             self.assign(pod)?;
-            self.apply().await.map_err(|error| format!("move other containers off this one's CPUs: {error}"))?;
+            self.apply().await.map_err(|error| format!("cannot move other containers off this one's CPUs: {error}"))?;
         }
         Ok(topology::text(&self.cpus_of(uid, container)))
     }
@@ -177,7 +178,7 @@ impl CpuManager {
         if assigned.len() < before {
             // The next kubelet would free them, too.
             if let Err(error) = state_file::write(&self.checkpoint, &*assigned) {
-                warn!(path = %self.checkpoint.display(), %error, "cannot save that CPUs are free");
+                warn!(path = %self.checkpoint.display(), %error, "cannot record released CPUs");
             }
             self.changed.notify_one();
         }

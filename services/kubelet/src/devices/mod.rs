@@ -110,7 +110,7 @@ impl DeviceManager {
     /// The name is none of an extended resource, or the plugin does not answer.
     pub async fn connect(self: &Arc<Self>, resource: &str, socket: &Path) -> Result<(), String> {
         if !is_extended(resource) {
-            return Err(format!("the ResourceName {resource:?} is invalid: it has the form \"example.com/gpu\""));
+            return Err(format!("the ResourceName {resource:?} is invalid: use the form \"example.com/gpu\""));
         }
         let channel = connect(socket);
         let options = call(&channel, "GetDevicePluginOptions", Empty {}, OPTIONS_MAX).await;
@@ -157,7 +157,7 @@ impl DeviceManager {
             return;
         }
         self.plugins.lock().remove(resource);
-        warn!(resource, "a device plugin is gone: its devices count as unhealthy");
+        warn!(resource, "a device plugin disconnected: marking its devices unhealthy");
         let changed = self.ledger.lock().lose(resource);
         self.publish(changed).await;
         tokio::time::sleep(LOST_AFTER).await;
@@ -344,7 +344,7 @@ async fn call<A: Message + Default>(
 ) -> Result<A, String> {
     match tokio::time::timeout(limit, unary(channel, SERVICE_NAME, method, request)).await {
         Ok(answer) => answer.map_err(|status| status.message().to_owned()),
-        Err(_) => Err(format!("the device plugin has not answered within {limit:?}")),
+        Err(_) => Err(format!("the device plugin did not respond within {limit:?}")),
     }
 }
 

@@ -36,7 +36,7 @@ pub async fn serve(folder: PathBuf, devices: Arc<DeviceManager>, beside: impl Fu
     let (_lock, listener) = match listen(&folder) {
         Ok(Some(listening)) => listening,
         Ok(None) => {
-            let message = "another kubelet on this machine has the device plugins: this node has none";
+            let message = "device plugins are disabled because another kubelet on this machine owns their socket";
             return warn!(folder = %folder.display(), message);
         }
         Err(error) => return warn!(folder = %folder.display(), %error, "device plugins cannot register"),
@@ -99,7 +99,7 @@ impl Registration for RegistrationService {
         let endpoint = RelativePath::parse("endpoint", &endpoint).map_err(Status::invalid_argument)?;
         let registered = self.devices.connect(&resource_name, &self.folder.join(endpoint)).await;
         registered.map(|()| Response::new(Empty {})).map_err(|error| {
-            warn!(resource = resource_name, error, "refused a device plugin");
+            warn!(resource = resource_name, error, "rejected a device plugin");
             Status::failed_precondition(error)
         })
     }

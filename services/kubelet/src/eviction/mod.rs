@@ -237,7 +237,7 @@ impl EvictionManager {
             }
         }
         if let Err(error) = self.volumes.remove_written_files(uid).await {
-            warn!(%error, "cannot remove what containers have written to free its disk space");
+            warn!(%error, "cannot remove writable container layers to free disk space");
         }
     }
 

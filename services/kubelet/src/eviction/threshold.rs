@@ -82,7 +82,7 @@ impl Level {
     fn parse(text: &str) -> Result<Self, String> {
         if let Some(percent) = text.strip_suffix('%') {
             let percent = percent.parse::<f64>().ok().filter(|percent| (0.0..=100.0).contains(percent));
-            let percent = percent.ok_or_else(|| format!("\"{text}\" is no percentage from 0% to 100%"))?;
+            let percent = percent.ok_or_else(|| format!("\"{text}\" is not a percentage from 0% to 100%"))?;
             return Ok(Self::Share { millionths: (percent * 10_000.0).round() as u64, amount_max: u64::MAX });
         }
         let amount = quantity::parse(text).map_err(|error| format!("\"{text}\": {error}"))?;
@@ -170,7 +170,7 @@ impl ThresholdFlags {
         for (signal, level) in levels(&self.soft)? {
             let grace = graces.get(&signal);
             let grace =
-                grace.ok_or("each threshold of --eviction-soft needs a time in --eviction-soft-grace-period")?;
+                grace.ok_or("each threshold of --eviction-soft needs a duration in --eviction-soft-grace-period")?;
             let grace = user_time::duration::parse(grace).map_err(|error| format!("\"{grace}\": {error}"))?;
             thresholds.push(Threshold { grace, ..Threshold::hard(signal, level) });
         }
@@ -248,7 +248,7 @@ mod tests {
         for (found, problem) in [
             (flags(Some("memory<1Gi"), "", "", ""), "unknown signal \"memory\""),
             (flags(Some("memory.available=1Gi"), "", "", ""), "signal<value"),
-            (flags(Some("memory.available<101%"), "", "", ""), "no percentage"),
+            (flags(Some("memory.available<101%"), "", "", ""), "not a percentage"),
             (flags(Some("memory.available<-1"), "", "", ""), "negative"),
             (flags(None, "memory.available<1Gi", "", ""), "--eviction-soft-grace-period"),
         ] {

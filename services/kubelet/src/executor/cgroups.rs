@@ -91,7 +91,7 @@ impl PodExecutor {
         let given = state.containers.iter().find(|container| container.id == id).and_then(|found| found.resources);
         // Otherwise it would be updated again at once, without end.
         if given.is_some_and(|given| Resources { oom_score_adj: resources.oom_score_adj, ..given } != *resources) {
-            return Err(failed(format!("the runtime has not given container \"{name}\" its new resources")));
+            return Err(failed(format!("the runtime did not apply the new resources of container \"{name}\"")));
         }
         Ok(())
     }
@@ -125,7 +125,7 @@ impl PodExecutor {
             let removed = contain_async(panics::ACTION, &uid, removal).await;
             if let Ok(Err(error)) = removed {
                 if errors.get(&uid) != Some(&error) {
-                    warn!(parent: &span, error, "cannot remove the files of a pod that this node does not have, retrying");
+                    warn!(parent: &span, error, "cannot remove the files of an orphaned pod, retrying");
                 }
                 errors.insert(uid, error);
             }

@@ -125,7 +125,7 @@ impl PodExecutor {
             match self.runtime.pull_image(name, credentials.map(|credentials| &credentials.login), report).await {
                 Ok(()) => {
                     let image = self.runtime.image(name).await.map_err(|error| error.to_string())?;
-                    let image = image.ok_or_else(|| "it is gone after its pull".to_owned())?;
+                    let image = image.ok_or_else(|| "the image disappeared after it was pulled".to_owned())?;
                     records.pulled(&image.id, &reference.repository, credentials);
                     return Ok(image);
                 }

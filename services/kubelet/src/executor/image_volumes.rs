@@ -30,7 +30,7 @@ impl PodExecutor {
             let image = self.ensure_image(pod, &wanted).await?;
             let mounted = match std::fs::create_dir_all(&path) {
                 Ok(()) => self.runtime.mount_image(&image.id, &path).await.map_err(|error| error.to_string()),
-                Err(error) => Err(format!("make {}: {error}", path.display())),
+                Err(error) => Err(format!("cannot create {}: {error}", path.display())),
             };
             mounted.map_err(|error| {
                 let message = format!("cannot mount the image volume \"{}\": {error}", volume.name);

@@ -200,7 +200,7 @@ impl PodExecutor {
                 let target = target_container(spec(pod), name);
                 let running = state.newest(target).filter(|target| target.is_running()).map(|target| target.id.clone());
                 if !target.is_empty() && running.is_none() {
-                    let message = format!("unable to find target container {target}: it does not run");
+                    let message = format!("unable to find target container {target}: it is not running");
                     self.events.container_error(pod, &container, &message);
                     return Err(ActionError { reason: FailureReason::Config, message });
                 }
@@ -222,13 +222,13 @@ impl PodExecutor {
                 self.stop_container(pod, name, id, stop, ip).await
             }
             Action::KillContainer { id } if is_sandbox(state, id) => {
-                self.runtime.stop_sandbox(id).await.map_err(stop_error("stop sandbox"))
+                self.runtime.stop_sandbox(id).await.map_err(stop_error("cannot stop sandbox"))
             }
             Action::RemoveContainer { id } if is_sandbox(state, id) => {
-                self.runtime.remove_sandbox(id).await.map_err(stop_error("remove sandbox"))
+                self.runtime.remove_sandbox(id).await.map_err(stop_error("cannot remove sandbox"))
             }
             Action::KillContainer { id } => {
-                self.runtime.stop_container(id, Duration::ZERO).await.map_err(stop_error("kill container"))
+                self.runtime.stop_container(id, Duration::ZERO).await.map_err(stop_error("cannot kill container"))
             }
             Action::RemoveContainer { id } => self.remove_container(pod, state, id).await,
             Action::StopSandbox => self.stop_sandbox(pod, state).await,
@@ -281,7 +281,7 @@ impl PodExecutor {
             empty_dirs.map(|(name, volume)| ((volume::published::EMPTY_DIR, name.clone()), volume.path.clone())),
         );
         if let Err(error) = volumes.publish(&uid, folders).await {
-            let message = format!("Backup tools do not find the pod's volumes below /var/lib/kubelet: {error}");
+            let message = format!("Backup tools will not find the pod's volumes under /var/lib/kubelet: {error}");
             self.events.warning(pod, "FailedPublishVolumes", &message);
         }
     }

@@ -41,7 +41,7 @@ pub fn mounts(
         let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
         made.and_then(|()| UntrustedFile::create(path)?.set_mode(0o666))
     };
-    write(termination_log).map_err(|error| format!("make {}: {error}", termination_log.display()))?;
+    write(termination_log).map_err(|error| format!("cannot create {}: {error}", termination_log.display()))?;
     let has_read_only_root = container.security_context.as_ref().is_some_and(|own| own.read_only_root_filesystem());
     let own = [
         (files.hosts.as_path(), "/etc/hosts"),
@@ -70,7 +70,8 @@ pub fn mounts(
 pub fn make_missing_sources(mounts: &[Mount]) -> Result<(), String> {
     let paths = mounts.iter().map(|mount| &mount.host_path);
     paths.filter(|path| path.is_absolute() && !path.exists()).try_for_each(|path| {
-        std::fs::create_dir_all(path).map_err(|error| format!("make {} for a device plugin: {error}", path.display()))
+        std::fs::create_dir_all(path)
+            .map_err(|error| format!("cannot create {} for a device plugin: {error}", path.display()))
     })
 }
 

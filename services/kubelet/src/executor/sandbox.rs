@@ -112,7 +112,7 @@ impl PodExecutor {
         for sandbox in state.sandboxes.iter().filter(|sandbox| !sandbox.running && self.runtime.calls_network_plugins())
         {
             let stopped = self.runtime.stop_sandbox(&sandbox.id).await;
-            stopped.map_err(|error| format!("release the network of an earlier sandbox: {error}"))?;
+            stopped.map_err(|error| format!("cannot release the network of an earlier sandbox: {error}"))?;
         }
         Ok(())
     }

@@ -56,7 +56,7 @@ impl PodExecutor {
         let message = match reason {
             StopReason::UnknownState => format!("Container {name} is in an unknown state, will be restarted"),
             StopReason::Resized => format!("Container {name} resize requires restart"),
-            StopReason::PodRestarts => format!("Stopping container {name}: all containers of the pod start anew"),
+            StopReason::PodRestarts => format!("Stopping container {name}: all containers of the pod are restarting"),
             StopReason::Deleted | StopReason::PodFinished | StopReason::LostSandbox => {
                 format!("Stopping container {name}")
             }
@@ -76,7 +76,7 @@ impl PodExecutor {
             true => self.pre_stop(pod, name, id, grace_seconds, ip).await,
             false => duration(grace_seconds),
         };
-        self.runtime.stop_container(id, grace).await.map_err(stop_error("stop container"))
+        self.runtime.stop_container(id, grace).await.map_err(stop_error("cannot stop container"))
     }
 
     /// Runs the container's preStop hook, if it has one. Returns what is left of the grace period.
@@ -102,12 +102,13 @@ impl PodExecutor {
 
     /// Removes a dead container with its termination log.
     pub(super) async fn remove_container(&self, pod: &Pod, state: &PodState, id: &str) -> Result<(), ActionError> {
-        self.runtime.remove_container(id).await.map_err(stop_error("remove container"))?;
+        self.runtime.remove_container(id).await.map_err(stop_error("cannot remove container"))?;
         let dead = state.containers.iter().find(|container| container.id == id);
         let (Some(volumes), Some(dead)) = (&self.volumes, dead) else { return Ok(()) };
         let Ok(log) = volumes.termination_log(&key(pod).uid, &dead.name, dead.attempt) else { return Ok(()) };
         let removed = file_tree::remove(&log);
-        removed.map_err(|error| action_error(FailureReason::Stop)(format!("remove the termination log: {error}")))
+        removed
+            .map_err(|error| action_error(FailureReason::Stop)(format!("cannot remove the termination log: {error}")))
     }
 
     /// Stops the sandbox of a finished pod, releases its IP address and removes what its containers have written. Dead
@@ -138,7 +139,7 @@ impl PodExecutor {
         // Files that stay must not hold up the rest. They are tried again when the disk is full.
         let failed = |error| ActionError {
             reason: FailureReason::Sandbox,
-            message: format!("remove what the containers have written: {error}"),
+            message: format!("cannot remove the containers' writable layers: {error}"),
         };
         removed.map_err(failed)
     }
@@ -170,7 +171,10 @@ impl PodExecutor {
                 .map_err(|error| failed(error.to_string()))?;
             self.remove_cgroups(&key.uid).await;
             self.release_volumes(pod).await?;
-            volumes.remove(&key.uid).await.map_err(|error| failed(format!("remove the pod's files: {error}")))?;
+            volumes
+                .remove(&key.uid)
+                .await
+                .map_err(|error| failed(format!("cannot remove the pod's files: {error}")))?;
             self.claimed_volumes.forget(&key.uid);
             self.tokens.forget(&key.uid);
             self.certificates.forget(&key.uid);
@@ -183,7 +187,7 @@ impl PodExecutor {
             };
             match self.client.delete::<Pod>(&key.namespace, &key.name, options).await {
                 Err(error) if !error.is_not_found() && !error.is_conflict() => {
-                    return Err(failed(format!("delete the pod from the API: {error}")));
+                    return Err(failed(format!("cannot delete the pod from the API: {error}")));
                 }
                 _ => {}
             }

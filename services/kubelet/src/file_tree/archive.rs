@@ -124,7 +124,7 @@ impl Packer<'_> {
             self.linked.insert(identity, name.to_owned());
         }
         let file = self.open(&UntrustedFile::new(file.try_clone()?)?);
-        let file = file.map_err(|error| io::Error::new(error.kind(), format!("open {name:?}: {error}")))?;
+        let file = file.map_err(|error| io::Error::new(error.kind(), format!("cannot open {name:?}: {error}")))?;
         sparse::append(&mut self.archive, header, name, &file)
     }
 
@@ -300,12 +300,12 @@ mod tests {
         verify(&mut whole.as_slice()).unwrap();
         for (archive, fault) in [
             (whole[..whole.len() - 2000].to_vec(), "EOF"),
-            (Vec::new(), "no folder \"data\""),
-            (entry(EntryType::Symlink, "data"), "does not follow its folder"),
-            (entry(EntryType::Regular, "data/missing/rows"), "does not follow its folder"),
-            (entry(EntryType::Directory, "data/.."), "no file can have this name"),
+            (Vec::new(), "no directory \"data\""),
+            (entry(EntryType::Symlink, "data"), "does not follow its directory"),
+            (entry(EntryType::Regular, "data/missing/rows"), "does not follow its directory"),
+            (entry(EntryType::Directory, "data/.."), "invalid file name"),
             (entry(EntryType::Symlink, "data/link"), "\"data/link\": its link target is missing"),
-            (entry(EntryType::Fifo, "data/pipe"), "no folder, file or link"),
+            (entry(EntryType::Fifo, "data/pipe"), "not a directory, file or link"),
             (with_entry(EntryType::Regular, "data/rows", b"", |header| header.set_uid(1 << 32)), "out of range"),
             (large(EntryType::GNULongName), "over 8 MiB of headers"),
         ] {

@@ -59,7 +59,7 @@ pub(super) fn read(
         }
         let is_folder = entry.header().entry_type().is_dir();
         if open_folders.is_empty() && !(is_folder && name == Path::new(ROOT)) {
-            return Err(io::Error::other(format!("{name:?} does not follow its folder below \"{ROOT}\"")));
+            return Err(io::Error::other(format!("{name:?} does not follow its directory below \"{ROOT}\"")));
         }
         check_entry(&name, &mut entry).map_err(|error| io::Error::other(format!("{name:?}: {error}")))?;
         check_room(bytes)?;
@@ -71,7 +71,7 @@ pub(super) fn read(
         }
     }
     if open_folders.is_empty() {
-        return Err(io::Error::other(format!("the archive has no folder \"{ROOT}\"")));
+        return Err(io::Error::other(format!("the archive has no directory \"{ROOT}\"")));
     }
     open_folders.iter_mut().rev().try_for_each(|(_, folder)| place(folder))
 }
@@ -79,7 +79,7 @@ pub(super) fn read(
 pub(super) fn check_length(name: &Path) -> io::Result<()> {
     if name.as_os_str().len() > PATH_BYTES_MAX || name.components().count() > DEPTH_MAX {
         return Err(io::Error::other(format!(
-            "a path in it has more than {DEPTH_MAX} parts or {PATH_BYTES_MAX} bytes: shorten it"
+            "a path has more than {DEPTH_MAX} components or {PATH_BYTES_MAX} bytes: shorten it"
         )));
     }
     Ok(())
@@ -90,10 +90,10 @@ fn check_entry(name: &Path, entry: &mut Entry<Bounded>) -> io::Result<()> {
     use EntryType::{Directory, GNUSparse, Link, Regular, Symlink};
     let require = |holds: bool, fault: &str| if holds { Ok(()) } else { Err(io::Error::other(fault)) };
     let kind = entry.header().entry_type();
-    require(matches!(kind, Directory | Regular | GNUSparse | Link | Symlink), "it is no folder, file or link")?;
+    require(matches!(kind, Directory | Regular | GNUSparse | Link | Symlink), "not a directory, file or link")?;
     // They could give it another size than its header does.
-    require(entry.pax_extensions()?.is_none(), "it has pax headers")?;
-    require(name.file_name().is_some_and(|last| !last.as_bytes().contains(&0)), "no file can have this name")?;
+    require(entry.pax_extensions()?.is_none(), "PAX headers are not supported")?;
+    require(name.file_name().is_some_and(|last| !last.as_bytes().contains(&0)), "invalid file name")?;
     let owners = [entry.header().uid()?, entry.header().gid()?];
     require(owners.into_iter().all(|id| u32::try_from(id).is_ok()), "its user or group is out of range")?;
     let target = entry.link_name_bytes().unwrap_or_default();

@@ -190,7 +190,7 @@ mod tests {
             assert_eq!(file.read(1).unwrap_err().kind(), ErrorKind::WouldBlock);
             assert_eq!(file.overwrite(b"").unwrap_err().kind(), ErrorKind::WouldBlock);
             let error = pack(path.parent().unwrap(), &mut io::sink()).unwrap_err();
-            assert_eq!(error.to_string(), "open \"data/leased\": a process holds a lease on the file");
+            assert_eq!(error.to_string(), "cannot open \"data/leased\": a process holds a lease on the file");
         });
     }
 

@@ -47,7 +47,7 @@ fn remove_within(path: &Path, memory_bytes_max: usize) -> io::Result<()> {
             Err(error) => return Err(error.into()),
         };
         walk(root.as_fd(), memory_bytes_max, |found, folder, name| {
-            let failed = |error: io::Error| io::Error::new(error.kind(), format!("remove {name:?}: {error}"));
+            let failed = |error: io::Error| io::Error::new(error.kind(), format!("cannot remove {name:?}: {error}"));
             remove_entry(root.as_fd(), found, folder, name).map_err(failed)
         })?;
         match fs::remove_dir(path) {
@@ -56,7 +56,7 @@ fn remove_within(path: &Path, memory_bytes_max: usize) -> io::Result<()> {
             removed => return removed,
         }
     }
-    Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, "a process keeps writing to the folder: stop it"))
+    Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, "a process keeps writing to the directory: stop it"))
 }
 
 fn remove_entry(root: BorrowedFd, found: Found, folder: BorrowedFd, name: &CStr) -> io::Result<()> {
@@ -90,7 +90,7 @@ pub(crate) fn visit(root: &Path, each: impl Fn(&Path, &fs::Metadata) -> io::Resu
         let folder = fs::File::open(path_of(&root))?;
         walk(folder.as_fd(), MEMORY_BYTES_MAX, |found, folder, name| match found {
             Found::Mount => Ok(()),
-            Found::TooDeep => Err(io::Error::other("its folders are nested too deeply: remove the deepest ones")),
+            Found::TooDeep => Err(io::Error::other("its directories are nested too deeply: remove the deepest ones")),
             Found::File | Found::Folder => match walk::open_below(folder, &[name], OFlags::PATH) {
                 Ok(file) => each_opened(&file),
                 Err(Errno::NOENT | Errno::XDEV | Errno::LOOP) => Ok(()),

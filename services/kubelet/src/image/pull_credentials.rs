@@ -142,7 +142,7 @@ fn config_json(data: &[u8]) -> Result<Entries, String> {
 pub(super) fn problem(error: &serde_json::Error) -> String {
     let kind = match error.classify() {
         Category::Data => "a value of the wrong type",
-        Category::Eof => "JSON without its end",
+        Category::Eof => "truncated JSON",
         Category::Io | Category::Syntax => "invalid JSON",
     };
     format!("{kind} at line {}, column {}", error.line(), error.column())

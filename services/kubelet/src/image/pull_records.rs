@@ -266,7 +266,7 @@ fn read(path: &Path) -> Records {
     let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
     read.unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
-            warn!(path = %path.display(), %error, "cannot read the image pull records: all images count as preloaded");
+            warn!(path = %path.display(), %error, "cannot read the image pull records: treating all images as preloaded");
         }
         Records::default()
     })

@@ -93,7 +93,7 @@ impl Requests {
             loop {
                 let each = async |line: Result<String, _>| {
                     if let Err(error) = answer(&network, &pipes, &line.unwrap_or_default()).await {
-                        warn!(%error, "cannot answer the CNI plugin");
+                        warn!(%error, "cannot respond to the CNI plugin");
                     }
                 };
                 (&mut lines).for_each_concurrent(None, each).await;
@@ -109,7 +109,8 @@ impl Requests {
 }
 
 async fn answer(network: &Network, pipes: &Path, line: &str) -> io::Result<()> {
-    let (process, namespace, uid) = parse(line).ok_or_else(|| io::Error::other(format!("{line:?} is no request")))?;
+    let (process, namespace, uid) =
+        parse(line).ok_or_else(|| io::Error::other(format!("{line:?} is not a valid request")))?;
     let answer = match network.attach_allocated(uid, &NetworkNamespace::At(namespace.into())).await {
         Ok(ips) => format!("0 {}\n", result(namespace, &ips)),
         Err(error) => format!("1 {}\n", json!({"cniVersion": VERSION, "code": 999, "msg": error.to_string()})),

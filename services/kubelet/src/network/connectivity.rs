@@ -110,7 +110,7 @@ async fn connect(socket: TcpSocket, address: SocketAddr) -> ProbeResult {
         Ok(Ok(_)) => answered(""),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => answered(error.to_string()),
         Ok(Err(error)) => unanswered(error.to_string()),
-        Err(_) => unanswered("no answer"),
+        Err(_) => unanswered("no response"),
     }
 }
 
@@ -121,24 +121,24 @@ async fn resolve(socket: UdpSocket, name: &Name, server: IpAddr) -> io::Result<P
     message.add_query(Query::query(name.clone(), kind));
     let request = message.to_vec().map_err(io::Error::other)?;
     if let Err(error) = socket.connect((server, DNS_PORT)).await {
-        return Ok(unanswered(format!("ask {server}: {error}")));
+        return Ok(unanswered(format!("cannot ask {server}: {error}")));
     }
     let (deadline, mut buffer) = (Instant::now() + ANSWER_MAX, [0; ANSWER_BYTES_MAX]);
     while Instant::now() < deadline {
         // A refusal of the last one is reported here.
         if let Err(error) = socket.send(&request).await {
-            return Ok(unanswered(format!("ask {server}: {error}")));
+            return Ok(unanswered(format!("cannot ask {server}: {error}")));
         }
         match timeout_at(deadline.min(Instant::now() + REPEAT_AFTER), socket.recv(&mut buffer)).await {
             Ok(Ok(read)) => {
                 let answer = Message::from_vec(&buffer[..read]).map_err(io::Error::other)?;
                 return Ok(of_answer(name, server, &answer));
             }
-            Ok(Err(error)) => return Ok(unanswered(format!("ask {server}: {error}"))),
+            Ok(Err(error)) => return Ok(unanswered(format!("cannot ask {server}: {error}"))),
             Err(_) => {}
         }
     }
-    Ok(unanswered(format!("the DNS server {server} does not answer")))
+    Ok(unanswered(format!("the DNS server {server} is not responding")))
 }
 
 fn of_answer(name: &Name, server: IpAddr, answer: &Message) -> ProbeResult {
@@ -146,7 +146,7 @@ fn of_answer(name: &Name, server: IpAddr, answer: &Message) -> ProbeResult {
     let addresses: Vec<String> = addresses.map(|address| address.to_string()).collect();
     let error = match answer.metadata.response_code {
         _ if !addresses.is_empty() => String::new(),
-        ResponseCode::NoError | ResponseCode::NXDomain => format!("the DNS server {server} does not know {name}"),
+        ResponseCode::NoError | ResponseCode::NXDomain => format!("the DNS server {server} cannot resolve {name}"),
         code => format!("the DNS server {server} answers {name} with {code}"),
     };
     ProbeResult { addresses, ..answered(error) }
@@ -170,7 +170,7 @@ async fn echo(socket: UdpSocket, address: Ipv4Addr, packet_bytes: u16) -> io::Re
             }
         }
     }
-    Ok(sent(unanswered("no answer")))
+    Ok(sent(unanswered("no response")))
 }
 
 /// The kernel fills in the source and the checksum of the IP header.
@@ -204,7 +204,7 @@ fn read_echo_answer(packet: &[u8], from: IpAddr, id: u16) -> Option<ProbeResult>
                 DestUnreachableHeader::NetworkProhibited
                 | DestUnreachableHeader::HostProhibited
                 | DestUnreachableHeader::FilterProhibited => unanswered(format!("refused by the firewall of {from}")),
-                _ => unanswered(format!("{from} has no route there")),
+                _ => unanswered(format!("{from} has no route to the destination")),
             })
         }
         _ => None,
@@ -258,7 +258,10 @@ mod tests {
         };
         let too_long = DestUnreachableHeader::FragmentationNeeded { next_hop_mtu: 1400 };
         assert_eq!(told(too_long), [Some(("10.0.0.2 passes packets of up to 1400 bytes".into(), true)), None]);
-        assert_eq!(told(DestUnreachableHeader::Host), [Some(("10.0.0.2 has no route there".into(), false)), None]);
+        assert_eq!(
+            told(DestUnreachableHeader::Host),
+            [Some(("10.0.0.2 has no route to the destination".into(), false)), None]
+        );
         assert_eq!(read_echo_answer(&[0x4f; 40], NODE.into(), 7), None);
     }
 

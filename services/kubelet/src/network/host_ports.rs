@@ -57,7 +57,7 @@ pub fn of_pod(spec: &PodSpec, ip: IpAddr) -> PodPorts {
 
 /// The API takes any text as a `hostIP`, and a mistake in 127.0.0.1 must not open the port at all addresses.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
-#[error("hostIP {0:?} is not an IP address: correct it, or leave it out for all addresses of the node")]
+#[error("hostIP {0:?} is not an IP address: correct it, or omit it to use all addresses of the node")]
 pub struct InvalidHostIp(String);
 
 /// # Errors

@@ -97,7 +97,7 @@ impl KernelRoutes {
         };
         let groups = [MulticastGroup::Link, addresses, routes];
         let (connection, handle, messages) =
-            new_multicast_connection(&groups).map_err(io_error("subscribe to route changes"))?;
+            new_multicast_connection(&groups).map_err(io_error("cannot subscribe to route changes"))?;
         // The task ends when the handle is dropped.
         tasks::spawn(connection);
         Ok(Self { config, handle, messages })
@@ -110,12 +110,18 @@ impl KernelRoutes {
     pub async fn local_network(&self) -> Result<LocalNetwork, Error> {
         let RouteConfig { node_name, node_ip, cluster_cidr, always_tunnel, .. } = self.config.clone();
         let node = |subnet| LocalNode { name: node_name, address: node_ip, subnet, cluster_cidr, always_tunnel };
-        let addresses: Vec<AddressMessage> =
-            self.handle.address().get().execute().try_collect().await.map_err(netlink_error("list addresses"))?;
+        let addresses: Vec<AddressMessage> = self
+            .handle
+            .address()
+            .get()
+            .execute()
+            .try_collect()
+            .await
+            .map_err(netlink_error("cannot list addresses"))?;
         let own = addresses.iter().find(|own| has_address(own, node_ip));
         if let Some(own) = own {
             let mut links = self.handle.link().get().match_index(own.header.index).execute();
-            let link = links.try_next().await.map_err(netlink_error("look up the node's interface"))?;
+            let link = links.try_next().await.map_err(netlink_error("cannot look up the node's interface"))?;
             if let Some(link) = link.filter(|link| !link.header.flags.contains(LinkFlags::Loopback)) {
                 let subnet = IpNet::new(node_ip, own.header.prefix_len).unwrap_or(node_ip.into()).trunc();
                 let mtu = mtu(&link).unwrap_or(MTU_DEFAULT);
@@ -173,7 +179,7 @@ impl KernelRoutes {
         for (to, next_hop) in &changes.set {
             let route = self.route(*to, *next_hop, local, tunnel);
             let added = self.handle.route().add(route).replace().execute().await;
-            added.map_err(netlink_error(format!("add the route to the pods of {to}")))?;
+            added.map_err(netlink_error(format!("cannot add the route to the pods of {to}")))?;
             info!(pods = %to, ?next_hop, "route added");
         }
         for to in &changes.removed {
@@ -208,10 +214,10 @@ impl KernelRoutes {
             let route = route_to(address).kind(RouteType::Local).table_id(LOCAL_TABLE).scope(RouteScope::Host);
             let route = route.output_interface(LOOPBACK_INDEX).protocol(PROBE_PROTOCOL).build();
             let added = self.handle.route().add(route).replace().execute().await;
-            added.map_err(netlink_error(format!("make {address} local")))?;
+            added.map_err(netlink_error(format!("cannot create {address} local")))?;
         }
         let tunnel = link(&self.handle, self.tunnel_name()).await?.map(|link| link.header.index);
-        PathProbe::open(self.config.node_ip, pods, local.uplink, tunnel).map_err(io_error("open an ICMP socket"))
+        PathProbe::open(self.config.node_ip, pods, local.uplink, tunnel).map_err(io_error("cannot open an ICMP socket"))
     }
 
     /// Waits until another program or the kernel changes our routes or the interfaces they use.
@@ -301,29 +307,34 @@ impl KernelRoutes {
             // Without an address of it the kernel would take the tunnel for one of IPv4.
             IpAddr::V6(address) => tunnel.local6(address),
         };
-        self.handle.link().add(tunnel.build()).execute().await.map_err(netlink_error("create the VXLAN tunnel"))?;
+        self.handle
+            .link()
+            .add(tunnel.build())
+            .execute()
+            .await
+            .map_err(netlink_error("cannot create the VXLAN tunnel"))?;
         let created = link(&self.handle, name).await?;
         let index = created.ok_or_else(|| Error::Refused(format!("{name} disappeared")))?.header.index;
         self.bring_up(index).await?;
         let finished = LinkUnspec::new_with_index(index).alias(self.tunnel_alias(local)).build();
-        self.handle.link().set(finished).execute().await.map_err(netlink_error("set the tunnel's alias"))?;
+        self.handle.link().set(finished).execute().await.map_err(netlink_error("cannot set the tunnel's alias"))?;
         Ok(index)
     }
 
     async fn bring_up(&self, tunnel: u32) -> Result<(), Error> {
         let assigned = assign_address(&self.handle, tunnel, self.tunnel_address()).await;
-        assigned.map_err(netlink_error("assign the tunnel's address"))?;
+        assigned.map_err(netlink_error("cannot assign the tunnel's address"))?;
         let up = LinkUnspec::new_with_index(tunnel).up().build();
-        self.handle.link().set(up).execute().await.map_err(netlink_error("bring the tunnel up"))
+        self.handle.link().set(up).execute().await.map_err(netlink_error("cannot bring the tunnel up"))
     }
 
     /// Adds the static neighbour and forwarding entries for a node.
     async fn add_tunnel_peer(&self, tunnel: u32, peer: IpAddr) -> Result<(), Error> {
         let neighbour = self.handle.neighbours().add(tunnel, peer).link_layer_address(&mac(peer)).replace();
-        neighbour.execute().await.map_err(netlink_error(format!("set the neighbour {peer}")))?;
+        neighbour.execute().await.map_err(netlink_error(format!("cannot set the neighbour {peer}")))?;
         let forwarding = self.handle.neighbours().add_bridge(tunnel, &mac(peer)).destination(peer);
         let forwarding = forwarding.flags(NeighbourFlags::Own).replace();
-        forwarding.execute().await.map_err(netlink_error(format!("set the forwarding entry of {peer}")))
+        forwarding.execute().await.map_err(netlink_error(format!("cannot set the forwarding entry of {peer}")))
     }
 
     async fn remove_tunnel_peer(&self, tunnel: u32, peer: IpAddr) -> Result<(), Error> {
@@ -343,7 +354,7 @@ impl KernelRoutes {
         for entry in [entry(family, NeighbourFlags::empty()), forwarding] {
             match self.handle.neighbours().del(entry).execute().await {
                 Err(error) if !is_missing(&error) => {
-                    return Err(netlink_error(format!("remove the tunnel peer {peer}"))(error));
+                    return Err(netlink_error(format!("cannot remove the tunnel peer {peer}"))(error));
                 }
                 _ => {}
             }
@@ -378,7 +389,7 @@ pub async fn clean_up(handle: &Handle, family: Family) -> Result<(), Error> {
 /// Removes the local routes of all probe addresses except `kept`. Returns whether that one exists.
 async fn retain_probe_route(handle: &Handle, family: Family, kept: Option<IpNet>) -> Result<bool, Error> {
     let routes = handle.route().get(every_route(family)).execute();
-    let routes: Vec<RouteMessage> = routes.try_collect().await.map_err(netlink_error("list routes"))?;
+    let routes: Vec<RouteMessage> = routes.try_collect().await.map_err(netlink_error("cannot list routes"))?;
     let is_probe =
         |route: &RouteMessage| route.header.protocol == PROBE_PROTOCOL && route.header.kind == RouteType::Local;
     let (current, stale): (Vec<_>, Vec<_>) =
@@ -392,7 +403,7 @@ async fn retain_probe_route(handle: &Handle, family: Family, kept: Option<IpNet>
 async fn delete(handle: &Handle, route: RouteMessage) -> Result<(), Error> {
     let to = destination(&route);
     match handle.route().del(route).execute().await {
-        Err(error) if !is_missing(&error) => Err(netlink_error(format!("remove the route to {to:?}"))(error)),
+        Err(error) if !is_missing(&error) => Err(netlink_error(format!("cannot remove the route to {to:?}"))(error)),
         _ => Ok(()),
     }
 }
@@ -400,7 +411,7 @@ async fn delete(handle: &Handle, route: RouteMessage) -> Result<(), Error> {
 pub async fn delete_link(handle: &Handle, link: &LinkMessage) -> Result<(), Error> {
     match handle.link().del(link.header.index).execute().await {
         Err(error) if !is_missing(&error) => {
-            Err(netlink_error(format!("remove {}", name(link).unwrap_or("the tunnel")))(error))
+            Err(netlink_error(format!("cannot remove {}", name(link).unwrap_or("the tunnel")))(error))
         }
         _ => Ok(()),
     }
@@ -412,7 +423,7 @@ async fn own_routes(handle: &Handle, family: Family) -> Result<Vec<RouteMessage>
         .try_filter(|route| std::future::ready(is_own_route(route)))
         .try_collect()
         .await
-        .map_err(netlink_error("list routes"))
+        .map_err(netlink_error("cannot list routes"))
 }
 
 /// The proxy's route has the same protocol number, but another type and table.

@@ -278,7 +278,7 @@ impl Network {
     async fn attach_allocated(&self, uid: &str, namespace: &NetworkNamespace) -> Result<Vec<IpAddr>, Error> {
         let ips = self.addresses.lock().of(uid);
         if ips.is_empty() {
-            return Err(Error::Refused(format!("the kubelet has given no address to a pod with the uid {uid:?}")));
+            return Err(Error::Refused(format!("the kubelet has not assigned an address to the pod with uid {uid:?}")));
         }
         self.attach(&PodKey { uid: uid.to_owned(), ..Default::default() }, namespace, &ips).await.map(|()| ips)
     }

@@ -35,7 +35,7 @@ pub fn io_error(what: impl Into<String>) -> impl FnOnce(io::Error) -> Error {
 
 /// Opens a netlink socket in the current network namespace.
 pub fn connect() -> Result<Handle, Error> {
-    let (connection, handle, _) = new_connection().map_err(io_error("open a netlink socket"))?;
+    let (connection, handle, _) = new_connection().map_err(io_error("cannot open a netlink socket"))?;
     tasks::spawn(connection);
     Ok(handle)
 }
@@ -70,7 +70,7 @@ pub async fn link(handle: &Handle, name: &str) -> Result<Option<LinkMessage>, Er
     match handle.link().get().match_name(name.to_owned()).execute().try_next().await {
         Ok(link) => Ok(link),
         Err(error) if is_missing(&error) => Ok(None),
-        Err(error) => Err(netlink_error(format!("look up {name}"))(error)),
+        Err(error) => Err(netlink_error(format!("cannot look up {name}"))(error)),
     }
 }
 

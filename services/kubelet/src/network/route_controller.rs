@@ -91,7 +91,7 @@ impl RouteController {
         let own = self.nodes.get("", &self.kernel.config.node_name).and_then(|node| routes::pod_cidrs(&node));
         let own = own.and_then(|own| own.of(self.family()));
         if let Some(net) = own.filter(|net| Some(*net) != self.kernel.config.pod_cidr) {
-            info!(was = ?self.kernel.config.pod_cidr, now = %net, "the node's pod CIDR changed, new pods get addresses of it");
+            info!(was = ?self.kernel.config.pod_cidr, now = %net, "the node's pod CIDR changed; new pods get addresses from the new range");
             self.kernel.config.pod_cidr = Some(net);
             self.addresses.lock().replace(net);
             self.installed = None;

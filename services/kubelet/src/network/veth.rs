@@ -159,7 +159,7 @@ async fn connect_in(namespace: &NetworkNamespace, needs_ipv6: bool) -> Result<Ha
         tasks::spawn(connection);
         Ok(handle)
     };
-    namespace.run(open).await.map_err(io_error("enter the pod's network namespace"))
+    namespace.run(open).await.map_err(io_error("cannot enter the pod's network namespace"))
 }
 
 fn interface_name(uid: &str) -> String {
@@ -218,7 +218,7 @@ impl VethPairs {
                 .any(|route| route.header.kind == RouteType::Unreachable && destination(route) == Some(cluster))
             {
                 let added = self.handle.route().add(unreachable_route(cluster)).replace().execute().await;
-                added.map_err(netlink_error(format!("add the unreachable route for {cluster}")))?;
+                added.map_err(netlink_error(format!("cannot add the unreachable route for {cluster}")))?;
             }
             routed.extend(routes.iter().filter_map(destination));
         }
@@ -229,7 +229,7 @@ impl VethPairs {
             match self.handle.link().set(LinkUnspec::new_with_index(index).up().build()).execute().await {
                 // The sandbox has stopped.
                 Err(error) if is_missing(&error) => continue,
-                result => result.map_err(netlink_error("bring a pod's interface up"))?,
+                result => result.map_err(netlink_error("cannot bring a pod's interface up"))?,
             }
             self.route(index, &ips).await?;
             info!(?ips, "restored the routes to a pod");
@@ -248,7 +248,7 @@ impl VethPairs {
             Family::IPv6 => self.add_loopback_route(&interface).await,
         };
         if let Err(error) = accepted {
-            debug!(interface, %error, %family, "host ports do not answer on loopback addresses");
+            debug!(interface, %error, %family, "host ports are not reachable on loopback addresses");
         }
     }
 
@@ -265,7 +265,7 @@ impl VethPairs {
             .priority(LOOPBACK_METRIC.saturating_add(index));
         match self.handle.route().add(route.build()).execute().await {
             Err(error) if !is_present(&error) => {
-                Err(netlink_error(format!("add the route to ::1 by {interface}"))(error))
+                Err(netlink_error(format!("cannot add the route to ::1 by {interface}"))(error))
             }
             _ => Ok(()),
         }
@@ -297,13 +297,13 @@ impl VethPairs {
     async fn main_routes(&self, family: Family) -> Result<Vec<RouteMessage>, Error> {
         let routes = self.handle.route().get(every_route(family)).execute();
         let main = routes.try_filter(|route| std::future::ready(route.header.table == RouteHeader::RT_TABLE_MAIN));
-        main.try_collect().await.map_err(netlink_error("list routes"))
+        main.try_collect().await.map_err(netlink_error("cannot list routes"))
     }
 
     /// Connects a pod. Does nothing if it is already connected.
     pub async fn attach(&self, uid: &str, namespace: &NetworkNamespace, ips: &[IpAddr]) -> Result<(), Error> {
         let node_end = interface_name(uid);
-        let file = namespace.open().map_err(io_error("connect the pod"))?;
+        let file = namespace.open().map_err(io_error("cannot connect the pod"))?;
         let inside = connect_in(namespace, ips.iter().any(IpAddr::is_ipv6)).await?;
         if let Some(link) = link(&self.handle, &node_end).await? {
             let is_complete = alias(&link) == Some(self.alias(uid).as_str());
@@ -320,7 +320,7 @@ impl VethPairs {
             created.ok_or_else(|| Error::Refused(format!("{node_end} disappeared: was the sandbox stopped?")))?;
         let index = created.header.index;
         let up = LinkUnspec::new_with_index(index).up().build();
-        self.handle.link().set(up).execute().await.map_err(netlink_error(format!("bring {node_end} up")))?;
+        self.handle.link().set(up).execute().await.map_err(netlink_error(format!("cannot bring {node_end} up")))?;
         configure_inside(&inside, ips, self.mtu()).await?;
         self.route(index, ips).await?;
         let marked = LinkUnspec::new_with_index(index).alias(self.alias(uid)).build();
@@ -329,7 +329,7 @@ impl VethPairs {
             .set(marked)
             .execute()
             .await
-            .map_err(netlink_error(format!("set the alias of {node_end}")))?;
+            .map_err(netlink_error(format!("cannot set the alias of {node_end}")))?;
         self.attached.lock().insert(uid.to_owned(), (index, ips.to_vec()));
         debug!(?ips, interface = node_end, "pod connected");
         Ok(())
@@ -354,7 +354,7 @@ impl VethPairs {
             .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)));
         let pair = mtu.into_iter().fold(pair, LinkMessageBuilder::mtu).build();
         let added = self.handle.link().add(pair).execute().await;
-        added.map_err(netlink_error(format!("create the veth pair {node_end}")))
+        added.map_err(netlink_error(format!("cannot create the veth pair {node_end}")))
     }
 
     /// Adds the node's routes to the pod.
@@ -362,10 +362,10 @@ impl VethPairs {
         for ip in ips.iter().copied() {
             let neighbour = self.handle.neighbours().add(index, ip).link_layer_address(&pod_mac(ips));
             let neighbour = neighbour.state(NeighbourState::Permanent).replace().execute().await;
-            neighbour.map_err(netlink_error(format!("set the neighbour {ip}")))?;
+            neighbour.map_err(netlink_error(format!("cannot set the neighbour {ip}")))?;
             let route = route_to(ip.into()).output_interface(index).scope(RouteScope::Link).build();
             let added = self.handle.route().add(route).replace().execute().await;
-            added.map_err(netlink_error(format!("add the route to {ip}")))?;
+            added.map_err(netlink_error(format!("cannot add the route to {ip}")))?;
         }
         Ok(())
     }
@@ -373,7 +373,7 @@ impl VethPairs {
     async fn remove(&self, link: &LinkMessage) -> Result<(), Error> {
         match self.handle.link().del(link.header.index).execute().await {
             Err(error) if !is_missing(&error) => {
-                Err(netlink_error(format!("remove {}", name(link).unwrap_or("a veth pair")))(error))
+                Err(netlink_error(format!("cannot remove {}", name(link).unwrap_or("a veth pair")))(error))
             }
             _ => Ok(()),
         }
@@ -408,13 +408,13 @@ async fn configure_inside(inside: &Handle, ips: &[IpAddr], path_mtu: Option<u32>
     let index = link.ok_or_else(|| Error::Refused(format!("the pod has no {POD_INTERFACE}")))?.header.index;
     if let Some(loopback) = self::link(inside, "lo").await? {
         let up = LinkUnspec::new_with_index(loopback.header.index).up().build();
-        inside.link().set(up).execute().await.map_err(netlink_error("bring lo up"))?;
+        inside.link().set(up).execute().await.map_err(netlink_error("cannot bring lo up"))?;
     }
     for ip in ips.iter().copied() {
-        assign_address(inside, index, ip).await.map_err(netlink_error(format!("assign {ip} to the pod")))?;
+        assign_address(inside, index, ip).await.map_err(netlink_error(format!("cannot assign {ip} to the pod")))?;
     }
     let up = LinkUnspec::new_with_index(index).up().build();
-    inside.link().set(up).execute().await.map_err(netlink_error(format!("bring {POD_INTERFACE} up")))?;
+    inside.link().set(up).execute().await.map_err(netlink_error(format!("cannot bring {POD_INTERFACE} up")))?;
     let has = |family| ips.iter().any(|ip| Family::of(*ip) == family);
     let (mut gateways, mut routes) = (Vec::new(), Vec::new());
     if has(Family::IPv4) {
@@ -433,10 +433,10 @@ async fn configure_inside(inside: &Handle, ips: &[IpAddr], path_mtu: Option<u32>
     for gateway in gateways {
         let neighbour = inside.neighbours().add(index, gateway).link_layer_address(&NODE_MAC);
         let neighbour = neighbour.state(NeighbourState::Permanent).replace().execute().await;
-        neighbour.map_err(netlink_error("set the pod's gateway"))?;
+        neighbour.map_err(netlink_error("cannot set the pod's gateway"))?;
     }
     for route in routes {
-        inside.route().add(route).replace().execute().await.map_err(netlink_error("add the pod's routes"))?;
+        inside.route().add(route).replace().execute().await.map_err(netlink_error("cannot add the pod's routes"))?;
     }
     Ok(())
 }
@@ -447,7 +447,7 @@ fn unreachable_route(net: IpNet) -> RouteMessage {
 
 async fn pod_interfaces(handle: &Handle) -> Result<Vec<LinkMessage>, Error> {
     let links: Vec<LinkMessage> =
-        handle.link().get().execute().try_collect().await.map_err(netlink_error("list links"))?;
+        handle.link().get().execute().try_collect().await.map_err(netlink_error("cannot list links"))?;
     Ok(links.into_iter().filter(|link| name(link).is_some_and(is_interface_name)).collect())
 }
 
@@ -456,14 +456,14 @@ fn enable_ip_forwarding(family: Family, state_dir: &Path) -> Result<(), Error> {
     // trusted: provided by the kernel
     let now = match fs::read_to_string(setting) {
         Err(error) if error.kind() == io::ErrorKind::NotFound && family == Family::IPv6 => {
-            let message = "this machine's kernel has no IPv6: enable it, or take the IPv6 networks out of --pod-cidr and --service-cidr";
+            let message = "this machine's kernel has no IPv6: enable it, or remove the IPv6 networks from --pod-cidr and --service-cidr";
             return Err(Error::Refused(message.to_owned()));
         }
-        read => read.map_err(io_error(format!("read {setting}")))?,
+        read => read.map_err(io_error(format!("cannot read {setting}")))?,
     };
     if now.trim() == "0" {
         if family == Family::IPv6 {
-            netfilter::keep_advertised_routes().map_err(io_error("keep the routes of router advertisements"))?;
+            netfilter::keep_advertised_routes().map_err(io_error("cannot keep the routes of router advertisements"))?;
         }
         let mark = state_dir.join(ip_forward_was_off(family));
         let marked = fs::create_dir_all(state_dir).and_then(|()| fs::write(&mark, ""));
@@ -486,14 +486,14 @@ pub async fn clean_up(config: &Config) -> Result<(), Error> {
         kernel_routes::clean_up(&handle, family).await?;
         match handle.route().del(unreachable_route(cluster)).execute().await {
             Err(error) if !is_missing(&error) => {
-                return Err(netlink_error(format!("remove the route for {cluster}"))(error));
+                return Err(netlink_error(format!("cannot remove the route for {cluster}"))(error));
             }
             _ => {}
         }
         let (setting, mark) = (ip_forward(family), config.state_dir.join(ip_forward_was_off(family)));
         if mark.exists() {
             fs::write(setting, "0").map_err(io_error(format!("write {setting}")))?;
-            fs::remove_file(&mark).map_err(io_error(format!("remove {}", mark.display())))?;
+            fs::remove_file(&mark).map_err(io_error(format!("cannot remove {}", mark.display())))?;
         }
     }
     Ok(())

@@ -43,7 +43,7 @@ pub async fn allow_delay(delay: Duration) -> anyhow::Result<()> {
         }
         tokio::time::sleep(RELOAD_POLL).await;
     }
-    bail!("logind allows a shorter delay: remove the InhibitDelayMaxSec that overrides {SETTINGS}")
+    bail!("logind limits the shutdown delay: remove the InhibitDelayMaxSec that overrides {SETTINGS}")
 }
 
 /// # Errors
@@ -62,8 +62,8 @@ impl Running {
     fn start(program: &str, arguments: &[&str]) -> anyhow::Result<Self> {
         let mut command = Command::new(program);
         let started = ProcessGroup::spawn(command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()));
-        let mut program = started.with_context(|| format!("run {program}"))?;
-        let lines = BufReader::new(program.0.stdout.take().context("read the program's output")?).lines();
+        let mut program = started.with_context(|| format!("cannot run {program}"))?;
+        let lines = BufReader::new(program.0.stdout.take().context("cannot read the program's output")?).lines();
         Ok(Self { program, lines })
     }
 
@@ -75,11 +75,11 @@ impl Running {
 
 /// Shutdowns wait as long as the result lives, up to logind's limit.
 pub async fn delay_shutdown() -> anyhow::Result<Running> {
-    let lock = ["--what=shutdown", "--mode=delay", "--who=Forestay", "--why=Pods need time to end", "cat"];
+    let lock = ["--what=shutdown", "--mode=delay", "--who=Forestay", "--why=Pods need time to terminate", "cat"];
     let mut running = Running::start("systemd-inhibit", &lock)?;
     // `cat` runs once the lock is held.
-    running.program.0.stdin.as_mut().context("write to systemd-inhibit")?.write_all(b"\n").await?;
-    ensure!(running.next_line().await, "systemd-inhibit got no lock");
+    running.program.0.stdin.as_mut().context("cannot write to systemd-inhibit")?.write_all(b"\n").await?;
+    ensure!(running.next_line().await, "failed to acquire the inhibitor lock");
     Ok(running)
 }
 

@@ -73,16 +73,16 @@ impl ShutdownManager {
             let is_shutting_down = logind::is_shutting_down().await?;
             let was_shutting_down = self.is_shutting_down.send_replace(is_shutting_down);
             if is_shutting_down && !was_shutting_down {
-                info!("the machine shuts down, ending its pods");
+                info!("the machine is shutting down, terminating its pods");
                 self.end_pods(false, self.grace.total.saturating_sub(self.grace.critical_pods)).await;
                 self.end_pods(true, self.grace.critical_pods).await;
                 delay = None;
             } else if !is_shutting_down && delay.is_none() {
                 delay = Some(logind::delay_shutdown().await?);
-                info!(delay = ?self.grace.total, "shutdowns of the machine wait for its pods");
+                info!(delay = ?self.grace.total, "graceful node shutdown is enabled");
             }
             if !announcements.next_line().await {
-                bail!("`busctl monitor` has ended");
+                bail!("`busctl monitor` exited");
             }
         }
     }

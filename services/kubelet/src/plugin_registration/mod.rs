@@ -128,7 +128,7 @@ async fn keep_registered(
             None
         });
         if let Some(gone) = registered.take().filter(|before| present.as_ref() != Some(before)) {
-            info!(name = gone.name, "a plugin is gone");
+            info!(name = gone.name, "a plugin disconnected");
             if let Some(handler) = handlers.iter().find(|handler| handler.kind() == gone.kind) {
                 handler.deregister(&gone).await;
             }
@@ -173,7 +173,7 @@ async fn register(socket: &Path, handlers: &[Arc<dyn PluginHandler>]) -> Result<
 async fn call<A: Message + Default>(channel: &Channel, method: &str, request: impl Message) -> Result<A, String> {
     match tokio::time::timeout(ANSWER_MAX, unary(channel, SERVICE_NAME, method, request)).await {
         Ok(answer) => answer.map_err(|status| status.message().to_owned()),
-        Err(_) => Err(format!("no answer within {ANSWER_MAX:?}")),
+        Err(_) => Err(format!("no response within {ANSWER_MAX:?}")),
     }
 }
 

@@ -60,7 +60,7 @@ pub enum Error {
     NoKeyInFile { key: String, path: String, volume: String },
     #[error("file \"{path}\" of volume \"{volume}\": {why}")]
     File { path: String, volume: String, why: String },
-    #[error("env \"{0}\": this source of values is not supported")]
+    #[error("env \"{0}\": this value source is not supported")]
     Source(String),
     #[error("env \"{name}\": the container's variables have {source}: mount large values as a volume")]
     TooLarge { name: String, source: TooLarge },

@@ -176,13 +176,13 @@ pub enum ConfigError {
         "volumeMounts \"{0}\": mountPropagation Bidirectional is only for privileged containers: use HostToContainer"
     )]
     Bidirectional(String),
-    #[error("volumeMounts \"{0}\": the pod has no volume of this name")]
+    #[error("volumeMounts \"{0}\": the pod has no volume with this name")]
     NoVolume(String),
-    #[error("volumeDevices \"{0}\": the pod has no volume of this name")]
+    #[error("volumeDevices \"{0}\": the pod has no volume with this name")]
     NoDevice(String),
-    #[error("volumeMounts \"{0}\": the volume has volumeMode Block; name it in volumeDevices")]
+    #[error("volumeMounts \"{0}\": the volume has volumeMode Block; list it in volumeDevices")]
     MountedDevice(String),
-    #[error("volumeDevices \"{0}\": the volume has volumeMode Filesystem; name it in volumeMounts")]
+    #[error("volumeDevices \"{0}\": the volume has volumeMode Filesystem; list it in volumeMounts")]
     FilesAsDevice(String),
 }
 

@@ -415,7 +415,10 @@ impl Worker {
             }
             Ok(Err(error)) => return self.retry_inspect(&error),
             Err(_) => {
-                return self.retry_inspect(&runtime::Error::Timeout { what: "its answer", limit: INSPECT_TIMEOUT });
+                return self.retry_inspect(&runtime::Error::Timeout {
+                    what: "the runtime's response",
+                    limit: INSPECT_TIMEOUT,
+                });
             }
         }
         if !self.has_restored_probes {

@@ -145,7 +145,7 @@ impl Prober {
                     debug!(
                         container = target.container.name,
                         reason,
-                        "{} probe skipped: the runtime does not answer",
+                        "{} probe skipped: the runtime is not responding",
                         kind.as_str()
                     );
                     continue;
@@ -318,14 +318,14 @@ async fn dial(host: &str, port: u16) -> Result<tokio::net::TcpStream, String> {
 async fn within<T>(limit: Duration, answer: impl Future<Output = Result<T, ProbeError>>) -> Result<T, ProbeError> {
     match tokio::time::timeout(limit, answer).await {
         Ok(answer) => answer,
-        Err(_) => Err(ProbeError::Timeout(format!("no answer within {limit:?}"))),
+        Err(_) => Err(ProbeError::Timeout(format!("no response within {limit:?}"))),
     }
 }
 
 /// A port given by number or by the name of a container port.
 fn port(port: Option<&IntOrString>, container: &Container) -> Result<u16, String> {
     const TEXT: i64 = 1;
-    let Some(port) = port else { return Err("the probe names no port".to_owned()) };
+    let Some(port) = port else { return Err("the probe has no port".to_owned()) };
     let number = match port.r#type {
         TEXT => match port.str_val.parse::<i32>() {
             Ok(number) => number,

@@ -63,7 +63,7 @@ impl Connection {
         let service = format!("k8s.io.kubelet.pkg.apis.dra.{}", self.service);
         match timeout(ANSWER_MAX, unary(&self.channel, &service, method, request)).await {
             Ok(answer) => answer.map_err(|status| format!("{method}: {}", status.message())),
-            Err(_) => Err(format!("{method}: the driver has not answered within {ANSWER_MAX:?}")),
+            Err(_) => Err(format!("{method}: the driver did not respond within {ANSWER_MAX:?}")),
         }
     }
 

@@ -110,7 +110,7 @@ impl ClaimManager {
         if let Some(path) = &self.checkpoint
             && let Err(error) = self.claims.lock().write(path)
         {
-            warn!(path = %path.display(), %error, "cannot write the checkpoint of ResourceClaims");
+            warn!(path = %path.display(), %error, "cannot write the ResourceClaim checkpoint");
         }
     }
 
@@ -218,7 +218,7 @@ impl ClaimManager {
             }
             if claim.status.as_ref().is_none_or(|status| status.allocation.is_none()) {
                 return Err(format!(
-                    "ResourceClaim {name}: claim not allocated: the pod needs a scheduler that does so"
+                    "ResourceClaim {name}: claim not allocated: the pod needs a scheduler that allocates claims"
                 ));
             }
             if !is_reserved_for(&claim, pod) {
@@ -316,7 +316,7 @@ impl ClaimManager {
         tasks::spawn(async move {
             for pod in pods {
                 if let Err(error) = manager.unprepare(&pod).await {
-                    debug!(parent: &uid_span(&pod), error, "cannot unprepare the claims of a pod that this node does not have");
+                    debug!(parent: &uid_span(&pod), error, "cannot unprepare the claims of an orphaned pod");
                 }
             }
             drop(only_one);

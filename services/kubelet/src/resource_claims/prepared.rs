@@ -157,7 +157,7 @@ impl PreparedClaims {
         let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
         read.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
-                warn!(path = %path.display(), %error, "cannot read the checkpoint of ResourceClaims: they will not be unprepared");
+                warn!(path = %path.display(), %error, "cannot read the ResourceClaim checkpoint: existing claims will not be unprepared");
             }
             Self::default()
         })

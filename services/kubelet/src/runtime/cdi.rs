@@ -24,9 +24,9 @@ const BIND_OPTIONS: [&str; 8] = ["bind", "rbind", "rw", "private", "rprivate", "
 pub enum Error {
     #[error("unresolvable CDI device {0}: no spec in /etc/cdi or /var/run/cdi has it")]
     Unknown(String),
-    #[error("unresolvable CDI device {0}: several specs in one folder have it")]
+    #[error("unresolvable CDI device {0}: several specs in one directory have it")]
     Ambiguous(String),
-    #[error("CDI device {device}: {edit} needs Docker 25 or newer, with its feature cdi")]
+    #[error("CDI device {device}: {edit} needs Docker 25 or newer, with the cdi feature enabled")]
     Unsupported { device: String, edit: String },
 }
 
@@ -291,7 +291,7 @@ devices:
         assert!(matches!(injected(&["c"], &[&[GPUS]]), Err(Error::Unknown(_))));
         assert_eq!(
             injected(&["hooked"], &[&[GPUS]]).unwrap_err().to_string(),
-            "CDI device example.com/gpu=hooked: containerEdits.hooks needs Docker 25 or newer, with its feature cdi"
+            "CDI device example.com/gpu=hooked: containerEdits.hooks needs Docker 25 or newer, with the cdi feature enabled"
         );
     }
 }

@@ -23,7 +23,7 @@ pub struct Containerd {
 
 impl Containerd {
     pub fn new(channel: Channel, namespace: &str, snapshotter: String) -> Result<Self, Error> {
-        let invalid = |_| Error::Refused(format!("{namespace:?} is no namespace of containerd"));
+        let invalid = |_| Error::Refused(format!("{namespace:?} is not a valid containerd namespace"));
         Ok(Self { channel, namespace: namespace.parse().map_err(invalid)?, snapshotter })
     }
 
@@ -33,7 +33,8 @@ impl Containerd {
         let plugins = answer(client.plugins(self.request(PluginsRequest {}))).await?.plugins;
         let plugin = plugins.into_iter().find(|plugin| plugin.r#type == SNAPSHOTTER && plugin.id == self.snapshotter);
         let root = plugin.and_then(|mut plugin| plugin.exports.remove("root")).map(PathBuf::from);
-        let unknown = || Error::Refused(format!("containerd names no folder of the snapshotter {}", self.snapshotter));
+        let unknown =
+            || Error::Refused(format!("containerd reports no directory for the snapshotter {}", self.snapshotter));
         root.filter(|root| root.is_dir()).ok_or_else(unknown)
     }
 
@@ -54,7 +55,7 @@ impl Containerd {
         if let Err(error) = answer(client.remove(remove)).await {
             tracing::debug!(%error, "cannot remove a view of an image");
         }
-        let other = || Error::Refused(format!("containerd's snapshotter must be overlayfs, and is {snapshotter}"));
+        let other = || Error::Refused(format!("containerd's snapshotter must be overlayfs, not {snapshotter}"));
         layers_of(&mounts).ok_or_else(other)
     }
 }

@@ -93,7 +93,7 @@ async fn wait_for_outage(runtime: &Arc<dyn Runtime>, timeout: Duration) -> Error
 
 pub async fn with_timeout<T>(limit: Duration, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let answer = tokio::time::timeout(limit, call).await;
-    answer.unwrap_or(Err(Error::Timeout { what: "its answer", limit }))
+    answer.unwrap_or(Err(Error::Timeout { what: "the runtime's response", limit }))
 }
 
 #[cfg(test)]

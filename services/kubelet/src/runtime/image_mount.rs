@@ -28,7 +28,8 @@ pub fn mount(id: &str, layers: &[PathBuf], target: &Path) -> Result<(), Error> {
     // The kernel wants two of them.
     for name in [".empty", ".empty-too"].into_iter().take(2_usize.saturating_sub(layers.len())) {
         let empty = target.with_file_name(name);
-        fs::create_dir_all(&empty).map_err(|error| Error::Refused(format!("make {}: {error}", empty.display())))?;
+        fs::create_dir_all(&empty)
+            .map_err(|error| Error::Refused(format!("cannot create {}: {error}", empty.display())))?;
         layers.push(empty);
     }
     let layers: Vec<String> = layers.iter().map(|layer| layer.display().to_string()).collect();
@@ -38,7 +39,7 @@ pub fn mount(id: &str, layers: &[PathBuf], target: &Path) -> Result<(), Error> {
     }
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     let mounted = mount_syscall(Some(id), target, Some("overlay"), flags, Some(options.as_str()));
-    mounted.map_err(|error| Error::Refused(format!("mount the layers of the image: {error}")))
+    mounted.map_err(|error| Error::Refused(format!("cannot mount the layers of the image: {error}")))
 }
 
 /// Docker's shorter name for a layer: its own is too long for images with many layers.

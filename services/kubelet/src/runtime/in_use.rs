@@ -14,7 +14,7 @@ pub enum InUse {
          --node-name, or remove it: docker rm -f {id}, or under containerd: crictl rm -f {id}"
     )]
     Running { pod: PodKey, id: String },
-    #[error("cannot tell whether a container of the pod runs: {0}")]
+    #[error("cannot determine whether the pod has a running container: {0}")]
     Unknown(#[from] runtime::Error),
 }
 

@@ -607,7 +607,7 @@ pub enum Error {
     Refused(String),
     #[error("{what} took longer than {limit:?}")]
     Timeout { what: &'static str, limit: Duration },
-    #[error("the runtime does not answer: {0}")]
+    #[error("the runtime is not responding: {0}")]
     Unavailable(String),
 }
 

@@ -29,7 +29,8 @@ impl NetworkNamespace {
     pub fn open(&self) -> io::Result<File> {
         let Self::At(path) = self else { return Err(io::Error::other("the pod's network namespace is not known")) };
         // trusted: provided by the kernel
-        File::open(path).map_err(|error| io::Error::new(error.kind(), format!("open {}: {error}", path.display())))
+        File::open(path)
+            .map_err(|error| io::Error::new(error.kind(), format!("cannot open {}: {error}", path.display())))
     }
 
     /// Runs `work` in the namespace. Sockets that it opens stay there.

@@ -287,7 +287,7 @@ impl Node for NodeService {
         self.authorize(request.extensions())?;
         let (start, input) = streaming::start(request.into_inner()).await?;
         if start.command.is_empty() {
-            return Err(Status::invalid_argument("command: name a program to run"));
+            return Err(Status::invalid_argument("command: specify a program to run"));
         }
         let container = self.running(&start.target.clone().unwrap_or_default()).await?;
         let session = self.runtime.exec(&container.id, &start.command, &streaming::streams(&start)).await;
@@ -311,7 +311,8 @@ impl Node for NodeService {
         self.authorize(request.extensions())?;
         let mut input = request.into_inner();
         let first = input.message().await?;
-        let first = first.ok_or_else(|| Status::invalid_argument("the first request names the pod and the port"))?;
+        let first =
+            first.ok_or_else(|| Status::invalid_argument("the first request must specify the pod and the port"))?;
         let pod = self.pod(&first.target.clone().unwrap_or_default())?;
         let state = self.runtime.pod(&pod.meta().uid).await.map_err(|error| to_status(&error))?;
         let sandbox = state.live_sandbox();
@@ -340,9 +341,9 @@ impl Node for NodeService {
         self.authorize(request.extensions())?;
         let mut input = request.into_inner();
         let first = input.message().await?;
-        let first = first.ok_or_else(|| Status::invalid_argument("the first request names the image"))?;
+        let first = first.ok_or_else(|| Status::invalid_argument("the first request must specify the image"))?;
         if first.image.is_empty() {
-            return Err(Status::invalid_argument("image: name it, as \"name:tag\""));
+            return Err(Status::invalid_argument("image: required, in the form \"name:tag\""));
         }
         let rest = input.filter_map(async |request| request.ok().map(|request| request.chunk));
         let archive = stream::iter([first.chunk]).chain(rest).filter(|chunk| std::future::ready(!chunk.is_empty()));

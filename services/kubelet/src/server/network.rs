@@ -25,7 +25,10 @@ impl Network for NodeService {
         self.authorize(request.extensions())?;
         let ProbeRequest { pod, probes, .. } = request.into_inner();
         if probes.len() > PROBES_MAX {
-            return Err(Status::invalid_argument(format!("probes: {} are more than {PROBES_MAX}", probes.len())));
+            return Err(Status::invalid_argument(format!(
+                "probes: {} exceeds the limit of {PROBES_MAX}",
+                probes.len()
+            )));
         }
         let probes = probes.into_iter().map(|wanted| self.read(wanted)).collect::<Result<Vec<_>, _>>()?;
         let namespace = match pod {
@@ -33,7 +36,7 @@ impl Network for NodeService {
             None => NetworkNamespace::Own,
         };
         let results = try_join_all(probes.into_iter().map(|wanted| probe(&namespace, wanted))).await;
-        let results = results.map_err(|error| Status::internal(format!("try the network: {error}")))?;
+        let results = results.map_err(|error| Status::internal(format!("cannot probe the network: {error}")))?;
         Ok(Response::new(ProbeResponse { results }))
     }
 }

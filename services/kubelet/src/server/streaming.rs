@@ -34,7 +34,7 @@ const BUFFERED_MESSAGES_MAX: usize = 16;
 pub async fn start(mut input: Streaming<StreamRequest>) -> Result<(StreamStart, Streaming<StreamRequest>), Status> {
     match input.message().await?.and_then(|request| request.input) {
         Some(Input::Start(start)) => Ok((start, input)),
-        _ => Err(Status::invalid_argument("the first request carries `start`")),
+        _ => Err(Status::invalid_argument("the first request must contain `start`")),
     }
 }
 
@@ -120,10 +120,10 @@ async fn close(stdin: Option<std::pin::Pin<Box<dyn tokio::io::AsyncWrite + Send>
 
 /// Connects to an address in a network namespace.
 pub async fn connect_in(namespace: &NetworkNamespace, addresses: &[IpAddr], port: u32) -> Result<TcpStream, Status> {
-    let port = u16::try_from(port).map_err(|_| Status::invalid_argument(format!("port {port} is not a port")))?;
+    let port = u16::try_from(port).map_err(|_| Status::invalid_argument(format!("{port} is not a valid port")))?;
     let addresses: Vec<SocketAddr> = addresses.iter().map(|address| SocketAddr::new(*address, port)).collect();
     let connect_error = |error: std::io::Error| {
-        let mut status = Status::unavailable(format!("connect to port {port} in the pod: {error}"));
+        let mut status = Status::unavailable(format!("cannot connect to port {port} in the pod: {error}"));
         // Lets `stay why` tell a closed port from a node that is not reached.
         if let Ok(value) = error.to_string().parse() {
             status.metadata_mut().insert("forestay-connect-error", value);

@@ -31,7 +31,7 @@ impl VolumeDirectories for VolumeDirectoriesService {
         self.data.catch_up().await.map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
         let (path, root) = (self.data.root.clone(), self.data.root.display().to_string());
         let listed = tasks::blocking(move || volume_data::list(&path)).await.unwrap_or_else(|error| Err(error.into()));
-        let listed = listed.map_err(|error| Status::internal(format!("list {root}: {error}")))?;
+        let listed = listed.map_err(|error| Status::internal(format!("cannot list {root}: {error}")))?;
         let usage = self.meter.usage().await;
         let describe = |directory: Directory| VolumeDirectory {
             used_bytes: usage.get(&directory).map(|used| used.bytes),

@@ -59,7 +59,8 @@ impl Volumes for VolumesService {
     async fn export(&self, request: Request<ExportVolumeRequest>) -> Result<Response<Self::ExportStream>, Status> {
         self.node.authorize(request.extensions())?;
         let folder = self.folder(&request.get_ref().folder)?;
-        let busy = |_| Status::resource_exhausted(format!("this node sends {EXPORTS_MAX} volumes already: try again"));
+        let busy =
+            |_| Status::resource_exhausted(format!("this node is already sending {EXPORTS_MAX} volumes: try again"));
         let permit = self.exports.clone().try_acquire_owned().map_err(busy)?;
         // The rest stays on disk until the client reads.
         let (responses, queue) = mpsc::channel(2);
@@ -80,7 +81,7 @@ impl Volumes for VolumesService {
         let folder = self.folder(&first.folder)?;
         // Files that this node still has are newer than a backup.
         self.data.catch_up().await.map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
-        let busy = |_| Status::resource_exhausted("this node restores another volume: try again");
+        let busy = |_| Status::resource_exhausted("this node is restoring another volume: try again");
         let permit = self.imports.clone().try_acquire_owned().map_err(busy)?;
         let service = self.clone();
         let imported = tasks::blocking(move || {
@@ -112,7 +113,7 @@ impl VolumesService {
 
     fn remove_staging(&self) {
         if let Err(error) = import::remove_staging(&self.data.root) {
-            warn!(%error, "cannot remove what is left of the import of a volume");
+            warn!(%error, "cannot remove the temporary files of a volume import");
         }
     }
 
@@ -132,7 +133,9 @@ impl VolumesService {
 
     fn folder(&self, name: &str) -> Result<PathBuf, Status> {
         if !is_valid_name(name) {
-            return Err(Status::invalid_argument(format!("folder {name:?}: give the last part of the volume's path")));
+            return Err(Status::invalid_argument(format!(
+                "directory {name:?}: specify the last component of the volume's path"
+            )));
         }
         Ok(self.data.root.join(name))
     }
@@ -165,7 +168,7 @@ impl VolumesService {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             entries => entries?.next().is_none(),
         };
-        anyhow::ensure!(is_empty || request.overwrite, "it has files: --overwrite replaces them");
+        anyhow::ensure!(is_empty || request.overwrite, "the volume has files: --overwrite replaces them");
         for pod in self.node.pods.list() {
             let (namespace, name) = (&pod.meta().namespace, &pod.meta().name);
             let has_claim = *namespace == request.claim_namespace
@@ -188,14 +191,15 @@ impl Outgoing {
         let packed = archive::pack(folder, &mut buffered).and_then(|()| buffered.flush());
         drop(buffered);
         let last = ExportVolumeResponse { chunk: Bytes::new(), sha256: self.hasher.finalize_reset().to_vec().into() };
-        let failed = |error: io::Error| Status::failed_precondition(format!("read {}: {error}", folder.display()));
+        let failed =
+            |error: io::Error| Status::failed_precondition(format!("cannot read {}: {error}", folder.display()));
         // The client may be gone.
         let _ = self.send(packed.map(|()| last).map_err(failed));
     }
 
     fn send(&self, response: Result<ExportVolumeResponse, Status>) -> io::Result<()> {
         let sent = Handle::current().block_on(self.responses.send_timeout(response, CHUNK_TIMEOUT));
-        sent.map_err(|_| io::Error::other("the client does not read"))
+        sent.map_err(|_| io::Error::other("the client stopped reading"))
     }
 }
 

@@ -67,7 +67,7 @@ async fn start(
     };
     let opened = async {
         let runtime = host.open_runtime(options, tasks, shutdown).await?;
-        anyhow::Ok((runtime.version().await.context("read the version of the container runtime")?, runtime))
+        anyhow::Ok((runtime.version().await.context("cannot read the version of the container runtime")?, runtime))
     };
     let (version, runtime) = match opened.await {
         Ok(opened) => opened,
@@ -85,7 +85,7 @@ async fn start(
     let network_problem = network::start_status(&context).await;
     let registered = node::start(host, &context, &pressures, &network_problem).await;
     let has_address = !context.profile.ips.get().is_empty();
-    anyhow::ensure!(has_address, "detect the node's address: set it with --advertise-address");
+    anyhow::ensure!(has_address, "cannot detect the node's address: set it with --advertise-address");
     let network = network::start(host, &context, &registered).await?;
 
     let (config_sender, config_changes) = mpsc::channel(CONFIG_CHANGES_MAX);

@@ -31,12 +31,12 @@ pub async fn start(
     } else {
         start_route_controllers(context, &network, node.has_api).await?;
     }
-    let summaries = context.runtime.pods().await.context("list the runtime's containers")?;
+    let summaries = context.runtime.pods().await.context("cannot list the runtime's containers")?;
     network.restore_addresses(&summaries);
     let uids: Vec<String> = summaries.iter().map(|summary| summary.pod.uid.clone()).collect();
-    network.detach_all_except(&uids).await.context("remove network interfaces of deleted pods")?;
+    network.detach_all_except(&uids).await.context("cannot remove network interfaces of deleted pods")?;
     let ports = open_host_ports(&summaries, &context.pods);
-    network.restore_host_ports(&ports).await.context("apply the NAT rules for pods")?;
+    network.restore_host_ports(&ports).await.context("cannot apply the NAT rules for pods")?;
     start_monitor(context, network.clone());
     Ok(Some(network))
 }
@@ -72,7 +72,7 @@ async fn start_wireguard(context: &Context<'_>, network: &Network, node: &Regist
         is_behind_nat: options.behind_nat,
     };
     let installed = WireguardController::install(network, local, node.pod_cidr, &options.network()).await;
-    if let Some(controller) = installed.context("set up WireGuard")? {
+    if let Some(controller) = installed.context("cannot set up WireGuard")? {
         tasks.spawn("wireguard", controller.run(client.clone(), reflector.clone(), shutdown.clone()));
     }
     Ok(())
@@ -84,7 +84,7 @@ async fn start_route_controllers(context: &Context<'_>, network: &Network, has_a
     let Context { options, profile, reflector, tasks, shutdown, .. } = context;
     let nodes = reflector.cache::<Node>();
     let controllers = network.route_controllers(&options.node_name, &profile.ips, &options.network(), &nodes);
-    for mut controller in controllers.context("start the route controller")? {
+    for mut controller in controllers.context("cannot start the route controller")? {
         let changes = reflector.changes();
         if has_api {
             reflector.synced().await;

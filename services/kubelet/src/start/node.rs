@@ -51,7 +51,7 @@ pub async fn report_runtime_error(client: &Client, options: &Options, error: &an
     let why = format!("container runtime is down: {error:#}");
     match tokio::time::timeout(REPORT_TIMEOUT, report_failed_start(client, &options.node_name, &why)).await {
         Ok(Err(error)) if !error.is_not_found() => warn!(%error, "cannot report that the node is not ready"),
-        Err(_) => warn!("cannot report that the node is not ready: no API server answers"),
+        Err(_) => warn!("cannot report that the node is not ready: no API server is responding"),
         Ok(_) => {}
     }
 }
@@ -125,7 +125,7 @@ async fn register_or_recall(options: &Options, profile: &Profile, client: &Clien
     tokio::select! {
         node = registered => (node, true),
         () = tokio::time::sleep(options.api_wait) => {
-            warn!(node = options.node_name, "no API server answers: starting static pods only");
+            warn!(node = options.node_name, "no API server is responding: starting static pods only");
             (known, false)
         }
     }
@@ -161,7 +161,7 @@ async fn pod_cidr(options: &Options, reflector: &Reflector) -> Cidrs {
             None => {
                 let text = node.and_then(|node| Some(node.spec.as_ref()?.pod_cidr.clone())).unwrap_or_default();
                 if !text.is_empty() {
-                    warn!(node = options.node_name, text, "spec.podCIDR is not a network");
+                    warn!(node = options.node_name, text, "spec.podCIDR is not a valid CIDR");
                 }
             }
         }

@@ -79,15 +79,17 @@ impl Host for RealHost {
     async fn open_network(&self, context: &Context<'_>, pod_cidr: Cidrs) -> anyhow::Result<Option<Arc<Network>>> {
         let Context { options, runtime, tasks, shutdown, .. } = context;
         if options.pod_network == PodNetwork::Cni {
-            runtime.set_pod_cidr(pod_cidr).await.context("tell the runtime the node's pod CIDR")?;
+            runtime.set_pod_cidr(pod_cidr).await.context("cannot tell the runtime the node's pod CIDR")?;
             return Ok(None);
         }
         if !options.wireguard {
-            wireguard::clean_up().await.context("turn WireGuard off")?;
+            wireguard::clean_up().await.context("cannot turn WireGuard off")?;
         }
-        let network = Arc::new(Network::install(pod_cidr, &options.network()).await.context("set up the pod network")?);
+        let network =
+            Arc::new(Network::install(pod_cidr, &options.network()).await.context("cannot set up the pod network")?);
         if let Some(setup) = Setup::recorded(options)?.filter(Setup::has_own_plugin) {
-            let requests = cni_plugin::install(&setup.cni, &options.root_dir).context("install the CNI plugin")?;
+            let requests =
+                cni_plugin::install(&setup.cni, &options.root_dir).context("cannot install the CNI plugin")?;
             tasks.spawn("cni plugin", requests.serve(network.clone(), shutdown.clone()));
         }
         Ok(Some(network))
@@ -150,7 +152,7 @@ impl Host for RealHost {
             recorder: context.recorder.clone(),
         };
         let opened = CsiVolumes::open(setup);
-        opened.inspect_err(|error| warn!(%error, "this node has no volumes of CSI drivers")).ok().map(Arc::new)
+        opened.inspect_err(|error| warn!(%error, "CSI volumes are unavailable on this node")).ok().map(Arc::new)
     }
 
     fn start_volume_cleaner(&self, context: &Context) {
@@ -221,12 +223,12 @@ async fn open_docker(
     shutdown: &Shutdown,
 ) -> anyhow::Result<Arc<dyn Runtime>> {
     let docker = Docker::connect(&setup.socket, &options.node_name, &options.pause_image).await;
-    let docker = docker.context("connect to Docker")?.with_log_driver(options.log_driver);
+    let docker = docker.context("cannot connect to Docker")?.with_log_driver(options.log_driver);
     let docker = docker.with_pause_binary(options.pause_binary.clone());
     let docker = docker.with_cni(options.cni_caller(setup.pod_network, &setup.cni));
     docker.check_support().await.context("check Docker")?;
     setup.adopt(options).await?;
-    docker.ensure_pause_image(options.pause_binary.as_ref()).await.context("create the pause image")?;
+    docker.ensure_pause_image(options.pause_binary.as_ref()).await.context("cannot create the pause image")?;
     let folders = LogFolders::new(&options.root_dir);
     match options.pod_logs.clone() {
         Some(pods_dir) => {
@@ -254,7 +256,8 @@ async fn open_cri(
         let cri = Cri::connect(&setup.socket, options.node_settings()).await?;
         Ok((cri.settings().await?, cri))
     };
-    let (settings, cri) = with_timeout(CONNECT_TIMEOUT, connect).await.context("connect to the container runtime")?;
+    let (settings, cri) =
+        with_timeout(CONNECT_TIMEOUT, connect).await.context("cannot connect to the container runtime")?;
     let names_folders = !settings.cni_bin_dirs.is_empty() && settings.cni_conf_dir.is_some();
     if !settings.cni_bin_dirs.is_empty() {
         setup.cni.bin_dirs = settings.cni_bin_dirs;
@@ -272,7 +275,8 @@ async fn open_builtin(
     tasks: &Tasks,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Arc<dyn Runtime>> {
-    let builtin = options.open_builtin(setup.pod_network, &setup.cni).await.context("open the built-in runtime")?;
+    let builtin =
+        options.open_builtin(setup.pod_network, &setup.cni).await.context("cannot open the built-in runtime")?;
     setup.adopt(options).await?;
     tasks.spawn("log rotation", rotate_logs(builtin.clone(), options.relist_interval, shutdown.clone()));
     Ok(Arc::new(builtin))

@@ -20,7 +20,7 @@ use crate::{
 /// None if the node has no server.
 pub async fn listen(options: &Options) -> anyhow::Result<Option<TcpListener>> {
     let Some(address) = options.listen else { return Ok(None) };
-    TcpListener::bind(address).await.map(Some).with_context(|| format!("listen on {address}"))
+    TcpListener::bind(address).await.map(Some).with_context(|| format!("cannot listen on {address}"))
 }
 
 /// The port that the Node reports; 0 without a server.

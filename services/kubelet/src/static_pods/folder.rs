@@ -93,8 +93,8 @@ impl ManifestFolder {
             let pod = match self.read_file(&path) {
                 Ok(pod) => Some(pod),
                 Err(error) => {
-                    let consequence = if before.is_some() { "its pod stays as it was" } else { "it has no pod" };
-                    warn!(error, "a manifest of a static pod has mistakes: {consequence}");
+                    let consequence = if before.is_some() { "its pod is unchanged" } else { "no pod is started" };
+                    warn!(error, "a static pod manifest is invalid: {consequence}");
                     before
                 }
             };
@@ -107,14 +107,14 @@ impl ManifestFolder {
         let file = path.display().to_string();
         let size = fs::metadata(path).map_err(|error| format!("{file}: {error}"))?.len();
         if size > BYTES_MAX {
-            return Err(format!("{file}: {size} bytes are too many for a manifest: {BYTES_MAX} are allowed"));
+            return Err(format!("{file}: the manifest has {size} bytes, but the limit is {BYTES_MAX}"));
         }
         let text = crate::file_tree::read_config(path).map_err(|error| format!("{file}: {error}"))?;
         let read = manifest::read(&text, &file, &self.node, Timestamp::now())?;
         for warning in read.warnings {
             warn!(warning, "a field in the manifest of a static pod has no effect");
         }
-        info!(pod = read.pod.meta().name, namespace = read.pod.meta().namespace, file, "read a static pod");
+        info!(pod = read.pod.meta().name, namespace = read.pod.meta().namespace, file, "loaded a static pod");
         Ok(read.pod)
     }
 
@@ -131,7 +131,7 @@ impl ManifestFolder {
             }
         }
         for duplicate in duplicates.difference(&self.duplicates) {
-            warn!(manifest = duplicate, "another manifest has a pod of this name or uid: this one is ignored");
+            warn!(manifest = duplicate, "another manifest has a pod with the same name or uid: ignoring this manifest");
         }
         self.duplicates = duplicates;
         pods

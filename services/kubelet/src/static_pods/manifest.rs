@@ -49,13 +49,13 @@ pub fn is_mirror(pod: &Pod) -> bool {
 pub fn read(text: &str, file: &str, node: &str, now: Timestamp) -> Result<Manifest, String> {
     let mut documents =
         user_files::documents::parse_within(text, file, VALUES_MAX).map_err(|error| error.to_string())?;
-    let document = documents.pop().ok_or_else(|| format!("{file}: there is no pod in it"))?;
+    let document = documents.pop().ok_or_else(|| format!("{file}: the file contains no pod"))?;
     if !documents.is_empty() {
-        return Err(format!("{file}: it has several documents: give each pod a file of its own"));
+        return Err(format!("{file}: the file has several documents: put each pod in its own file"));
     }
     let kind = |field: &str| document.value[field].as_str().unwrap_or_default();
     if (kind("apiVersion"), kind("kind")) != ("v1", Pod::KIND) {
-        let message = "static pods have the apiVersion \"v1\" and the kind \"Pod\"";
+        let message = "static pods must have apiVersion \"v1\" and kind \"Pod\"";
         return Err(document.error(document.value_position_of("kind"), message).to_string());
     }
     let message = schema().message(Pod::MESSAGE).ok_or("the schema has no pods")?;
@@ -133,11 +133,11 @@ fn problems(pod: &Pod) -> Vec<(String, String)> {
         ("spec.dnsPolicy", &spec.dns_policy, &["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"]),
     ] {
         if !choices.contains(&value.as_str()) {
-            refuse(path, &format!("{value:?} is none of {}", choices.join(", ")));
+            refuse(path, &format!("{value:?} is not one of {}", choices.join(", ")));
         }
     }
     if !spec.ephemeral_containers.is_empty() {
-        refuse("spec.ephemeralContainers", "static pods have none: the kubelet takes them from the API only");
+        refuse("spec.ephemeralContainers", "not supported in static pods");
     }
     if !spec.scheduling_gates.is_empty() {
         refuse("spec.schedulingGates", "static pods are not scheduled");
@@ -153,7 +153,7 @@ fn check_containers(spec: &PodSpec, refuse: &mut impl FnMut(&str, &str)) {
     let mut volumes = BTreeSet::new();
     for (index, volume) in spec.volumes.iter().enumerate() {
         if volume.name.is_empty() || !volumes.insert(volume.name.as_str()) {
-            refuse(&format!("spec.volumes[{index}].name"), "each volume needs a name of its own");
+            refuse(&format!("spec.volumes[{index}].name"), "each volume needs a unique name");
         }
     }
     let mut names = BTreeSet::new();
@@ -163,7 +163,7 @@ fn check_containers(spec: &PodSpec, refuse: &mut impl FnMut(&str, &str)) {
             refuse(&format!("{path}.name"), "another container of the pod has this name");
         }
         if container.image.is_empty() {
-            refuse(&format!("{path}.image"), "it is missing");
+            refuse(&format!("{path}.image"), "this field is required");
         }
         for (index, mount) in container.volume_mounts.iter().enumerate() {
             let path = format!("{path}.volumeMounts[{index}]");
@@ -171,7 +171,7 @@ fn check_containers(spec: &PodSpec, refuse: &mut impl FnMut(&str, &str)) {
                 refuse(&format!("{path}.name"), &format!("the pod has no volume {:?}", mount.name));
             }
             if mount.mount_path.is_empty() {
-                refuse(&format!("{path}.mountPath"), "it is missing");
+                refuse(&format!("{path}.mountPath"), "this field is required");
             }
         }
     }
@@ -237,7 +237,7 @@ spec:
 
     #[test]
     fn mistakes_are_named_with_their_place() {
-        refused(("kind: Pod", "kind: Job"), "2:7", "static pods have the apiVersion \"v1\" and the kind \"Pod\"");
+        refused(("kind: Pod", "kind: Job"), "2:7", "static pods must have apiVersion \"v1\" and kind \"Pod\"");
         refused(
             ("image: web:1", "image: 1"),
             "7:12",
@@ -247,7 +247,7 @@ spec:
         refused(
             ("spec:", "spec:\n  restartPolicy: Sometimes"),
             "5:3",
-            "spec.restartPolicy: \"Sometimes\" is none of Always, OnFailure, Never",
+            "spec.restartPolicy: \"Sometimes\" is not one of Always, OnFailure, Never",
         );
         refused(
             ("spec:", "spec:\n  volumes: [{name: v, secret: {secretName: s}}]"),

@@ -157,7 +157,7 @@ impl MirrorPods {
                     Ok(_) => info!(namespace, name, "created the mirror of a static pod"),
                     // The watch has not delivered it yet.
                     Err(error) if error.is_already_exists() => {}
-                    Err(error) => return Err(format!("create the mirror pod {namespace}/{name}: {error}")),
+                    Err(error) => return Err(format!("cannot create the mirror pod {namespace}/{name}: {error}")),
                 }
             }
             Action::UpdateStatus(pod, change) => {
@@ -173,7 +173,7 @@ impl MirrorPods {
                     // The watch delivers the newer state, or the deletion.
                     Err(error) if error.is_conflict() || error.is_not_found() => {}
                     Err(error) => {
-                        return Err(format!("update the status of the mirror pod {namespace}/{name}: {error}"));
+                        return Err(format!("cannot update the status of the mirror pod {namespace}/{name}: {error}"));
                     }
                 }
             }
@@ -186,14 +186,16 @@ impl MirrorPods {
                 };
                 match self.client.delete::<Pod>(namespace, name, options).await {
                     Err(error) if !error.is_not_found() && !error.is_conflict() => {
-                        return Err(format!("delete the mirror pod {namespace}/{name}: {error}"));
+                        return Err(format!("cannot delete the mirror pod {namespace}/{name}: {error}"));
                     }
-                    _ => info!(namespace, name, "deleted a mirror pod that shows no static pod any more"),
+                    _ => info!(namespace, name, "deleted an orphaned mirror pod"),
                 }
             }
             Action::Blocked(pod) => {
                 let (namespace, name) = name_of(&pod);
-                return Err(format!("{namespace}/{name} has the name of a static pod: delete it, or rename the other"));
+                return Err(format!(
+                    "{namespace}/{name} has the name of a static pod: delete it, or rename the static pod"
+                ));
             }
         }
         Ok(())

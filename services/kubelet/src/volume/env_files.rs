@@ -43,7 +43,7 @@ pub fn read(pod: &Pod, container: &Container, volumes: &BTreeMap<String, PodVolu
 fn read_file(volume: &Path, path: &Path) -> Result<Option<String>, String> {
     match UntrustedFile::beneath(volume, path).and_then(|file| file.read_text(FILE_BYTES_MAX)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) if error.kind() == ErrorKind::CrossesDevices => Err("it leads out of its volume".to_owned()),
+        Err(error) if error.kind() == ErrorKind::CrossesDevices => Err("it points outside its volume".to_owned()),
         text => text.map(Some).map_err(|error| error.to_string()),
     }
 }
@@ -68,7 +68,7 @@ mod tests {
         fs::File::create(volume.join("huge")).unwrap().set_len(FILE_BYTES_MAX + 1).unwrap();
         let read = |name: &str| read_file(&volume, Path::new(name));
         assert_eq!((read("file"), read("missing")), (Ok(Some("B='b'".to_owned())), Ok(None)));
-        assert_eq!(read("link").unwrap_err(), "it leads out of its volume");
+        assert_eq!(read("link").unwrap_err(), "it points outside its volume");
         assert!(["pipe", "huge"].into_iter().all(|name| read(name).unwrap_err().contains("regular file")));
     }
 

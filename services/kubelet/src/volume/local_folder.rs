@@ -50,16 +50,17 @@ pub async fn ensure(client: &Client, mut volume: PersistentVolume, root: &Path) 
         match client.update(&volume).await {
             Ok(_) => return Ok(path),
             Err(error) if error.is_conflict() => {}
-            Err(error) => return Err(format!("report the directory of the volume: {error}")),
+            Err(error) => return Err(format!("cannot report the directory of the volume: {error}")),
         }
         let name = volume.meta().name.clone();
-        let newer: PersistentVolume = client.get("", &name).await.map_err(|error| format!("get PV {name}: {error}"))?;
+        let newer: PersistentVolume =
+            client.get("", &name).await.map_err(|error| format!("cannot get PV {name}: {error}"))?;
         if (local::node(&newer), local::directory(&newer)) != (local::node(&volume), local::directory(&volume)) {
             return Err("the volume has moved to another directory".to_owned());
         }
         volume = newer;
     }
-    Err("report the directory of the volume: too many conflicting updates".to_owned())
+    Err("cannot report the directory of the volume: too many conflicting updates".to_owned())
 }
 
 async fn recover_or_create(data: &VolumeData, volume: &PersistentVolume, name: &str) -> anyhow::Result<()> {
@@ -84,7 +85,7 @@ async fn recover_or_create(data: &VolumeData, volume: &PersistentVolume, name: &
         );
     }
     let created = data.create(Directory::in_place(name)).await;
-    created.map_err(|error| error.context(format!("create {}", path.display())))
+    created.map_err(|error| error.context(format!("cannot create {}", path.display())))
 }
 
 /// # Errors
@@ -92,8 +93,8 @@ async fn recover_or_create(data: &VolumeData, volume: &PersistentVolume, name: &
 pub fn existing(path: &Path) -> Result<PathBuf, String> {
     match fs::metadata(path) {
         Ok(found) if found.is_dir() => Ok(path.to_owned()),
-        Ok(_) => Err(format!("{} is no folder", path.display())),
-        Err(error) => Err(format!("the folder {} of the volume cannot be found: {error}", path.display())),
+        Ok(_) => Err(format!("{} is not a directory", path.display())),
+        Err(error) => Err(format!("the directory {} of the volume cannot be found: {error}", path.display())),
     }
 }
 

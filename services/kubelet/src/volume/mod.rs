@@ -217,7 +217,7 @@ impl Volumes {
             atomic_writer::write(&path, &payload.files, fs_group).map_err(|error| refuse(error.to_string()))?;
             for point in points {
                 payload::count(allowance, point, 0).map_err(&refuse)?;
-                let failed = |error| refuse(format!("create the mount point {}: {error}", point.display()));
+                let failed = |error| refuse(format!("cannot create the mount point {}: {error}", point.display()));
                 mount_points::create(&path, point).map_err(failed)?;
             }
             return Ok(PodVolume { path, read_only: true, may_relabel: true, ..Default::default() });
@@ -339,7 +339,8 @@ fn remove_mount_points(folder: &Path) -> io::Result<()> {
     };
     for entry in entries {
         let path = entry?.path();
-        let failed = |error: io::Error| io::Error::new(error.kind(), format!("remove {}: {error}", path.display()));
+        let failed =
+            |error: io::Error| io::Error::new(error.kind(), format!("cannot remove {}: {error}", path.display()));
         fs::remove_dir(&path).map_err(failed)?;
     }
     Ok(())
@@ -370,7 +371,7 @@ fn is_mounted(path: &Path) -> io::Result<bool> {
 }
 
 fn create_dir(path: &Path, mode: u32) -> Result<(), Error> {
-    let failed = |source| Error::File { what: "make folder", path: path.to_owned(), source };
+    let failed = |source| Error::File { what: "cannot create the directory", path: path.to_owned(), source };
     if path.is_dir() {
         return Ok(());
     }
@@ -470,7 +471,7 @@ fn host_path(source: &HostPathVolumeSource) -> Result<PathBuf, String> {
         "FileOrCreate" if !path.exists() => UntrustedFile::create(&path).and_then(|file| file.set_mode(0o644)),
         _ => Ok(()),
     };
-    made.map_err(|error| format!("hostPath make {}: {error}", source.path))?;
+    made.map_err(|error| format!("cannot create hostPath {}: {error}", source.path))?;
     let (is_wanted, wanted): (fn(&fs::FileType) -> bool, _) = match kind {
         "Directory" | "DirectoryOrCreate" => (fs::FileType::is_dir, "directory"),
         "File" | "FileOrCreate" => (fs::FileType::is_file, "file"),

@@ -25,14 +25,14 @@ pub fn folder(pod_dir: &Path) -> PathBuf {
 /// # Errors
 /// The server is no host, or what `mount` says.
 pub async fn mount(share: &NfsVolumeSource, options: &[String], target: &Path) -> Result<PathBuf, String> {
-    if is_ready(target).map_err(|error| format!("make {}: {error}", target.display()))? {
+    if is_ready(target).map_err(|error| format!("cannot create {}: {error}", target.display()))? {
         return Ok(target.to_owned());
     }
     let mut command = Command::new("mount");
     command.args(arguments(share, options)?).arg(target).stdin(Stdio::null()).kill_on_drop(true);
     let output = match tokio::time::timeout(TIMEOUT, command.output()).await {
-        Ok(output) => output.map_err(|error| format!("run mount: {error}"))?,
-        Err(_) => return Err(format!("{} did not answer within {} s", share.server, TIMEOUT.as_secs())),
+        Ok(output) => output.map_err(|error| format!("cannot run mount: {error}"))?,
+        Err(_) => return Err(format!("{} did not respond within {} s", share.server, TIMEOUT.as_secs())),
     };
     if output.status.success() {
         return Ok(target.to_owned());

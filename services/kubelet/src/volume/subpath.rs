@@ -34,7 +34,7 @@ impl SubPathMount {
     pub fn new(volume: &Path, sub_path: &str, target: PathBuf) -> Result<Self, String> {
         let found = find(volume, sub_path)?;
         let mounted = Self { target };
-        mounted.bind(&found).map_err(|error| format!("mount subPath \"{sub_path}\": {error}"))?;
+        mounted.bind(&found).map_err(|error| format!("cannot mount subPath \"{sub_path}\": {error}"))?;
         Ok(mounted)
     }
 
@@ -71,7 +71,7 @@ impl SubPathMount {
 impl Drop for SubPathMount {
     fn drop(&mut self) {
         if let Err(error) = self.remove() {
-            tracing::warn!(path = %self.target.display(), %error, "cannot unmount a subPath, it stays until the pod is removed");
+            tracing::warn!(path = %self.target.display(), %error, "cannot unmount a subPath; it remains until the pod is removed");
         }
     }
 }
@@ -99,8 +99,8 @@ fn find(volume: &Path, sub_path: &str) -> Result<OwnedFd, String> {
         found => found,
     });
     found.map_err(|error| match error {
-        Errno::EXDEV => format!("subPath \"{sub_path}\" leads out of its volume"),
-        error => format!("open subPath \"{sub_path}\": {error}"),
+        Errno::EXDEV => format!("subPath \"{sub_path}\" points outside its volume"),
+        error => format!("cannot open subPath \"{sub_path}\": {error}"),
     })
 }
 
@@ -155,7 +155,7 @@ mod tests {
         symlink("../..", volume.join("relative")).unwrap();
         symlink("/etc/nothing", volume.join("dangling")).unwrap();
         for link in ["absolute", "relative", "absolute/new", "relative/new", "dangling", "dangling/new"] {
-            assert!(find(volume, link).unwrap_err().contains("leads out"), "{link}: {:?}", find(volume, link));
+            assert!(find(volume, link).unwrap_err().contains("points outside"), "{link}: {:?}", find(volume, link));
         }
     }
 

@@ -161,7 +161,7 @@ impl PodTokens {
             Some(known) if now < known.renew_at() => return Ok(known.text.clone()),
             Some(known) if now < known.expires_at => match tokio::time::timeout(RENEWAL_MAX, request).await {
                 Ok(answer) => answer,
-                Err(_) => Err(format!("no answer within {RENEWAL_MAX:?}")),
+                Err(_) => Err(format!("no response within {RENEWAL_MAX:?}")),
             },
             _ => request.await,
         };

@@ -100,7 +100,8 @@ impl VolumeData {
         tasks::blocking(move || {
             let (purged, retained): (Vec<_>, Vec<_>) =
                 list_deleted(&root)?.into_iter().partition(|directory| directory.deleted_seconds == Some(PURGED));
-            let remove = |path: PathBuf| file_tree::remove(&path).with_context(|| format!("remove {}", path.display()));
+            let remove =
+                |path: PathBuf| file_tree::remove(&path).with_context(|| format!("cannot remove {}", path.display()));
             let removed: Vec<_> = purged.iter().map(|directory| remove(directory.path(&root))).collect();
             removed.into_iter().collect::<Result<()>>().map(|()| !retained.is_empty())
         })
@@ -146,7 +147,7 @@ impl VolumeData {
     async fn volumes(&self) -> Result<Vec<PersistentVolume>> {
         let selection = Selection { labels: format!("{}={}", local::NODE, self.node), ..Selection::default() };
         let listed = tokio::time::timeout(LIST_TIMEOUT, self.client.list("", selection)).await;
-        Ok(listed.context("the API server does not answer")?.context("list the node's volumes")?.0)
+        Ok(listed.context("the API server is not responding")?.context("cannot list the node's volumes")?.0)
     }
 
     async fn locked<T: Send + 'static>(&self, work: impl FnOnce(&Path) -> Result<T> + Send + 'static) -> Result<T> {
@@ -171,8 +172,9 @@ const PHASES: [Phase; 3] = [Phase::Retire, Phase::Recover, Phase::Expire];
 
 fn inventory(root: &Path) -> Result<Inventory> {
     let file = root.join(RENAMES);
-    let renames = state_file::read(&file).with_context(|| format!("read {}", file.display()))?.unwrap_or_default();
-    Ok(Inventory { directories: list(root).with_context(|| format!("list {}", root.display()))?, renames })
+    let renames =
+        state_file::read(&file).with_context(|| format!("cannot read {}", file.display()))?.unwrap_or_default();
+    Ok(Inventory { directories: list(root).with_context(|| format!("cannot list {}", root.display()))?, renames })
 }
 
 fn subject(step: Step) -> String {
@@ -196,7 +198,7 @@ fn apply(root: &Path, step: &Step, now: i64) -> Result<()> {
             (from.path(root), root.join(to))
         }
     };
-    rename(&from, &to).with_context(|| format!("move {} to {}", from.display(), to.display()))?;
+    rename(&from, &to).with_context(|| format!("cannot move {} to {}", from.display(), to.display()))?;
     info!(from = %from.display(), to = %to.display(), "volume directory moved");
     Ok(())
 }
@@ -224,7 +226,7 @@ fn mark_purged(root: &Path, directory: &Directory) -> Result<()> {
         Err(error) if error.kind() == io::ErrorKind::StorageFull => file_tree::remove(&path),
         renamed => renamed,
     }
-    .with_context(|| format!("delete {}", path.display()))
+    .with_context(|| format!("cannot delete {}", path.display()))
 }
 
 fn check_removable(path: &Path) -> Result<()> {

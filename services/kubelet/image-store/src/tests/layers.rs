@@ -170,12 +170,12 @@ fn size_count_depth_and_headers_have_limits() {
     let (large, deep) = ("x".repeat(5 << 20), "a/".repeat(300));
     assert!(refusal(layer(&[(Regular, "a", &large)])).contains("more than 4194304 bytes"));
     assert!(refusal(layer(&[(Regular, "a/b/c/d/e/f", ""), (Regular, "g", "")])).contains("or 5 files"));
-    assert!(refusal(layer(&[(GNULongName, "x", &large), (Regular, "a", "")])).contains("more than 1 MiB"));
-    assert!(refusal(layer(&[(XHeader, "x", &large)])).contains("more than 1 MiB"));
-    assert!(refusal(layer(&[(XHeader, "x", ""); 3000])).contains("more than 1 MiB"));
+    assert!(refusal(layer(&[(GNULongName, "x", &large), (Regular, "a", "")])).contains("exceed 1 MiB"));
+    assert!(refusal(layer(&[(XHeader, "x", &large)])).contains("exceed 1 MiB"));
+    assert!(refusal(layer(&[(XHeader, "x", ""); 3000])).contains("exceed 1 MiB"));
     assert!(refusal(sparse("5000000", "0\n", "")).contains("more than 4194304 bytes"));
-    assert!(refusal(sparse("1", &"9999999\n".repeat(200_000), "")).contains("more than 1 MiB"));
+    assert!(refusal(sparse("1", &"9999999\n".repeat(200_000), "")).contains("exceed 1 MiB"));
     let through_link = [(GNULongLink, "x", deep.as_str()), (Symlink, "l", ""), (Regular, "l/file", "")];
-    assert!(refusal(layer(&through_link)).contains("folders deep"));
-    assert!(refusal(layer(&[(GNULongName, "x", &deep), (Regular, "a", "")])).contains("folders deep"));
+    assert!(refusal(layer(&through_link)).contains("directories deep"));
+    assert!(refusal(layer(&[(GNULongName, "x", &deep), (Regular, "a", "")])).contains("directories deep"));
 }

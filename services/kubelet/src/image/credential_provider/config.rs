@@ -115,7 +115,7 @@ fn duration(field: &Field<'_>) -> Result<Duration, Error> {
 
 fn variable(item: &Field<'_>) -> Result<(String, String), Error> {
     item.has_only(&["name", "value"])?;
-    Ok((item.get("name").required("name the variable")?, item.get("value").text()?))
+    Ok((item.get("name").required("specify the variable's name")?, item.get("value").text()?))
 }
 
 /// A value and where it stands. One that is missing is null, and null is empty.

@@ -36,9 +36,9 @@ pub enum Error {
     Invalid(#[from] objects::yaml::Error),
     #[error("{}: providers: at least 1 item is required: add a plugin", .0.display())]
     NoProviders(PathBuf),
-    #[error("plugin binary directory {} is no directory: check --image-credential-provider-bin-dir", .0.display())]
+    #[error("plugin binary directory {} is not a directory: check --image-credential-provider-bin-dir", .0.display())]
     NoBinDir(PathBuf),
-    #[error("{} is no executable file: install it, or correct its name in {}", .program.display(), .file.display())]
+    #[error("{} is not an executable file: install it, or correct its name in {}", .program.display(), .file.display())]
     NoProgram { program: PathBuf, file: PathBuf },
 }
 

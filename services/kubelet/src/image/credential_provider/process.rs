@@ -21,7 +21,7 @@ pub async fn run(program: &Path, config: &ProviderConfig, request: &str) -> io::
     let mut running = ProcessGroup::spawn(&mut command)?;
     match tokio::time::timeout(TIMEOUT, converse(&mut running.0, request)).await {
         Ok(output) => output,
-        Err(_) => Err(io::Error::other(format!("killed: no answer within {}", go_duration(TIMEOUT)))),
+        Err(_) => Err(io::Error::other(format!("killed: no response within {}", go_duration(TIMEOUT)))),
     }
 }
 

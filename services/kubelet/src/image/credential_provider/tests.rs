@@ -123,14 +123,14 @@ fn missing_files_and_repeated_names_are_refused() {
         let error = CredentialProviders::load(&path.join(config), &path.join(bin_dir)).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     };
-    refused(".", "none", "none is no directory");
+    refused(".", "none", "none is not a directory");
     refused("none", ".", "cannot read");
     refused(".", ".", "no configuration files found");
     fs::write(path.join("a.yaml"), CONFIG.split("providers:").next().unwrap()).unwrap();
     refused("a.yaml", ".", "at least 1 item");
     fs::write(path.join("b.yaml"), CONFIG).unwrap();
     fs::write(path.join("cloud"), "").unwrap();
-    refused(".", ".", "cloud is no executable file");
+    refused(".", ".", "cloud is not an executable file");
     fs::remove_file(path.join("cloud")).unwrap();
     symlink("/bin/sh", path.join("cloud")).unwrap();
     fs::write(path.join("c.yml"), CONFIG).unwrap();
@@ -241,7 +241,7 @@ async fn a_plugin_that_hangs_is_killed_with_its_children() {
     };
     let (found, mut alive) = tokio::join!(users(&providers, WEB), pass_time);
     assert!(found.is_empty());
-    logs.until("no answer within 1m0s").await;
+    logs.until("no response within 1m0s").await;
     let mut rest = Vec::new();
     tokio::time::timeout(MINUTE, alive.read_to_end(&mut rest)).await.unwrap().unwrap();
 }

@@ -44,7 +44,7 @@ impl Device {
         let nlas = vec![GenlCtrlAttrs::FamilyName(WireguardMessage::family_name().to_owned())];
         let answers = match request(0, GenlCtrl { cmd: GenlCtrlCmd::GetFamily, nlas }, NLM_F_ACK).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            answers => answers.map_err(io_error("ask the kernel for WireGuard"))?,
+            answers => answers.map_err(io_error("cannot ask the kernel for WireGuard"))?,
         };
         let found = answers.into_iter().flat_map(|answer| answer.nlas).find_map(|attribute| match attribute {
             GenlCtrlAttrs::FamilyId(family) => Some(Self { family }),
@@ -53,7 +53,7 @@ impl Device {
         found.ok_or_else(|| {
             let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
             Error::Refused(format!(
-                "the cluster has --wireguard, and this machine's kernel {} has no WireGuard: install its module `wireguard`, or boot a kernel with CONFIG_WIREGUARD",
+                "the cluster uses --wireguard, but this machine's kernel {} has no WireGuard: install the `wireguard` module, or boot a kernel with CONFIG_WIREGUARD",
                 release.trim()
             ))
         })
@@ -152,7 +152,7 @@ where
         while !rest.is_empty() {
             // The decoder's error may quote the message.
             let answer = NetlinkMessage::<GenlMessage<F>>::deserialize(rest)
-                .map_err(|_| io::Error::other("the kernel's answer cannot be decoded"))?;
+                .map_err(|_| io::Error::other("cannot decode the kernel's response"))?;
             rest = rest.get((answer.header.length as usize).next_multiple_of(4)..).unwrap_or_default();
             match answer.payload {
                 NetlinkPayload::InnerMessage(answer) => answers.push(answer.payload),

@@ -28,22 +28,24 @@ pub async fn create(handle: &Handle, pods: Cidrs) -> Result<u32, Error> {
         None => {}
     }
     let added = handle.link().add(LinkWireguard::new(INTERFACE).build()).execute().await;
-    added.map_err(netlink_error(format!("create {INTERFACE}")))?;
+    added.map_err(netlink_error(format!("cannot create {INTERFACE}")))?;
     let created = link(handle, INTERFACE).await?;
     let index = created.ok_or_else(|| Error::Refused(format!("{INTERFACE} disappeared")))?.header.index;
     let marked = LinkUnspec::new_with_index(index).alias(wanted).build();
-    handle.link().set(marked).execute().await.map_err(netlink_error(format!("set the alias of {INTERFACE}")))?;
+    handle.link().set(marked).execute().await.map_err(netlink_error(format!("cannot set the alias of {INTERFACE}")))?;
     Ok(index)
 }
 
 /// The node's own address there is the first of its pod CIDR, which no pod gets: peers accept none from outside of that.
 pub async fn bring_up(handle: &Handle, index: u32, mtu: u32, pods: Cidrs, cluster: Cidrs) -> Result<(), Error> {
     let up = handle.link().set(LinkUnspec::new_with_index(index).mtu(mtu).up().build()).execute().await;
-    up.map_err(netlink_error(format!("bring {INTERFACE} up, which needs UDP port {WIREGUARD}")))?;
+    up.map_err(netlink_error(format!("cannot bring {INTERFACE} up, which needs UDP port {WIREGUARD}")))?;
     for all in cluster.iter() {
         let mut route = route_to(all).output_interface(index);
         if let Some(own) = pods.of(Family::of_network(all)).and_then(|pods| nth_address(pods, 1)) {
-            assign_address(handle, index, own).await.map_err(netlink_error(format!("assign {own} to {INTERFACE}")))?;
+            assign_address(handle, index, own)
+                .await
+                .map_err(netlink_error(format!("cannot assign {own} to {INTERFACE}")))?;
             route = with_address(route, RouteAttribute::PrefSource, own);
         }
         let added = handle.route().add(route.build()).replace().execute().await;

@@ -92,7 +92,7 @@ impl WireguardController {
         let Some(kernel) = &network.kernel else { return Ok(None) };
         if let Some(address) = local.addresses.iter().find(|address| local.cluster_cidr.contains(**address)) {
             return Err(Error::Refused(format!(
-                "this node's address {address} is in --pod-cidr {}, which --wireguard keeps off its network: give it another one",
+                "this node's address {address} is in --pod-cidr {}, which --wireguard routes through the tunnel: give the node another address",
                 local.cluster_cidr
             )));
         }
@@ -106,7 +106,7 @@ impl WireguardController {
             // Applied together with the host ports of the running pods.
             firewall.rules.is_encrypted = true;
             if !matches!(firewall.filter, PacketFilter::Nftables) {
-                warn!("without nftables, a route of another program can lead pod traffic past WireGuard: install nft");
+                warn!("without nftables, another program's route can make pod traffic bypass WireGuard: install nft");
             }
         }
         if config.mtu.is_none() {
@@ -121,7 +121,8 @@ impl WireguardController {
     async fn set_up(&self) -> Result<Installed, Error> {
         let device = Device::open().await?;
         let index = interface::create(&self.handle, self.pod_cidr).await?;
-        let (key, found) = device.configure().await.map_err(io_error(format!("set key and port of {INTERFACE}")))?;
+        let (key, found) =
+            device.configure().await.map_err(io_error(format!("cannot set the key and port of {INTERFACE}")))?;
         interface::bring_up(&self.handle, index, self.mtu, self.pod_cidr, self.local.cluster_cidr).await?;
         info!(public_key = BASE64_STANDARD.encode(key), mtu = self.mtu, "WireGuard is set up");
         Ok(Installed { device, index, key, found, peers: Peers::new() })
@@ -169,7 +170,7 @@ impl WireguardController {
     async fn reconcile(&mut self, client: &Client, nodes: &Cache<Node>) -> anyhow::Result<()> {
         let own = nodes.get("", &self.local.name);
         if let Some(now) = own.as_deref().and_then(pod_cidrs).filter(|now| *now != self.pod_cidr) {
-            info!(was = %self.pod_cidr, %now, "the node's pod CIDR changed, new pods get addresses of it");
+            info!(was = %self.pod_cidr, %now, "the node's pod CIDR changed; new pods get addresses from the new range");
             for network in now.iter().filter(|new| !self.pod_cidr.iter().any(|old| old == *new)) {
                 self.addresses.lock().replace(network);
             }
@@ -179,10 +180,10 @@ impl WireguardController {
             Some(installed) => installed,
             None => self.set_up().await?,
         };
-        installed.set_peers(peers::peers(&nodes.list(), &self.local)).await.context("set the peers")?;
+        installed.set_peers(peers::peers(&nodes.list(), &self.local)).await.context("cannot set the peers")?;
         let key = self.installed.insert(installed).key;
         if own.is_some_and(|own| peers::public_key(&own) != Some(key)) {
-            publish(client, &self.local.name, key).await.context("write the public key to the Node")?;
+            publish(client, &self.local.name, key).await.context("cannot write the public key to the Node")?;
         }
         Ok(())
     }

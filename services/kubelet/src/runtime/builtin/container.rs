@@ -162,7 +162,9 @@ impl Shared {
             && config.mounts.iter().any(|it| it.recursive_read_only == RecursiveReadOnly::Enabled)
         {
             let name = handler.runtime.name();
-            return Err(Error::Refused(format!("recursiveReadOnly: Enabled: this {name} lacks it: use IfPossible")));
+            return Err(Error::Refused(format!(
+                "recursiveReadOnly: Enabled: this {name} does not support it: use IfPossible"
+            )));
         }
         let stop_signal = if config.stop_signal.is_empty() { &image.stop_signal } else { &config.stop_signal };
         let stop_signal = spec::signal_number(stop_signal).map(|_| stop_signal.clone()).ok_or_else(|| {
@@ -332,7 +334,7 @@ impl Shared {
             |code, error: &str| Exit { code, at: Timestamp::now(), oom_killed: false, error: error.to_owned() };
         let exit = match (start_error, monitor::exit_code(&dir, &record.id)) {
             (Some(error), _) => failure(START_FAILED, &error),
-            _ if record.started_at.is_none() => failure(START_FAILED, "the container has ended before its start"),
+            _ if record.started_at.is_none() => failure(START_FAILED, "the container exited during startup"),
             (None, None) => {
                 failure(EXIT_UNKNOWN, "its exit code is lost: the machine went down, or its conmon was killed")
             }
@@ -367,7 +369,7 @@ impl Shared {
         }
         match (killed.is_ok() || is_dead) && entry.ends_within(CALL_TIMEOUT).await {
             true => Ok(()),
-            false => killed.and(Err(Error::Timeout { what: "the end of a killed container", limit: CALL_TIMEOUT })),
+            false => killed.and(Err(Error::Timeout { what: "stopping a killed container", limit: CALL_TIMEOUT })),
         }
     }
 

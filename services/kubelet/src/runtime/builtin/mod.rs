@@ -114,7 +114,7 @@ async fn to_its_end<T: Send + 'static>(
 ) -> Result<T, Error> {
     let (sender, outcome) = oneshot::channel();
     tasks::spawn(async move { _ = sender.send(work.await) });
-    outcome.await.unwrap_or_else(|_| Err(Error::Unavailable("the kubelet is ending".into())))
+    outcome.await.unwrap_or_else(|_| Err(Error::Unavailable("the kubelet is shutting down".into())))
 }
 
 impl Shared {
@@ -314,7 +314,7 @@ impl Runtime for Builtin {
         let (is_saved, archive) = archive::detect_saved_image(archive).await;
         if !is_saved {
             return Err(Error::Refused(
-                "an image from a root file system needs Docker: send an archive of `docker save`".into(),
+                "an image from a root file system needs Docker: send an archive created by `docker save`".into(),
             ));
         }
         self.load_images(archive).await?;

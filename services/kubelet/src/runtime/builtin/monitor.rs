@@ -86,7 +86,7 @@ pub async fn create(
             Err(_) => _ = stderr.take(REPORT_BYTES_MAX).read_to_end(&mut text).await,
         }
         Err(Error::Refused(match String::from_utf8_lossy(&text).trim() {
-            "" => format!("conmon or {} has ended without a reason", record.runtime.name()),
+            "" => format!("conmon or {} exited without an error message", record.runtime.name()),
             message => message.to_owned(),
         }))
     };

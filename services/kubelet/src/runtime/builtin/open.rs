@@ -146,7 +146,7 @@ impl Shared {
             }
         }
         for error in outcomes.into_iter().filter_map(Result::err) {
-            warn!(%error, "cannot remove what an earlier kubelet has left half made");
+            warn!(%error, "cannot remove incomplete containers left by an earlier kubelet");
         }
         Ok(())
     }

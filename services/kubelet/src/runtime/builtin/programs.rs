@@ -38,7 +38,7 @@ pub async fn output(command: &mut Command) -> Result<Vec<u8>, Error> {
     let name = command.as_std().get_program().display().to_string();
     let ended = tokio::time::timeout(CALL_TIMEOUT, command.kill_on_drop(true).output()).await;
     let ended = ended.map_err(|_| Error::Timeout { what: "the OCI runtime", limit: CALL_TIMEOUT })?;
-    match ended.map_err(|error| Error::Unavailable(format!("run {name}: {error}")))? {
+    match ended.map_err(|error| Error::Unavailable(format!("cannot run {name}: {error}")))? {
         ended if ended.status.success() => Ok(ended.stdout),
         ended => Err(Error::Refused(format!("{name}: {}", String::from_utf8_lossy(&ended.stderr).trim()))),
     }

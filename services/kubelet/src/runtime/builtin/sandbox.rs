@@ -90,7 +90,7 @@ fn sysctl_files(config: &SandboxConfig) -> Result<BTreeMap<String, String>, Stri
         let is_own = own_kinds(config).iter().flat_map(|kind| kind.3).any(|start| name.starts_with(start));
         match is_own && !path.contains("..") {
             true => Ok((format!("/proc/sys{path}"), value.to_owned())),
-            false => Err(format!("sysctl {name:?} is of no namespace that the pod has for itself: leave it out")),
+            false => Err(format!("sysctl {name:?} does not belong to one of the pod's own namespaces: remove it")),
         }
     };
     defaults.chain(config.sysctls.iter().map(|(name, value)| (name.as_str(), value.as_str()))).map(file).collect()
@@ -189,7 +189,7 @@ impl Shared {
     pub(super) async fn start_sandbox(self: &Arc<Self>, config: &SandboxConfig) -> Result<Sandbox, Error> {
         if config.first_host_id.is_some() && !self.host.has_user_namespaces {
             return Err(Error::Refused(
-                "hostUsers: false: the node needs Linux 5.19 or newer, and unshare and nsenter of util-linux".into(),
+                "hostUsers: false: the node needs Linux 5.19 or newer, and unshare and nsenter from util-linux".into(),
             ));
         }
         self.handler(&config.runtime_handler)?;
@@ -227,7 +227,7 @@ impl Shared {
         records::write(&dir, record)?;
         let (own_dir, own_config) = (dir.clone(), config.clone());
         let made = NetworkNamespace::Own.run(move || make_namespaces(&own_dir, &own_config)).await;
-        made.map_err(|error| Error::Refused(format!("make the pod's namespaces: {error}")))?;
+        made.map_err(|error| Error::Refused(format!("cannot create the pod's namespaces: {error}")))?;
         if let Some(cni) = self.cni.as_ref().filter(|_| !config.host_network) {
             record.ips = cni.add(&record.id, &self.network_namespace(record), config).await?;
             records::write(&dir, record)?;
@@ -238,7 +238,7 @@ impl Shared {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         let options = format!("mode=1777,size=65536k,uid={0},gid={0}", config.first_host_id.unwrap_or(0));
         let mounted = mount(Some(SHM), &dir.join(SHM), Some("tmpfs"), flags, Some(options.as_str()));
-        mounted.map_err(|error| Error::Refused(format!("mount the pod's /dev/shm: {error}")))
+        mounted.map_err(|error| Error::Refused(format!("cannot mount the pod's /dev/shm: {error}")))
     }
 
     /// Kills its containers, too.

@@ -33,7 +33,7 @@ pub async fn run(
     let mut command = Command::new(program);
     command.envs(environment.iter().copied()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut running =
-        ProcessGroup::spawn(&mut command).map_err(|error| format!("run {}: {error}", program.display()))?;
+        ProcessGroup::spawn(&mut command).map_err(|error| format!("cannot run {}: {error}", program.display()))?;
     let child = &mut running.0;
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let write = async move {
@@ -46,7 +46,7 @@ pub async fn run(
         let ((), output, errors) = tokio::join!(write, read(stdout), read(stderr));
         (child.wait().await, output, errors)
     };
-    let late = |_| format!("killed: no answer within {}", go_duration(limit));
+    let late = |_| format!("killed: no response within {}", go_duration(limit));
     let (status, output, errors) = tokio::time::timeout(limit, converse).await.map_err(late)?;
     let status = status.map_err(|error| error.to_string())?;
     let quoted =
@@ -54,7 +54,7 @@ pub async fn run(
     match serde_json::from_slice::<Value>(&output) {
         Ok(answer) if status.success() => Ok(answer),
         Err(_) if status.success() && output.trim_ascii().is_empty() => Ok(Value::Null),
-        Err(_) if status.success() => Err(format!("its answer is no JSON: {:?}", quoted(&output))),
+        Err(_) if status.success() => Err(format!("the output is not valid JSON: {:?}", quoted(&output))),
         Ok(error) if error["msg"].is_string() => {
             let parts = [&error["msg"], &error["details"]].into_iter().filter_map(Value::as_str);
             Err(quoted(parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; ").as_bytes()))
@@ -85,7 +85,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_plugin_that_hangs_is_killed_and_one_that_fails_is_quoted() {
-        assert_eq!(answer("sleep 1000", Duration::from_millis(50)).await.unwrap_err(), "killed: no answer within 50ms");
+        assert_eq!(
+            answer("sleep 1000", Duration::from_millis(50)).await.unwrap_err(),
+            "killed: no response within 50ms"
+        );
         let error = answer("echo out of order", Duration::from_secs(60)).await.unwrap_err();
         assert!(error.starts_with("exit status: 12") && error.contains("out of order"), "{error}");
     }

@@ -61,7 +61,7 @@ impl Client {
             Code::AlreadyExists => Error::Conflict(message),
             Code::Unavailable => Error::Unavailable(format!("{socket}: {message}")),
             Code::Unimplemented if message.starts_with("unknown service") => Error::Unavailable(format!(
-                "{socket} does not serve CRI ({message}): take \"cri\" out of disabled_plugins in \
+                "{socket} does not serve CRI ({message}): remove \"cri\" from disabled_plugins in \
                  /etc/containerd/config.toml, restart containerd, and read its log"
             )),
             _ => Error::Refused(message),

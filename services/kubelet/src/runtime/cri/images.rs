@@ -16,14 +16,15 @@ impl Cri {
     fn need_containerd(&self, what: &str) -> Result<(), Error> {
         match self.name.as_str() {
             "containerd" => Ok(()),
-            other => Err(Error::Refused(format!("{what} needs containerd, and this node's runtime is {other}"))),
+            other => Err(Error::Refused(format!("{what} needs containerd, but this node's runtime is {other}"))),
         }
     }
 
     /// Returns the names of the images.
     pub(super) async fn import(&self, mut archive: BoxStream<'static, Bytes>) -> Result<Vec<String>, Error> {
         self.need_containerd("loading an image")?;
-        let failed = |error: io::Error| Error::Refused(format!("run `ctr`, which comes with containerd: {error}"));
+        let failed =
+            |error: io::Error| Error::Refused(format!("cannot run `ctr`, which comes with containerd: {error}"));
         let mut ctr = Command::new("ctr");
         ctr.arg("--address").arg(&self.client.socket).args(["--namespace", NAMESPACE, "images", "import"]);
         ctr.args(["--snapshotter", &self.snapshotter().await?]);
@@ -49,7 +50,7 @@ impl Cri {
         let names: Vec<String> = String::from_utf8_lossy(&output.stdout).lines().filter_map(name).collect();
         if names.is_empty() {
             return Err(Error::Refused(
-                "the archive holds no image with a name: make it with `docker save NAME`".into(),
+                "the archive contains no tagged image: create it with `docker save NAME`".into(),
             ));
         }
         Ok(names)
@@ -66,7 +67,7 @@ impl Cri {
         let folder = answer.image_filesystems.into_iter().find_map(|usage| usage.fs_id);
         folder
             .map(|folder| folder.mountpoint.into())
-            .ok_or_else(|| Error::Refused("it names no folder of images".into()))
+            .ok_or_else(|| Error::Refused("the runtime reports no image directory".into()))
     }
 
     /// The folders of an image's layers, the topmost first.

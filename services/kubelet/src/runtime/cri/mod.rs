@@ -269,7 +269,7 @@ impl Runtime for Cri {
         if config.first_host_id.is_some()
             && !settings::features(&self.status(false).await?, &runtime_handler).user_namespaces
         {
-            return Err(self.lacks("hostUsers: false", "it needs containerd 2.0 and runc 1.2, or newer ones"));
+            return Err(self.lacks("hostUsers: false", "it needs containerd 2.0 and runc 1.2, or newer"));
         }
         let request = api::RunPodSandboxRequest { config: Some(config::sandbox(&self.node, config)), runtime_handler };
         let sandbox = match self.client.call::<api::Id>(RUNTIME, "RunPodSandbox", request, 2 * CALL_TIMEOUT).await {
@@ -309,7 +309,7 @@ impl Runtime for Cri {
             return Err(self.lacks("supplementalGroupsPolicy: Strict", "use Merge, or containerd 2.0"));
         }
         if !config.cdi_devices.is_empty() && !self.settings().await?.has_cdi {
-            return Err(self.lacks("a device of CDI", "it needs containerd 1.7 with enable_cdi, or 2.0"));
+            return Err(self.lacks("a CDI device", "it needs containerd 1.7 with enable_cdi, or 2.0"));
         }
         let (sandbox, container) =
             (config::sandbox(&self.node, &config.sandbox), config::container(&self.node, config, is_recursive));
@@ -440,11 +440,13 @@ impl Runtime for Cri {
     ) -> Result<String, Error> {
         let (is_saved, archive) = archive::detect_saved_image(archive).await;
         if !is_saved {
-            return Err(self.lacks("an image from a root file system", "send an archive of `docker save`"));
+            return Err(self.lacks("an image from a root file system", "send an archive created by `docker save`"));
         }
         self.load_images(archive).await?;
         let image = self.image(name).await?;
-        image.map(|image| image.id).ok_or_else(|| Error::NotFound(format!("the archive holds no image named {name}")))
+        image
+            .map(|image| image.id)
+            .ok_or_else(|| Error::NotFound(format!("the archive contains no image named {name}")))
     }
 
     async fn logs(&self, id: &str, options: &LogOptions) -> Result<BoxStream<'static, Result<Bytes, Error>>, Error> {
@@ -486,7 +488,9 @@ impl Runtime for Cri {
             Err(_) => {
                 return Err(match tokio::time::timeout(EXEC_DELAY_MAX, self.ping()).await {
                     Ok(Ok(())) => Error::Timeout { what: "the command", limit },
-                    _ => Error::Unavailable(format!("no end of a command {EXEC_DELAY_MAX:?} after its time")),
+                    _ => {
+                        Error::Unavailable(format!("the command is still running {EXEC_DELAY_MAX:?} after its timeout"))
+                    }
                 });
             }
         };

@@ -82,7 +82,8 @@ fn containerd(info: &SystemInfo) -> Result<Containerd, Error> {
         let channel = grpc::client::connect(Path::new(containerd.address.as_ref()?));
         Some(Containerd::new(channel, containerd.namespaces.as_ref()?.containers.as_ref()?, info.driver.clone()?))
     };
-    named().ok_or_else(|| Error::Refused("Docker does not name containerd's socket: use Docker 27 or newer".into()))?
+    named()
+        .ok_or_else(|| Error::Refused("Docker does not report containerd's socket: use Docker 27 or newer".into()))?
 }
 
 #[cfg(test)]

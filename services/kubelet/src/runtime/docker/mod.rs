@@ -165,7 +165,8 @@ impl Docker {
             Some(path) => {
                 // trusted: installed by the administrator
                 let program = tokio::fs::read(path).await;
-                let read_error = |error| Error::Refused(format!("read the pause program {}: {error}", path.display()));
+                let read_error =
+                    |error| Error::Refused(format!("cannot read the pause program {}: {error}", path.display()));
                 Cow::Owned(program.map_err(read_error)?)
             }
         };
@@ -208,7 +209,7 @@ impl Docker {
     async fn layers(&self, image: &str) -> Result<Vec<PathBuf>, Error> {
         let found = self.inspect_image(image).await?;
         let info = self.engine().info().await.map_err(runtime_error)?;
-        let unknown = |error| Error::Refused(format!("find the layers of image {image}: {error}"));
+        let unknown = |error| Error::Refused(format!("cannot find the layers of image {image}: {error}"));
         image_store::layers(&info, found).await.map_err(unknown)
     }
 
@@ -311,7 +312,7 @@ impl Runtime for Docker {
         let api = self.engine().client_version();
         let root_dir = PathBuf::from(info.docker_root_dir.as_deref().unwrap_or("/var/lib/docker"));
         let image_dir = image_store::folder(&info).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot find containerd's image store: watching the disk of Docker's folder instead");
+            tracing::warn!(%error, "cannot find containerd's image store: watching the disk of Docker's directory instead");
             None
         });
         let has_recursive_read_only = (api.major_version, api.minor_version) >= RECURSIVE_READ_ONLY_SINCE;
@@ -450,12 +451,11 @@ impl Runtime for Docker {
         convert::add_to_pod(self.inspect(&id).await?, None, &mut state);
         let sandbox = state.sandboxes.pop().filter(|sandbox| sandbox.running);
         let sandbox = sandbox.ok_or_else(|| {
-            Error::Refused("the sandbox exited at once: is the pause program built for this architecture?".into())
+            Error::Refused("the sandbox exited immediately: is the pause program built for this architecture?".into())
         })?;
         if !config.host_network && sandbox.network_namespace == NetworkNamespace::Unknown {
             self.remove_container(&id).await?;
-            let message =
-                "the sandbox's process is not here: run forestay on Docker's machine, in the PID namespace of dockerd";
+            let message = "the sandbox's process is not visible: run forestay on Docker's machine, in the PID namespace of dockerd";
             return Err(Error::Refused(message.to_owned()));
         }
         let Some(cni) = cni else { return Ok(sandbox) };
@@ -487,7 +487,7 @@ impl Runtime for Docker {
         let mut config = Cow::Borrowed(config);
         if !config.cdi_devices.is_empty() {
             let specs = tasks::blocking(|| cdi::FOLDERS.map(|folder| cdi::read(Path::new(folder)))).await;
-            let specs = specs.map_err(|error| Error::Refused(format!("read CDI specs: {error}")))?;
+            let specs = specs.map_err(|error| Error::Refused(format!("cannot read CDI specs: {error}")))?;
             // Asked each time: Docker may have been restarted with other features.
             let info = self.engine().info().await.map_err(runtime_error)?;
             let applied = cdi::apply(config.into_owned(), &specs, &info.cdi_spec_dirs.unwrap_or_default());
@@ -614,7 +614,7 @@ impl Runtime for Docker {
         let names: Vec<String> =
             steps.iter().filter_map(|step| convert::loaded_image(step.stream.as_deref()?)).collect();
         if names.is_empty() {
-            return Err(Error::Refused("the archive holds no image: make it with `docker save`".to_owned()));
+            return Err(Error::Refused("the archive contains no image: create it with `docker save`".to_owned()));
         }
         Ok(names)
     }
@@ -661,7 +661,9 @@ impl Runtime for Docker {
             steps.try_for_each(async |_| Ok(())).await.map_err(runtime_error)?;
         }
         let image = self.image(name).await?;
-        image.map(|image| image.id).ok_or_else(|| Error::NotFound(format!("the archive holds no image named {name}")))
+        image
+            .map(|image| image.id)
+            .ok_or_else(|| Error::NotFound(format!("the archive contains no image named {name}")))
     }
 
     async fn logs(&self, id: &str, options: &LogOptions) -> Result<BoxStream<'static, Result<Bytes, Error>>, Error> {

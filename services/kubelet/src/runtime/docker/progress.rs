@@ -65,7 +65,7 @@ pub async fn finish<T>(messages: impl Stream<Item = Result<T, BollardError>>) ->
         match tokio::time::timeout(SILENCE_MAX, messages.next()).await {
             Ok(Some(message)) => message.map(drop).map_err(runtime_error)?,
             Ok(None) => return Ok(()),
-            Err(_) => return Err(Error::Timeout { what: "the next sign of progress", limit: SILENCE_MAX }),
+            Err(_) => return Err(Error::Timeout { what: "waiting for pull progress", limit: SILENCE_MAX }),
         }
     }
 }
@@ -104,6 +104,6 @@ mod tests {
         let slow = || stream::iter(0..9).then(message);
         finish(slow()).await.unwrap();
         let stalled = finish(slow().chain(stream::pending())).await.unwrap_err();
-        assert_eq!(stalled.to_string(), "the next sign of progress took longer than 300s");
+        assert_eq!(stalled.to_string(), "waiting for pull progress took longer than 300s");
     }
 }

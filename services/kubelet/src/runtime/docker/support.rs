@@ -8,17 +8,17 @@ use bollard::models::{SystemInfo, SystemVersion};
 pub fn refusal(version: &SystemVersion, info: &SystemInfo) -> Option<&'static str> {
     if version.components.iter().flatten().any(|component| component.name.starts_with("Podman")) {
         Some(
-            "this is Podman, whose logs the node cannot read: install Docker Engine, and name its socket with --docker-socket",
+            "this is Podman, whose logs the node cannot read: install Docker Engine, and specify its socket with --docker-socket",
         )
     } else if info.operating_system.as_deref().is_some_and(|name| name.starts_with("Docker Desktop")) {
         Some(
             "this is Docker Desktop, whose containers run in a virtual machine of its own: install Docker Engine on this \
-             machine, and name its socket with --docker-socket",
+             machine, and specify its socket with --docker-socket",
         )
     } else if info.security_options.iter().flatten().any(|option| option == "name=rootless") {
         Some(
             "this is rootless Docker, whose containers cannot have the node's mounts and cgroups: start Docker as root, and \
-             name its socket with --docker-socket",
+             specify its socket with --docker-socket",
         )
     } else {
         None

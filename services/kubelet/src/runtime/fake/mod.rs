@@ -466,7 +466,7 @@ impl Runtime for Fake {
             let Some(uid) = fake.owners.get(id).cloned() else { return Ok(()) };
             let name = fake.container(id).map(|(_, container)| container.name.clone()).unwrap_or_default();
             if fake.failing_to_stop.contains(&name) {
-                return Err(Error::Refused(format!("cannot stop container {id}: it did not end")));
+                return Err(Error::Refused(format!("cannot stop container {id}: it did not exit")));
             }
             (uid, fake.ignoring_stop_signal.contains(&name) || fake.scripts.get(id) == Some(&Script::Hang))
         };

@@ -37,7 +37,7 @@ impl Script {
             [own.as_str()].into_iter().chain((config.role == ContainerRole::Main).then_some(annotation::FAKE));
         match keys.find_map(|key| config.sandbox.annotations.get_key_value(key)) {
             Some((key, text)) => Self::parse(text).ok_or_else(|| {
-                format!("annotation {key}: {text:?} is none of run, fail, hang, exit CODE, exit CODE after DURATION")
+                format!("annotation {key}: {text:?} is not one of run, fail, hang, exit CODE, exit CODE after DURATION")
             }),
             None if config.role == ContainerRole::Init && Self::of_command(config) == Self::Run => Ok(Self::exit(0)),
             None => Ok(Self::of_command(config)),
@@ -88,7 +88,10 @@ mod tests {
             ["", "exit", "exit 256", "exit -1", "exit 0 after", "exit 0 after -1s", "exit 0 after 1s now", "Run"]
         {
             let error = script(Main, &[("forestay.dev/fake", text)]).unwrap_err();
-            assert!(error.starts_with(&format!("annotation forestay.dev/fake: {text:?} is none of run,")), "{error}");
+            assert!(
+                error.starts_with(&format!("annotation forestay.dev/fake: {text:?} is not one of run,")),
+                "{error}"
+            );
         }
     }
 }

@@ -81,7 +81,7 @@ fn open(path: &Path) -> io::Result<File> {
     let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
     // trusted: does not block or follow links, and is read in chunks
     let file = File::options().read(true).append(true).create(true).mode(0o640).custom_flags(flags).open(path)?;
-    if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("it is no regular file")) }
+    if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("not a regular file")) }
 }
 
 /// The last complete line of a file, and where it ends.

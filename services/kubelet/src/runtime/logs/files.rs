@@ -173,7 +173,7 @@ fn open_all(path: &Path) -> io::Result<Vec<LogFile>> {
             return Ok(files);
         }
     }
-    Err(io::Error::new(io::ErrorKind::NotFound, format!("{} is not there", path.display())))
+    Err(io::Error::new(io::ErrorKind::NotFound, format!("{} does not exist", path.display())))
 }
 
 /// Where the last entry of a file ends that `is_wanted` accepts.

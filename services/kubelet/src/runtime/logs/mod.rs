@@ -62,7 +62,7 @@ pub async fn read(
     tasks::spawn(async move {
         if let Err(error) = send(log, follow, ended, &sender).await {
             // The error is lost if the reader is gone.
-            let _ = sender.send(Err(Error::Refused(format!("read the container's log: {error}")))).await;
+            let _ = sender.send(Err(Error::Refused(format!("cannot read the container's log: {error}")))).await;
         }
     });
     Ok(ReceiverStream::new(receiver).boxed())

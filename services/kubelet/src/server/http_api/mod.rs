@@ -231,9 +231,7 @@ impl LogQuery {
     fn request(self, target: Target) -> Result<LogsRequest, Status> {
         let time = |text: String| {
             let at = text.parse::<Timestamp>().map_err(|error| {
-                Status::invalid_argument(format!(
-                    "sinceTime: {text:?} is not a time in the format of RFC 3339: {error}"
-                ))
+                Status::invalid_argument(format!("sinceTime: {text:?} is not an RFC 3339 time: {error}"))
             })?;
             Ok::<_, Status>(Time { seconds: at.as_second(), nanos: at.subsec_nanosecond() })
         };

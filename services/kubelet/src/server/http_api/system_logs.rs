@@ -147,7 +147,7 @@ fn list(opened: &Path, path: &Path, base: &str) -> io::Result<String> {
         writeln!(html, "<a href=\"{base}{link}{slash}\">{shown}{slash}</a>").expect("memory takes all that is written");
     }
     if entries.next().is_some() {
-        html += &format!("The folder has more than {ENTRIES_MAX} entries. The others are not listed.\n");
+        html += &format!("The directory has more than {ENTRIES_MAX} entries. The others are not listed.\n");
     }
     Ok(html + "</pre>\n")
 }

@@ -52,7 +52,7 @@ pub fn resource(measured: &Measurement) -> String {
     );
     let errors = f64::from(u8::from(measured.is_incomplete));
     for name in ["resource_scrape_error", "scrape_error"] {
-        let help = "1 if the container runtime did not answer, so that containers are missing.";
+        let help = "1 if the container runtime did not respond, so that containers are missing.";
         metrics.gauge(name, help, [Sample::now(Vec::new(), errors)]);
     }
     metrics.text()
@@ -100,10 +100,10 @@ mod tests {
             # HELP pod_memory_working_set_bytes Memory of the pod that cannot be reclaimed at once.
             # TYPE pod_memory_working_set_bytes gauge
             pod_memory_working_set_bytes{namespace="shop",pod="web"} 7 1700000060000
-            # HELP resource_scrape_error 1 if the container runtime did not answer, so that containers are missing.
+            # HELP resource_scrape_error 1 if the container runtime did not respond, so that containers are missing.
             # TYPE resource_scrape_error gauge
             resource_scrape_error 0
-            # HELP scrape_error 1 if the container runtime did not answer, so that containers are missing.
+            # HELP scrape_error 1 if the container runtime did not respond, so that containers are missing.
             # TYPE scrape_error gauge
             scrape_error 0
         "#]]

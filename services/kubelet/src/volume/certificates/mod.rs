@@ -68,15 +68,15 @@ pub enum Error {
     NoBundleMatches,
     #[error("{0}")]
     TooLarge(String),
-    #[error("this node makes no keys of keyType {0}: use ED25519, ECDSAP256 or ECDSAP384")]
+    #[error("this node cannot generate keys of keyType {0}: use ED25519, ECDSAP256 or ECDSAP384")]
     KeyType(String),
     #[error("generate a key: {0}")]
     Key(#[from] rcgen::Error),
-    #[error("create a PodCertificateRequest: the API has no Node of this name")]
+    #[error("cannot create a PodCertificateRequest: the API has no Node with this name")]
     NoNode,
-    #[error("create a PodCertificateRequest: {0}")]
+    #[error("cannot create a PodCertificateRequest: {0}")]
     Api(#[from] api_client::Error),
-    #[error("create a PodCertificateRequest: no answer within {ANSWER_MAX:?}")]
+    #[error("cannot create a PodCertificateRequest: no response within {ANSWER_MAX:?}")]
     Timeout,
     #[error("credential bundle is not issued yet")]
     NotIssued,

@@ -37,15 +37,15 @@ pub enum Error {
     Failed { program: String, said: String },
     #[error("fsType {0:?} is not the name of a file system")]
     Type(String),
-    #[error("it has partitions: name one of them")]
+    #[error("the device has partitions: specify one of them")]
     Partitions,
     #[error(
-        "it has no known file system, and is not empty. If its data is not needed, format it on the node: mkfs.{0}"
+        "the device has no known file system, and is not empty. If its data is not needed, format it on the node: mkfs.{0}"
     )]
     UnknownData(String),
-    #[error("it has no file system, and is not formatted for a pod that only reads")]
+    #[error("the device has no file system, and a read-only mount never formats it")]
     UnformattedReadOnly,
-    #[error("it is mounted read-only. A pod can write to it once those that have it now have ended")]
+    #[error("the device is mounted read-only, and becomes writable after its current pods terminate")]
     MountedReadOnly,
     #[error("file systems of type {0:?} cannot grow")]
     CannotGrow(String),
@@ -93,7 +93,7 @@ impl DeviceMount {
             None => (self.prepare()?, self.read_only),
         };
         options.push(if read_only { "ro" } else { "rw" });
-        fs::create_dir_all(&self.target).map_err(io_error("make the mount point"))?;
+        fs::create_dir_all(&self.target).map_err(io_error("create the mount point"))?;
         let mut command = Command::new("mount");
         // Without `-w` it falls back to reading on a device that cannot be written.
         command.args(["-t", &fs_type, "-o", &options.join(","), if read_only { "-r" } else { "-w" }, "--"]);
@@ -140,7 +140,7 @@ pub fn bind(folder: &Path, options: &[String], target: &Path) -> Result<(), Erro
     if is_mounted(target).map_err(io_error("look for its mount"))? {
         return Ok(());
     }
-    fs::create_dir_all(target).map_err(io_error("make the mount point"))?;
+    fs::create_dir_all(target).map_err(io_error("create the mount point"))?;
     // Otherwise what is mounted inside the folder would be unmounted there too, when the pod ends.
     run(Command::new("mount")
         .args(["--rbind", "--make-rslave", "-o", &options.join(","), "--"])

@@ -116,7 +116,7 @@ fn shown(path: &Path) -> String {
 async fn an_empty_device_is_formatted_once_shared_by_pods_and_unmounted_after_the_last() {
     let Some(testbed) = testbed().await else { return };
     testbed.put_claim(&testbed.device, None, &["noexec"]);
-    assert!(testbed.mount("reader", true).await.unwrap_err().contains("is not formatted for a pod that only reads"));
+    assert!(testbed.mount("reader", true).await.unwrap_err().contains("never formats it"));
     let (one, two) = tokio::join!(testbed.mount("one", false), testbed.mount("two", false));
     let (one, two) = (one.unwrap(), two.unwrap());
     assert!(shown(&one.path).starts_with("ext4") && shown(&one.path).contains("noexec"), "{}", shown(&one.path));
@@ -162,7 +162,7 @@ async fn a_device_keeps_its_type_and_is_not_written_for_pods_that_only_read() {
     testbed.put_claim(&testbed.device, None, &[]);
     let reader = testbed.mount("reader", true).await.unwrap();
     assert!(shown(&reader.path).starts_with("ext3") && fs::write(reader.path.join("file"), "").is_err());
-    assert!(testbed.mount("writer", false).await.unwrap_err().contains("it is mounted read-only"));
+    assert!(testbed.mount("writer", false).await.unwrap_err().contains("is mounted read-only"));
 }
 
 #[tokio::test]

@@ -260,8 +260,11 @@ impl ClaimedVolumes {
             return Err(format!("PV {name} is not bound to the claim"));
         }
         if volume.spec.as_ref().is_some_and(|spec| spec.node_affinity.is_some()) {
-            let node =
-                self.client.get::<Node>("", &self.node).await.map_err(|error| format!("get the node: {error}"))?;
+            let node = self
+                .client
+                .get::<Node>("", &self.node)
+                .await
+                .map_err(|error| format!("cannot get the node: {error}"))?;
             if !is_reachable(&volume, &node.meta().labels) {
                 return Err(format!("the volume {name} is not on node {}: no matching NodeSelectorTerms", self.node));
             }
@@ -426,14 +429,14 @@ fn check_mode(pod: &Pod, volume: &str, mode: &str) -> Result<(), String> {
 fn raw_device(path: &Path) -> Result<PathBuf, String> {
     match std::fs::metadata(path) {
         Ok(_) if device::is_device(path) => Ok(path.to_owned()),
-        Ok(_) => Err(format!("{} is no block device", path.display())),
+        Ok(_) => Err(format!("{} is not a block device", path.display())),
         Err(error) => Err(format!("the device {} of the volume cannot be found: {error}", path.display())),
     }
 }
 
 fn group(context: &PodSecurityContext) -> Result<Option<u32>, String> {
     let group = context.fs_group.map(u32::try_from).transpose();
-    group.map_err(|_| format!("fsGroup {} is no group id", context.fs_group.unwrap_or_default()))
+    group.map_err(|_| format!("fsGroup {} is not a valid group id", context.fs_group.unwrap_or_default()))
 }
 
 /// Names the kind of volume. `message` is the type of `source`.
@@ -443,7 +446,7 @@ pub(super) fn unsupported(source: &impl Message, message: &str) -> String {
     let found = value.as_ref().and_then(|value| value.as_object()?.iter().next());
     match found {
         Some((kind, _)) => format!("{kind} volumes are not supported: use hostPath, nfs or a claim"),
-        None => "it has no source".to_owned(),
+        None => "the volume has no source".to_owned(),
     }
 }
 

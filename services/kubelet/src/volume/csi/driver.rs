@@ -132,7 +132,7 @@ impl Driver {
 
     async fn call<A: Message + Default>(&self, method: &str, request: impl Message) -> Result<A, Status> {
         let answer = tokio::time::timeout(ANSWER_MAX, unary(&self.channel, SERVICE_NAME, method, request)).await;
-        let late = |_| Err(Status::deadline_exceeded(format!("no answer within {} s", ANSWER_MAX.as_secs())));
+        let late = |_| Err(Status::deadline_exceeded(format!("no response within {} s", ANSWER_MAX.as_secs())));
         answer.unwrap_or_else(late)
     }
 }

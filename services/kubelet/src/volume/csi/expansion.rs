@@ -92,12 +92,12 @@ pub async fn report(client: &Client, claim: &PersistentVolumeClaim, outcome: Out
         claim.status = Some(status);
         match client.update_status(&claim).await {
             Err(error) if error.is_conflict() => {}
-            written => return written.map(drop).map_err(|error| format!("update the claim's status: {error}")),
+            written => return written.map(drop).map_err(|error| format!("cannot update the claim's status: {error}")),
         }
         let read = client.get::<PersistentVolumeClaim>(&meta.namespace, &meta.name).await;
-        claim = read.map_err(|error| format!("get the claim: {error}"))?;
+        claim = read.map_err(|error| format!("cannot get the claim: {error}"))?;
     }
-    Err("update the claim's status: others keep changing it".to_owned())
+    Err("cannot update the claim's status: too many conflicting updates".to_owned())
 }
 
 fn apply(mut status: PersistentVolumeClaimStatus, outcome: Outcome, now: Time) -> PersistentVolumeClaimStatus {

@@ -57,7 +57,7 @@ impl VolumesInUse {
         }
         let attachment = attachment_name(&volume.driver_name, &volume.volume_handle, &self.node);
         let found = self.client.get::<VolumeAttachment>("", &attachment).await;
-        let found = found.map_err(|error| format!("get VolumeAttachment {attachment}: {error}"))?;
+        let found = found.map_err(|error| format!("cannot get VolumeAttachment {attachment}: {error}"))?;
         let status = found.status.unwrap_or_default();
         if status.attached {
             return Ok(status.attachment_metadata);
@@ -94,7 +94,7 @@ impl VolumesInUse {
         let wanted: Vec<String> = used.keys().cloned().collect();
         for _ in 0..ATTEMPTS {
             let node = self.client.get::<Node>("", &self.node).await;
-            let mut node = node.map_err(|error| format!("get the node: {error}"))?;
+            let mut node = node.map_err(|error| format!("cannot get the node: {error}"))?;
             let status = node.status.get_or_insert_default();
             if status.volumes_in_use == wanted {
                 return Ok(node);
@@ -102,10 +102,10 @@ impl VolumesInUse {
             status.volumes_in_use.clone_from(&wanted);
             match self.client.update_status(&node).await {
                 Err(error) if error.is_conflict() => {}
-                written => return written.map_err(|error| format!("report the volumes in use: {error}")),
+                written => return written.map_err(|error| format!("cannot report the volumes in use: {error}")),
             }
         }
-        Err("report the volumes in use: others keep changing the node's status".to_owned())
+        Err("cannot report the volumes in use: too many conflicting updates".to_owned())
     }
 
     /// Repairs the list until shutdown: a write may have failed, and a Node that was deleted comes back without it.

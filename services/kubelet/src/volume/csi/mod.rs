@@ -229,7 +229,7 @@ impl CsiVolumes {
         pod_dir: &Path,
     ) -> Result<PathBuf, String> {
         if is_terminal(pod) {
-            return Err("the pod has ended".to_owned());
+            return Err("the pod has terminated".to_owned());
         }
         volume.record.check_names()?;
         let uid = &pod.meta().uid;
@@ -249,9 +249,11 @@ impl CsiVolumes {
         }
         let target = self.folders.target(uid, &volume.record);
         let is_published = known.as_ref().is_some_and(|known| known.published == Progress::Done);
-        if !is_published || !is_mounted(&target).map_err(|error| format!("look for {}: {error}", target.display()))? {
+        if !is_published
+            || !is_mounted(&target).map_err(|error| format!("cannot look for {}: {error}", target.display()))?
+        {
             // Its folder tells a later kubelet that the pod is one of this node.
-            fs::create_dir_all(pod_dir).map_err(|error| format!("make {}: {error}", pod_dir.display()))?;
+            fs::create_dir_all(pod_dir).map_err(|error| format!("cannot create {}: {error}", pod_dir.display()))?;
             self.mount(pod, volume, group, known.unwrap_or_default()).await?;
         }
         self.give_to_group(pod, volume, group, &target, pod_dir).await?;
@@ -264,7 +266,7 @@ impl CsiVolumes {
     }
 
     fn write(&self, uid: &str, record: &Record) -> Result<(), String> {
-        self.folders.write(uid, record).map_err(|error| format!("write down volume {}: {error}", record.name))
+        self.folders.write(uid, record).map_err(|error| format!("cannot record volume {}: {error}", record.name))
     }
 
     /// Stages and publishes a volume. Each step is written down before the driver is asked.
@@ -290,7 +292,7 @@ impl CsiVolumes {
             record.staged = Progress::Asked;
             self.write(uid, &record)?;
             let staging = self.folders.staging(&record);
-            fs::create_dir_all(&staging).map_err(|error| format!("make {}: {error}", staging.display()))?;
+            fs::create_dir_all(&staging).map_err(|error| format!("cannot create {}: {error}", staging.display()))?;
             if let Err(status) = self.stage(&driver, volume, &capability, &attachment, secrets).await {
                 if is_final(&status) && record.published == Progress::None {
                     // Not if another pod has it mounted there.
@@ -321,7 +323,7 @@ impl CsiVolumes {
     /// Forgets a volume that the driver has refused to mount: it may not know it when it is asked to unmount it.
     fn forget_unmounted(&self, uid: &str, record: &Record) {
         if let Err(error) = self.folders.forget(uid, record) {
-            tracing::debug!(volume = record.name, %error, "cannot remove the folder of a volume that is not mounted");
+            tracing::debug!(volume = record.name, %error, "cannot remove the directory of a volume that is not mounted");
         }
     }
 
@@ -372,7 +374,7 @@ impl CsiVolumes {
         };
         let target = self.folders.target(&pod.meta().uid, record);
         if let Some(parent) = target.parent() {
-            fs::create_dir_all(parent).map_err(|error| format!("make {}: {error}", parent.display()))?;
+            fs::create_dir_all(parent).map_err(|error| format!("cannot create {}: {error}", parent.display()))?;
         }
         Ok(NodePublishVolumeRequest {
             volume_id: record.volume_handle.clone(),
@@ -389,7 +391,7 @@ impl CsiVolumes {
     async fn secrets(&self, reference: Option<&SecretReference>) -> Result<BTreeMap<String, String>, String> {
         let Some(SecretReference { name, namespace }) = reference else { return Ok(BTreeMap::new()) };
         let secret = self.client.get::<Secret>(namespace, name).await;
-        let secret = secret.map_err(|error| format!("get the driver's secret {namespace}/{name}: {error}"))?;
+        let secret = secret.map_err(|error| format!("cannot get the driver's secret {namespace}/{name}: {error}"))?;
         let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
         Ok(secret.data.iter().map(|(key, value)| (key.clone(), text(value))).collect())
     }

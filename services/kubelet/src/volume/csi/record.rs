@@ -100,8 +100,9 @@ impl Folders {
     /// The file system refuses.
     pub fn create(&self) -> io::Result<()> {
         for folder in [self.registry(), self.root.join("plugins"), self.pods()] {
-            fs::create_dir_all(&folder)
-                .map_err(|error| io::Error::new(error.kind(), format!("make {}: {error}", folder.display())))?;
+            fs::create_dir_all(&folder).map_err(|error| {
+                io::Error::new(error.kind(), format!("cannot create {}: {error}", folder.display()))
+            })?;
         }
         Ok(())
     }
@@ -275,7 +276,8 @@ fn read_records(folder: &Path) -> io::Result<Vec<Record>> {
     let mut found = Vec::new();
     for entry in entries(folder)? {
         let file = entry.join(FILE);
-        let failed = |error: io::Error| io::Error::new(error.kind(), format!("read {}: {error}", file.display()));
+        let failed =
+            |error: io::Error| io::Error::new(error.kind(), format!("cannot read {}: {error}", file.display()));
         match file_tree::read_config(&file) {
             Ok(text) => {
                 let record: Record = serde_json::from_str(&text).map_err(|error| failed(error.into()))?;
@@ -309,7 +311,7 @@ fn remove(path: &Path) -> io::Result<()> {
     };
     match removed {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(io::Error::new(error.kind(), format!("remove {}: {error}", path.display())))
+            Err(io::Error::new(error.kind(), format!("cannot remove {}: {error}", path.display())))
         }
         _ => Ok(()),
     }

@@ -121,7 +121,7 @@ impl Registration {
                 if let Err(error) = self.ask_again(&name).await
                     && retry.should_log(&error)
                 {
-                    warn!(driver = name, error, "cannot update what a CSI driver says about this node, retrying");
+                    warn!(driver = name, error, "cannot update a CSI driver's node information, retrying");
                 }
             }
         }
@@ -143,7 +143,7 @@ impl Registration {
 
     async fn report(&self, driver: &str, info: &NodeGetInfoResponse) -> Result<(), String> {
         if info.node_id.is_empty() {
-            return Err("the driver gives this node no id".to_owned());
+            return Err("the driver returned no node id".to_owned());
         }
         let node = self.change_node(|meta| add_to_node(meta, driver, info)).await?;
         let wanted = csi_node_driver(driver, info);
@@ -165,8 +165,11 @@ impl Registration {
 
     async fn change_node(&self, change: impl Fn(&mut ObjectMeta) -> Result<(), String>) -> Result<Node, String> {
         for _ in 0..ATTEMPTS {
-            let node =
-                self.client.get::<Node>("", &self.node).await.map_err(|error| format!("get the node: {error}"))?;
+            let node = self
+                .client
+                .get::<Node>("", &self.node)
+                .await
+                .map_err(|error| format!("cannot get the node: {error}"))?;
             let mut changed = node.clone();
             change(changed.meta_mut())?;
             if changed == node {
@@ -174,10 +177,10 @@ impl Registration {
             }
             match self.client.update(&changed).await {
                 Err(error) if error.is_conflict() => {}
-                written => return written.map_err(|error| format!("update the node: {error}")),
+                written => return written.map_err(|error| format!("cannot update the node: {error}")),
             }
         }
-        Err("update the node: others keep changing it".to_owned())
+        Err("cannot update the node: too many conflicting updates".to_owned())
     }
 
     /// Writes the node's CSINode until `change` changes nothing.
@@ -186,7 +189,7 @@ impl Registration {
             let known = match self.client.get::<CsiNode>("", &self.node).await {
                 Ok(known) => known,
                 Err(error) if error.is_not_found() => new_csi_node(node),
-                Err(error) => return Err(format!("get the CSINode: {error}")),
+                Err(error) => return Err(format!("cannot get the CSINode: {error}")),
             };
             if known.meta().owner_references.iter().all(|owner| owner.uid != node.meta().uid) {
                 // That of an earlier machine of this name.
@@ -195,7 +198,7 @@ impl Registration {
                 let options = DeleteOptions { preconditions, ..Default::default() };
                 match self.client.delete::<CsiNode>("", &self.node, options).await {
                     Err(error) if !error.is_not_found() && !error.is_conflict() => {
-                        return Err(format!("delete the CSINode of an earlier node: {error}"));
+                        return Err(format!("cannot delete the CSINode of an earlier node: {error}"));
                     }
                     _ => continue,
                 }
@@ -213,10 +216,10 @@ impl Registration {
                 && !error.is_conflict()
                 && !error.is_already_exists()
             {
-                return Err(format!("write the CSINode: {error}"));
+                return Err(format!("cannot write the CSINode: {error}"));
             }
         }
-        Err("write the CSINode: others keep changing it".to_owned())
+        Err("cannot write the CSINode: too many conflicting updates".to_owned())
     }
 }
 

@@ -29,7 +29,7 @@ impl CsiVolumes {
         for volume in volumes {
             let name = volume.name.clone();
             if let Err(why) = self.unmount(uid, volume).await {
-                failed.get_or_insert(format!("unmount volume {name}: {why}"));
+                failed.get_or_insert(format!("cannot unmount volume {name}: {why}"));
             }
         }
         match failed {
@@ -52,7 +52,7 @@ impl CsiVolumes {
             && !self.folders.is_used_by_others(uid, &record).map_err(failed)?
             && let Err(error) = self.unstage(&record).await
         {
-            warn!(volume = record.name, error, "cannot unstage a volume that no pod has, retrying");
+            warn!(volume = record.name, error, "cannot unstage an unused volume, retrying");
             self.folders.write_left(&record).map_err(failed)?;
             if !record.attachment.is_empty() {
                 self.in_use.keep(&self.folders.left_name(&record), &record).await;
@@ -83,7 +83,7 @@ impl CsiVolumes {
                 && self.folders.is_used_by_others("", &record).is_ok_and(|is_used| !is_used)
                 && let Err(error) = self.unstage(&record).await
             {
-                debug!(volume = record.name, error, "cannot unstage a volume that no pod has, retrying");
+                debug!(volume = record.name, error, "cannot unstage an unused volume, retrying");
             }
         }
     }

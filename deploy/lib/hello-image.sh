@@ -9,6 +9,7 @@ hello_image() {
 }
 
 # hello_archive NAME: prints busybox with its applets as `docker save` would. Needs busybox-static.
+# Additional arguments are programs to include, with their libraries.
 hello_archive() (
     umask 022
     folder=$(mktemp -d)
@@ -18,6 +19,10 @@ hello_archive() (
     cp "$(static_busybox)" root/bin/busybox
     for applet in $("$(static_busybox)" --list); do
         [ "$applet" = busybox ] || ln -s busybox "root/bin/$applet"
+    done
+    for program in "${@:2}"; do
+        cp --dereference "$program" root/bin/
+        ldd "$program" | grep -o '/[^ ]*' | xargs cp --dereference --parents --target-directory root
     done
     tar -C root --sort=name --mtime=@0 -cf layer.tar .
     cat >image.json <<JSON

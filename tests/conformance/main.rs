@@ -91,7 +91,7 @@ fn main() -> anyhow::Result<()> {
     for program in ["ginkgo", "e2e.test", "kubectl"].map(|name| flags.programs.join(name)) {
         ensure!(
             program.exists(),
-            "--programs: {} is missing; docs/reference/tested.md says how to get it",
+            "--programs: {} is missing; docs/dev/conformance.md says how to get it",
             program.display()
         );
     }

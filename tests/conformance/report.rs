@@ -192,7 +192,7 @@ impl Results {
         text.push_str(&self.incompleteness());
         if !left_out.is_empty() {
             let counts: Vec<_> = left_out.iter().map(|(cause, count)| format!("{count} that {cause}")).collect();
-            writeln!(text, "[Left out](#specs-that-are-left-out): {}.\n", counts.join(", ")).unwrap();
+            writeln!(text, "[Left out](../dev/conformance.md#excluded-specs): {}.\n", counts.join(", ")).unwrap();
         }
         let failed: Vec<_> = self.0.iter().filter(|(_, outcome)| outcome.result == FAILED).collect();
         if !failed.is_empty() {

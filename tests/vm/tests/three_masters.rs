@@ -1,4 +1,4 @@
-//! Runs every command of `docs/operate/high-availability.md` on new machines.
+//! Runs every command of `docs/operate/high-availability.md`, and the recovery of masters, on new machines.
 #![allow(clippy::unwrap_used)]
 
 /// `tests/run` selects tests by this name.
@@ -13,7 +13,11 @@ mod whole_clusters {
         testbed,
     };
 
-    const PAGE: &str = include_str!("../../../docs/operate/high-availability.md");
+    const PAGE: &str = concat!(
+        include_str!("../../../docs/operate/high-availability.md"),
+        "\n## ",
+        include_str!("../../../docs/operate/disaster-recovery.md")
+    );
     const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
     const POD: &str = "
 apiVersion: v1
@@ -64,7 +68,11 @@ spec:
                 None => line.to_owned(),
                 Some((before, _)) => {
                     let (printed, token) = self.join_command.split_once("--token ").unwrap();
-                    assert_eq!(before, printed.replace("forestay ", "deploy/install "), "what was printed");
+                    assert_eq!(
+                        before.split_once(' ').unwrap().1,
+                        printed.split_once(' ').unwrap().1,
+                        "what was printed"
+                    );
                     format!("{before}--token {token}")
                 }
             };
@@ -102,7 +110,10 @@ spec:
         for machine in &machines {
             testbed.machine(machine).unwrap().replace_disk().await.unwrap();
         }
-        testbed.inject(&Fault::PowerOn { machines }).await.unwrap();
+        testbed.inject(&Fault::PowerOn { machines: machines.clone() }).await.unwrap();
+        for machine in &machines {
+            shell(testbed, machine, &format!("{INSTALL_DIR}/deploy/install")).await;
+        }
     }
 
     #[tokio::test]
@@ -144,7 +155,7 @@ spec:
 
         // The third master keeps its data, but has no quorum.
         lose(&mut testbed, &MASTERS[..2]).await;
-        let unpack = ["sh", "-c", "mkdir -p /var/backups && tar -C /var/backups -x"];
+        let unpack = ["sh", "-c", "mkdir -p /mnt/backups && tar -C /mnt/backups -x"];
         assert_eq!(testbed.machine("m1").unwrap().agent().unwrap().run(&unpack, backup.output).await.unwrap().code, 0);
         operator.execute(&testbed, "Restore after losing all masters").await;
         until(&testbed, "m3", "stay doctor").await;

@@ -5,6 +5,7 @@ mod application;
 mod checks;
 mod cluster;
 mod ledger;
+mod manual;
 mod procedures;
 mod scenario;
 mod site;

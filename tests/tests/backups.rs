@@ -100,7 +100,7 @@ async fn changes_are_backed_up_and_a_reset_machine_goes_back_to_a_time() {
     assert_eq!(fs::read_dir(&machine.settings.data_dir).unwrap().count(), 2, "only `backups` and `isolated` remain");
     // As if only the store had been lost.
     fs::write(&series, id).unwrap();
-    machine.refuses("restore --to-time=2020-01-01T00:00Z", "none is as old");
+    machine.refuses("restore --to-time=2020-01-01T00:00Z", "no backup is as old");
     assert!(machine.run(&format!("restore --to-time={time}")).unwrap().contains(&early));
     let client = machine.start("up").await;
     eventually("the cluster knows the backup that it came from", || async {
@@ -312,7 +312,7 @@ async fn an_empty_machine_is_restored_from_s3_with_the_right_key_only() {
     new.refuses(&format!("{restore} --s3-credentials-file={wrong}"), "403 SignatureDoesNotMatch");
     new.refuses(&format!("backups --from=s3://backups --s3-endpoint={}", s3.endpoint()), "--s3-ca-file");
     s3.put("/renamed/2020-01-01T000000Z_m1_c_s", &object).unwrap();
-    new.refuses(&restore.replace("/prod", "/renamed"), "another backup than its name says");
+    new.refuses(&restore.replace("/prod", "/renamed"), "name does not match its backup");
     s3.put("/prod/2090-01-01T000000Z_m1_forged_s", &object).unwrap();
     s3.put("/rotten", &damaged(object)).unwrap();
     new.refuses(&format!("restore --from=s3://backups/rotten {server}"), "damaged");

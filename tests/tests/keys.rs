@@ -147,7 +147,7 @@ async fn a_key_encrypts_once_all_masters_have_it_and_outlasts_crashes_and_recove
     })
     .await;
     m3.process.kill();
-    stops_for(&m1, "rotate-encryption", "master m3 does not answer").await;
+    stops_for(&m1, "rotate-encryption", "master m3 does not respond").await;
     assert_eq!(active_key(&m1), first);
     let (report, _) = m1.stay(&["doctor"]);
     assert!(report.contains("a key rotation is unfinished, at 1/3"), "{report}");
@@ -228,7 +228,7 @@ async fn authorities_are_replaced_under_running_pods_and_dropped_once_no_node_ne
     let old_store = pki(&m1.settings, "store-ca.crt");
     fs::write(folder.path().join("first.crt"), pki(&m1.settings, "ca.crt")).unwrap();
 
-    stops_for(&m1, "rotate-authorities", "node w2 still needs the old authority").await;
+    stops_for(&m1, "rotate-authorities", "node w2 still needs the old CA").await;
     assert!(is_old_admin_accepted().await && verifies(&m2, folder.path(), "first.crt"));
     assert!(refusal(&m1, &["keys", "rotate-encryption"]).contains("another rotation is unfinished"));
     away = start("node", &w2, &[&join, &token]);
@@ -321,7 +321,7 @@ async fn an_operator_gives_authorities_and_unfit_ones_are_refused_by_name() {
     running_pod(&m1, &client).await;
     assert!(m1.run(&["keys", "rotate-authorities", "--keep-old"]).contains("also trusted"));
     node.kill();
-    stops_for(&m1, "rotate-authorities", "pod default/web may have read only the old authority").await;
+    stops_for(&m1, "rotate-authorities", "pod default/web may have read only the old CA").await;
     assert!(verifies(&m1, folder, "last.crt"));
     let force = || m1.command(&["keys", "rotate-authorities", "--force", "--timeout=2s"]).output().unwrap();
     eventually("the old authority is dropped", || async {

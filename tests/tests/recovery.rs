@@ -134,7 +134,7 @@ async fn a_running_survivor_continues_with_every_write_and_old_masters_are_refus
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let [mut a, mut b, mut c] = three_masters(folder).await;
-    assert!(refused(&a, &["recover"]).contains("other masters answer"));
+    assert!(refused(&a, &["recover"]).contains("other masters respond"));
     let settings = settings_on(&folder.join("n1"), spaced_free_ports(), &FAKE_NODE);
     // The old masters first: it would prefer them.
     let servers = [&b, &c, &a].map(|master| format!("--server={}", master.server()));
@@ -146,7 +146,7 @@ async fn a_running_survivor_continues_with_every_write_and_old_masters_are_refus
 
     let written = destroy_under_writes(&mut b, &mut c).await;
     until_doctor_says(&a, "doctor", &["forestay recover"]).await;
-    assert!(a.run(&["recover"]).contains("It serves again"));
+    assert!(a.run(&["recover"]).contains("It is serving again"));
     let recovered = assert_has_all(&a.settings, &written).await;
     until_node_follows(&a).await;
     eventually("the node has noted the recovery", || async {

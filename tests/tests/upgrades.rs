@@ -300,10 +300,10 @@ async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators(
     let (settings, archive) = (&machine.settings.clone(), build.archive.as_str());
 
     upgrade(settings, &[archive, "--sha256", &build.program_sha256], 1, "is not in --sha256");
-    upgrade(settings, &[archive], 1, "master/n1: it has --upgrade-public-key, and the build is not signed");
+    upgrade(settings, &[archive], 1, "master/n1: it runs with --upgrade-public-key, but the build is not signed");
     build.sign(&theirs);
     upgrade(settings, &[archive, "--public-key", &key], 1, "is not a valid signature of");
-    upgrade(settings, &[archive], 1, "no key of its --upgrade-public-key");
+    upgrade(settings, &[archive], 1, "any key in its --upgrade-public-key");
     build.sign(&ours);
     upgrade(settings, &[archive, "--public-key", &key, "--dry-run"], 0, "can start");
     fs::write(&policy, sound.replace("None", "Nine")).unwrap();
@@ -327,7 +327,7 @@ async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators(
 
     machine.kill_and_start(&["--allow-upgrades=false"]).await;
     upgrade(settings, &[archive], 1, "master/n1 has --allow-upgrades=false");
-    upgrade(settings, &[archive, "--dry-run"], 1, "master/n1: it has --allow-upgrades=false");
+    upgrade(settings, &[archive, "--dry-run"], 1, "master/n1: it runs with --allow-upgrades=false");
     assert_eq!(machine.stored_programs(), 0);
 }
 

@@ -103,7 +103,8 @@ fn files(context: &ProcessContext) -> Result<Files> {
 
 /// Puts the [`files`] of a backup into a data directory.
 fn place_files(settings: &mut Settings, backup: &Path) -> Result<()> {
-    let read = |name: &str| shared_directory::read_text(&backup.join(name)).with_context(|| format!("read {name}"));
+    let read =
+        |name: &str| shared_directory::read_text(&backup.join(name)).with_context(|| format!("cannot read {name}"));
     let (authorities, cluster_flags, directories) = (read(AUTHORITIES)?, read(FLAGS)?, settings.directories());
     Certificates::of(&directories).import_bundle(&authorities)?;
     settings.apply_cluster_flags(cluster_flags.lines())?;
@@ -127,12 +128,13 @@ pub(crate) fn open(folder: &Path) -> Result<Contents> {
     let snapshot = folder.join(STORE);
     ensure!(
         snapshot.exists(),
-        "it has no {STORE}: name a folder that `forestay backup` wrote, or one that `forestay backups` lists"
+        "{STORE} is missing: specify a directory that `forestay backup` wrote, or one that `forestay backups` lists"
     );
     if let Some(manifest) = Manifest::read(folder)? {
         manifest.verify(folder, &manifest.cluster_files())?;
     }
-    let read = |name: &str| shared_directory::read_text(&folder.join(name)).with_context(|| format!("read {name}"));
+    let read =
+        |name: &str| shared_directory::read_text(&folder.join(name)).with_context(|| format!("cannot read {name}"));
     let keys = keyring_in(&read(AUTHORITIES)?)?.map(|keyring| keyring.storage_keys()).unwrap_or_default();
     Ok(Contents { snapshot, keys, cluster_flags: read(FLAGS)? })
 }
@@ -166,11 +168,12 @@ pub async fn backup(BackupFlags { settings, to }: BackupFlags) -> Result<String>
     let context = ProcessContext::new(settings);
     let (Written { source, manifest, bytes }, location, advice) = match &to {
         Location::Folder(folder) => {
-            let advice = "keep it secret, it holds the keys of the cluster's certificate authorities";
+            let advice = "keep it secret, because it contains the cluster's CA keys";
             (write_folder(&context, folder, context.settings.backups.backup_claims).await?, to.to_string(), advice)
         }
         Location::S3(prefix) => {
-            let (written, object) = write_object(&context, prefix).await.with_context(|| format!("back up to {to}"))?;
+            let (written, object) =
+                write_object(&context, prefix).await.with_context(|| format!("cannot back up to {to}"))?;
             (written, object.to_string(), "keep a copy of its key elsewhere")
         }
     };
@@ -186,10 +189,10 @@ pub async fn backup(BackupFlags { settings, to }: BackupFlags) -> Result<String>
             }
         }
         Source::MasterWithoutQuorum => warn!(
-            "the masters have no quorum: the backup has every write that this one has, and is not recorded in the cluster; `forestay recover` continues the cluster here"
+            "the masters have no quorum: the backup contains only this master's writes, and is not recorded in the cluster; `forestay recover` continues the cluster here"
         ),
         Source::StoppedMaster => warn!(
-            "this master is stopped: the backup has every write that it has, none that other masters took since, and is not recorded in the cluster"
+            "this master is stopped: the backup lacks any writes that other masters have accepted since, and is not recorded in the cluster"
         ),
     }
     manifest.check_complete().context(location.clone())?;
@@ -208,12 +211,15 @@ async fn write_folder(context: &ProcessContext, to: &Path, with_claims: bool) ->
     let partial = partial_path(to)?;
     ensure!(!to.exists(), "{} already exists: choose a new directory, so that no backup is overwritten", to.display());
     // A missing parent may be a disk that is not mounted.
-    fs::metadata(to.with_file_name(".")).with_context(|| format!("create {}", to.display()))?;
+    fs::metadata(to.with_file_name(".")).with_context(|| format!("cannot create {}", to.display()))?;
     let scratch = Scratch::create(&partial)?;
     let unfinished = scratch.path().join("backup");
-    DirBuilder::new().mode(0o700).create(&unfinished).with_context(|| format!("write to {}", partial.display()))?;
+    DirBuilder::new()
+        .mode(0o700)
+        .create(&unfinished)
+        .with_context(|| format!("cannot write to {}", partial.display()))?;
     let written = write_contents(context, &unfinished, with_claims).await?;
-    fs::rename(&unfinished, to).with_context(|| format!("create {}", to.display()))?;
+    fs::rename(&unfinished, to).with_context(|| format!("cannot create {}", to.display()))?;
     sync(to.parent()).map(|()| written)
 }
 
@@ -228,7 +234,7 @@ async fn write_object(context: &ProcessContext, prefix: &S3Path) -> Result<(Writ
 
 /// The temporary directory, on the same disk as the final one.
 fn partial_path(to: &Path) -> Result<PathBuf> {
-    let name = to.file_name().with_context(|| format!("{} is no directory name", to.display()))?;
+    let name = to.file_name().with_context(|| format!("{} is not a valid directory name", to.display()))?;
     Ok(to.with_file_name(format!(".{}.partial", name.to_string_lossy())))
 }
 
@@ -271,7 +277,7 @@ async fn write_contents(context: &ProcessContext, folder: &Path, with_claims: bo
 fn snapshot_error(settings: &Settings, error: anyhow::Error) -> anyhow::Error {
     match space::full_store_advice(&settings.directories().store()) {
         Some(advice) => anyhow::anyhow!("{}", error.root_cause()).context(format!("cannot copy the store: {advice}")),
-        None => error.context("copy the store"),
+        None => error.context("cannot copy the store"),
     }
 }
 
@@ -285,7 +291,7 @@ fn copy_time() -> Timestamp {
 async fn cluster_id(context: &ProcessContext) -> Result<String> {
     let client = context.client_as(&Holder::Admin)?;
     let answer = tokio::time::timeout(READ_TIMEOUT, client.get::<Namespace>("", "kube-system")).await;
-    let namespace = answer.context("the API does not answer")??;
+    let namespace = answer.context("the API does not respond")??;
     Ok(namespace.meta().uid.chars().take(8).collect())
 }
 
@@ -313,7 +319,7 @@ async fn copy_store(context: &ProcessContext, file: &mut File, reserve: &Reserve
     reserve.check(0)?;
     let revision = download(context, file, reserve)
         .await
-        .context("ask the API (if it does not serve, stop this master and try again)")?;
+        .context("cannot query the API (if it is not serving, stop this master and try again)")?;
     Ok((Source::Api, revision))
 }
 
@@ -321,7 +327,7 @@ async fn download(context: &ProcessContext, file: &File, reserve: &Reserve) -> R
     let mut file = tokio::fs::File::from_std(file.try_clone()?);
     let mut master = ClusterClient::new(context.channel_as(&Holder::Admin)?);
     let asked = tokio::time::timeout(CHUNK_TIMEOUT, master.snapshot(SnapshotRequest {})).await;
-    let mut chunks = asked.context("the master did not answer in time")??.into_inner();
+    let mut chunks = asked.context("the master did not respond in time")??.into_inner();
     let (mut revision, mut remaining, start) = (0, 1, std::time::Instant::now());
     while let Some(chunk) = tokio::time::timeout(CHUNK_TIMEOUT, chunks.message())
         .await
@@ -340,7 +346,7 @@ async fn download(context: &ProcessContext, file: &File, reserve: &Reserve) -> R
 
 /// Verifies the checksum at the end of a snapshot file. Returns the file's size.
 fn verify_checksum(path: &Path) -> Result<u64> {
-    let mut file = shared_directory::open(path).with_context(|| format!("read {}", path.display()))?;
+    let mut file = shared_directory::open(path).with_context(|| format!("cannot read {}", path.display()))?;
     let bytes = file.metadata()?.len();
     let mut hasher = Sha256::new();
     io::copy(&mut (&mut file).take(bytes.saturating_sub(CHECKSUM_BYTES)), &mut hasher)?;
@@ -352,7 +358,7 @@ fn verify_checksum(path: &Path) -> Result<u64> {
 
 fn sync(folder: Option<&Path>) -> Result<()> {
     let folder = folder.filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).with_context(|| format!("sync {}", folder.display()))
+    File::open(folder).and_then(|folder| folder.sync_all()).with_context(|| format!("cannot sync {}", folder.display()))
 }
 
 /// Runs `work` on a thread that may block.

@@ -79,7 +79,7 @@ async fn claim_of_a_lost_node_is_restored_elsewhere_from_the_newest_backup_that_
     assert_eq!(fs::read_to_string(moved.join("rows")).unwrap(), "saved");
 
     master.stop();
-    master.refuses(&backup("stopped"), "no data of claims");
+    master.refuses(&backup("stopped"), "no claim data");
     assert!(backups.join("stopped/store.snapshot").exists());
 }
 

@@ -111,7 +111,7 @@ async fn restore_across_a_rotation_reports_the_second_cluster_and_nodes_rejoin()
     let report = until_doctor_says(&others[0], "belongs to a second cluster").await;
     assert!(report.contains("master m1 at") && !report.contains("start it"), "{report}");
     others.iter_mut().for_each(|master| master.process.kill());
-    assert!(refusal(&others[0], &["recover"]).contains("is running with other CAs"));
+    assert!(refusal(&others[0], &["recover"]).contains("is running with different CAs"));
     until_doctor_says(&m1, "node w1 has a certificate of a CA that the masters do not trust").await;
 
     // The first token is valid again, but must not make the node trust a CA that it has dropped.

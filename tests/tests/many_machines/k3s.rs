@@ -132,16 +132,16 @@ fn a_cluster_with_the_files_of_k3s_moves_to_forestay_and_no_pod_restarts() {
         run(testbed, &format!("{own_keys}; {etcdctl} get '' --from-key -w json >/run/keys.json"), "");
         stop_kubernetes(testbed, &CONTROL_PLANE);
 
-        until_says(testbed, "cp -r /run/first server/db/etcd; forestay import --k3s server", "give that file here")
+        until_says(testbed, "cp -r /run/first server/db/etcd; forestay import --k3s server", "pass that file here")
             .await;
         let import = format!("forestay import --k3s server {PROVIDERS}");
         let trial = format!("{import} --dry-run 2>/dev/null");
         let of_etcd = run(testbed, &format!("{trial}; rm -r server/db/etcd"), "");
-        assert!(of_etcd.contains("objects can be taken"), "{of_etcd}");
+        assert!(of_etcd.contains("objects can be imported"), "{of_etcd}");
         let writer = ["-c", "cd /etc/kubernetes; exec python3 -c \"$0\"", TO_SQLITE];
         testbed.machine_mut("m1").start_as("kine", "sh".as_ref(), &writer);
         until_says(testbed, &format!("test -e /run/written && {import}"), "is in use: stop k3s first").await;
-        assert!(run(testbed, &trial, "").contains("objects can be taken"));
+        assert!(run(testbed, &trial, "").contains("objects can be imported"));
         tests::masters::kill(testbed.machine_mut("m1").process("kine"));
         testbed.machine_mut("m1").wait("kine");
         let files = "cat server/db/state.db server/db/state.db-wal | sha256sum";

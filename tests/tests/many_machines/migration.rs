@@ -212,7 +212,7 @@ fn a_cluster_moves_to_forestay_and_back_under_traffic_and_no_pod_restarts() {
         run(testbed, &format!("ETCDCTL_API=3 etcdctl --endpoints {ETCD} put /calico/pool 1"), "");
         stop_kubernetes(testbed, &CONTROL_PLANE);
         let import = format!("forestay import --from /run/first {PROVIDERS}");
-        until_says(testbed, &import, "/calico/pool: it is no object").await;
+        until_says(testbed, &import, "/calico/pool: not an object").await;
         run(testbed, &format!("{import} --leave-out /calico/"), "");
         testbed.machine_mut("m1").start(binary("forestay"), &["master", PROVIDERS]);
         until_all_work(testbed, "imported").await;
@@ -274,9 +274,9 @@ fn objects_of_every_kind_come_back_as_they_were() {
         run(testbed, &format!("ETCDCTL_API=3 etcdctl --endpoints {ETCD} snapshot save /run/etcd.db"), "");
         stop_kubernetes(testbed, &CONTROL_PLANE[..1]);
         let import = format!("forestay import --from /run/etcd.db {PROVIDERS}");
-        assert!(run(testbed, &format!("{import} --dry-run"), "").contains("objects can be taken"));
+        assert!(run(testbed, &format!("{import} --dry-run"), "").contains("objects can be imported"));
         run(testbed, &import, "");
-        until_says(testbed, &import, "belongs to a cluster already").await;
+        until_says(testbed, &import, "already belongs to a cluster").await;
         until_says(testbed, "forestay up --runtime fake --proxy-mode recording", "has an imported cluster").await;
         go_back(testbed, &CONTROL_PLANE[..1]).await;
         let after = all_objects(testbed);

@@ -88,13 +88,15 @@ async fn give_up(settings: Settings, place: Location, uid: String) -> Result<Str
 
 /// Blocks.
 pub fn manifest(backup: &Location, s3: &S3Flags) -> Result<Manifest> {
-    let read = || match backup {
+    let read = || {
+        match backup {
         Location::Folder(directory) => Manifest::read(directory)?.with_context(|| {
-            format!("it has no {MANIFEST}, and so no data of claims (in a directory of backups, --to-time chooses one)")
+            format!("the backup has no {MANIFEST}, and therefore no claim data (in a directory of backups, --to-time chooses one)")
         }),
         Location::S3(object) => Remote::open(object, s3)?.manifest(object),
+    }
     };
-    read().with_context(|| format!("read {backup}"))
+    read().with_context(|| format!("cannot read {backup}"))
 }
 
 /// The oldest first. Blocks.
@@ -103,7 +105,7 @@ pub fn entries(place: &Location, s3: &S3Flags) -> Result<Vec<Entry>> {
         Location::Folder(folder) => in_folder(folder),
         Location::S3(prefix) => Bucket::open(&prefix.bucket, s3).and_then(|bucket| remote::list(&bucket, prefix)),
     };
-    let mut entries = entries.with_context(|| format!("list {place}"))?;
+    let mut entries = entries.with_context(|| format!("cannot list {place}"))?;
     entries.sort_by_key(|entry| entry.name.time);
     Ok(entries)
 }
@@ -130,7 +132,7 @@ fn in_folder(folder: &Path) -> Result<Vec<Entry>> {
             continue;
         }
         if shared_directory::is_foreign(&path) {
-            warn!(directory = %path.display(), "ignoring a directory of another user");
+            warn!(directory = %path.display(), "ignoring a directory owned by another user");
             continue;
         }
         let manifest = Manifest::read(&path).unwrap_or_else(|error| {
@@ -154,14 +156,16 @@ pub fn size(folder: &Path) -> u64 {
 
 /// The newest of sorted `entries` that is not later than `time`.
 pub fn choose(entries: &[Entry], time: Timestamp) -> Result<&Entry> {
-    let oldest = entries.first().context("there are none: --from names the folder or prefix that has the backups")?;
+    let oldest = entries.first().context("no backups found: pass their directory or prefix as --from")?;
     let earlier = &entries[..entries.partition_point(|entry| entry.name.time <= time)];
-    let Some(newest) = earlier.last() else { bail!("none is as old as {time}: the oldest is of {}", oldest.name.time) };
+    let Some(newest) = earlier.last() else {
+        bail!("no backup is as old as {time}: the oldest is from {}", oldest.name.time)
+    };
     let known = earlier.iter().filter(|entry| !entry.name.cluster.is_empty());
     let clusters: BTreeMap<_, _> = known.map(|entry| (&entry.name.cluster, entry.location.to_string())).collect();
     ensure!(
         clusters.len() <= 1,
-        "they are of different clusters: pass one of these as --from, without --to-time: {}",
+        "the backups belong to different clusters: pass one of these as --from, without --to-time: {}",
         clusters.into_values().collect::<Vec<_>>().join(", ")
     );
     Ok(newest)
@@ -183,7 +187,7 @@ mod tests {
             Ok(entry) => entry.location.to_string(),
             Err(error) => error.to_string(),
         };
-        assert!(at("09:59").ends_with("the oldest is of 2027-03-01T10:00:00Z"));
+        assert!(at("09:59").ends_with("the oldest is from 2027-03-01T10:00:00Z"));
         assert_eq!([at("10:59:59"), at("11:00")], ["100000Z_m1_old", "110000Z_m2_old"]);
         assert!(at("12:00").ends_with("without --to-time: 120000Z_m1_new, 110000Z_m2_old"));
     }

@@ -58,8 +58,8 @@ async fn for_each_row(
     let mut from = prefix.as_bytes().to_vec();
     loop {
         let rest = RangeRequest { key: from.into(), range_end: prefix_end(prefix.as_bytes()), ..request.clone() };
-        let page = timeout(CHUNK_TIMEOUT, store.range(rest)).await.context("the store does not answer")?;
-        let page = page.map_err(|status| anyhow!("read the store: {}", status.message()))?;
+        let page = timeout(CHUNK_TIMEOUT, store.range(rest)).await.context("the store does not respond")?;
+        let page = page.map_err(|status| anyhow!("cannot read the store: {}", status.message()))?;
         page.kvs.iter().for_each(&mut visit);
         match page.kvs.last() {
             Some(last) if page.more => from = [last.key.to_vec(), vec![0]].concat(),

@@ -101,7 +101,8 @@ async fn export_from<S: Stream<Item = Result<ExportVolumeResponse, Status>> + Un
         for (claim, volume) in claims {
             let Volume { id, node, directory, .. } = volume.clone();
             let file = format!("claim-{}.tar", manifest.claims.len() + 1);
-            let mut out = File::create_new(folder.join(&file)).await.with_context(|| format!("create {file}"))?;
+            let mut out =
+                File::create_new(folder.join(&file)).await.with_context(|| format!("cannot create {file}"))?;
             let (time_left, late) = (
                 time.saturating_sub(namespace_start.elapsed()),
                 "its namespace has used up its share of --backup-claims-timeout",
@@ -111,7 +112,7 @@ async fn export_from<S: Stream<Item = Result<ExportVolumeResponse, Status>> + Un
                 let answer =
                     timeout(CHUNK_TIMEOUT, request(ExportVolumeRequest { node: node.clone(), folder: directory }))
                         .await;
-                receive(answer.context("no answer")?.map_err(refused)?, &mut out, reserve, bytes_left).await
+                receive(answer.context("no response")?.map_err(refused)?, &mut out, reserve, bytes_left).await
             };
             manifest.volumes.insert(claim.clone(), id);
             match timeout(time_left, copy).await.unwrap_or_else(|_| Err(anyhow!(late))) {
@@ -124,7 +125,7 @@ async fn export_from<S: Stream<Item = Result<ExportVolumeResponse, Status>> + Un
                 Err(error) => {
                     fs::remove_file(folder.join(file)).await?;
                     unfinished.extend((namespace_start.elapsed() >= time).then(|| (claim.clone(), volume)));
-                    manifest.missing_claims.insert(claim, format!("copy it from node {node}: {error:#}"));
+                    manifest.missing_claims.insert(claim, format!("cannot copy it from node {node}: {error:#}"));
                 }
             }
         }
@@ -171,14 +172,14 @@ async fn receive(
         bytes += response.chunk.len() as u64;
         ensure!(
             bytes <= bytes_max,
-            "it has over {} MiB, which is all that is left of its namespace's share of the backup space: delete files, expand the claim, or free space in --backup-dir",
+            "the volume exceeds {} MiB, which is all that is left of its namespace's share of the backup space: delete files, expand the claim, or free space in --backup-dir",
             bytes_max >> 20
         );
         reserve.check(response.chunk.len() as u64)?;
         out.write_all(&response.chunk).await?;
         hasher.update(&response.chunk);
         if !response.sha256.is_empty() {
-            ensure!(hasher.finalize()[..] == response.sha256[..], "the archive was damaged on its way");
+            ensure!(hasher.finalize()[..] == response.sha256[..], "the archive was damaged in transit");
             out.flush().await?;
             out.sync_all().await?;
             let written = out.try_clone().await?.into_std().await;
@@ -191,7 +192,7 @@ async fn receive(
 /// Reads the archives of a backup as their nodes would in a restore. Blocks.
 pub fn verify(folder: &Path, manifest: &Manifest) -> Result<()> {
     for VolumeCopy { claim, file, .. } in &manifest.copies() {
-        let opened = shared_directory::open(&folder.join(file)).with_context(|| format!("read {file}"))?;
+        let opened = shared_directory::open(&folder.join(file)).with_context(|| format!("cannot read {file}"))?;
         verify_archive(opened).map_err(|error| {
             anyhow!("the claim {claim} cannot be restored from {file} ({error:#}): use another backup for it")
         })?;
@@ -244,7 +245,7 @@ mod tests {
         let chunks = || stream::repeat(chunk.clone()).map(Ok).take(100);
         let reserve = Reserve::minimal(folder.path(), &crate::settings::tests::settings(&[])).unwrap();
         let refused = receive(chunks(), &mut out, &reserve, 2 << 20).await;
-        assert!(refused.unwrap_err().to_string().starts_with("it has over 2 MiB"));
+        assert!(refused.unwrap_err().to_string().starts_with("the volume exceeds 2 MiB"));
         let refused = receive(chunks(), &mut out, &reserve.raised_by(u64::MAX), u64::MAX).await;
         assert!(refused.unwrap_err().to_string().starts_with("no room"));
         out.flush().await.unwrap();

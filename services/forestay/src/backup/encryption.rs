@@ -21,7 +21,7 @@ const MAGIC: &[u8] = b"forestay-backup/1\n";
 const CHUNK_BYTES: usize = 64 << 10;
 const TAG_BYTES: usize = 16;
 const VARIABLE: &str = "FORESTAY_BACKUP_KEY";
-const REMEDY: &str = "`head -c 32 /dev/urandom | base64` makes one";
+const REMEDY: &str = "`head -c 32 /dev/urandom | base64` generates one";
 
 pub struct Key {
     secret: [u8; 32],
@@ -34,13 +34,13 @@ impl Key {
     pub fn read(file: Option<&Path>) -> Result<Self> {
         let source = file.map_or(VARIABLE.to_owned(), |file| format!("--backup-key-file {}", file.display()));
         let text = match file {
-            Some(file) => fs::read_to_string(file).with_context(|| format!("read {source}"))?,
+            Some(file) => fs::read_to_string(file).with_context(|| format!("cannot read {source}"))?,
             None => env::var(VARIABLE).ok().with_context(|| {
-                format!("backups in S3 are encrypted: give the key by --backup-key-file or {VARIABLE}; {REMEDY}")
+                format!("backups in S3 are encrypted: provide the key with --backup-key-file or {VARIABLE}; {REMEDY}")
             })?,
         };
         let secret = STANDARD.decode(text.trim()).ok().and_then(|bytes| <[u8; 32]>::try_from(bytes).ok());
-        let secret = secret.with_context(|| format!("{source} is no key of 32 bytes in base64: {REMEDY}"))?;
+        let secret = secret.with_context(|| format!("{source} is not a 32-byte key in base64: {REMEDY}"))?;
         Ok(Self { secret, source })
     }
 
@@ -127,10 +127,11 @@ impl<R: Read> Decryptor<R> {
     pub fn new(key: &Key, mut input: R) -> Result<Self> {
         let header = read_up_to(&mut input, MAGIC.len() + 64)?;
         let header = header.strip_prefix(MAGIC).filter(|rest| rest.len() == 64);
-        let (salt, check) = header.context("it is damaged, of a later version, or no backup")?.split_at(32);
+        let (salt, check) =
+            header.context("the object is damaged, from a later version, or not a backup")?.split_at(32);
         ensure!(
             check == key.derive(salt, b"check"),
-            "wrong key: it was not encrypted with that of {} (or its first bytes are damaged)",
+            "wrong key: the backup was not encrypted with the key from {} (or its first bytes are damaged)",
             key.source
         );
         Ok(Self { input, cipher: key.cipher(salt), number: 0, chunk: Cursor::default(), is_last: false })
@@ -143,7 +144,7 @@ impl<R: Read> Read for Decryptor<R> {
             let mut chunk = read_up_to(&mut self.input, CHUNK_BYTES + TAG_BYTES)?;
             let is_last = chunk.len() < CHUNK_BYTES + TAG_BYTES;
             if self.cipher.open_in_place(nonce(self.number, is_last), Aad::empty(), &mut chunk).is_err() {
-                return Err(io::Error::other("it is damaged or cut off: use another backup"));
+                return Err(io::Error::other("the backup is damaged or truncated: use another backup"));
             }
             chunk.truncate(chunk.len() - TAG_BYTES);
             (self.chunk, self.is_last) = (Cursor::new(chunk), is_last);

@@ -25,20 +25,20 @@ pub struct ScheduleFlags {
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = interval)]
     pub backup_interval: Duration,
 
-    /// Folder of the scheduled backups, best on another disk [default: backups, in the data directory]
+    /// Directory for scheduled backups, preferably on another disk [default: backups, in the data directory]
     #[arg(long, value_name = "FOLDER", value_parser = absolute())]
     pub backup_dir: Option<PathBuf>,
 
-    /// Keep so many of the newest scheduled backups
+    /// Number of recent scheduled backups to keep
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u16).range(1..))]
     pub backup_keep: u16,
 
-    /// Also keep the last scheduled backup of each of so many days that have one
+    /// Number of daily scheduled backups to keep in addition
     #[arg(long, value_name = "N", default_value_t = 7)]
     pub backup_keep_daily: u16,
 
-    /// A scheduled backup, or one with claims, fails rather than leave less of its disk free [default: the eviction threshold
-    /// and a margin, which makes 20, but at most 6Gi]
+    /// Percentage of the disk that a scheduled backup, or one with claims, must leave free [default: the eviction threshold
+    /// plus a margin: 20, but at most 6Gi]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     pub backup_free_percent: Option<u8>,
 
@@ -86,7 +86,7 @@ pub struct S3Flags {
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = interval)]
     pub s3_retry_timeout: Duration,
 
-    /// File with the certificate authorities of the S3 server [default: those that this machine trusts]
+    /// File with the CAs of the S3 server [default: those that this machine trusts]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub s3_ca_file: Option<PathBuf>,
 
@@ -113,7 +113,7 @@ pub struct ListFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// A folder of backups, or s3://BUCKET/PREFIX [default: --backup-dir]
+    /// A directory of backups, or s3://BUCKET/PREFIX [default: --backup-dir]
     #[arg(long, value_name = "FOLDER")]
     pub from: Option<Location>,
 
@@ -128,16 +128,16 @@ pub struct RestoreFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// A backup: its directory, or s3://BUCKET/PREFIX/NAME. With --to-time: the folder or prefix of the backups [default:
+    /// A backup: its directory, or s3://BUCKET/PREFIX/NAME. With --to-time: the directory or prefix of the backups [default:
     /// --backup-dir]
     #[arg(long, value_name = "FOLDER", required_unless_present = "to_time")]
     pub from: Option<Location>,
 
-    /// Take the newest backup that is not later than this: 2027-03-01T14:00Z, 14:00 (local time), 90m (ago), or `now`
+    /// Use the newest backup that is not later than this: 2027-03-01T14:00Z, 14:00 (local time), 90m (ago), or `now`
     #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
     pub to_time: Option<Timestamp>,
 
-    /// Only try it: restore into a temporary folder in --data-dir, start the store there, and read all of it
+    /// Test the backup: restore into a temporary directory in --data-dir, start the store there, and read all of it
     #[arg(long, conflicts_with = "claims")]
     pub dry_run: bool,
 
@@ -174,13 +174,16 @@ impl ScheduleFlags {
         let folder = self.folder(data_dir);
         ensure!(
             !folder.starts_with(data_dir) || folder.starts_with(data_dir.join(DEFAULT_FOLDER)),
-            "--backup-dir {} is in the data directory, where `forestay reset` would delete it: choose a folder outside, or leave the flag out",
+            "--backup-dir {} is in the data directory, where `forestay reset` would delete it: choose another directory, or omit the flag",
             folder.display()
         );
         if self.backup_claims_timeout.is_some() && !self.backup_claims {
             tracing::warn!("--backup-claims-timeout has no effect without --backup-claims");
         }
-        ensure!(!folder.iter().any(|part| part == "s3:"), "--backup-dir takes a folder: give s3://... to --backup-s3");
+        ensure!(
+            !folder.iter().any(|part| part == "s3:"),
+            "--backup-dir takes a directory: pass s3://... to --backup-s3"
+        );
         if let Some(key) = self.s3.backup_key_file.as_ref().filter(|key| key.starts_with(data_dir)) {
             bail!(
                 "--backup-key-file {} is in the data directory, where `forestay reset` would delete it before a restore needs it: move it",

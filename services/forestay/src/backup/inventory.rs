@@ -51,8 +51,9 @@ impl Inventory {
             client.list::<PersistentVolume>("", Selection::default()),
             client.list::<Node>("", Selection::default()),
         );
-        let lists = timeout(CHUNK_TIMEOUT, lists).await.context("the API does not answer")?;
-        let ((claims, _), (volumes, _), (nodes, _)) = lists.context("list the claims, for which the API must serve")?;
+        let lists = timeout(CHUNK_TIMEOUT, lists).await.context("the API does not respond")?;
+        let ((claims, _), (volumes, _), (nodes, _)) =
+            lists.context("cannot list the claims, which requires a running API")?;
         Ok(Self::of(&claims, &volumes, &nodes))
     }
 

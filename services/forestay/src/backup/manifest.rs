@@ -90,7 +90,7 @@ impl Manifest {
     pub fn read(folder: &Path) -> Result<Option<Self>> {
         match shared_directory::read_text(&folder.join(MANIFEST)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            text => Self::parse(text.with_context(|| format!("read {MANIFEST}"))?.as_bytes()).map(Some),
+            text => Self::parse(text.with_context(|| format!("cannot read {MANIFEST}"))?.as_bytes()).map(Some),
         }
     }
 
@@ -98,7 +98,7 @@ impl Manifest {
         let manifest: Self = serde_json::from_slice(text).with_context(|| format!("{MANIFEST} is damaged"))?;
         let is_sound = manifest.files.keys().all(|name| !name.contains('/'))
             && manifest.copies().iter().all(|copy| manifest.files.contains_key(&copy.file));
-        ensure!(is_sound, "{MANIFEST} is damaged: it names a file that is no part of the backup");
+        ensure!(is_sound, "{MANIFEST} is damaged: it names a file that is not part of the backup");
         Ok(manifest)
     }
 
@@ -165,11 +165,11 @@ impl Manifest {
     pub fn check_complete(&self) -> Result<()> {
         ensure!(
             !self.claims_pending,
-            "the backup has the cluster's objects, but no data of claims: --backup-claims needs a running API. Keep the volumes on the nodes, and back up again when the cluster runs"
+            "the backup has the cluster's objects, but no claim data: --backup-claims needs a running API. Keep the volumes on the nodes, and back up again when the cluster is running"
         );
         let Some((claim, why)) = self.missing_claims.first_key_value() else { return Ok(()) };
         let (missing, all) = (self.missing_claims.len(), self.missing_claims.len() + self.claims.len());
-        anyhow::bail!("the backup was made, but lacks {missing} of {all} claims; {claim}: {why}")
+        anyhow::bail!("the backup was created, but lacks {missing} of {all} claims; {claim}: {why}")
     }
 }
 
@@ -177,7 +177,7 @@ pub fn checksum(folder: &Path, name: &str) -> Result<String> {
     let mut hasher = Sha256::new();
     let read = shared_directory::open(&folder.join(name))
         .and_then(|file| io::copy(&mut (&file).take(file.metadata()?.len()), &mut hasher));
-    read.with_context(|| format!("read {name}"))?;
+    read.with_context(|| format!("cannot read {name}"))?;
     Ok(hex::encode(hasher.finalize()))
 }
 

@@ -30,6 +30,6 @@ pub async fn record(context: &ProcessContext) -> Result<()> {
     let text = fs::read(&file)?;
     // First: at a later start it would replace a newer record.
     fs::remove_file(&file)?;
-    let saved: Record = serde_json::from_slice(&text).with_context(|| format!("read {}", file.display()))?;
+    let saved: Record = serde_json::from_slice(&text).with_context(|| format!("cannot read {}", file.display()))?;
     report::edit(&context.client_as(&Holder::Admin)?, |record| record.clone_from(&saved)).await.map(drop)
 }

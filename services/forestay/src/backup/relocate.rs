@@ -58,7 +58,7 @@ pub async fn relocate<F: Future<Output = Result<()>>>(
     upload: impl FnOnce(ImportVolumeRequest) -> F,
 ) -> Result<String> {
     let (client, node) = (context.client_as(&Holder::Admin)?, request.node);
-    let planned = timeout(TIMEOUT, begin(context, &client, &request)).await.context("the API does not answer")??;
+    let planned = timeout(TIMEOUT, begin(context, &client, &request)).await.context("the API does not respond")??;
     if planned.needs_upload {
         upload(ImportVolumeRequest {
             node: node.to_owned(),
@@ -72,7 +72,7 @@ pub async fn relocate<F: Future<Output = Result<()>>>(
     }
     let finished = timeout(TIMEOUT, finish(context, &client, &request, &planned)).await;
     let pods = finished
-        .context("the API does not answer")
+        .context("the API does not respond")
         .and_then(|finished| finished)
         .with_context(|| format!("the files are on node {node}, but the move is unfinished; repeat the command"))?;
     Ok(match (planned.needs_upload, local::node(&planned.volume) == Some(node)) {
@@ -88,7 +88,7 @@ async fn begin(context: &ProcessContext, client: &Client, request: &Request<'_>)
     let Request { namespace, claim, node, overwrite } = *request;
     let mut volume = bound_volume(client, request).await?;
     let directory = local::directory(&volume).context("its volume has no directory")?.to_owned();
-    let target = client.get::<Node>("", node).await.with_context(|| format!("get node {node}"))?;
+    let target = client.get::<Node>("", node).await.with_context(|| format!("cannot get node {node}"))?;
     ensure!(is_ready(&target), "node {node} is not ready: choose another --to-node");
     let root = target.meta().annotations.get(local::FOLDERS).cloned();
     let root = root.with_context(|| format!("node {node} has no built-in volumes: choose another --to-node"))?;
@@ -105,7 +105,7 @@ async fn begin(context: &ProcessContext, client: &Client, request: &Request<'_>)
     if !exists && !is_moved {
         // Imports are atomic, so a later run that finds the directory knows that it is complete and from a backup.
         volume.meta_mut().annotations.insert(RESTORING_TO_NODE.to_owned(), node.to_owned());
-        volume = client.update(&volume).await.context("update the volume")?;
+        volume = client.update(&volume).await.context("cannot update the volume")?;
     }
     Ok(Move { volume, target, root, directory, needs_upload: !exists || overwrite })
 }
@@ -120,16 +120,17 @@ async fn finish(context: &ProcessContext, client: &Client, request: &Request<'_>
     check_source_is_lost(context, client, &volume, request.node).await?;
     local::set_existing_location(&mut volume, &planned.target, format!("{}/{}", planned.root, planned.directory));
     volume.meta_mut().annotations.remove(RESTORING_TO_NODE);
-    client.update(&volume).await.context("update the volume")?;
+    client.update(&volume).await.context("cannot update the volume")?;
     delete_stranded_pods(client, request).await
 }
 
 async fn bound_volume(client: &Client, request: &Request<'_>) -> Result<PersistentVolume> {
-    let claim = client.get::<PersistentVolumeClaim>(request.namespace, request.claim).await.context("get the claim")?;
+    let claim =
+        client.get::<PersistentVolumeClaim>(request.namespace, request.claim).await.context("cannot get the claim")?;
     ensure!(!is_deleting(claim.meta()), "the claim is being deleted: create it again once it is gone");
     let name = claim.spec.as_ref().map_or("", |spec| &spec.volume_name);
     ensure!(!name.is_empty(), "the claim has no volume to move: let a pod use it once, and restore without --to-node");
-    let volume = client.get::<PersistentVolume>("", name).await.with_context(|| format!("get volume {name}"))?;
+    let volume = client.get::<PersistentVolume>("", name).await.with_context(|| format!("cannot get volume {name}"))?;
     // Any claim can name any volume.
     let owner = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
     ensure!(owner.is_some_and(|owner| owner.uid == claim.meta().uid), "volume {name} is not bound to this claim");
@@ -147,7 +148,7 @@ async fn check_source_is_lost(
     let Some(source) = local::node(volume).filter(|source| *source != target) else { return Ok(()) };
     let is_up = match client.get::<Node>("", source).await {
         Err(error) if error.is_not_found() => false,
-        node => is_ready(&node.with_context(|| format!("get node {source}"))?),
+        node => is_ready(&node.with_context(|| format!("cannot get node {source}"))?),
     };
     ensure!(
         !is_up || !has_directory(context, source, local::directory(volume).unwrap_or_default()).await?,
@@ -177,7 +178,8 @@ async fn has_directory(context: &ProcessContext, node: &str, name: &str) -> Resu
 
 /// Deletes the claim's pods on other nodes without a grace period, which a lost kubelet would never confirm.
 async fn delete_stranded_pods(client: &Client, request: &Request<'_>) -> Result<String> {
-    let (mut pods, _) = client.list::<Pod>(request.namespace, Selection::default()).await.context("list pods")?;
+    let (mut pods, _) =
+        client.list::<Pod>(request.namespace, Selection::default()).await.context("cannot list pods")?;
     pods.retain(|pod| is_scheduled(pod) && !is_terminal(pod) && spec(pod).node_name != request.node);
     pods.retain(|pod| claims_of(pod).iter().any(|used| used.claim == request.claim && !used.is_ephemeral));
     let mut report = String::new();

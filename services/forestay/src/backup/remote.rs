@@ -76,19 +76,22 @@ impl Remote {
         let read = || {
             let mut archive = self.archive(object)?;
             let mut entries = archive.entries()?;
-            ensure!(Manifest::parse(&manifest_text(&mut entries)?)? == *manifest, "it holds another backup");
+            ensure!(
+                Manifest::parse(&manifest_text(&mut entries)?)? == *manifest,
+                "the object contains a different backup"
+            );
             for file in manifest.all_files() {
                 let mut hasher = Sha256::new();
-                io::copy(&mut entries.next().with_context(|| format!("it lacks {file}"))??, &mut hasher)?;
+                io::copy(&mut entries.next().with_context(|| format!("the backup lacks {file}"))??, &mut hasher)?;
                 ensure!(manifest.files.get(&file) == Some(&hex::encode(hasher.finalize())), "{file} is damaged");
             }
             Ok(io::copy(&mut archive.into_inner(), &mut io::sink())?)
         };
-        read().map(drop).with_context(|| format!("read {object} back"))
+        read().map(drop).with_context(|| format!("cannot read {object} back"))
     }
 
     fn archive<'a>(&'a self, object: &'a S3Path) -> Result<tar::Archive<impl Read + 'a>> {
-        ensure!(!object.key.is_empty(), "it is a bucket: name a backup in it, or add --to-time");
+        ensure!(!object.key.is_empty(), "this is a bucket: specify a backup in it, or add --to-time");
         Ok(tar::Archive::new(Decryptor::new(&self.key, self.bucket.download(&object.key))?))
     }
 
@@ -134,7 +137,7 @@ impl Remote {
                 Err(error) if is_download_error(&error) => break,
                 Err(error) => {
                     warn!(%object, error = format!("{error:#}"), "skipping an object that is not an authentic backup");
-                    newest_error.get_or_insert(error.context(format!("read {object}")));
+                    newest_error.get_or_insert(error.context(format!("cannot read {object}")));
                     entries.remove(index);
                 }
             }
@@ -163,7 +166,7 @@ impl Remote {
         fs::write(folder.join(MANIFEST), text)?;
         let mut wanted = choose(&manifest)?;
         while let Some(missing) = wanted.first() {
-            let mut entry = entries.next().with_context(|| format!("it lacks {missing}"))??;
+            let mut entry = entries.next().with_context(|| format!("the backup lacks {missing}"))??;
             let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             if wanted.contains(&name) {
                 reserve.check(entry.size())?;
@@ -180,7 +183,7 @@ fn parse_manifest(object: &S3Path, text: &[u8]) -> Result<Manifest> {
     let manifest = Manifest::parse(text)?;
     if let Some(name) = object.key.rsplit('/').next().and_then(Name::parse) {
         let own = manifest.name(&name.series);
-        ensure!(own == name, "it holds another backup than its name says: {own}");
+        ensure!(own == name, "the object's name does not match its backup: {own}");
     }
     Ok(manifest)
 }

@@ -54,7 +54,7 @@ pub async fn edit(client: &Client, change: impl Fn(&mut Record)) -> Result<Confi
             }
         }
     };
-    tokio::time::timeout(RECORD_TIMEOUT, editing).await.context("no answer")?
+    tokio::time::timeout(RECORD_TIMEOUT, editing).await.context("no response")?
 }
 
 /// Notes a backup as the last one.
@@ -91,7 +91,7 @@ fn note_volumes(record: &mut Record, manifest: &Manifest) {
 }
 
 pub async fn releases(client: &Client) -> Result<Releases> {
-    Ok(releases_in(&edit(client, |_| {}).await.context("read the record of backups")?.data))
+    Ok(releases_in(&edit(client, |_| {}).await.context("cannot read the backup status")?.data))
 }
 
 fn releases_in(record: &Record) -> Releases {
@@ -114,7 +114,7 @@ pub async fn release(client: &Client, uid: &str, release: &Release) -> Result<()
             *lost = lost.lines().filter(|line| !line.starts_with(uid)).collect::<Vec<_>>().join("\n");
         }
     };
-    edit(client, change).await.map(drop).context("update the record of backups")
+    edit(client, change).await.map(drop).context("cannot update the backup status")
 }
 
 pub fn has_backup_since(record: &Record, time: Timestamp) -> bool {
@@ -163,7 +163,7 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics::new().expect("the 
 
 impl Metrics {
     fn new() -> prometheus::Result<Self> {
-        let runs = Opts::new("forestay_backup_runs_total", "Runs of this master's schedule of backups.");
+        let runs = Opts::new("forestay_backup_runs_total", "Scheduled backup runs on this master.");
         let runs = IntCounterVec::new(runs, &["result"])?;
         for outcome in [Outcome::Made, Outcome::Unchanged, Outcome::Failed] {
             runs.with_label_values(&[outcome.label()]).reset();

@@ -66,7 +66,8 @@ fn choose(RestoreFlags { settings, from, to_time, .. }: &RestoreFlags) -> Result
     let place = from.clone().unwrap_or_else(|| Location::Folder(settings.backups.folder(&settings.data_dir)));
     let Some(time) = to_time else { return Ok(place) };
     let entries = catalog::candidates(&place, &settings.backups.s3)?;
-    let chosen = catalog::choose(&entries, *time).with_context(|| format!("choose among the backups in {place}"))?;
+    let chosen =
+        catalog::choose(&entries, *time).with_context(|| format!("cannot choose among the backups in {place}"))?;
     Ok(chosen.location.clone())
 }
 
@@ -85,10 +86,12 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
     create_master(&mut trial, &folder, 0)?;
     let missing_files = describe_missing_files(&trial);
     if dry_run {
-        let keys = start_and_read(trial).await.context("start the restored store")?;
+        let keys = start_and_read(trial).await.context("cannot start the restored store")?;
         let claims = manifest.copies().len();
         blocking(move || claims::verify(&folder, &manifest)).await?;
-        return Ok(format!("It can be restored: {keys} keys, and the data of {claims} claims.\n{missing_files}"));
+        return Ok(format!(
+            "The backup can be restored: {keys} keys, and the data of {claims} claims.\n{missing_files}"
+        ));
     }
     let is_of_other_cluster = has_other_cas(&settings, &trial);
     kubelet::file_tree::remove(&trial.data_dir)?;
@@ -106,7 +109,7 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
     } else {
         ensure!(
             !is_of_other_cluster,
-            "{} belongs to another cluster than the backup, or has other CAs: choose another --data-dir, or add --replace if it was a master's",
+            "{} belongs to a different cluster than the backup, or has different CAs: choose another --data-dir, or add --replace if it was a master's",
             settings.data_dir.display()
         );
     }
@@ -117,15 +120,15 @@ async fn restore_from(backup: &Location, flags: RestoreFlags) -> Result<String> 
         .and_then(|()| install(&mut settings, &folder, previous))
         .with_context(|| format!("{message}the master cannot start until a restore has succeeded"))?;
     if let Err(error) = origin::save(&settings.data_dir, &manifest, &backup.to_string()) {
-        warn!(error = format!("{error:#}"), "`stay doctor` will not know of this backup");
+        warn!(error = format!("{error:#}"), "`stay doctor` will not know about this backup");
     }
     unfinished::finish(&settings.data_dir, Operation::Restore)?;
     message += &format!(
         "Restored as revision {revision}. Start this master as before (`forestay master` or `up`), then let the others join \
-         it: `forestay token create --for master --print-join-command` says how.\n{missing_files}"
+         it: `forestay token create --for master --print-join-command` prints the command.\n{missing_files}"
     );
     if !manifest.copies().is_empty() {
-        message += "Once the nodes run, `forestay restore --claims all --from` with this backup restores the data of claims.\n";
+        message += "Once the nodes are running, `forestay restore --claims all --from` with this backup restores the claims' data.\n";
     }
     Ok(message)
 }
@@ -148,10 +151,10 @@ fn fetch(backup: &Location, flags: &RestoreFlags, download: PathBuf) -> Result<(
         Location::Folder(folder) => {
             ensure!(
                 folder.join(STORE).exists(),
-                "it has no {STORE} (was it written by `forestay backup`? In a folder of backups, --to-time chooses one)"
+                "{STORE} is missing (was it written by `forestay backup`? In a directory of backups, --to-time chooses one)"
             );
             let is_scheduled = folder.file_name().and_then(|name| Name::parse(name.to_str()?)).is_some();
-            ensure!(!is_scheduled || folder.join(MANIFEST).exists(), "it is damaged: {MANIFEST} is missing");
+            ensure!(!is_scheduled || folder.join(MANIFEST).exists(), "the backup is damaged: {MANIFEST} is missing");
             folder.clone()
         }
         Location::S3(object) => {
@@ -214,7 +217,7 @@ fn create_master(settings: &mut Settings, backup: &Path, revision_seen: i64) -> 
     let name = settings.node_name();
     let restored =
         recovery::create_store(settings, &name, &backup.join(STORE), &settings.directories().store(), revision_seen);
-    let revision = restored.context("restore the store")?.revision;
+    let revision = restored.context("cannot restore the store")?.revision;
     recovery::forget_other_masters(settings, &name)?;
     Ok(revision)
 }

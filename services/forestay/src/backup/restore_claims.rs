@@ -71,9 +71,7 @@ pub async fn restore(flags: RestoreFlags) -> Result<String> {
     let names = if is_all { backups.all_claims(time, &inventory) } else { flags.claims.iter().cloned().collect() };
     if candidates.is_empty() || names.is_empty() {
         backups.check_readable_since(Timestamp::MIN)?;
-        bail!(
-            "found no data of claims: only backups made with --backup-claims have it, and `forestay backups` lists them"
-        );
+        bail!("found no claim data: only backups made with --backup-claims have it, and `forestay backups` lists them");
     }
 
     let (mut restored, mut failed) = (String::new(), String::new());
@@ -123,7 +121,7 @@ impl Backups {
         let entries = catalog::candidates(&place, s3)?;
         // A later backup can have inherited a copy that is old enough.
         let until = entries.first().map_or(time, |oldest| oldest.name.time.max(time));
-        catalog::choose(&entries, until).with_context(|| format!("choose among the backups in {place}"))?;
+        catalog::choose(&entries, until).with_context(|| format!("cannot choose among the backups in {place}"))?;
         let cluster = entries.iter().map(|entry| &entry.name.cluster).find(|cluster| !cluster.is_empty());
         for entry in entries.iter().filter(|entry| entry.name.time <= until || Some(&entry.name.cluster) == cluster) {
             match catalog::manifest(&entry.location, s3) {
@@ -142,7 +140,7 @@ impl Backups {
     fn check_readable_since(&self, since: Timestamp) -> Result<()> {
         match &self.unreadable {
             Some((time, error)) if *time > since => {
-                bail!("{error}; to skip this backup, give a --to-time before {time}")
+                bail!("{error}; to skip this backup, pass a --to-time before {time}")
             }
             _ => Ok(()),
         }
@@ -199,10 +197,11 @@ async fn import(
 ) -> Result<String> {
     let (claim, client) = (&copy.claim, context.client_as(&Holder::Admin)?);
     let (namespace, name) = claim.split_once('/').context("the backup does not name the claim's namespace")?;
-    let file =
-        shared_directory::open(&archive.directory.join(&copy.file)).with_context(|| format!("read {}", copy.file))?;
+    let file = shared_directory::open(&archive.directory.join(&copy.file))
+        .with_context(|| format!("cannot read {}", copy.file))?;
     let volume = inventory.claims.get(claim).cloned();
-    let volume = volume.context("no such claim has a built-in volume: create it, and let a pod use it once")?;
+    let volume =
+        volume.context("the claim does not exist or has no built-in volume: create it, and let a pod use it once")?;
     let mut is_sent = false;
     let upload = |first| {
         is_sent = true;
@@ -271,6 +270,6 @@ async fn send(context: &ProcessContext, first: ImportVolumeRequest, archive: Fil
     let stalled = async { while timeout(IMPORT_TIMEOUT, progress.notified()).await.is_ok() {} };
     tokio::select! {
         answer = nodes.import(stream::iter([first]).chain(chunks)) => answer.map(drop).map_err(refused),
-        () = stalled => Err(anyhow!("no answer")),
+        () = stalled => Err(anyhow!("no response")),
     }
 }

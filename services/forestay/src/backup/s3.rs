@@ -81,8 +81,8 @@ impl Bucket {
                 }
                 signed(&action, Bytes::new())
             })?;
-            let page =
-                listing(answer.body()).with_context(|| format!("read the listing from {}", self.session.server))?;
+            let page = listing(answer.body())
+                .with_context(|| format!("cannot read the listing from {}", self.session.server))?;
             objects
                 .extend(page.contents.iter().filter_map(|it| Some((it.key.strip_prefix(prefix)?.to_owned(), it.size))));
             if objects.iter().map(|(key, _)| key.len() + size_of::<(String, u64)>()).sum::<usize>() > LISTING_BYTES_MAX
@@ -94,7 +94,7 @@ impl Bucket {
                 return Ok(objects);
             }
         }
-        bail!("it has too many objects: give the backups a prefix of their own")
+        bail!("too many objects: use a dedicated prefix for backups")
     }
 
     pub fn delete(&self, key: &str) -> Result<()> {
@@ -110,7 +110,7 @@ impl Bucket {
         let answer = self
             .session
             .send(|credentials| signed(&self.urls.create_multipart_upload(Some(credentials), key), Bytes::new()))?;
-        let created = CreateMultipartUpload::parse_response(answer.body()).context("read S3's answer")?;
+        let created = CreateMultipartUpload::parse_response(answer.body()).context("cannot read the S3 response")?;
         let id = created.upload_id();
         let mut upload = Upload { bucket: self, key, id, part_bytes, part: Vec::new(), etags: Vec::new() };
         let uploaded = write(&mut upload).and_then(|()| upload.complete());
@@ -132,14 +132,14 @@ impl Bucket {
 
 fn listing(body: &[u8]) -> Result<ListObjectsV2Response> {
     let text = String::from_utf8_lossy(body);
-    ensure!(text.contains("<ListBucketResult"), "it is no S3 server: check --s3-endpoint");
+    ensure!(text.contains("<ListBucketResult"), "not an S3 server: check --s3-endpoint");
     // The library requires DisplayName in an owner, which servers may leave out.
     let mut page = ListObjectsV2::parse_response(text.replace("Owner>", "Unread>"))?;
     page.next_continuation_token.take_if(|token| token.is_empty());
     // The newest backups come last: `--to-time now` would take an old one.
     ensure!(
         page.next_continuation_token.is_some() || !text.contains("<IsTruncated>true"),
-        "it is cut off, as the server lacks ListObjectsV2: give the backups a prefix with fewer objects"
+        "the listing is truncated because the server lacks ListObjectsV2: use a prefix with fewer objects"
     );
     Ok(page)
 }
@@ -172,7 +172,7 @@ impl Upload<'_> {
             Ok(request)
         })?;
         session.count_transferred(part.len());
-        self.etags.push(answer.headers().get(ETAG).context("S3's answer has no ETag")?.to_str()?.to_owned());
+        self.etags.push(answer.headers().get(ETAG).context("the S3 response has no ETag")?.to_str()?.to_owned());
         Ok(())
     }
 

@@ -25,9 +25,9 @@ impl CredentialSource {
 impl S3Flags {
     pub(super) fn bucket(&self, name: &str) -> Result<Bucket> {
         let endpoint = self.s3_endpoint.clone().or_else(|| variable("AWS_ENDPOINT_URL"));
-        let endpoint = endpoint.context("give the URL of the S3 server by --s3-endpoint or AWS_ENDPOINT_URL")?;
-        ensure!(!endpoint.contains('@'), "--s3-endpoint takes no credentials: use --s3-credentials-file");
-        let invalid = || format!("--s3-endpoint {endpoint} is no URL such as https://HOST:PORT");
+        let endpoint = endpoint.context("specify the S3 server with --s3-endpoint or AWS_ENDPOINT_URL")?;
+        ensure!(!endpoint.contains('@'), "--s3-endpoint must not contain credentials: use --s3-credentials-file");
+        let invalid = || format!("--s3-endpoint {endpoint} is not a URL such as https://HOST:PORT");
         let region = self.s3_region.clone().or_else(|| variable("AWS_REGION")).unwrap_or_else(|| "us-east-1".into());
         let url: Url = format!("{}/", endpoint.trim_end_matches('/')).parse().with_context(invalid)?;
         ensure!(
@@ -47,21 +47,21 @@ impl S3Flags {
     fn credentials(&self) -> Result<Credentials> {
         let Some(file) = &self.s3_credentials_file else {
             return credentials(|name| variable(&name.to_uppercase())).context(
-                "give the credentials for S3 by --s3-credentials-file, or by AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; an instance role needs --s3-instance-metadata",
+                "provide S3 credentials with --s3-credentials-file, or with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; an instance role needs --s3-instance-metadata",
             );
         };
         let flag = format!("--s3-credentials-file {}", file.display());
-        let text = user_files::text::read(file).with_context(|| format!("read {flag}"))?;
+        let text = user_files::text::read(file).with_context(|| format!("cannot read {flag}"))?;
         let profile = default_profile(&text);
         credentials(|name| profile.get(name).cloned())
-            .with_context(|| format!("{flag} needs aws_access_key_id and aws_secret_access_key below [default]"))
+            .with_context(|| format!("{flag} needs aws_access_key_id and aws_secret_access_key under [default]"))
     }
 
     pub(super) fn client(&self, server: &Url) -> Result<Client> {
         let is_https = server.scheme() == "https";
         let trust = if let Some(file) = &self.s3_ca_file {
             ensure!(is_https, "--s3-ca-file needs an --s3-endpoint with https");
-            let context = || format!("read --s3-ca-file {}", file.display());
+            let context = || format!("cannot read --s3-ca-file {}", file.display());
             Trust::from_pem(&String::from_utf8_lossy(&fs::read(file).with_context(context)?)).with_context(context)?
         } else {
             let roots = http_client::system_roots();

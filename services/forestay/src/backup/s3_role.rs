@@ -39,7 +39,7 @@ impl InstanceRole {
             _ => self
                 .fetch()
                 .await
-                .with_context(|| format!("get credentials from --s3-instance-metadata {}", self.origin))?,
+                .with_context(|| format!("cannot get credentials from --s3-instance-metadata {}", self.origin))?,
         };
         Ok(cached.insert(current).clone().into_credentials())
     }
@@ -48,12 +48,12 @@ impl InstanceRole {
         let session = Request::put(format!("{}/latest/api/token", self.origin))
             .header("x-aws-ec2-metadata-token-ttl-seconds", "60")
             .header(http::header::CONTENT_LENGTH, "0");
-        let token = self.send(session).await.context("start an IMDSv2 session")?;
+        let token = self.send(session).await.context("cannot start an IMDSv2 session")?;
         let get = |role: &str| {
             let url = format!("{}/latest/meta-data/iam/security-credentials/{role}", self.origin);
             Request::get(url).header("x-aws-ec2-metadata-token", token.trim())
         };
-        let roles = self.send(get("")).await.context("find the instance's role (is one attached?)")?;
+        let roles = self.send(get("")).await.context("cannot find the instance's role (is one attached?)")?;
         let role = roles.lines().next().context("the instance has no role: attach one")?;
         // The parser's error could quote a secret.
         RoleCredentials::deserialize(&self.send(get(role)).await?).ok().context("the response has no credentials")

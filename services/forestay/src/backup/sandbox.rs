@@ -11,11 +11,11 @@ pub fn check(folder: &Path) -> Result<()> {
     let (folder, mounts) = (folder.display(), fs::read_to_string("/proc/self/mountinfo").unwrap_or_default());
     ensure!(
         !is_private_tmp(&mounts, &nearest),
-        "--backup-dir {folder} is in this service's private temporary folder, which systemd deletes when it stops: choose another"
+        "--backup-dir {folder} is in this service's private temporary directory, which systemd deletes when it stops: choose another"
     );
     ensure!(
         !statvfs(&nearest).is_ok_and(|disk| disk.flags().contains(FsFlags::ST_RDONLY)),
-        "--backup-dir {folder} is read-only: check its disk; for the unit forestay-master, create it outside of /home and /root, and add ReadWritePaths={folder} with `systemctl edit`"
+        "--backup-dir {folder} is read-only: check its disk; for the forestay-master unit, create it outside of /home and /root, and add ReadWritePaths={folder} with `systemctl edit`"
     );
     Ok(())
 }

@@ -38,7 +38,7 @@ pub async fn run(context: ProcessContext, shutdown: Shutdown) {
         warn!(error = format!("{error:#}"), "cannot record the backup from which the cluster was restored");
     }
     if let Err(error) = Box::pin(keep_backed_up(&context, &shutdown)).await {
-        error!(error = format!("{error:#}"), "this master makes no backups");
+        error!(error = format!("{error:#}"), "scheduled backups are not running on this master");
     }
 }
 
@@ -69,8 +69,9 @@ async fn keep_backed_up(context: &ProcessContext, shutdown: &Shutdown) -> Result
     loop {
         let mut run = Run { in_s3, ..Run::default() };
         let overdue = async {
-            let failure =
-                format!("it has not ended after {OVERDUE_HOURS} hours: check the disk of --backup-dir, and S3");
+            let failure = format!(
+                "the backup has not finished after {OVERDUE_HOURS} hours: check the disk of --backup-dir, and S3"
+            );
             let recorded = report::edit(&client, |record| drop(record.insert(key.clone(), failure.clone()))).await;
             announce(&recorded.unwrap_or_else(|_| report::empty_record()), &failure);
         };
@@ -163,7 +164,7 @@ impl Run {
             let copied = flags.backup_s3.as_ref().map_or(Ok(()), |prefix| {
                 let copied =
                     Remote::open(prefix, &flags.s3).and_then(|remote| remote.mirror(&series, &manifest, &mut in_s3));
-                copied.with_context(|| format!("the backup is in its folder, but the copy to {prefix} failed"))
+                copied.with_context(|| format!("the backup is in its directory, but the copy to {prefix} failed"))
             });
             Ok((copied.and(pruned).and(manifest.check_complete()), in_s3))
         })

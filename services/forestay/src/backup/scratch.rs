@@ -28,10 +28,12 @@ impl Scratch {
     pub fn create(path: &Path) -> Result<Self> {
         let parents_made = path.ancestors().skip(1).take_while(|parent| !parent.exists()).count();
         let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
-        made.with_context(|| format!("create {}", path.display()))?;
+        made.with_context(|| format!("cannot create {}", path.display()))?;
         let directory = PrivateDirectory::open(path)?;
         let lock = match Flock::lock(directory.handle.try_clone()?, FlockArg::LockExclusiveNonblock) {
-            Err((_, Errno::EWOULDBLOCK)) => bail!("another forestay works in {}: wait for it", path.display()),
+            Err((_, Errno::EWOULDBLOCK)) => {
+                bail!("another forestay process is using {}: wait for it to finish", path.display())
+            }
             locked => locked.ok(),
         };
         let scratch = Self { path: path.to_owned(), directory, parents_made, _lock: lock };

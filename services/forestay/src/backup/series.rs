@@ -53,7 +53,8 @@ impl Series {
         if !file.exists() {
             write_private(&file, &format!("{:08x}\n", rand::random::<u32>()))?;
         }
-        let id = fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?.trim().to_owned();
+        let id =
+            fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?.trim().to_owned();
         ensure!(u32::from_str_radix(&id, 16).is_ok(), "{} is damaged: delete it", file.display());
         let retention = Retention { newest: backups.backup_keep.into(), days: backups.backup_keep_daily.into() };
         Ok(Self { id, folder: backups.folder(data_dir), retention })
@@ -61,7 +62,8 @@ impl Series {
 
     /// Makes the next backup the first of a new series.
     pub fn end(data_dir: &Path) -> Result<()> {
-        kubelet::file_tree::remove(&data_dir.join(ID)).with_context(|| format!("remove {ID} in {}", data_dir.display()))
+        kubelet::file_tree::remove(&data_dir.join(ID))
+            .with_context(|| format!("cannot remove {ID} in {}", data_dir.display()))
     }
 
     pub fn name(&self, manifest: &Manifest) -> Name {
@@ -75,7 +77,7 @@ impl Series {
     fn names(&self) -> Result<Vec<Name>> {
         let entries = match fs::read_dir(&self.folder) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries.with_context(|| format!("read --backup-dir {}", self.folder.display()))?,
+            entries => entries.with_context(|| format!("cannot read --backup-dir {}", self.folder.display()))?,
         };
         let names = entries.flatten().filter_map(|entry| Name::parse(entry.file_name().to_str()?));
         Ok(names.filter(|name| name.series == self.id && !shared_directory::is_foreign(&self.path(name))).collect())
@@ -93,7 +95,7 @@ impl Series {
             let complete = Name { is_complete: true, ..name.clone() };
             if !name.is_complete && manifest.has_name(&complete) {
                 // A crash came between completing the manifest and renaming the directory.
-                fs::rename(self.path(&name), self.path(&complete)).with_context(|| format!("rename {name}"))?;
+                fs::rename(self.path(&name), self.path(&complete)).with_context(|| format!("cannot rename {name}"))?;
             } else if !manifest.has_name(&name) {
                 continue;
             }
@@ -131,14 +133,14 @@ impl Series {
         let Some(name) = past.max_by_key(|name| name.time) else { return Ok(None) };
         let checked = self.verify(&name).and_then(|manifest| self.prune(&manifest).map(|()| manifest));
         if let Err(error) = &checked {
-            warn!(backup = %name, error = format!("{error:#}"), "the check of the last backup failed; making a new one");
+            warn!(backup = %name, error = format!("{error:#}"), "the check of the last backup failed; creating a new one");
         }
         Ok(checked.ok())
     }
 
     fn verify(&self, name: &Name) -> Result<Manifest> {
         let manifest = Manifest::read(&self.path(name))?.filter(|manifest| self.name(manifest) == *name);
-        let manifest = manifest.context("its manifest is missing, or of another backup")?;
+        let manifest = manifest.context("its manifest is missing, or belongs to another backup")?;
         manifest.verify(&self.path(name), &manifest.all_files())?;
         Ok(manifest)
     }
@@ -192,7 +194,7 @@ impl Series {
             let folder = own.path(&own.name(&manifest));
             let manifest = manifest.write(&unfinished)?;
             manifest.verify(&unfinished, &manifest.all_files())?;
-            fs::rename(&unfinished, &folder).with_context(|| format!("create {}", folder.display()))?;
+            fs::rename(&unfinished, &folder).with_context(|| format!("cannot create {}", folder.display()))?;
             drop(scratch);
             sync(folder.parent())?;
             info!(folder = %folder.display(), revision, "backup made");

@@ -33,8 +33,11 @@ impl PrivateDirectory {
         ensure!(!path.is_symlink(), "{shown} is a symbolic link: remove it");
         let flags = (OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits();
         let is_stable = is_stable(path);
-        let handle =
-            File::options().read(true).custom_flags(flags).open(path).with_context(|| format!("open {shown}"))?;
+        let handle = File::options()
+            .read(true)
+            .custom_flags(flags)
+            .open(path)
+            .with_context(|| format!("cannot open {shown}"))?;
         let path = if is_stable { path.to_owned() } else { descriptor_path(&handle)? };
         let found = handle.metadata()?;
         let is_within = |uid: u32, mode: u32| found.uid() == uid && found.mode() & OTHERS_ACCESS & !mode == 0;
@@ -65,7 +68,7 @@ fn is_own(found: &Metadata) -> bool {
 
 /// Has the process ID instead of `self`, so that child processes can use it too.
 fn descriptor_path(directory: &File) -> Result<PathBuf> {
-    let process = fs::canonicalize("/proc/self").context("find this process in /proc")?;
+    let process = fs::canonicalize("/proc/self").context("cannot find this process in /proc")?;
     Ok(process.join(format!("fd/{}/.", directory.as_raw_fd())))
 }
 

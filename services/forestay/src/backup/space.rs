@@ -52,7 +52,7 @@ impl Reserve {
 
     fn of(folder: &Path, settings: &Settings, share_of: impl Fn(u64) -> u64) -> Result<Self> {
         let store = &settings.directories().store();
-        let disk = statvfs(folder).with_context(|| format!("find the disk of {}", folder.display()))?;
+        let disk = statvfs(folder).with_context(|| format!("cannot find the disk of {}", folder.display()))?;
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
         // Subvolumes of one file system have device numbers of their own, and its size.
         let is_shared = device(folder) == device(store) || statvfs(store).is_ok_and(|it| it.blocks() == disk.blocks());
@@ -67,7 +67,8 @@ impl Reserve {
 
     /// The bytes that may still be written.
     pub fn room(&self) -> Result<u64> {
-        let disk = statvfs(&self.folder).with_context(|| format!("find the disk of {}", self.folder.display()))?;
+        let disk =
+            statvfs(&self.folder).with_context(|| format!("cannot find the disk of {}", self.folder.display()))?;
         Ok(disk.blocks_available().saturating_mul(disk.fragment_size()).saturating_sub(self.bytes))
     }
 
@@ -75,7 +76,7 @@ impl Reserve {
     pub fn check(&self, needed: u64) -> Result<()> {
         ensure!(
             self.room()? > needed,
-            "no room in {}, on whose disk {} MiB must stay free: free some space, use another disk, or lower --backup-keep or --backup-free-percent",
+            "no room in {}, where {} MiB must stay free: free some space, use another disk, or lower --backup-keep or --backup-free-percent",
             self.folder.display(),
             self.bytes >> 20
         );

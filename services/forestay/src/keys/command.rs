@@ -31,7 +31,7 @@ pub struct KeysFlags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum KeysAction {
-    /// Show the authorities, the key of Secrets, and what an unfinished rotation waits for
+    /// Show the CAs, the encryption key, and what an unfinished rotation waits for
     Status {
         #[command(flatten)]
         settings: Settings,
@@ -41,13 +41,13 @@ enum KeysAction {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Encrypt all Secrets with a new key, or continue with that
+    /// Encrypt all Secrets with a new key, or resume an unfinished rotation
     RotateEncryption {
         #[command(flatten)]
         rotating: Rotating,
     },
-    /// Replace the authorities of cluster, store and front proxy, and all machines' certificates, or continue with that. Users' certificates,
-    /// copies of admin.kubeconfig and join tokens end with the old authority
+    /// Replace the cluster, store and front-proxy CAs and all machines' certificates, or resume an unfinished rotation. Users' certificates,
+    /// copies of admin.kubeconfig and join tokens become invalid
     RotateAuthorities {
         #[command(flatten)]
         rotating: Rotating,
@@ -93,13 +93,13 @@ pub async fn run(flags: KeysFlags) -> Result<String> {
     };
     ensure!(
         settings.servers.is_empty(),
-        "--server is not possible: a rotation goes through the master on this machine"
+        "--server is not supported here: a rotation goes through the master on this machine"
     );
     let context = ProcessContext::new(settings);
     let keyring = context.certificates().keyring()?;
     ensure!(
         !matches!(goal, Goal::NewKey) || !keyring.secrets_keys.is_empty(),
-        "the cluster has no key of its own for Secrets: start a master with --secrets-encryption"
+        "the cluster has no built-in encryption key: start a master with --secrets-encryption"
     );
     Masters::ask(&context).await?;
     rotation::run(&context, &goal, timeout, &|line: &str| eprintln!("{line}")).await?;
@@ -122,7 +122,7 @@ async fn status(context: &ProcessContext) -> Result<String> {
         match pending(context, &keyring).await {
             Ok(pending) if pending.is_empty() => {}
             Ok(pending) => writeln!(text, "{}", rotation::listed(&pending))?,
-            Err(error) => writeln!(text, "  what it waits for is unknown: {error:#}")?,
+            Err(error) => writeln!(text, "  cannot determine what it is waiting for: {error:#}")?,
         }
     }
     Ok(text)

@@ -89,7 +89,7 @@ pub async fn announce(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>
     if keyring.stage != Stage::BothTrusted {
         let patch = annotation_patch(&digest(&trusted));
         let announced = client.patch::<Namespace>("", NAMESPACE, "", PatchKind::Merge, patch.as_bytes()).await;
-        announced.context("announce the authorities to the nodes")?;
+        announced.context("cannot announce the CAs to the nodes")?;
     }
     if keyring.stage == Stage::OldDropped {
         join::delete_untrusted_tokens(client, &trusted).await?;
@@ -144,7 +144,7 @@ fn of_config_map(map: &ConfigMap, trusted: &str) -> Option<Pending> {
     }
     // The one in kube-system shows whether the controllers work at all.
     let importance = if map.meta().namespace == NAMESPACE { Importance::Optional } else { Importance::BestEffort };
-    Some(Pending::new(importance, name, "is not updated by the controllers yet"))
+    Some(Pending::new(importance, name, "has not been updated by the controllers yet"))
 }
 
 /// What has not followed the present stage yet.
@@ -166,7 +166,7 @@ pub async fn pending(client: &Client, keyring: &Keyring) -> Result<Vec<Pending>>
 fn of_api_service(service: &ApiService, seconds: i64) -> Option<Pending> {
     let is_aggregated = service.spec.as_ref().is_some_and(|spec| spec.service.is_some());
     (is_aggregated && (-AGGREGATED_SECONDS..=AGGREGATED_SECONDS).contains(&seconds)).then(|| {
-        let reason = format!("has {AGGREGATED_SECONDS} seconds to read the new authorities");
+        let reason = format!("has {AGGREGATED_SECONDS} seconds to read the new CAs");
         Pending::optional(format!("APIService {}", service.meta().name), reason)
     })
 }
@@ -175,7 +175,7 @@ fn of_node(node: &Node, stage: Stage, wanted: &str) -> Option<Pending> {
     let meta = node.meta();
     // Whatever the annotation says: a service proxy beside it writes that.
     if objects::node::has_stock_kubelet(node) {
-        let reason = "runs Kubernetes' kubelet, which does not follow: drain it, use --force, and let it join again";
+        let reason = "runs Kubernetes' kubelet, which does not support rotation: drain it, use --force, and rejoin it";
         return (stage == Stage::NewSigns).then(|| Pending::optional(format!("node {}", meta.name), reason));
     }
     if meta.labels.contains_key(HOLLOW) || meta.annotations.get(AUTHORITIES).is_some_and(|has| has == wanted) {
@@ -183,9 +183,9 @@ fn of_node(node: &Node, stage: Stage, wanted: &str) -> Option<Pending> {
     }
     let is_ready = node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY));
     let reason = match stage {
-        Stage::NewSigns => "still needs the old authority: start it, upgrade it, or delete its Node",
+        Stage::NewSigns => "still needs the old CA: start it, upgrade it, or delete its Node",
         // One that is away has its certificates, and drops the old authority when it returns.
-        Stage::OldDropped if is_ready => "still trusts the old authority",
+        Stage::OldDropped if is_ready => "still trusts the old CA",
         _ => return None,
     };
     Some(Pending::optional(format!("node {}", meta.name), reason))
@@ -201,8 +201,7 @@ pub async fn old_pods(client: &Client, keyring: &Keyring) -> Vec<Pending> {
 
 async fn pods_started_before(client: &Client, seconds: i64) -> Result<Vec<Pending>> {
     let (pods, _) = client.list::<Pod>("", Selection::default()).await?;
-    let reason =
-        |pod: &Pod| format!("may have read only the old authority, which cannot cross-sign: {}", how_to_replace(pod));
+    let reason = |pod: &Pod| format!("may have read only the old CA, which cannot cross-sign: {}", how_to_replace(pod));
     let old = pods.iter().filter(|pod| has_read_before(pod, seconds));
     Ok(old.map(|pod| Pending::optional(format!("pod {}", name_of(pod)), reason(pod))).collect())
 }
@@ -215,7 +214,7 @@ fn how_to_replace(pod: &Pod) -> String {
     // The author of the pod chooses this text, and an administrator copies the command.
     let kind = if objects::validate::dns_subdomain(&owner.name).is_empty() { owner.kind.as_str() } else { "" };
     let command = match (kind, deployment) {
-        ("Job", _) => return "wait for its end".to_owned(),
+        ("Job", _) => return "wait for it to finish".to_owned(),
         ("ReplicaSet", Some(name)) => format!("rollout restart deployment/{name}"),
         ("DaemonSet" | "StatefulSet", _) => format!("rollout restart {}/{}", kind.to_lowercase(), owner.name),
         _ => format!("delete pod {}", meta.name),
@@ -246,7 +245,7 @@ mod tests {
             ("ReplicaSet", "web", "`stay delete pod p -n shop`"),
             ("StatefulSet", "db", "`stay rollout restart statefulset/db -n shop`"),
             ("DaemonSet", "a; b", "`stay delete pod p -n shop`"),
-            ("Job", "report", "wait for its end"),
+            ("Job", "report", "wait for it to finish"),
         ] {
             let mut pod = Pod::default();
             let meta = pod.meta_mut();

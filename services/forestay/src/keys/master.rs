@@ -54,7 +54,7 @@ pub fn encrypted(context: &ProcessContext, store: Arc<dyn Store>) -> Result<Arc<
     let own = Keyring::saved(&settings.directories().pki())?.map(|saved| saved.storage_keys()).unwrap_or_default();
     ensure!(
         !settings.keys.secrets_encryption || context.store.is_some() || own.active.is_some(),
-        "--secrets-encryption needs `forestay up` or `forestay master`: give a separate API server --encryption-provider-config"
+        "--secrets-encryption needs `forestay up` or `forestay master`: for a separate API server, use --encryption-provider-config"
     );
     let file = settings.requests.encryption_provider_config.clone();
     if file.is_some() && (settings.keys.secrets_encryption || own.active.is_some()) {
@@ -77,7 +77,7 @@ pub async fn follow(context: &ProcessContext, api: &Api, store: &EncryptedStore)
             if let Err(error) = follower.watch().await {
                 failures = (failures + 1) % FAILURES_PER_WARNING;
                 if failures == 0 {
-                    warn!(error = format!("{error:#}"), "cannot follow the cluster's keyring; retrying");
+                    warn!(error = format!("{error:#}"), "cannot sync the cluster's keyring; retrying");
                 }
             }
             sleep(RETRY_DELAY).await;
@@ -135,7 +135,7 @@ impl Follower<'_> {
     async fn reconcile(&self, progress: &Progress) -> Result<()> {
         let mut others = self.member.members()?;
         let own = others.iter().position(|member| member.id == self.member.member_id());
-        let name = others.remove(own.context("this master is no member of the store yet")?).name;
+        let name = others.remove(own.context("this master is not a member of the store yet")?).name;
         let reports = others.iter().filter_map(|other| progress.report(&other.name)).collect();
         let mut keyring = self.context.certificates().keyring()?;
         if let Some(newer) = self.newer(&keyring, progress, reports).await? {
@@ -171,7 +171,7 @@ impl Follower<'_> {
             match fetch(own, &report.server).await {
                 Ok(fetched) if fetched.generation > own.generation => return Ok(Some(fetched)),
                 Ok(_) => {}
-                Err(error) => failure = Some(error.context(format!("fetch the keyring from {}", report.server))),
+                Err(error) => failure = Some(error.context(format!("cannot fetch the keyring from {}", report.server))),
             }
         }
         failure.map_or(Ok(None), Err)
@@ -187,7 +187,7 @@ impl Follower<'_> {
         info!(generation = newer.generation, stage = newer.stage.describe(), "adopted a new keyring");
         // It was no member yet when the others began to use the key. Its caches may lack Secrets.
         if newer.active_key().is_some_and(|key| !own.secrets_keys.contains(key)) {
-            restart::request("the key of Secrets was rotated while this master joined");
+            restart::request("the encryption key was rotated while this master joined");
         }
         Ok(())
     }
@@ -209,7 +209,7 @@ impl Follower<'_> {
             self.api.revocations().disconnect_other_authorities(keyring.cluster.trusted_pem());
         }
         if keyring.stage == Stage::Rewriting {
-            self.rewrite_secrets().await.context("rewrite the Secrets")?;
+            self.rewrite_secrets().await.context("cannot rewrite the Secrets")?;
         }
         Ok(())
     }
@@ -234,7 +234,7 @@ async fn fetch(own: &Keyring, server: &str) -> Result<Keyring> {
         let pin = Pinned { authority, common_name: join::MASTER.to_owned() };
         let mut master = ClusterClient::new(channel_pinned(&[server.to_owned()], pin)?);
         let request = FetchKeyringRequest { credential: own.credential() };
-        match timeout(FETCH_TIMEOUT, master.fetch_keyring(request)).await.context("no answer")? {
+        match timeout(FETCH_TIMEOUT, master.fetch_keyring(request)).await.context("no response")? {
             Ok(answer) => return Keyring::from_json(&answer.into_inner().keyring),
             Err(status) => failure = join::status_text(&status),
         }

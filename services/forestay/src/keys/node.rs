@@ -54,7 +54,7 @@ pub async fn follow(context: &ProcessContext, shutdown: &Shutdown) {
             && let Err(error) = Box::pin(catch_up(context, wanted)).await
         {
             if delay == RETRY_DELAY_MAX {
-                warn!(error = format!("{error:#}"), "cannot follow the rotation of the authorities; retrying");
+                warn!(error = format!("{error:#}"), "cannot follow the rotation of the CAs; retrying");
             }
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(RETRY_DELAY_MAX);
@@ -76,7 +76,9 @@ async fn catch_up(context: &ProcessContext, wanted: &str) -> Result<()> {
         join::renew(context).await?;
     }
     // It is ahead of the announcement if the rotation was interrupted before the next one.
-    let Some(has) = present(context)? else { anyhow::bail!("its certificates are not of the authority that signs") };
+    let Some(has) = present(context)? else {
+        anyhow::bail!("the node's certificates were not issued by the current CA")
+    };
     if context.settings.runtime != RuntimeChoice::None {
         let client = context.client_as(&Holder::Node(name.clone()))?;
         client.patch::<Node>("", &name, "", PatchKind::Merge, annotation_patch(&has).as_bytes()).await?;

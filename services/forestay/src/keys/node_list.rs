@@ -19,11 +19,12 @@ pub async fn run(context: &ProcessContext) -> Result<String> {
     let channel = context.channel_as(&Holder::Admin).context("run this command on a master")?;
     let listing = async {
         let joined = ClusterClient::new(channel.clone()).list_joined_nodes(ListJoinedNodesRequest {}).await;
-        let joined = joined.map_err(|status| anyhow!("list the joined nodes: {}", join::status_text(&status)))?;
+        let joined =
+            joined.map_err(|status| anyhow!("cannot list the joined nodes: {}", join::status_text(&status)))?;
         let (nodes, _) = Client::from_channel(channel).list::<Node>("", Selection::default()).await?;
         Ok(table(joined.into_inner().nodes, nodes.iter().map(|node| node.meta().name.as_str()).collect()))
     };
-    tokio::time::timeout(TIMEOUT, listing).await.context("the master does not answer")?
+    tokio::time::timeout(TIMEOUT, listing).await.context("the master does not respond")?
 }
 
 fn table(joined: Vec<JoinedNode>, mut registered: BTreeSet<&str>) -> String {

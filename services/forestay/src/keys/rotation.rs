@@ -101,8 +101,10 @@ pub struct Masters {
 impl Masters {
     pub async fn ask(context: &ProcessContext) -> Result<Self> {
         let mut master = ClusterClient::new(context.channel_as(&Holder::Admin)?);
-        let answer = timeout(STATUS_TIMEOUT, master.status(StatusRequest {})).await.context("ask the master")?;
-        let status = answer.map_err(|status| anyhow!("ask the master: {}", join::status_text(&status)))?.into_inner();
+        let answer =
+            timeout(STATUS_TIMEOUT, master.status(StatusRequest {})).await.context("cannot query the master")?;
+        let status =
+            answer.map_err(|status| anyhow!("cannot query the master: {}", join::status_text(&status)))?.into_inner();
         let store = status
             .store
             .context("rotation needs `forestay up` or `forestay master`, not roles in separate processes")?;
@@ -115,11 +117,11 @@ impl Masters {
         let pending = behind.map(|Member { name, silence, .. }| match silence.is_empty() {
             true => Pending::required(
                 format!("master {name}"),
-                "has not followed yet: if that lasts, see its log, or upgrade it",
+                "has not caught up yet: if this persists, check its log, or upgrade it",
             ),
             false => Pending::required(
                 format!("master {name}"),
-                format!("does not answer: start it, or remove it with `forestay members --remove {name}`"),
+                format!("does not respond: start it, or remove it with `forestay members --remove {name}`"),
             ),
         });
         pending.collect()
@@ -128,7 +130,7 @@ impl Masters {
     /// The witness, until a master has brought it the present authorities.
     pub fn pending_witness(&self) -> Option<Pending> {
         let name = &self.witness.as_ref().filter(|witness| !witness.has_current_authorities)?.name;
-        let reason = format!("has not followed yet: start it, or remove it with `forestay members --remove {name}`");
+        let reason = format!("has not caught up yet: start it, or remove it with `forestay members --remove {name}`");
         Some(Pending::required(format!("witness {name}"), reason))
     }
 }
@@ -194,7 +196,7 @@ pub fn listed(pending: &[Pending]) -> String {
 /// This machine has one file for a proposal.
 fn lock(context: &ProcessContext) -> Result<Flock<File>> {
     let path = context.settings.directories().pki().join("rotation.lock");
-    let file = File::create(&path).with_context(|| format!("create {}", path.display()))?;
+    let file = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock)
         .map_err(|_| anyhow!("a rotation is running on this machine: `forestay keys status` shows its progress"))
 }
@@ -252,7 +254,7 @@ impl Driver<'_> {
         let path = self.context.settings.directories().admin_kubeconfig();
         let admin = Config::from_kubeconfig(&path).ok()?.identity?;
         let is_current = is_signed_by(&admin.cert_pem, &present.cluster.signer.certificate);
-        (!is_current).then(|| Pending::optional(path.display().to_string(), "is not rewritten yet"))
+        (!is_current).then(|| Pending::optional(path.display().to_string(), "has not been rewritten yet"))
     }
 
     fn on_timeout(&mut self, goal: &Goal, pending: &[Pending]) -> Result<()> {

@@ -55,12 +55,12 @@ pub struct ExportFlags {
 /// This machine is no master, the directory exists, or an object cannot be read.
 pub async fn export(ExportFlags { mut settings, to }: ExportFlags) -> Result<String> {
     ensure!(!to.exists(), "--to {} exists: choose a new directory", to.display());
-    let name = to.file_name().with_context(|| format!("--to {} is no directory name", to.display()))?;
+    let name = to.file_name().with_context(|| format!("--to {} is not a valid directory name", to.display()))?;
     settings.load_cluster_flags()?;
     let keyring = Keyring::load(&settings.directories().pki())?;
     ensure!(
         keyring.stage == Stage::Idle,
-        "a rotation of keys is under way ({}): let it end first",
+        "a key rotation is in progress ({}): finish it first",
         keyring.stage.describe()
     );
     let scratch = Scratch::create(&to.with_file_name(format!(".{}.exporting", name.to_string_lossy())))?;
@@ -68,9 +68,7 @@ pub async fn export(ExportFlags { mut settings, to }: ExportFlags) -> Result<Str
     DirBuilder::new().mode(0o700).recursive(true).create(out.join("pki"))?;
     let context = ProcessContext::new(settings);
     if backup::write_unrecorded(&context, &copy).await? {
-        warn!(
-            "the cluster runs, and what it writes from now on is not in the export: stop all masters for the real move"
-        );
+        warn!("the cluster is running, so the export will lack later writes: stop all masters for the final migration");
     } else if fs::read_to_string(context.settings.directories().known_stores())
         .is_ok_and(|known| known.lines().count() > 1)
     {
@@ -104,10 +102,10 @@ pub async fn export(ExportFlags { mut settings, to }: ExportFlags) -> Result<Str
         write_private(&out.join(ENCRYPTION), &::objects::yaml::to_string(&encryption))?;
         flags.push(format!("--encryption-provider-config={}", to.join(ENCRYPTION).display()));
     }
-    fs::rename(&out, &to).with_context(|| format!("create {}", to.display()))?;
+    fs::rename(&out, &to).with_context(|| format!("cannot create {}", to.display()))?;
     File::open(to.join(".."))?.sync_all()?;
     Ok(format!(
-        "Exported {count} objects. `etcdutl snapshot restore` takes {}. kube-apiserver needs the keys in {}, and {}\n",
+        "Exported {count} objects. Run `etcdutl snapshot restore` on {}. kube-apiserver needs the keys in {}, and {}\n",
         to.join(SNAPSHOT).display(),
         to.join("pki").display(),
         flags.join(" ")
@@ -137,7 +135,7 @@ async fn copy(source: &EncryptedStore, target: &Member, pki: &Path) -> Result<us
             {
                 warn!(
                     revoked,
-                    "Kubernetes knows no revocations, and accepts this certificate again: `forestay keys rotate-authorities` before the export ends it"
+                    "Kubernetes does not support revocation, and will accept this certificate again: run `forestay keys rotate-authorities` before the export"
                 );
             }
             write_keys(&key, &stored.value, pki).with_context(|| format!("export {key}"))?;
@@ -168,10 +166,10 @@ fn write_keys(key: &str, value: &[u8], pki: &Path) -> Result<()> {
         }
         keys::SIGNING_KEYS => {
             let all = KeySet::read(value)?;
-            let signing = all.signing().context("there is no key of service-account tokens")?;
+            let signing = all.signing().context("there is no signing key for service account tokens")?;
             if !all.iter().all(|key| key.is_imported()) {
                 warn!(
-                    "kube-apiserver does not accept the tokens that Forestay's own keys have signed: restart the pods that use the API, and make other tokens anew"
+                    "kube-apiserver does not accept the tokens that Forestay's own keys have signed: restart the pods that use the API, and recreate other tokens"
                 );
             }
             let public = all.iter().map(|key| pem("PUBLIC KEY", &key.export().1)).collect();
@@ -191,7 +189,7 @@ fn encryption_configuration(own: &SecretsKeys, file: Option<&Path>) -> Result<Op
         rules.push(json!({"resources": ["secrets"], "providers": [{"aesgcm": {"keys": keys}}]}));
     }
     if let Some(file) = file {
-        let text = user_files::text::read(file).with_context(|| format!("read {}", file.display()))?;
+        let text = user_files::text::read(file).with_context(|| format!("cannot read {}", file.display()))?;
         let documents = user_files::documents::parse(&text, &file.to_string_lossy())?;
         rules.extend(documents.iter().filter_map(|document| document.value["resources"].as_array()).flatten().cloned());
     }

@@ -91,7 +91,7 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
         !settings.keys.secrets_encryption
             && settings.keys.cluster_ca_file.is_none()
             && settings.keys.store_ca_file.is_none(),
-        "the keys are the cluster's own: give --secrets-encryption to `forestay master`, and authorities to `forestay keys rotate-authorities`"
+        "an import keeps the cluster's keys: pass --secrets-encryption to `forestay master`, and new CAs to `forestay keys rotate-authorities`"
     );
     let from = from.or_else(|| k3s.as_deref().map(k3s::datastore)).context("give --from")?;
     let theirs = match &k3s {
@@ -126,7 +126,7 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
         };
         if let (None, Some(file)) = (&providers, flags.values("--encryption-provider-config").pop()) {
             bail!(
-                "kube-apiserver has --encryption-provider-config={file}: give that file here, and later to every master"
+                "kube-apiserver has --encryption-provider-config={file}: pass that file here, and later to every master"
             );
         }
         settings.apply_cluster_flags(flags.of_cluster().iter().map(String::as_str))?;
@@ -147,9 +147,9 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
     if settings.cluster_dns.is_empty() {
         settings.cluster_dns = dns;
     }
-    settings.check(&[]).context("the cluster's flags do not fit together")?;
+    settings.check(&[]).context("the cluster's flags are inconsistent")?;
     if dry_run {
-        return Ok(format!("All {objects} objects can be taken.\n"));
+        return Ok(format!("All {objects} objects can be imported.\n"));
     }
     let providers = match providers {
         Some(file) if k3s.is_some() => Some(copy_encryption_config(&file, &settings.data_dir)?),
@@ -164,14 +164,14 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
     }
     flags.extend(providers.map(|file| format!("--encryption-provider-config={}", file.display())));
     Ok(format!(
-        "Imported {objects} objects. What Kubernetes wrote after the snapshot is lost, so all its API servers must have stopped before. Start this master: forestay master {}\n",
+        "Imported {objects} objects. Writes after the snapshot are lost, so all Kubernetes API servers must have stopped before it was taken. Start this master: forestay master {}\n",
         flags.join(" ")
     ))
 }
 
 /// Returns the path of the copy. Never replaces other keys, which backups may still need.
 fn copy_encryption_config(file: &Path, data_dir: &Path) -> Result<PathBuf> {
-    let text = fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
+    let text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
     let copy = data_dir.join(ENCRYPTION_CONFIG);
     ensure!(
         !copy.exists() || fs::read_to_string(&copy).is_ok_and(|existing| existing == text),
@@ -186,7 +186,7 @@ async fn open_source(from: &Path, folder: PathBuf, is_trial: bool) -> Result<Tem
     if !kine::is_sqlite(from) {
         return TemporaryStore::restore(from, folder, 0).await;
     }
-    ensure!(is_trial || !kine::is_in_use(from)?, "{} is in use: stop k3s first, or give --dry-run", from.display());
+    ensure!(is_trial || !kine::is_in_use(from)?, "{} is in use: stop k3s first, or pass --dry-run", from.display());
     kine::restore(from, folder).await
 }
 
@@ -214,7 +214,7 @@ fn check_is_free(settings: &Settings, cluster: &Authority) -> Result<()> {
         pki.join("ca.crt").exists() && !Keyring::load(&pki).is_ok_and(|own| own.cluster.signer.key == cluster.key);
     ensure!(
         !master::has_store(settings) && !is_of_other,
-        "{} belongs to a cluster already: choose another --data-dir, or remove it with `forestay reset --force`",
+        "{} already belongs to a cluster: choose another --data-dir, or remove it with `forestay reset --force`",
         settings.data_dir.display()
     );
     Ok(())
@@ -251,10 +251,10 @@ impl Found {
         let (refused, more) = (self.refused, if self.refused > LISTED_MAX { "\n  ..." } else { "" });
         ensure!(
             refused == 0,
-            "{refused} keys cannot be taken, and nothing was changed. Delete or repair them in Kubernetes, or name them with --leave-out:\n  {}{more}",
+            "{refused} keys cannot be imported, and nothing was changed. Delete or repair them in Kubernetes, or name them with --leave-out:\n  {}{more}",
             self.reasons.join("\n  ")
         );
-        ensure!(self.objects > 0, "--from has no objects of Kubernetes");
+        ensure!(self.objects > 0, "--from contains no Kubernetes objects");
         Ok(self)
     }
 }
@@ -319,7 +319,7 @@ impl Converter {
                     }
                     // One may have come since a trial, and none is worth a longer outage.
                     Err(error) if stored.key.starts_with(b"/registry/events/") => {
-                        warn!(key = %stored.key.escape_ascii(), error = format!("{error:#}"), "leaving out an Event");
+                        warn!(key = %stored.key.escape_ascii(), error = format!("{error:#}"), "skipping an Event");
                     }
                     Err(error) => {
                         self.found.refused += 1;
@@ -338,13 +338,13 @@ impl Converter {
         if let Some(address) = key.strip_prefix(keys::MASTER_LEASES) {
             warn!(
                 address,
-                "this kube-apiserver ran less than 15 s before the snapshot: if it went on, its later writes are missing"
+                "this kube-apiserver ran less than 15 s before the snapshot: if it kept running, its later writes are missing"
             );
         }
         if is_record(&key) || self.leave_out.iter().any(|prefix| key.starts_with(prefix)) {
             return Ok(Vec::new());
         }
-        let storage_key = StorageKey::in_kubernetes(&key).context("it is no object of a resource that Forestay has")?;
+        let storage_key = StorageKey::in_kubernetes(&key).context("not an object of a supported resource")?;
         if storage_key.is_held_by_control_plane() {
             return Ok(Vec::new());
         }

@@ -92,7 +92,7 @@ impl Flags {
         let mut flags = Self(Vec::new());
         for name in ["kube-apiserver.yaml", "kube-controller-manager.yaml"] {
             let text =
-                read(folder, name).context("--manifests must name the folder that the static pods were moved to")?;
+                read(folder, name).context("--manifests must name the directory that the static pods were moved to")?;
             let pod = user_files::documents::parse(&text, name)?
                 .into_iter()
                 .next()
@@ -103,7 +103,7 @@ impl Flags {
         }
         if flags.values("--allocate-node-cidrs") != ["true"] {
             warn!(
-                "Kubernetes gave these nodes no spec.podCIDR, and Forestay will, from --pod-cidr: see that the network add-on ignores it"
+                "these nodes have no spec.podCIDR, so Forestay will assign one from --pod-cidr: check that the network add-on ignores it"
             );
         }
         Ok(flags)
@@ -131,5 +131,5 @@ impl Flags {
 }
 
 fn read(folder: &Path, name: &str) -> Result<String> {
-    user_files::text::read(folder.join(name)).with_context(|| format!("read {}", folder.join(name).display()))
+    user_files::text::read(folder.join(name)).with_context(|| format!("cannot read {}", folder.join(name).display()))
 }

@@ -34,13 +34,13 @@ pub fn is_in_use(path: &Path) -> Result<bool> {
     let [l_type, l_whence, unlocked] =
         [libc::F_WRLCK, libc::SEEK_SET, libc::F_UNLCK].map(|one| i16::try_from(one).unwrap_or(0));
     let mut lock = libc::flock { l_type, l_whence, l_start: 0, l_len: 0, l_pid: 0 };
-    fcntl(File::open(path)?, FcntlArg::F_GETLK(&mut lock)).context("look for locks of the database")?;
+    fcntl(File::open(path)?, FcntlArg::F_GETLK(&mut lock)).context("cannot look for locks of the database")?;
     Ok(lock.l_type != unlocked)
 }
 
 /// A store with the present keys, and at least the database's revision.
 pub async fn restore(path: &Path, folder: PathBuf) -> Result<TemporaryStore> {
-    let reading = || format!("read {} as the database of k3s", path.display());
+    let reading = || format!("cannot read {} as the database of k3s", path.display());
     let (database, revision) = open(path).with_context(reading)?;
     let store = TemporaryStore::empty(folder, revision).await?;
     let (member, runtime) = (store.member.clone(), Handle::current());
@@ -59,7 +59,7 @@ fn open(path: &Path) -> Result<(Connection, i64)> {
     let database = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
     database.execute_batch("BEGIN")?;
     let revision: i64 = database.query_row("SELECT COALESCE(MAX(id), 0) FROM kine", [], |row| row.get(0))?;
-    anyhow::ensure!((0..1 << 62).contains(&revision), "{revision} is no revision");
+    anyhow::ensure!((0..1 << 62).contains(&revision), "{revision} is not a valid revision");
     Ok((database, revision))
 }
 

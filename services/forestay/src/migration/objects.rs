@@ -49,11 +49,11 @@ pub fn import(
     let registered =
         catalog.find(storage_key.group, storage_key.plural).context("Forestay stores no objects of this resource")?;
     let is_its = |info: &&codec::ResourceInfo| info.resource.kind == kind && info.api_version() == api_version;
-    let version = schema().resources().iter().find(is_its).context("it is of another resource than its key")?;
+    let version = schema().resources().iter().find(is_its).context("its resource does not match its key")?;
     let mut object = match conversion::of(version).filter(|other| other.storage_arm() == registered.stored.arm) {
         Some(other) => other.to_storage(&*other.decode(&raw)?, None).map_err(|causes| anyhow!("{causes:?}"))?,
         None if version.arm == registered.stored.arm => registered.strategy.decode(&raw)?,
-        None => bail!("it is a {kind}, and so of another resource than its key"),
+        None => bail!("it is a {kind}, which does not match its key"),
     };
     read_defaults::set(&mut *object, primary);
     object.meta_mut().finalizers.retain(|name| !obsolete_finalizers.contains(&name.as_str()));
@@ -79,7 +79,7 @@ fn decode(
 ) -> Result<(String, String, Vec<u8>)> {
     if stored.starts_with(envelope::MAGIC) {
         let (api_version, kind, raw) = envelope::parts(stored)?;
-        ensure!(storage_key.is_built_in(), "Forestay has no {kind}");
+        ensure!(storage_key.is_built_in(), "Forestay does not support {kind}");
         let api_version = known_version(api_version, kind);
         let message = message_of(&api_version, kind)?;
         if let Some(field) = unknown_fields::first(message, raw)? {
@@ -117,7 +117,7 @@ fn known_version(api_version: &str, kind: &str) -> String {
 
 fn message_of(api_version: &str, kind: &str) -> Result<MessageId> {
     schema().kind(api_version, kind).with_context(|| {
-        format!("it is stored as {api_version}, which Forestay lacks: `kubectl get -o json | kubectl replace -f -` stores it anew")
+        format!("it is stored as {api_version}, which Forestay lacks: `kubectl get -o json | kubectl replace -f -` rewrites it")
     })
 }
 
@@ -210,10 +210,9 @@ mod tests {
             refused("/registry/pods/a/b", br#"{"apiVersion":"v1","kind":"Pod","spec":{"new":1}}"#).contains("spec.new")
         );
         assert!(
-            refused("/registry/cronjobs/a/b", &envelope::wrap("batch/v1beta1", "CronJob", &[]))
-                .contains("stores it anew")
+            refused("/registry/cronjobs/a/b", &envelope::wrap("batch/v1beta1", "CronJob", &[])).contains("rewrites it")
         );
-        assert!(refused("/registry/pods/a/b", &envelope::wrap("v1", "Secret", &[])).contains("another resource"));
+        assert!(refused("/registry/pods/a/b", &envelope::wrap("v1", "Secret", &[])).contains("not match its key"));
     }
 
     #[test]

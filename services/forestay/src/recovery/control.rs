@@ -110,9 +110,9 @@ async fn answer(mut stream: UnixStream, context: &ProcessContext) -> Result<Stri
         (RESTART, _) => DONE,
         (AWAIT_API, _) => match timeout(READY_TIMEOUT, up::apiserver_ready(context)).await {
             Ok(Ok(())) => DONE,
-            Ok(Err(_)) | Err(_) => "its API does not answer",
+            Ok(Err(_)) | Err(_) => "its API does not respond",
         },
-        _ => "this master does not know the request",
+        _ => "this master does not support the request",
     };
     stream.write_all(format!("{answer}\n").as_bytes()).await?;
     Ok(request)
@@ -153,14 +153,14 @@ fn ask(data_dir: &Path, request: &str) -> Result<Option<(String, io::BufReader<n
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
             return Ok(None);
         }
-        connected => connected.with_context(|| format!("connect to {}", data_dir.join(SOCKET).display()))?,
+        connected => connected.with_context(|| format!("cannot connect to {}", data_dir.join(SOCKET).display()))?,
     };
     stream.set_read_timeout(Some(IO_TIMEOUT))?;
     stream.write_all(format!("{request}\n").as_bytes())?;
     let (mut rest, mut answer) = (io::BufReader::new(stream), String::new());
-    rest.read_line(&mut answer).context("wait for the answer of the running master")?;
+    rest.read_line(&mut answer).context("no response from the running master")?;
     if answer.is_empty() {
-        bail!("the running master closed the connection: its log says why");
+        bail!("the running master closed the connection: check its log");
     }
     Ok(Some((answer.trim_end().to_owned(), rest)))
 }

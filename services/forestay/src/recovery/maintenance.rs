@@ -17,13 +17,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// # Errors
 /// Where the directory cannot be opened or locked.
 pub async fn lock(data_dir: &Path) -> Result<Flock<File>> {
-    let mut directory = File::open(data_dir).with_context(|| format!("open {}", data_dir.display()))?;
+    let mut directory = File::open(data_dir).with_context(|| format!("cannot open {}", data_dir.display()))?;
     let mut has_waited = false;
     loop {
         match Flock::lock(directory, FlockArg::LockExclusiveNonblock) {
             Ok(lock) => return Ok(lock),
             Err((unlocked, Errno::EWOULDBLOCK)) => directory = unlocked,
-            Err((_, error)) => return Err(error).with_context(|| format!("lock {}", data_dir.display())),
+            Err((_, error)) => return Err(error).with_context(|| format!("cannot lock {}", data_dir.display())),
         }
         if !std::mem::replace(&mut has_waited, true) {
             info!(folder = %data_dir.display(), "waiting for `forestay backup`, `recover`, `restore` or `reset` to finish");

@@ -72,13 +72,13 @@ pub async fn save(settings: &Settings) -> Result<String> {
         // These are only the remains of an interrupted operation.
         return Ok(message);
     }
-    for data_dir in data_dirs(&settings.data_dir).context("list the masters of the data directory")? {
+    for data_dir in data_dirs(&settings.data_dir).context("cannot list the masters of the data directory")? {
         let mut own = Settings { data_dir, servers: Vec::new(), ..settings.clone() };
         own.backups.backup_claims = false;
         if !exists(&own) {
             continue;
         }
-        create_private_dir(&saved).with_context(|| format!("create {}", saved.display()))?;
+        create_private_dir(&saved).with_context(|| format!("cannot create {}", saved.display()))?;
         let to = saved.join(Timestamp::now().strftime("%Y-%m-%dT%H%M%S%.3fZ").to_string());
         message += &match back_up(&own, &to).await {
             Ok(()) => format!("Saved the previous state of this master as a backup: {}\n", to.display()),
@@ -94,7 +94,7 @@ pub async fn save(settings: &Settings) -> Result<String> {
         };
         for directory in to.ancestors().take(3) {
             let synced = File::open(directory).and_then(|open| open.sync_all());
-            synced.with_context(|| format!("sync {}", directory.display()))?;
+            synced.with_context(|| format!("cannot sync {}", directory.display()))?;
         }
     }
     Ok(message)
@@ -136,12 +136,13 @@ fn move_store(settings: &Settings, to: &Path) -> Result<()> {
 pub fn remove(settings: &Settings) -> Result<()> {
     let (data_dir, store) = (&settings.data_dir, settings.directories().store());
     let remove = |name: &str| {
-        file_tree::remove(&data_dir.join(name)).with_context(|| format!("remove {name} in {}", data_dir.display()))
+        file_tree::remove(&data_dir.join(name))
+            .with_context(|| format!("cannot remove {name} in {}", data_dir.display()))
     };
     // The store goes first and atomically: a store that exists is complete and has its keys.
     remove(DISCARDED_STORE)?;
     ignore_missing(fs::rename(&store, data_dir.join(DISCARDED_STORE)))
-        .with_context(|| format!("remove {}", store.display()))?;
+        .with_context(|| format!("cannot remove {}", store.display()))?;
     remove(DISCARDED_STORE)?;
     FILES.iter().copied().try_for_each(remove)?;
     for entry in fs::read_dir(data_dir)? {

@@ -48,7 +48,7 @@ pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<
     unfinished::check_usable(data_dir)?;
     ensure!(
         master::has_store(settings),
-        "{} holds no master: run this on one that has its data, or `forestay restore` with a backup",
+        "{} holds no master: run this on a master that still has its data, or run `forestay restore` with a backup",
         data_dir.display()
     );
     let lock = maintenance::lock(data_dir).await?;
@@ -61,7 +61,7 @@ pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<
     for url in stores.iter().filter(|_| !force) {
         ensure!(
             !replaced::has_foreign_ca(settings, url).await,
-            "the master at {url} is running with other CAs, so a recovery would leave two clusters: stop that master first, or reset this one with `forestay reset --master-only --force`; --force recovers anyway"
+            "the master at {url} is running with different CAs, so a recovery would leave two clusters: stop that master first, or reset this one with `forestay reset --master-only --force`; --force recovers anyway"
         );
     }
     let others = Others::ask(settings, &own, &stores).await?;
@@ -86,14 +86,14 @@ pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<
     drop(lock);
 
     if was_running {
-        poll(|| control::await_api(data_dir)).await.context("the store is recovered, but the master does not serve")?;
+        poll(|| control::await_api(data_dir)).await.context("the store is recovered, but the master is not serving")?;
     }
     Ok(format!(
         "Recovered with all writes up to revision {kept}; later writes that only other masters have are missing. The cluster continues at revision {} with {name} as its only master. {}\n\
-         Let other masters join it: `forestay token create --for master --print-join-command` says how. An old master that \
-         comes back is refused; run `forestay reset --master-only` on it before it joins.\n",
+         Let other masters join it: `forestay token create --for master --print-join-command` prints the command. An old master that \
+         comes back is rejected; run `forestay reset --master-only` on it before it joins.\n",
         restored.revision,
-        if was_running { "It serves again." } else { "Start it as before (`forestay master`)." }
+        if was_running { "It is serving again." } else { "Start it as before (`forestay master`)." }
     ))
 }
 
@@ -114,7 +114,7 @@ impl Required {
             ),
             Self::Unknown => ensure!(
                 !has_witness,
-                "cannot tell whether writes are missing on this master, because the witness does not answer: start the witness or the other master; --force continues without any writes that only the other master has"
+                "cannot tell whether writes are missing on this master, because the witness does not respond: start the witness or the other master; --force continues without any writes that only the other master has"
             ),
         }
         Ok(())
@@ -135,7 +135,7 @@ async fn ask_witness(settings: &Settings, cluster_id: u64) -> Result<Required> {
 async fn poll(is_done: impl Fn() -> Result<bool>) -> Result<()> {
     let began = Instant::now();
     while !is_done()? {
-        ensure!(began.elapsed() < RESTART_TIMEOUT, "not within {} s: its log says why", RESTART_TIMEOUT.as_secs());
+        ensure!(began.elapsed() < RESTART_TIMEOUT, "timed out after {} s: check its log", RESTART_TIMEOUT.as_secs());
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
@@ -175,7 +175,7 @@ impl Others {
     fn objection(&self) -> Option<String> {
         if let Some(Successor { name, peer_url, .. }) = &self.successor {
             return Some(format!(
-                "the cluster was recovered or restored already, and continues on {name} ({peer_url}): run `forestay reset --master-only` here, and join it; --force continues on this master instead, without what was written there"
+                "the cluster was already recovered or restored, and continues on {name} ({peer_url}): run `forestay reset --master-only` here, and join it; --force continues on this master instead, without what was written there"
             ));
         }
         let running = self.running.iter().map(|(url, answer)| match answer.revision {
@@ -184,7 +184,7 @@ impl Others {
         });
         let running = running.collect::<Vec<_>>().join(", ");
         (!running.is_empty()).then(|| format!(
-            "other masters answer ({running}), and may have writes that this one lacks: if they are a majority together with this one, start it and remove the lost ones with `forestay members --remove`; otherwise run `forestay recover --force` on the one with the highest revision"
+            "other masters respond ({running}), and may have writes that this one lacks: if they are a majority together with this one, start it and remove the lost ones with `forestay members --remove`; otherwise run `forestay recover --force` on the one with the highest revision"
         ))
     }
 }
@@ -195,29 +195,31 @@ fn replace_store(settings: &Settings, name: &str, revision_seen: i64, required: 
     let (store, snapshot, new_store) = (directories.store(), staging.join("snapshot"), staging.join("store"));
     let old = StoppedMember::open(&store)?;
     // Of an interrupted run: a part of a new store, or the old one after the exchange.
-    kubelet::file_tree::remove(&staging).with_context(|| format!("remove {}", staging.display()))?;
-    fs::create_dir(&staging).with_context(|| format!("create {}", staging.display()))?;
+    kubelet::file_tree::remove(&staging).with_context(|| format!("cannot remove {}", staging.display()))?;
+    fs::create_dir(&staging).with_context(|| format!("cannot create {}", staging.display()))?;
     let staging = TempDir { path: staging };
     let export = old.export()?;
     required.check(export.applied, export.has_witness)?;
     let kept = export.revision;
     let written = File::create(&snapshot).and_then(|mut file| export.write_to(&mut file));
-    written.with_context(|| format!("write {}", snapshot.display()))?;
+    written.with_context(|| format!("cannot write {}", snapshot.display()))?;
     let restored = create_store(settings, name, &snapshot, &new_store, revision_seen)?;
-    drop(StoppedMember::open(&new_store).context("check the new store")?);
+    drop(StoppedMember::open(&new_store).context("cannot check the new store")?);
 
     // Closed before the exchange: RocksDB then deletes unknown files by their path, which would be the new store's.
     drop(old);
     let _lock = RocksDataDir::lock(&store)?;
     renameat2(AT_FDCWD, &new_store, AT_FDCWD, &store, RenameFlags::RENAME_EXCHANGE).with_context(|| {
         format!(
-            "exchange {} with the new store (on a file system that cannot: `forestay backup`, then `forestay restore --replace`)",
+            "cannot exchange {} with the new store (on a file system that cannot: `forestay backup`, then `forestay restore --replace`)",
             store.display()
         )
     })?;
     // Both directories, before the old store is deleted.
     for folder in [&settings.data_dir, &staging.path] {
-        File::open(folder).and_then(|open| open.sync_all()).with_context(|| format!("sync {}", folder.display()))?;
+        File::open(folder)
+            .and_then(|open| open.sync_all())
+            .with_context(|| format!("cannot sync {}", folder.display()))?;
     }
     forget_other_masters(settings, name)?;
     Ok((kept, restored))
@@ -260,7 +262,7 @@ pub(crate) fn create_first_store(
         revision_bump: RevisionBump { bump_revision: revisions::SKIPPED, mark_compacted: true },
     };
     let restored = restore.run_at_least(revisions::after_recovery(revision_seen, Timestamp::now()));
-    restored.context("create the store")
+    restored.context("cannot create the store")
 }
 
 /// This master is the first of its cluster now, whether or not it had joined one before.
@@ -270,7 +272,7 @@ pub(crate) fn create_first_store(
 pub(crate) fn forget_other_masters(settings: &Settings, name: &str) -> Result<()> {
     let directories = settings.directories();
     write_private(&directories.known_stores(), &format!("{name}\n"))?;
-    ignore_missing(fs::remove_file(directories.joined())).context("remove the record of the old cluster")
+    ignore_missing(fs::remove_file(directories.joined())).context("cannot remove the record of the old cluster")
 }
 
 fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {

@@ -203,7 +203,8 @@ pub(crate) async fn refuse_requests(context: &ProcessContext, status: Status, sh
     let (certificates, address) = (context.certificates(), context.settings.listen(context.settings.ports.api_port));
     let (identity, authority) = (certificates.identity(&Holder::ApiServer)?, certificates.cluster_ca()?);
     let tls = tls::server_config(&identity, &authority, ClientAuth::Optional, &["h2"])?;
-    let listener = TcpListener::bind(address).await.with_context(|| format!("listen on {address} (--api-port)"))?;
+    let listener =
+        TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address} (--api-port)"))?;
     let administrators = grpc::accept(listener, tls, shutdown.clone()).filter(|accepted| {
         let peer = accepted.as_ref().ok().and_then(|connection| connection.info().peer.as_ref());
         ready(peer.is_some_and(|peer| peer.organizations.iter().any(|group| group == SYSTEM_MASTERS)))

@@ -60,7 +60,7 @@ pub fn begin(data_dir: &Path, operation: Operation) -> Result<()> {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
         _ => sync(data_dir),
     };
-    created.with_context(|| format!("create {}", marker.display()))?;
+    created.with_context(|| format!("cannot create {}", marker.display()))?;
     Operation::ALL.into_iter().filter(|other| *other != operation).try_for_each(|other| finish(data_dir, other))
 }
 
@@ -74,7 +74,7 @@ pub fn finish(data_dir: &Path, operation: Operation) -> Result<()> {
         .and_then(|()| sync(data_dir))
         .and_then(|()| fs::remove_file(&marker))
         .and_then(|()| sync(data_dir))
-        .with_context(|| format!("remove {}", marker.display()))
+        .with_context(|| format!("cannot remove {}", marker.display()))
 }
 
 /// The operation that has begun and not finished.
@@ -125,7 +125,7 @@ pub fn check_complete_or_new(data_dir: &Path) -> Result<()> {
 }
 
 fn exists(path: &Path) -> Result<bool> {
-    path.try_exists().with_context(|| format!("read {}", path.display()))
+    path.try_exists().with_context(|| format!("cannot read {}", path.display()))
 }
 
 fn sync(directory: &Path) -> io::Result<()> {

@@ -95,7 +95,7 @@ fn run(agent: Result<Agent>) -> BoxFuture<'static, Infallible> {
 impl Agent {
     fn new(context: &ProcessContext, machine: String, builds: Builds, link: Link, roles: &[Role]) -> Result<Self> {
         if launcher::is_superseded(&builds.read()?) {
-            info!("another program was installed: removing the builds of earlier upgrades");
+            info!("another binary was installed: removing the builds of earlier upgrades");
             builds.write(Selection::default())?;
             builds.prune();
         }
@@ -114,7 +114,7 @@ impl Agent {
     async fn watch(&self, channel: &Channel, tasks: &watch::Sender<Option<UpgradeTask>>) -> Infallible {
         loop {
             let ended = self.watch_once(channel.clone(), tasks).await;
-            debug!(?ended, "the watch of upgrades ended");
+            debug!(?ended, "the upgrade watch ended");
             let lasts = |status: Status| {
                 matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::Unauthenticated)
             };
@@ -210,7 +210,7 @@ impl Agent {
             }
             Action::Stage => {
                 for file in files {
-                    self.download(file).await.context("download the build")?;
+                    self.download(file).await.context("cannot download the build")?;
                 }
                 if !*is_up_to_date {
                     self.stage(build, plan::duration_max(&spec, task.machines)).await?;
@@ -221,7 +221,7 @@ impl Agent {
             Action::Switch => return self.switch(&task.id, &spec, build).await.map(|()| None),
             Action::Keep if *is_up_to_date => State::Kept,
             Action::Commit if *is_up_to_date => State::Committed,
-            _ => bail!("another program was installed during the upgrade"),
+            _ => bail!("another binary was installed during the upgrade"),
         }))
     }
 
@@ -288,7 +288,7 @@ impl Agent {
 
     async fn stage(&self, build: &Build, duration_max: Duration) -> Result<()> {
         let (builds, unpacked) = (self.builds.clone(), build.clone());
-        spawn_blocking(move || staging::unpack(&builds, &unpacked)).await?.context("unpack the build")?;
+        spawn_blocking(move || staging::unpack(&builds, &unpacked)).await?.context("cannot unpack the build")?;
         let version = staging::probe(&self.builds.program(&build.program_sha256)).await?;
         match self.context.store {
             Some(_) => staging::check_finalization(&self.context.settings, version, duration_max),
@@ -307,20 +307,20 @@ impl Agent {
         if let (Link::Api(channel), true) = (&self.link, self.has_kubelet) {
             let pods =
                 health::pods_on(&Client::from_channel(channel.clone()), &self.context.settings.node_name()).await;
-            let (pods, now) = (pods.context("list the node's pods")?, Timestamp::now());
+            let (pods, now) = (pods.context("cannot list the node's pods")?, Timestamp::now());
             (trial.pods, trial.long_ready_pods) = (health::stable(&pods, now), Some(health::long_ready(&pods, now)));
         }
         self.builds.change(|selection| {
             (selection.installed, selection.current, selection.trial) =
                 (Some(installed), builds::running(), Some(trial));
         })?;
-        restart::request("an upgrade brings a new build");
+        restart::request("an upgrade provides a new build");
         Ok(())
     }
 
     fn revert(&self) -> Result<Option<State>> {
         self.builds.set_stage(Stage::Reverted, "")?;
-        restart::request("the upgrade goes back");
+        restart::request("the upgrade is being rolled back");
         Ok(None)
     }
 
@@ -334,7 +334,7 @@ impl Agent {
     async fn until_healthy(&self, trial: &Trial, min_ready: Duration) -> Result<()> {
         let mut since = None;
         loop {
-            let checked = timeout(health::TIMEOUT, self.check_health(trial)).await.context("the API does not answer");
+            let checked = timeout(health::TIMEOUT, self.check_health(trial)).await.context("the API does not respond");
             let problem = match checked.and_then(|checked| checked) {
                 Ok(()) => {
                     if since.get_or_insert_with(Instant::now).elapsed() >= min_ready {
@@ -359,8 +359,8 @@ impl Agent {
         };
         if let Some(store) = &self.context.store {
             // A linearizable read: this member has caught up with a quorum.
-            record::read(store).await.context("read from the store")?;
-            health::pods_on(&client, &settings.node_name()).await.context("ask its API server")?;
+            record::read(store).await.context("cannot read from the store")?;
+            health::pods_on(&client, &settings.node_name()).await.context("cannot query its API server")?;
         }
         if self.has_kubelet {
             health::of_kubelet(&client, &settings.node_name(), self.started).await?;

@@ -42,9 +42,13 @@ pub struct Selection {
 impl Selection {
     fn parse(bytes: &[u8]) -> Result<Self> {
         let selection: Self = serde_json::from_slice(bytes)?;
-        ensure!(selection.format == FORMAT, "it has format {}, and this build knows {FORMAT}", selection.format);
+        ensure!(
+            selection.format == FORMAT,
+            "the file has format {}, but this build supports {FORMAT}",
+            selection.format
+        );
         for build in selection.current.iter().chain(selection.trial.iter().map(|trial| &trial.build)) {
-            ensure!(build_files::is_sha256(build), "the build {build:?} is no SHA-256 digest");
+            ensure!(build_files::is_sha256(build), "the build {build:?} is not a SHA-256 digest");
         }
         Ok(selection)
     }
@@ -93,7 +97,8 @@ impl Installed {
     /// # Errors
     /// Where the file cannot be read.
     pub fn of(path: &Path) -> Result<Self> {
-        let file = fs::metadata(path).with_context(|| format!("find the installed program {}", path.display()))?;
+        let file =
+            fs::metadata(path).with_context(|| format!("cannot find the installed binary {}", path.display()))?;
         Ok(Self { bytes: file.len(), modified: (file.mtime(), file.mtime_nsec()), sha256: sha256_of(path)? })
     }
 
@@ -153,7 +158,8 @@ impl Builds {
     /// # Errors
     /// Where the directory cannot be created.
     pub fn create(&self) -> Result<()> {
-        permissions::create_private_dir(&self.file("")).with_context(|| format!("create {}", self.root.display()))
+        permissions::create_private_dir(&self.file(""))
+            .with_context(|| format!("cannot create {}", self.root.display()))
     }
 
     /// Whether no other user can have written it: root may run a command on anybody's data directory.
@@ -170,7 +176,7 @@ impl Builds {
             return Ok(Selection::default());
         }
         let read = || Selection::parse(&fs::read(&path)?);
-        read().with_context(|| format!("read {} (without it, the installed program runs)", path.display()))
+        read().with_context(|| format!("cannot read {} (without it, the installed binary runs)", path.display()))
     }
 
     /// # Errors
@@ -206,10 +212,13 @@ impl Builds {
         let folder = self.root.ancestors().find(|path| path.exists()).unwrap_or(&self.root);
         let is_safe = is_in_safe_place(folder) && self.is_own();
         let (disk, folder) = (statvfs(folder)?, folder.display());
-        ensure!(is_safe, "other users can write to {folder} or a directory above it: restrict them to this one");
-        ensure!(!disk.flags().contains(FsFlags::ST_NOEXEC), "{folder} is mounted with noexec: upgrade by package");
+        ensure!(
+            is_safe,
+            "other users can write to {folder} or a directory above it: make them writable only by this user"
+        );
+        ensure!(!disk.flags().contains(FsFlags::ST_NOEXEC), "{folder} is mounted with noexec: upgrade with a package");
         let (free, needed) = (disk.blocks_available().saturating_mul(disk.fragment_size()), bytes + RESERVE_BYTES);
-        ensure!(free >= needed, "{folder} has {} MiB free, and needs {}", free >> 20, needed >> 20);
+        ensure!(free >= needed, "{folder} has {} MiB free, but needs {}", free >> 20, needed >> 20);
         Ok(())
     }
 

@@ -57,7 +57,7 @@ async fn take_step(store: &Member, record: &Record, observed: &Observed) {
     }
     match record::write(store, record, &next).await {
         Ok(()) => {
-            info!(phase = ?next.phase(), switched = next.switched, accepted = next.accepted, errors = ?next.errors, "upgrade took a step")
+            info!(phase = ?next.phase(), switched = next.switched, accepted = next.accepted, errors = ?next.errors, "upgrade advanced")
         }
         Err(status) => debug!(%status, "cannot record the upgrade's next step"),
     }

@@ -74,7 +74,7 @@ async fn start_and_watch(
     let folder = File::open(&builds.root)?;
     let path = format!("/proc/{}/fd/{}/notify", process::id(), folder.as_raw_fd());
     let _ = fs::remove_file(&path);
-    let notifications = UnixDatagram::bind(&path).context("listen for the new build")?;
+    let notifications = UnixDatagram::bind(&path).context("cannot listen for the new build")?;
     command.env(GUARDED, "1").env("NOTIFY_SOCKET", path).env_remove("WATCHDOG_PID");
     command.env(WATCHDOG, (SILENCE_MAX / 2).as_micros().to_string());
     // Or `kill -9` of this process would leave a child that holds the ports. It refers to this thread, which is the main one.
@@ -86,7 +86,7 @@ async fn start_and_watch(
     info!(build = trial.build, pid = child.id(), "trying the new build");
     let ended = watch(builds, trial, &mut child, &notifications, signals).await;
     if ended.is_err() {
-        child.kill().await.context("kill the new build")?;
+        child.kill().await.context("cannot kill the new build")?;
     }
     ended
 }
@@ -116,7 +116,7 @@ async fn watch(
             () = tokio::time::sleep(step) => {
                 silence += step;
                 let limit = if on_trial()?.is_some() { Some(SILENCE_MAX) } else { own_watchdog };
-                ensure!(limit.is_none_or(|limit| silence < limit), "the new build hangs: no sign of life for {silence:?}");
+                ensure!(limit.is_none_or(|limit| silence < limit), "the new build hangs: no heartbeat for {silence:?}");
             }
             () = sleep_until(deadline), if !is_accepted => {
                 if let Some(Trial { stage: Stage::Started, problem, timeout_seconds, .. }) = on_trial()? {

@@ -36,7 +36,7 @@ pub type Restarts = BTreeMap<String, i64>;
 
 /// Every member of the store answers and votes, the store has no alarm, and the nodes among `machines` are ready.
 pub async fn of_cluster(context: &ProcessContext, client: &Client, machines: &[String]) -> Vec<String> {
-    let problems = timeout(TIMEOUT, cluster_problems(context, client, machines)).await.context("no answer");
+    let problems = timeout(TIMEOUT, cluster_problems(context, client, machines)).await.context("no response");
     problems.and_then(|found| found).unwrap_or_else(|error| vec![format!("cannot check the cluster: {error:#}")])
 }
 
@@ -146,11 +146,11 @@ pub async fn of_proxy(settings: &Settings) -> Result<()> {
         return Ok(());
     }
     let address = SocketAddr::new(if address.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address }, port);
-    let mut stream = TcpStream::connect(address).await.context("ask the service proxy")?;
+    let mut stream = TcpStream::connect(address).await.context("cannot query the service proxy")?;
     stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n").await?;
     let mut status = [0; "HTTP/1.0 200".len()];
     stream.read_exact(&mut status).await?;
-    ensure!(status.ends_with(b"200"), "the rules of Services are not in force");
+    ensure!(status.ends_with(b"200"), "the Service rules are not applied");
     Ok(())
 }
 

@@ -82,7 +82,7 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
                 warn!(
                     installed = env!("CARGO_PKG_VERSION"),
                     build,
-                    "the master's build of `stay upgrade` runs only in its sandbox, so this is the installed program: if it is too old for the data, use bin/forestay of that build's archive"
+                    "the master's build from `stay upgrade` runs only in its sandbox, so this is the installed binary: if it is too old for the data, use bin/forestay of that build's archive"
                 );
                 Ok(())
             }
@@ -114,7 +114,7 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
                 }
                 _ => "the process or its machine stopped before the new build was healthy".to_owned(),
             };
-            warn!(problem, "going back to the previous build");
+            warn!(problem, "rolling back to the previous build");
             // This may make room on a full disk.
             builds.keep_newest_files(0);
             builds.set_stage(Stage::Failed, &problem)?;
@@ -177,7 +177,7 @@ fn start_again(builds: &Builds) -> Result<()> {
     match builds.read()?.current.filter(|build| Some(build) != builds::running().as_ref()) {
         Some(build) => execute(builds, &build),
         None => match restart::execute(&restart::same_command(&restart::own_program()))
-            .context("start the previous build")? {},
+            .context("cannot start the previous build")? {},
     }
 }
 
@@ -188,7 +188,7 @@ fn execute(builds: &Builds, build: &str) -> Result<()> {
     };
     start().with_context(|| {
         format!(
-            "start {} (without {}, the installed program runs)",
+            "start {} (without {}, the installed binary runs)",
             builds.program(build).display(),
             builds.root.display()
         )

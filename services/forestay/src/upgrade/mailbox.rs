@@ -53,12 +53,16 @@ impl Mailbox {
     pub(super) async fn ask_for(&self, build: &Build) -> Result<Pieces> {
         let (sender, pieces) = oneshot::channel();
         self.contents.lock().wanted = Some((build.file_sha256.clone(), sender));
-        tokio::time::timeout(SENDER_TIMEOUT, pieces).await.ok().and_then(Result::ok).context("no master sends it")
+        tokio::time::timeout(SENDER_TIMEOUT, pieces)
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .context("no master is sending the build")
     }
 
     pub(super) async fn check_health(&self) -> Result<()> {
-        ensure!(self.voter.has_heard_leader(LEADER_SILENCE_MAX), "it follows no leader");
-        self.voter.check_disk().await.context("store its vote")
+        ensure!(self.voter.has_heard_leader(LEADER_SILENCE_MAX), "the witness has no leader");
+        self.voter.check_disk().await.context("cannot store its vote")
     }
 }
 
@@ -86,7 +90,7 @@ impl WitnessUpgrades for Mailbox {
         });
         let waiter = self.contents.lock().wanted.take();
         if waiter.is_none_or(|(_, waiter)| waiter.send(pieces.boxed()).is_err()) {
-            return Err(Status::failed_precondition("the witness waits for no file"));
+            return Err(Status::failed_precondition("the witness is not expecting a file"));
         }
         // The answer ends the stream. Whether the file was right is in the report.
         let _ = read.await;

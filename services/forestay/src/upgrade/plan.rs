@@ -62,11 +62,7 @@ pub fn validate(spec: &UpgradeSpec) -> Result<()> {
 /// Where this is no digest, or the file is too large.
 pub fn validate_file(sha256: &str, bytes: u64) -> Result<()> {
     ensure!(build_files::is_sha256(sha256), "builds: a SHA-256 digest has 64 lower-case hexadecimal digits");
-    ensure!(
-        bytes <= build_files::BYTES_MAX,
-        "builds: {bytes} bytes are more than {} MiB",
-        build_files::BYTES_MAX >> 20
-    );
+    ensure!(bytes <= build_files::BYTES_MAX, "builds: {bytes} bytes exceeds {} MiB", build_files::BYTES_MAX >> 20);
     Ok(())
 }
 
@@ -134,7 +130,7 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
             fail(&mut next, [failures, vec![error]].concat());
         }
         Phase::Checking => {
-            let text = "does not answer: it is down, or its build does not know `stay upgrade` and has to be upgraded by package";
+            let text = "does not respond: it is down, or its build does not support `stay upgrade` and has to be upgraded with a package";
             let silent = lagging(&upgrade.machines, &[State::Checked], text);
             let is_complete = silent.is_empty() || observed.waited > CHECK_TIMEOUT;
             let errors = [failures, silent, observed.problems.clone()].concat();
@@ -146,7 +142,7 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
         }
         Phase::Staging | Phase::Rolling if !failures.is_empty() => fail(&mut next, failures),
         Phase::Staging => {
-            let slow = lagging(&upgrade.machines, &[State::Staged], "has not got the build in time");
+            let slow = lagging(&upgrade.machines, &[State::Staged], "did not receive the build in time");
             if slow.is_empty() {
                 next.set_phase(Phase::Rolling);
             } else if is_overdue {
@@ -155,7 +151,7 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
         }
         Phase::Rolling => {
             let wanted = if upgrade.accepted < upgrade.switched { State::Healthy } else { State::Kept };
-            let slow = lagging(current, &[wanted], "has not reported its health in time");
+            let slow = lagging(current, &[wanted], "did not report its health in time");
             let obstacles = [slow, observed.problems.clone()].concat();
             if obstacles.is_empty() {
                 advance(&mut next, &observed.leader);
@@ -164,7 +160,7 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
             }
         }
         Phase::RollingBack => {
-            let slow = lagging(current, &[State::Reverted], "has not confirmed that it went back");
+            let slow = lagging(current, &[State::Reverted], "has not confirmed its rollback");
             if slow.is_empty() || is_overdue {
                 next.switched = upgrade.switched.saturating_sub(1);
                 fail(&mut next, slow);
@@ -204,7 +200,8 @@ pub fn fail(upgrade: &mut Upgrade, errors: Vec<String>) {
 pub fn interrupt(upgrade: &mut Upgrade) {
     if is_in_progress(upgrade) {
         upgrade.switched = 0;
-        let cause = "the cluster was recovered or restored in the middle of it; a machine that had committed the build keeps it";
+        let cause =
+            "the cluster was recovered or restored during the upgrade; a machine that had committed the build keeps it";
         fail(upgrade, vec![cause.to_owned()]);
     }
 }

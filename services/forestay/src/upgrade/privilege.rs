@@ -55,7 +55,7 @@ pub fn protect(program: &File) -> Result<()> {
     if is_privileged() {
         program.set_permissions(Permissions::from_mode(0o555))?;
         fchown(program, Some(OWNER), None)
-            .with_context(|| format!("give it to user {OWNER} (or upgrade by package)"))?;
+            .with_context(|| format!("cannot change its owner to user {OWNER} (or upgrade with a package)"))?;
     }
     Ok(())
 }

@@ -44,7 +44,7 @@ pub struct Record {
 /// Where the store has no quorum.
 pub async fn read(store: &Member) -> Result<Record, Status> {
     let all = RangeRequest { key: PREFIX.into(), range_end: prefix_end(PREFIX.as_bytes()), ..RangeRequest::default() };
-    let damaged = |error: prost::DecodeError| Status::data_loss(format!("read the last upgrade: {error}"));
+    let damaged = |error: prost::DecodeError| Status::data_loss(format!("cannot read the last upgrade: {error}"));
     let (mut record, mut reports) = (Record::default(), Vec::new());
     for entry in store.range(all).await?.kvs {
         if entry.key == HEAD {
@@ -107,7 +107,7 @@ async fn write_if(
 pub async fn follow(store: &Member, view: &watch::Sender<Option<Record>>) -> Infallible {
     loop {
         if let Err(status) = follow_once(store, view).await {
-            debug!(%status, "cannot follow upgrades");
+            debug!(%status, "cannot watch upgrades");
         }
         view.send_replace(None);
         tokio::time::sleep(RETRY_DELAY).await;

@@ -40,7 +40,7 @@ pub async fn run(context: &ProcessContext, store: &Member, view: &watch::Sender<
                 Ok(Action::Wait) => Duration::MAX,
                 Ok(_) => INTERVAL,
                 Err(error) => {
-                    debug!(error = format!("{error:#}"), "cannot bring the witness its task of the upgrade");
+                    debug!(error = format!("{error:#}"), "cannot send the upgrade task to the witness");
                     if plan::is_in_progress(&upgrade) { INTERVAL } else { INTERVAL_AFTER_END }
                 }
             },
@@ -85,8 +85,9 @@ async fn send(
 ) -> Result<impl Future<Output = ()> + use<>> {
     let mut builds = upgrade.spec.iter().flat_map(|spec| &spec.builds);
     ensure!(builds.any(|build| build.file_sha256 == sha256), "the upgrade has no such build");
-    let pieces =
-        transfer::send(&Builds::of_master(&context.settings.data_dir).file(sha256)).await.context("open the build")?;
+    let pieces = transfer::send(&Builds::of_master(&context.settings.data_dir).file(sha256))
+        .await
+        .context("cannot open the build")?;
     // A read that fails ends the stream, and the witness refuses the digest.
     let messages =
         pieces.scan((), |(), piece| std::future::ready(piece.ok().map(|piece| DownloadBuildResponse { piece })));

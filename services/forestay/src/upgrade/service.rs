@@ -85,7 +85,7 @@ impl UpgradesService {
     }
 
     fn store(&self) -> Result<&Member, Status> {
-        let text = "roles that run as separate processes are upgraded by package";
+        let text = "roles that run as separate processes are upgraded with a package";
         self.context.store.as_ref().ok_or_else(|| Status::failed_precondition(text))
     }
 
@@ -103,7 +103,7 @@ impl UpgradesService {
         if plan::is_in_progress(&last.upgrade) {
             let Upgrade { id, user, .. } = &last.upgrade;
             return Err(Status::already_exists(format!(
-                "upgrade {id} of {user} is in progress: follow it with `stay upgrade --resume`, or end it with --abort"
+                "upgrade {id} by {user} is in progress: follow it with `stay upgrade --resume`, or stop it with --abort"
             )));
         }
         Ok(last)
@@ -112,7 +112,7 @@ impl UpgradesService {
     async fn machines(&self, skip: &[String]) -> Result<Vec<String>, Status> {
         let (store, own) = (self.store()?, self.context.settings.node_name());
         let listed = self.client()?.list::<Node>("", Selection::default()).await;
-        let (nodes, _) = listed.map_err(|error| Status::unavailable(format!("list the nodes: {error}")))?;
+        let (nodes, _) = listed.map_err(|error| Status::unavailable(format!("cannot list the nodes: {error}")))?;
         // The node of `forestay up` is the same process as its master.
         let is_up = store.options().peering.is_none();
         let nodes = nodes.iter().filter(|node| objects::node::serves_grpc(node) && !(is_up && node.meta().name == own));
@@ -120,7 +120,7 @@ impl UpgradesService {
         machines.extend(store.witness().map(|witness| format!("{WITNESS}{}", witness.name)));
         if let Some(unknown) = skip.iter().find(|name| !machines.contains(name)) {
             return Err(Status::invalid_argument(format!(
-                "skip: {unknown} is no node with a process of its own, and no witness"
+                "skip: {unknown} is neither a witness nor a node with its own process"
             )));
         }
         machines.retain(|name| !skip.contains(name));
@@ -141,7 +141,7 @@ impl UpgradesService {
     fn upgrade_of(&self, machine: &String) -> Result<Upgrade, Status> {
         let upgrade = self.view.borrow().as_ref().map(|record| record.upgrade.clone());
         let upgrade = upgrade.filter(|upgrade| upgrade.machines.contains(machine));
-        upgrade.ok_or_else(|| Status::failed_precondition("this master knows no upgrade of this machine"))
+        upgrade.ok_or_else(|| Status::failed_precondition("this master has no upgrade for this machine"))
     }
 
     /// Counts a stream against its machine's limit, and ends it with the server.
@@ -237,7 +237,7 @@ impl Upgrades for UpgradesService {
         };
         if let Some(machine) = plan::uncommitted(&last.upgrade, &upgrade.machines) {
             return Err(Status::failed_precondition(format!(
-                "{machine} has not confirmed the last upgrade: start it, remove it, or leave it out with --skip-node or --skip-witness"
+                "{machine} has not confirmed the last upgrade: start it, remove it, or skip it with --skip-node or --skip-witness"
             )));
         }
         record::write(store, &last, &upgrade).await?;
@@ -250,7 +250,7 @@ impl Upgrades for UpgradesService {
         administrator(&request)?;
         let upgrade = record::read(self.store()?).await?.upgrade;
         if upgrade.id.is_empty() {
-            Err(Status::not_found("this cluster has had no upgrade"))
+            Err(Status::not_found("this cluster has never been upgraded"))
         } else {
             Ok(Response::new(upgrade))
         }
@@ -261,7 +261,7 @@ impl Upgrades for UpgradesService {
         let last = record::read(store).await?;
         if !plan::is_in_progress(&last.upgrade) {
             return Err(Status::failed_precondition(
-                "no upgrade is in progress: to go back, upgrade to the previous build",
+                "no upgrade is in progress: to roll back, upgrade to the previous build",
             ));
         }
         let mut upgrade = last.upgrade.clone();

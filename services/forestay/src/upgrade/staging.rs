@@ -35,15 +35,15 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 /// # Errors
 /// Why the machine takes none.
 pub fn admit<'a>(flags: &UpgradeFlags, spec: &'a UpgradeSpec) -> Result<&'a Build> {
-    ensure!(flags.allow_upgrades, "it has --allow-upgrades=false");
+    ensure!(flags.allow_upgrades, "it runs with --allow-upgrades=false");
     plan::validate(spec)?;
     let build = spec.builds.iter().find(|build| build.architecture == ARCH);
     let build = build.with_context(|| format!("it needs a build for {ARCH}: pass one for each architecture"))?;
     if let Some(keys) = flags.public_keys()? {
-        ensure!(!spec.signature.is_empty(), "it has --upgrade-public-key, and the build is not signed");
+        ensure!(!spec.signature.is_empty(), "it runs with --upgrade-public-key, but the build is not signed");
         ensure!(
             keys.have_signed(&spec.checksums, &spec.signature),
-            "no key of its --upgrade-public-key has made the signature"
+            "the signature does not match any key in its --upgrade-public-key"
         );
         ensure!(
             build_files::is_listed(&spec.checksums, &build.file_sha256),
@@ -79,7 +79,7 @@ pub fn unpack(builds: &Builds, build: &Build) -> Result<()> {
     let mut written = File::options().write(true).create_new(true).mode(0o700).open(&partial.0)?;
     privilege::protect(&written)?;
     let found = build_files::unpack(&mut File::open(&file)?, &mut written)?;
-    ensure!(found.digest.sha256 == build.program_sha256, "the build has another program than was announced");
+    ensure!(found.digest.sha256 == build.program_sha256, "the build's binary does not match the announced digest");
     written.sync_all()?;
     permissions::create_private_dir(program.parent().unwrap_or(&builds.root))?;
     fs::rename(&partial.0, &program)?;
@@ -95,7 +95,7 @@ pub fn unpack(builds: &Builds, build: &Build) -> Result<()> {
 /// # Errors
 /// Where it does not run on this machine, or could not finish an upgrade.
 pub async fn probe(program: &Path) -> Result<u32> {
-    let program = Program::open(program).context("open the new build")?;
+    let program = Program::open(program).context("cannot open the new build")?;
     let run = async {
         loop {
             match tokio::process::Command::new(program.path())
@@ -113,12 +113,12 @@ pub async fn probe(program: &Path) -> Result<u32> {
             }
         }
     };
-    let output = tokio::time::timeout(PROBE_TIMEOUT, run).await.context("the new build hangs at its start")?;
+    let output = tokio::time::timeout(PROBE_TIMEOUT, run).await.context("the new build hangs at startup")?;
     let output = output.context("the new build does not start")?;
     let (said, complaint) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    ensure!(!complaint.contains(PROBE), "the new build does not know `stay upgrade`: install it by package");
+    ensure!(!complaint.contains(PROBE), "the new build does not support `stay upgrade`: install it with a package");
     ensure!(output.status.success(), "the new build does not start ({}) {}", output.status, complaint.trim());
-    said.lines().find_map(|line| line.strip_prefix("store ")?.parse().ok()).context("the program is not forestay")
+    said.lines().find_map(|line| line.strip_prefix("store ")?.parse().ok()).context("the binary is not forestay")
 }
 
 /// # Errors
@@ -127,7 +127,7 @@ pub fn check_finalization(settings: &Settings, version: u32, duration: Duration)
     let reached = settings.machine_version_max.map_or(version, |max| max.min(version));
     ensure!(
         reached <= MACHINE_VERSION || settings.finalize_upgrade_after > duration,
-        "the store could switch to state machine {reached} during the upgrade, with no way back: raise --finalize-upgrade-after above {}s, set --machine-version-max={MACHINE_VERSION}, or lower the upgrade's --timeout",
+        "the store could switch to state machine {reached} during the upgrade, which would prevent a rollback: raise --finalize-upgrade-after above {}s, set --machine-version-max={MACHINE_VERSION}, or lower the upgrade's --timeout",
         duration.as_secs()
     );
     Ok(())

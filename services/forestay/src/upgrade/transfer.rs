@@ -61,9 +61,9 @@ pub async fn receive(builds: &Builds, build: &Build, mut pieces: Pieces) -> Resu
     let path = builds.file(&build.file_sha256);
     let partial = Partial::beside(&path);
     let mut file =
-        File::from_std(fs::File::create(&partial.0).with_context(|| format!("create {}", partial.0.display()))?);
+        File::from_std(fs::File::create(&partial.0).with_context(|| format!("cannot create {}", partial.0.display()))?);
     let (mut hash, mut bytes) = (digest::Context::new(&digest::SHA256), 0);
-    while let Some(piece) = tokio::time::timeout(PIECE_TIMEOUT, pieces.next()).await.context("the sender stalls")? {
+    while let Some(piece) = tokio::time::timeout(PIECE_TIMEOUT, pieces.next()).await.context("the transfer stalled")? {
         let piece = piece.map_err(|status| anyhow!("{}", status.message()))?;
         bytes += piece.len() as u64;
         ensure!(bytes <= build.file_bytes, "the file has more than the {} bytes that were announced", build.file_bytes);

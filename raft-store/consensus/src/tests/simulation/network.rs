@@ -29,6 +29,7 @@ use super::super::super::{
     RaftNode, TypeConfig,
     peers::{Chunks, PeerClient},
 };
+use crate::convert;
 use crate::lease::Lessor;
 use engine::Checkpoint;
 use state_machine::EtcdError;
@@ -363,7 +364,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         match self.ask(Call::Append(request), RPCTypes::AppendEntries, option.hard_ttl()).await? {
-            Answer::Append(answer) => Ok(answer),
+            // The wire format drops openraft's conflict hints.
+            Answer::Append(answer) => Ok(convert::appended_from_proto(&convert::appended_to_proto(&answer)).unwrap()),
             _ => astray(),
         }
     }

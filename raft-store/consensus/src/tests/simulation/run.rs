@@ -142,8 +142,8 @@ pub fn timing() -> Timing {
         heartbeat: Duration::from_millis(40),
         election_min: Duration::from_millis(150),
         election_max: Duration::from_millis(300),
-        snapshot_entries: 40,
-        log_kept: 10,
+        snapshot_entries: 20,
+        log_kept: 5,
         ..Timing::default()
     }
 }
@@ -466,7 +466,7 @@ impl Simulation {
             self.tell(&format!("{lost} is lost"));
             self.crash(lost, 0, Some(0));
             // So many that it needs a snapshot afterwards.
-            self.write(timing().snapshot_entries + timing().log_kept, self.now + COME_BACK);
+            self.write(2 * (timing().snapshot_entries + timing().log_kept), self.now + COME_BACK);
             self.restart();
         }
         self.come_back();

@@ -262,7 +262,7 @@ mod tests {
     #[test]
     fn a_listing_that_cannot_be_continued_is_an_error() {
         assert_eq!(listing(PAGE.as_bytes()).unwrap().contents[0].size, 7);
-        assert!(listing(PAGE.replace("next", "").as_bytes()).unwrap_err().to_string().contains("cut off"));
+        assert!(listing(PAGE.replace("next", "").as_bytes()).unwrap_err().to_string().contains("truncated"));
     }
 
     #[test]

@@ -184,7 +184,7 @@ async fn a_private_layer_is_reused_only_by_repositories_that_deliver_it() {
     other.content.lock().files.insert("1".into(), borrowed.to_string().into());
     for _ in 0..2 {
         let error = other.pull(&store, "1").await.unwrap_err().to_string();
-        assert!(error.contains("and should be sha256:"), "{error}");
+        assert!(error.contains("digest mismatch"), "{error}");
     }
     other.push("1", &[file("private")]);
     other.pull(&store, "1").await.unwrap();
@@ -342,10 +342,10 @@ async fn nothing_is_kept_of_what_a_registry_has_changed() {
     other_layer
         .extend([&[0x50, 0x2a, 0x4d, 0x18], &u32::try_from(zeros.len()).unwrap().to_le_bytes(), &zeros[..]].concat());
     let cases = [
-        (index.clone(), b"{}".to_vec(), "one of the image's manifests is wrong"),
+        (index.clone(), b"{}".to_vec(), "one of the image's manifests is invalid"),
         (index.clone(), vec![b' '; 5 << 20], "more than 4 MiB"),
-        (Digest::of(&config(&layers)), config(&[file("wrong")]), "one of the image's blobs is wrong"),
-        (Digest::of(&gzip(&layers[0])), other_layer, "and should be sha256:"),
+        (Digest::of(&config(&layers)), config(&[file("wrong")]), "one of the image's blobs is invalid"),
+        (Digest::of(&gzip(&layers[0])), other_layer, "digest mismatch"),
         (Digest::of(&gzip(&layers[0])), Vec::new(), "shorter than its manifest says"),
     ];
     for (digest, changed, expected) in cases {

@@ -110,8 +110,8 @@ impl Bucket {
         let answer = self
             .session
             .send(|credentials| signed(&self.urls.create_multipart_upload(Some(credentials), key), Bytes::new()))?;
-        let created = CreateMultipartUpload::parse_response(answer.body()).context("cannot read the S3 response")?;
-        let id = created.upload_id();
+        let created = upload_id(answer.body()).context("cannot read the S3 response")?;
+        let id = created.as_str();
         let mut upload = Upload { bucket: self, key, id, part_bytes, part: Vec::new(), etags: Vec::new() };
         let uploaded = write(&mut upload).and_then(|()| upload.complete());
         if uploaded.is_err() {
@@ -130,8 +130,19 @@ impl Bucket {
     }
 }
 
-fn listing(body: &[u8]) -> Result<ListObjectsV2Response> {
+/// S3 never sends a DOCTYPE, and the XML parser panics on one inside an element.
+fn xml_text(body: &[u8]) -> Result<String> {
     let text = String::from_utf8_lossy(body);
+    ensure!(!text.contains("<!D") && !text.contains("<!d"), "not an S3 server: check --s3-endpoint");
+    Ok(text.into_owned())
+}
+
+fn upload_id(body: &[u8]) -> Result<String> {
+    Ok(CreateMultipartUpload::parse_response(xml_text(body)?)?.upload_id().to_owned())
+}
+
+fn listing(body: &[u8]) -> Result<ListObjectsV2Response> {
+    let text = xml_text(body)?;
     ensure!(text.contains("<ListBucketResult"), "not an S3 server: check --s3-endpoint");
     // The library requires DisplayName in an owner, which servers may leave out.
     let mut page = ListObjectsV2::parse_response(text.replace("Owner>", "Unread>"))?;
@@ -270,7 +281,7 @@ mod tests {
         let created = "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
         let words = ["<a>", "<![CDATA[", "&#0;", "<!DOCTYPE a [<!ENTITY b 'c'>]>", "é"];
         fuzzing::fuzz(&[PAGE, created], &words, |bytes| {
-            [listing(bytes).is_ok(), CreateMultipartUpload::parse_response(bytes).is_ok()].contains(&true)
+            [listing(bytes).is_ok(), upload_id(bytes).is_ok()].contains(&true)
         });
     }
 }

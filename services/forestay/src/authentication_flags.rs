@@ -34,7 +34,7 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub api_audiences: Vec<String>,
 
-    /// URL of the public keys for service account tokens [default: /openid/v1/jwks of the Service kubernetes]
+    /// URL of the public keys for service account tokens [default: /openid/v1/jwks on the kubernetes Service]
     #[arg(long, value_name = "URL")]
     pub service_account_jwks_uri: Option<String>,
 
@@ -50,7 +50,7 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "ID", requires = "oidc_issuer_url")]
     pub oidc_client_id: Option<String>,
 
-    /// The claim with the user's name [default: sub]
+    /// Claim to use as the user name [default: sub]
     #[arg(long, value_name = "CLAIM", requires = "oidc_issuer_url")]
     pub oidc_username_claim: Option<String>,
 
@@ -59,7 +59,7 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "TEXT", requires = "oidc_issuer_url")]
     pub oidc_username_prefix: Option<String>,
 
-    /// The claim with the user's groups [default: no groups]
+    /// Claim to use as the user's groups [default: no groups]
     #[arg(long, value_name = "CLAIM", requires = "oidc_issuer_url")]
     pub oidc_groups_claim: Option<String>,
 
@@ -67,11 +67,11 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "TEXT", requires = "oidc_groups_claim")]
     pub oidc_groups_prefix: Option<String>,
 
-    /// Claims that tokens must have, separated by commas: hd=example.com
+    /// Claims that tokens must have, separated by commas, such as hd=example.com
     #[arg(long, value_name = "CLAIM=VALUE", value_delimiter = ',', requires = "oidc_issuer_url")]
     pub oidc_required_claim: Vec<String>,
 
-    /// Algorithms with which tokens may be signed, separated by commas [default: RS256]
+    /// Accepted token signing algorithms, separated by commas [default: RS256]
     #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "oidc_issuer_url")]
     pub oidc_signing_algs: Vec<String>,
 
@@ -83,7 +83,7 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub authentication_token_webhook_config_file: Option<PathBuf>,
 
-    /// Version of the TokenReviews for the webhook: v1 or v1beta1 [default: v1beta1]
+    /// TokenReview version to send to the webhook: v1 or v1beta1 [default: v1beta1]
     #[arg(long, value_name = "VERSION", requires = "authentication_token_webhook_config_file")]
     pub authentication_token_webhook_version: Option<String>,
 
@@ -99,7 +99,7 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "PATH", value_parser = absolute(), help_heading = "Authorization")]
     pub authorization_webhook_config_file: Option<PathBuf>,
 
-    /// Version of the SubjectAccessReviews for the webhook: v1 or v1beta1 [default: v1beta1]
+    /// SubjectAccessReview version to send to the webhook: v1 or v1beta1 [default: v1beta1]
     #[arg(long, value_name = "VERSION", help_heading = "Authorization")]
     pub authorization_webhook_version: Option<String>,
 

@@ -291,7 +291,7 @@ fn copy_time() -> Timestamp {
 async fn cluster_id(context: &ProcessContext) -> Result<String> {
     let client = context.client_as(&Holder::Admin)?;
     let answer = tokio::time::timeout(READ_TIMEOUT, client.get::<Namespace>("", "kube-system")).await;
-    let namespace = answer.context("the API does not respond")??;
+    let namespace = answer.context("the API is not responding")??;
     Ok(namespace.meta().uid.chars().take(8).collect())
 }
 
@@ -333,7 +333,7 @@ async fn download(context: &ProcessContext, file: &File, reserve: &Reserve) -> R
         .await
         .context("the master stopped sending the snapshot")??
     {
-        ensure!(start.elapsed() < SNAPSHOT_TIMEOUT, "the master sends the snapshot too slowly");
+        ensure!(start.elapsed() < SNAPSHOT_TIMEOUT, "the master is sending the snapshot too slowly");
         reserve.check(chunk.remaining_bytes.saturating_add(chunk.piece.len() as u64))?;
         file.write_all(&chunk.piece).await?;
         (revision, remaining) = (chunk.revision, chunk.remaining_bytes);

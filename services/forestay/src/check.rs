@@ -35,13 +35,13 @@ pub struct CheckFlags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Checked {
-    /// Check for `forestay up`, with its flags (the default)
+    /// Check the requirements for `forestay up`; accepts the same flags (the default)
     Up(Box<Settings>),
-    /// Check for `forestay master`, with its flags
+    /// Check the requirements for `forestay master`; accepts the same flags
     Master(Box<MasterFlags>),
-    /// Check for `forestay node`, with its flags
+    /// Check the requirements for `forestay node`; accepts the same flags
     Node(Box<NodeFlags>),
-    /// Check for `forestay witness`, with its flags
+    /// Check the requirements for `forestay witness`; accepts the same flags
     Witness(Box<WitnessFlags>),
 }
 

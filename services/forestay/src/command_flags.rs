@@ -117,7 +117,7 @@ pub enum TokenAction {
         #[command(flatten)]
         settings: Settings,
 
-        /// Role in which a machine can join with the token
+        /// Role of the machines that can join with this token
         #[arg(long = "for", value_enum, value_name = "PART", default_value_t = MachineKind::Node)]
         kind: MachineKind,
 
@@ -125,7 +125,7 @@ pub enum TokenAction {
         #[arg(long, value_name = "DURATION", value_parser = user_time::duration::signed)]
         ttl: Option<SignedDuration>,
 
-        /// A description for the list of tokens
+        /// Description to show in the token list
         #[arg(long, value_name = "TEXT", default_value = "")]
         description: String,
 

@@ -84,7 +84,7 @@ async fn find_leader(context: &ProcessContext, lease: &str, holder: &mut String)
     let answer =
         ClusterClient::new(tls::channel(&[format!("https://{address}")], &tls)?).status(StatusRequest {}).await;
     let runs = answer.is_err_and(|status| status.code() == Code::Unimplemented);
-    ensure!(runs, "{name} holds the leader lease but does not respond at {address}");
+    ensure!(runs, "{name} holds the leader lease but is not responding at {address}");
     Ok(())
 }
 

@@ -50,7 +50,7 @@ pub struct KeyFlags {
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub cluster_ca_key_file: Option<PathBuf>,
 
-    /// Like --cluster-ca-file, for the connections of the store
+    /// Like --cluster-ca-file, but for store connections
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub store_ca_file: Option<PathBuf>,
 

@@ -38,7 +38,7 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub shutdown_grace_period_critical_pods: Duration,
 
-    /// Directory or file with manifests of static pods, which the node runs with or without an API server
+    /// Directory or file with static pod manifests, which the node runs with or without an API server
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub pod_manifest_path: Option<PathBuf>,
 
@@ -79,7 +79,7 @@ pub struct KubeletFlags {
     #[arg(long, value_enum, value_name = "POLICY", default_value_t = VerificationChoice::NeverVerifyPreloadedImages)]
     pub image_pull_credentials_verification_policy: VerificationChoice,
 
-    /// For NeverVerifyAllowlistedImages: repositories, separated by commas; example.com/* for all of a registry
+    /// For NeverVerifyAllowlistedImages: repositories, separated by commas; example.com/* matches a whole registry
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub preloaded_images_verification_allowlist: Vec<String>,
 
@@ -141,11 +141,11 @@ pub struct KubeletFlags {
     #[arg(long, value_enum, value_name = "DRIVER", default_value_t = LogDriverChoice::Local)]
     pub container_log_driver: LogDriverChoice,
 
-    /// Copy the logs of containers to /var/log/pods and /var/log/containers, for log collectors
+    /// Copy container logs to /var/log/pods and /var/log/containers, for log collectors
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub write_pod_logs: bool,
 
-    /// Serve the files of /var/log at the kubelet's path /logs
+    /// Serve the files in /var/log at the kubelet's /logs endpoint
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_system_log_handler: bool,
 }
@@ -252,11 +252,12 @@ impl KubeletFlags {
         let mut sum = Resources::default();
         for (flag, text) in [("--system-reserved", &self.system_reserved), ("--kube-reserved", &self.kube_reserved)] {
             for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-                let (name, amount) = part.split_once('=').with_context(|| format!("{flag}: {part:?} has no \"=\""))?;
+                let (name, amount) =
+                    part.split_once('=').with_context(|| format!("{flag}: {part:?} is missing \"=\""))?;
                 let names = ["cpu", "memory", "ephemeral-storage"];
                 ensure!(names.contains(&name), "{flag}: {name:?} cannot be reserved: choose from {}", names.join(", "));
                 let amount = Amount::parse(amount).filter(|amount| *amount >= Amount::default());
-                let amount = amount.with_context(|| format!("{flag}: {part:?} has no valid amount"))?;
+                let amount = amount.with_context(|| format!("{flag}: {part:?} does not have a valid quantity"))?;
                 sum.add(&Resources([(name.to_owned(), amount)].into()));
             }
         }

@@ -82,7 +82,7 @@ enum Command {
     Keys(Box<KeysFlags>),
     /// Revoke client certificates, and list or remove revocations
     Revocations(Box<RevocationsFlags>),
-    /// List, rotate and remove the keys that sign service-account tokens
+    /// List, rotate and remove the keys that sign service account tokens
     SigningKeys(Box<SigningKeysFlags>),
     /// Back up the cluster's objects, CAs and flags to a new directory or S3. Also works without a quorum and on a
     /// stopped master
@@ -128,7 +128,7 @@ fn grammar() -> clap::Command {
 fn main() {
     match forestay::async_runtime::builder().build() {
         Ok(runtime) => runtime.block_on(async { shutdown::exit(run().await) }),
-        Err(error) => shutdown::exit(Err(anyhow::Error::new(error).context("cannot start the threads"))),
+        Err(error) => shutdown::exit(Err(anyhow::Error::new(error).context("cannot start worker threads"))),
     }
 }
 

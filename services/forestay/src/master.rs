@@ -116,7 +116,7 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         drop(control);
         info!("stopped");
         if let (Ending::StartAgain, ()) = (ended?, closed?) {
-            restart::request("the cluster continues with another store");
+            restart::request("the cluster now uses a different store");
         }
         Ok(())
     })

@@ -122,7 +122,7 @@ pub async fn leave(settings: &Settings) -> Result<()> {
             membership_requests::list(store, &peering).await.is_err(),
             "the other masters have no quorum without this one ({reason}) and may be missing its writes: start this master again, remove it with `forestay members --remove {name}`, then reset it; --force resets it anyway"
         );
-        warn!(store, reason, "another master does not respond");
+        warn!(store, reason, "another master is not responding");
     }
     bail!("the other masters stopped responding: run this command again")
 }

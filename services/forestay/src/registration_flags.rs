@@ -6,11 +6,11 @@ use kubelet::node_registration::{Registration, parse_label, parse_taint};
 
 #[derive(Clone, Debug, Args)]
 pub struct RegistrationFlags {
-    /// Labels of the Node when it is created, separated by commas
+    /// Labels to add to the Node when it is created, separated by commas
     #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',')]
     pub node_labels: Vec<String>,
 
-    /// Taints of the Node when it is created, separated by commas
+    /// Taints to add to the Node when it is created, separated by commas
     #[arg(long, value_name = "KEY[=VALUE]:EFFECT,...", value_delimiter = ',')]
     pub register_with_taints: Vec<String>,
 

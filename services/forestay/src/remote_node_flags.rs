@@ -10,7 +10,7 @@ pub struct RemoteNodeFlags {
     #[arg(long)]
     pub behind_nat: bool,
 
-    /// Encrypt traffic between pods of different nodes with the kernel's WireGuard, on UDP port 51845. On the first master;
+    /// Encrypt traffic between pods on different nodes with the kernel's WireGuard, on UDP port 51845. Set this on the first master;
     /// the other machines inherit it
     #[arg(long, value_name = "BOOL", default_value_t = false, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     pub wireguard: bool,

@@ -26,7 +26,7 @@ pub struct RequestFlags {
     #[arg(long, value_name = "N", default_value_t = 400)]
     pub max_requests_inflight: u32,
 
-    /// Adds to --max-requests-inflight
+    /// Additional concurrent requests, added to --max-requests-inflight
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub max_mutating_requests_inflight: u32,
 
@@ -43,11 +43,11 @@ pub struct RequestFlags {
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub audit_policy_file: Option<PathBuf>,
 
-    /// Days to keep rotated audit logs; 0: forever
+    /// Days to keep rotated audit logs; 0 keeps them forever
     #[arg(long, value_name = "DAYS", default_value_t = 0)]
     pub audit_log_maxage: u32,
 
-    /// Number of rotated audit logs to keep; 0: all, until their disk is 80% full
+    /// Number of rotated audit logs to keep; 0 keeps all until their disk is 80% full
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub audit_log_maxbackup: u32,
 
@@ -56,7 +56,7 @@ pub struct RequestFlags {
     pub audit_log_maxsize: u64,
 
     /// MiB of audit events per hour for each user, and for the service accounts of each namespace. Further requests are rejected
-    /// with 429; 0: no limit
+    /// with 429; 0 means no limit
     #[arg(long, value_name = "MIB", default_value_t = TENANT_MIB_PER_HOUR)]
     pub audit_tenant_budget: u32,
 

@@ -284,7 +284,7 @@ async fn find_membership(settings: &Settings, force: bool) -> Result<Membership>
         // `up --masters`: the others are in this directory, and are removed with it.
         Copies::MayBeLast(_) if settings.directories().master("m2").root.exists() => Ok(Membership::None),
         Copies::MayBeLast(stores) => bail!(
-            "no other master responds ({}), so {} may hold the last copy of the cluster's data and keys; nothing was removed\n  to continue the cluster on this master:  forestay recover\n  to save its data:                        forestay backup --to FOLDER\n  to save it and remove only the master:   forestay reset --master-only --force\n  to delete it anyway:                     forestay reset --force",
+            "no other master is responding ({}), so {} may hold the last copy of the cluster's data and keys; nothing was removed\n  to continue the cluster on this master:  forestay recover\n  to save its data:                        forestay backup --to FOLDER\n  to save it and remove only the master:   forestay reset --master-only --force\n  to delete it anyway:                     forestay reset --force",
             stores.join(", "),
             settings.data_dir.display()
         ),

@@ -47,7 +47,7 @@ pub enum RevocationsAction {
         #[arg(value_name = "CERTIFICATE")]
         name: String,
 
-        /// A reason for the list of revocations
+        /// Reason to show in the revocation list
         #[arg(long, value_name = "TEXT", default_value = "")]
         reason: String,
     },
@@ -88,7 +88,7 @@ impl Caller {
             Some(path) => api_client::Config::from_kubeconfig(path)?.channel()?,
             None => ProcessContext::new(self.settings)
                 .channel_as(&Holder::Admin)
-                .context("cannot run this on a master, or pass --kubeconfig")?,
+                .context("run this command on a master, or pass --kubeconfig")?,
         })
     }
 }

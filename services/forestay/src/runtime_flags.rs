@@ -18,7 +18,7 @@ const CERTIFICATE_FOLDERS: [&str; 2] = ["/etc/forestay/certs.d", "/etc/docker/ce
 
 #[derive(Clone, Debug, Args)]
 pub struct RuntimeFlags {
-    /// The socket of the runtime, for --runtime cri [default: unix:///run/containerd/containerd.sock]
+    /// Container runtime socket, for --runtime cri [default: unix:///run/containerd/containerd.sock]
     #[arg(long, value_name = "URL", value_parser = socket)]
     pub container_runtime_endpoint: Option<PathBuf>,
 
@@ -27,7 +27,7 @@ pub struct RuntimeFlags {
     #[arg(long, value_name = "[HANDLER=]PATH", value_parser = oci_runtime)]
     pub oci_runtime: Vec<(String, PathBuf)>,
 
-    /// A server that is asked for a registry's images first, for --runtime builtin. May be repeated
+    /// Mirror to try first for a registry's images, for --runtime builtin. May be repeated
     #[arg(long, value_name = "REGISTRY=URL")]
     pub registry_mirror: Vec<builtin::Mirror>,
 

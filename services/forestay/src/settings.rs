@@ -44,7 +44,7 @@ pub struct Settings {
     pub bind_address: IpAddr,
 
     /// Address by which other machines reach this one, or one of each IP family, such as 10.0.0.7,fd00::7 [default:
-    /// --bind-address, or the source address of the default route; that of the second family is looked up on its
+    /// --bind-address, or the source address of the default route; the second family's address is looked up on its
     /// interface]
     #[arg(long, value_name = "ADDRESS[,ADDRESS]")]
     pub advertise_address: Option<NodeAddresses>,
@@ -56,23 +56,23 @@ pub struct Settings {
     #[command(flatten)]
     pub addresses: AddressFlags,
 
-    /// URL of the API server, if it is another process; repeat for several
+    /// URL of the API server, if it runs as a separate process; repeat for several
     #[arg(long = "server", value_name = "URL")]
     pub servers: Vec<String>,
 
-    /// URLs of the API server's store, if it is another process: https://a:2379,https://b:2379
+    /// URLs of the API server's store, if it runs as a separate process: https://a:2379,https://b:2379
     #[arg(long, value_name = "URLS", value_delimiter = ',')]
     pub store: Vec<String>,
 
     #[command(flatten)]
     pub ports: Ports,
 
-    /// Address range of Services. With one of each IP family, such as 10.96.0.0/16,fd00:10:96::/112, Services can have
+    /// Address range for Services. With one of each IP family, such as 10.96.0.0/16,fd00:10:96::/112, Services can have
     /// two addresses; the first family is the default
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.96.0.0/16")]
     pub service_cidr: Cidrs,
 
-    /// Address range of pods; each node gets a part of it. With one range per IP family, such as
+    /// Address range for pods; each node gets a part of it. With one range per IP family, such as
     /// 10.244.0.0/16,fd00:10:244::/56, pods have two addresses and each node gets a /64 of the IPv6 range
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.244.0.0/16")]
     pub pod_cidr: Cidrs,
@@ -121,7 +121,7 @@ pub struct Settings {
     #[arg(long, visible_alias = "mode", value_enum, default_value_t = ProxyChoice::Auto)]
     pub proxy_mode: ProxyChoice,
 
-    /// Always send traffic between pods of different nodes through VXLAN, even between neighbors: for clouds that drop
+    /// Always send traffic between pods on different nodes through VXLAN, even between neighbors: for clouds that drop
     /// packets with addresses they did not assign. Must be the same on all nodes
     #[arg(long)]
     pub always_tunnel: bool,
@@ -144,16 +144,16 @@ pub struct Settings {
     #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u64>, default_value_t = 40)]
     pub node_grace_seconds: u64,
 
-    /// Evict pods from an unreachable node after this time, unless they tolerate it for longer or shorter
+    /// Evict pods from an unreachable node after this time, unless their tolerations specify a different time
     #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u64>, default_value_t = 300)]
     pub eviction_seconds: u64,
 
-    /// File with the scheduler's configuration: a KubeSchedulerConfiguration, as kube-scheduler reads it. On each master
+    /// KubeSchedulerConfiguration file, as used by kube-scheduler. Set this on every master
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub scheduler_config: Option<PathBuf>,
 
-    /// Directory whose YAML and JSON files are kept applied, with an administrator's rights. Removing a file deletes no
-    /// object
+    /// Directory whose YAML and JSON files are kept applied, with administrator permissions. Removing a file does not
+    /// delete its objects
     #[arg(long, value_name = "FOLDER", value_parser = absolute())]
     pub manifests_dir: Option<PathBuf>,
 
@@ -166,7 +166,7 @@ pub struct Settings {
     pub machine_version_max: Option<u32>,
 
     /// How long to wait, once all masters run a newer build, before the store upgrades its state machine, such as 24h;
-    /// 0s: immediately. Until then a downgrade to the previous build is possible
+    /// 0s means immediately. Until then a downgrade to the previous build is possible
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration::parse)]
     pub finalize_upgrade_after: Duration,
 
@@ -509,7 +509,9 @@ impl Settings {
         }
         for family in Family::ALL.into_iter().filter(|family| services.of(*family).is_none()) {
             if self.load_balancer_addresses.iter().any(|range| range.family() == family) {
-                warn!("no Service gets the {family} addresses of --load-balancer-addresses: --service-cidr has none");
+                warn!(
+                    "Services cannot use the {family} addresses in --load-balancer-addresses: --service-cidr has none"
+                );
             }
         }
         if let Some(address) = self.addresses.virtual_address {

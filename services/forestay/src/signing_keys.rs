@@ -25,7 +25,7 @@ pub enum SigningKeysAction {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Sign with a new key from now on; tokens of the old keys stay valid
+    /// Sign with a new key from now on; tokens signed with the old keys stay valid
     Rotate {
         #[command(flatten)]
         settings: Settings,

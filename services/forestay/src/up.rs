@@ -279,7 +279,7 @@ pub(crate) async fn run_until_first_exit(
     let is_node = roles.iter().any(|role| matches!(role, Role::Kubelet | Role::Proxy));
     let is_hollow = |role: &Role| matches!(role, Role::HollowKubelet(_));
     let hollow = roles.iter().any(is_hollow).then(HollowThreads::start).transpose();
-    let hollow = hollow.context("cannot start the threads of hollow nodes")?;
+    let hollow = hollow.context("cannot start threads for hollow nodes")?;
     let mut running: FuturesUnordered<_> = roles
         .into_iter()
         .map(|role| {

@@ -13,7 +13,7 @@ use apiserver::WebhookServer;
 pub fn read(flag: &str, path: &Path) -> Result<WebhookServer> {
     let failed = || format!("cannot read {flag} {}, which every master needs", path.display());
     let Config { servers, ca_pem, identity, .. } = Config::from_kubeconfig(path).with_context(failed)?;
-    let url = servers.into_iter().next().context("the file specifies no server").with_context(failed)?;
+    let url = servers.into_iter().next().context("the file does not specify a server").with_context(failed)?;
     if identity.as_ref().is_some_and(|identity| identity.transport().is_some()) {
         tracing::warn!(flag, "proxy-url, tls-server-name and insecure-skip-tls-verify have no effect on webhooks");
     }

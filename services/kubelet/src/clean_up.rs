@@ -63,7 +63,7 @@ pub async fn find_runtime(
     let (name, remedy) = match setup.runtime {
         RuntimeKind::Docker => ("Docker", "start Docker (`systemctl start docker`), and try again"),
         RuntimeKind::Cri => ("containerd", "start containerd (`systemctl start containerd`), and try again"),
-        RuntimeKind::Builtin => ("the built-in runtime", "cannot install its missing dependencies, and try again"),
+        RuntimeKind::Builtin => ("the built-in runtime", "install its missing dependencies, and try again"),
     };
     ensure!(!has_running_pods(options), "pods are still running, and only {name} can stop them: {remedy} ({error})");
     // A master without pods needs no runtime.
@@ -86,8 +86,7 @@ pub async fn clean_up(options: &Options, unreachable: UnreachableRuntime) -> any
     remove_containers(options, unreachable).await?;
     let volumes = options.volumes();
     if let Some(root) = &options.plugin_root {
-        csi::clean_up(root, &options.node_name, &volumes.uids())
-            .context("cannot unmount the volumes of CSI drivers")?;
+        csi::clean_up(root, &options.node_name, &volumes.uids()).context("cannot unmount CSI volumes")?;
     }
     for uid in volumes.uids() {
         volumes.remove(&uid).await.with_context(|| format!("cannot remove the files of pod {uid}"))?;
@@ -95,7 +94,7 @@ pub async fn clean_up(options: &Options, unreachable: UnreachableRuntime) -> any
     if let Some(root) = &options.plugin_root {
         remove_plugin_folders(root);
     }
-    crate::node_shutdown::logind::remove_settings().context("remove the settings for logind")
+    crate::node_shutdown::logind::remove_settings().context("cannot remove the logind settings")
 }
 
 /// Removes the folders in which plugins look for a kubelet, unless another one uses them. Those with files of plugins stay.
@@ -141,7 +140,7 @@ pub async fn remove_containers(options: &Options, unreachable: UnreachableRuntim
             }
         }
     }
-    LogFolders::new(&options.root_dir).remove_all().context("cannot remove the logs of pods")?;
+    LogFolders::new(&options.root_dir).remove_all().context("cannot remove pod logs")?;
     for cgroup in root_cgroups(options) {
         cgroup::remove(&cgroup).await;
     }

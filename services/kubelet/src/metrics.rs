@@ -34,7 +34,7 @@ impl Default for WorkMetrics {
     fn default() -> Self {
         const VALID: &str = "names, labels and buckets are valid constants";
         let durations = |name: &str, help: &str| HistogramOpts::new(name, help).buckets(DURATIONS.to_vec());
-        let worker = durations("kubelet_pod_worker_duration_seconds", "Duration of the actions of pod workers.");
+        let worker = durations("kubelet_pod_worker_duration_seconds", "Duration of pod worker actions.");
         let relist = durations("kubelet_pleg_relist_duration_seconds", "Time to list the runtime's containers.");
         let evictions = Opts::new("kubelet_evictions", "Evicted pods by signal.");
         Self {

@@ -112,7 +112,7 @@ pub fn parse_taint(text: &str) -> Result<Taint, String> {
     let effects = [taint::NO_SCHEDULE, taint::PREFER_NO_SCHEDULE, taint::NO_EXECUTE];
     let parts = text.split_once(':').filter(|(_, effect)| effects.contains(effect));
     let (pair, effect) =
-        parts.ok_or_else(|| format!("write KEY[=VALUE]:EFFECT, with one of {}", effects.join(", ")))?;
+        parts.ok_or_else(|| format!("use the form KEY[=VALUE]:EFFECT, with one of {}", effects.join(", ")))?;
     let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
     check(key, value)?;
     Ok(new_taint(key, value, effect))

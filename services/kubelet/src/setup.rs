@@ -118,11 +118,11 @@ impl Setup {
             }
             if before.runtime != self.runtime {
                 pull_records::put_aside(&options.root_dir, before.runtime.name())
-                    .context("cannot keep the image pull records")?;
+                    .context("cannot save the image pull records")?;
             }
         }
         let path = path(&options.root_dir);
-        state_file::write(&path, self).with_context(|| format!("write {}", path.display()))?;
+        state_file::write(&path, self).with_context(|| format!("cannot write {}", path.display()))?;
         pull_records::take_back(&options.root_dir, self.runtime.name()).context("cannot restore the image pull records")
     }
 

@@ -84,7 +84,7 @@ impl OwnAddress {
                 if lost.send_if_modified(|was| std::mem::replace(was, now_lost) != now_lost) {
                     match now_lost {
                         Some(_) => warn!("{}", problems::lost(&settings)),
-                        None => info!(address = %own, "this machine has its address again"),
+                        None => info!(address = %own, "this machine has regained its address"),
                     }
                 }
                 let next = match &self {

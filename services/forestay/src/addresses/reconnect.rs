@@ -22,7 +22,7 @@ pub struct ReconnectFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// The new addresses of the masters, as for --join
+    /// The masters' new addresses, in the same format as --join
     #[arg(value_name = "ADDRESS", required = true, value_delimiter = ',')]
     pub masters: Vec<String>,
 }

@@ -83,7 +83,10 @@ async fn give_up(settings: Settings, place: Location, uid: String) -> Result<Str
     .await?;
     let release = Release { time: copy_time(), copy_time: copy_time(), restored_to: None };
     report::release(&ProcessContext::new(settings).client_as(&Holder::Admin)?, &uid, &release).await?;
-    Ok(format!("Gave up volume {uid} of {}. Its copy is deleted when the existing backups expire.\n", copy.claim))
+    Ok(format!(
+        "Stopped retaining volume {uid} of {}. Its copy is deleted when the existing backups expire.\n",
+        copy.claim
+    ))
 }
 
 /// Blocks.

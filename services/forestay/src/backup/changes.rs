@@ -58,7 +58,7 @@ async fn for_each_row(
     let mut from = prefix.as_bytes().to_vec();
     loop {
         let rest = RangeRequest { key: from.into(), range_end: prefix_end(prefix.as_bytes()), ..request.clone() };
-        let page = timeout(CHUNK_TIMEOUT, store.range(rest)).await.context("the store does not respond")?;
+        let page = timeout(CHUNK_TIMEOUT, store.range(rest)).await.context("the store is not responding")?;
         let page = page.map_err(|status| anyhow!("cannot read the store: {}", status.message()))?;
         page.kvs.iter().for_each(&mut visit);
         match page.kvs.last() {

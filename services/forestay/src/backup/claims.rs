@@ -125,7 +125,9 @@ async fn export_from<S: Stream<Item = Result<ExportVolumeResponse, Status>> + Un
                 Err(error) => {
                     fs::remove_file(folder.join(file)).await?;
                     unfinished.extend((namespace_start.elapsed() >= time).then(|| (claim.clone(), volume)));
-                    manifest.missing_claims.insert(claim, format!("cannot copy it from node {node}: {error:#}"));
+                    manifest
+                        .missing_claims
+                        .insert(claim, format!("cannot copy the volume from node {node}: {error:#}"));
                 }
             }
         }
@@ -167,7 +169,7 @@ async fn receive(
     loop {
         let due = Instant::now().min(start + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)) + CHUNK_TIMEOUT;
         let response = timeout_at(due, responses.next()).await.ok().filter(|_| Instant::now() <= due);
-        let response = response.context("the node stopped sending, or sends too slowly")?;
+        let response = response.context("the node stopped sending, or is sending too slowly")?;
         let response = response.context("the archive ended early")?.map_err(refused)?;
         bytes += response.chunk.len() as u64;
         ensure!(

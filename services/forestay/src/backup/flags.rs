@@ -21,7 +21,7 @@ pub const DEFAULT_FOLDER: &str = "backups";
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Backups")]
 pub struct ScheduleFlags {
-    /// How often this master backs up the cluster, unless nothing has changed; 0s: never
+    /// How often this master backs up the cluster, unless nothing has changed; 0s disables scheduled backups
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = interval)]
     pub backup_interval: Duration,
 
@@ -33,7 +33,7 @@ pub struct ScheduleFlags {
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u16).range(1..))]
     pub backup_keep: u16,
 
-    /// Number of daily scheduled backups to keep in addition
+    /// Number of additional daily backups to keep
     #[arg(long, value_name = "N", default_value_t = 7)]
     pub backup_keep_daily: u16,
 
@@ -86,7 +86,7 @@ pub struct S3Flags {
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = interval)]
     pub s3_retry_timeout: Duration,
 
-    /// File with the CAs of the S3 server [default: those that this machine trusts]
+    /// CA file for verifying the S3 server [default: those that this machine trusts]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub s3_ca_file: Option<PathBuf>,
 
@@ -133,7 +133,7 @@ pub struct RestoreFlags {
     #[arg(long, value_name = "FOLDER", required_unless_present = "to_time")]
     pub from: Option<Location>,
 
-    /// Use the newest backup that is not later than this: 2027-03-01T14:00Z, 14:00 (local time), 90m (ago), or `now`
+    /// Use the newest backup taken at or before this time: 2027-03-01T14:00Z, 14:00 (local time), 90m (ago), or `now`
     #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
     pub to_time: Option<Timestamp>,
 
@@ -141,7 +141,7 @@ pub struct RestoreFlags {
     #[arg(long, conflicts_with = "claims")]
     pub dry_run: bool,
 
-    /// Restore in place on a stopped master. Its current state is saved in backups/replaced of --data-dir; pods and volumes are
+    /// Restore in place on a stopped master. Its current state is saved in backups/replaced under --data-dir; pods and volumes are
     /// not touched
     #[arg(long, conflicts_with = "claims")]
     pub replace: bool,
@@ -150,7 +150,7 @@ pub struct RestoreFlags {
     #[arg(long, value_name = "NAMESPACE/NAME,...", value_delimiter = ',')]
     pub claims: Vec<String>,
 
-    /// With --claims: replace the files that a claim has now
+    /// With --claims: replace a claim's existing files
     #[arg(long, requires = "claims")]
     pub overwrite: bool,
 

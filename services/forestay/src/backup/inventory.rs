@@ -51,7 +51,7 @@ impl Inventory {
             client.list::<PersistentVolume>("", Selection::default()),
             client.list::<Node>("", Selection::default()),
         );
-        let lists = timeout(CHUNK_TIMEOUT, lists).await.context("the API does not respond")?;
+        let lists = timeout(CHUNK_TIMEOUT, lists).await.context("the API is not responding")?;
         let ((claims, _), (volumes, _), (nodes, _)) =
             lists.context("cannot list the claims, which requires a running API")?;
         Ok(Self::of(&claims, &volumes, &nodes))

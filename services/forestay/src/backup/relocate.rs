@@ -58,7 +58,7 @@ pub async fn relocate<F: Future<Output = Result<()>>>(
     upload: impl FnOnce(ImportVolumeRequest) -> F,
 ) -> Result<String> {
     let (client, node) = (context.client_as(&Holder::Admin)?, request.node);
-    let planned = timeout(TIMEOUT, begin(context, &client, &request)).await.context("the API does not respond")??;
+    let planned = timeout(TIMEOUT, begin(context, &client, &request)).await.context("the API is not responding")??;
     if planned.needs_upload {
         upload(ImportVolumeRequest {
             node: node.to_owned(),
@@ -72,7 +72,7 @@ pub async fn relocate<F: Future<Output = Result<()>>>(
     }
     let finished = timeout(TIMEOUT, finish(context, &client, &request, &planned)).await;
     let pods = finished
-        .context("the API does not respond")
+        .context("the API is not responding")
         .and_then(|finished| finished)
         .with_context(|| format!("the files are on node {node}, but the move is unfinished; repeat the command"))?;
     Ok(match (planned.needs_upload, local::node(&planned.volume) == Some(node)) {
@@ -114,7 +114,7 @@ async fn finish(context: &ProcessContext, client: &Client, request: &Request<'_>
     let mut volume = bound_volume(client, request).await?;
     ensure!(
         volume.meta().uid == planned.volume.meta().uid && local::directory(&volume) == Some(&planned.directory),
-        "the claim got another volume during the upload"
+        "the claim was bound to another volume during the upload"
     );
     // The old node may have returned during the upload.
     check_source_is_lost(context, client, &volume, request.node).await?;
@@ -188,7 +188,7 @@ async fn delete_stranded_pods(client: &Client, request: &Request<'_>) -> Result<
         let options = DeleteOptions { grace_period_seconds: Some(0), preconditions, ..DeleteOptions::default() };
         match client.delete::<Pod>(request.namespace, &meta.name, options).await {
             Err(error) if error.is_not_found() || error.is_conflict() => continue,
-            deleted => deleted.with_context(|| format!("delete pod {}", meta.name))?,
+            deleted => deleted.with_context(|| format!("cannot delete pod {}", meta.name))?,
         };
         let next = if controller_of(meta).is_some() { "its controller replaces" } else { "you must create again" };
         report += &format!("; deleted pod {}, which {next}", meta.name);

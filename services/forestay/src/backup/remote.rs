@@ -116,11 +116,13 @@ impl Remote {
         }
         *verified = Some(name);
         let read = |name: &Name| {
-            let warn = |error: &anyhow::Error| warn!(%name, error = format!("{error:#}"), "an object in S3 does not count as a backup");
+            let warn = |error: &anyhow::Error| warn!(%name, error = format!("{error:#}"), "ignoring an S3 object that is not a valid backup");
             self.manifest(&self.path.join(&name.to_string())).inspect_err(warn).ok()
         };
         for old in series.surplus(names, manifest, read) {
-            self.bucket.delete(&self.path.join(&old.to_string()).key).with_context(|| format!("delete {old}"))?;
+            self.bucket
+                .delete(&self.path.join(&old.to_string()).key)
+                .with_context(|| format!("cannot delete {old}"))?;
         }
         Ok(())
     }

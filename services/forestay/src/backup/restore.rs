@@ -45,7 +45,7 @@ pub async fn restore(flags: RestoreFlags) -> Result<String> {
     }
     let own = flags.clone();
     let backup = blocking(move || choose(&own)).await?;
-    let message = restore_from(&backup, flags).await.with_context(|| format!("restore {backup}"))?;
+    let message = restore_from(&backup, flags).await.with_context(|| format!("cannot restore {backup}"))?;
     Ok(format!("{message}The backup: {backup}\n"))
 }
 
@@ -178,7 +178,7 @@ fn fetch(backup: &Location, flags: &RestoreFlags, download: PathBuf) -> Result<(
 fn describe_missing_files(restored: &Settings) -> String {
     let describe = |flag: &String| {
         format!(
-            "Warning: the master will not start until you provide the file of {flag}, which is not in the backup.\n"
+            "Warning: the master will not start until you provide the file for {flag}, which is not in the backup.\n"
         )
     };
     restored.flags_with_missing_files().iter().map(describe).collect()

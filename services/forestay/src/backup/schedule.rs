@@ -70,7 +70,7 @@ async fn keep_backed_up(context: &ProcessContext, shutdown: &Shutdown) -> Result
         let mut run = Run { in_s3, ..Run::default() };
         let overdue = async {
             let failure = format!(
-                "the backup has not finished after {OVERDUE_HOURS} hours: check the disk of --backup-dir, and S3"
+                "the backup has not finished after {OVERDUE_HOURS} hours: check S3 and the disk that holds --backup-dir"
             );
             let recorded = report::edit(&client, |record| drop(record.insert(key.clone(), failure.clone()))).await;
             announce(&recorded.unwrap_or_else(|_| report::empty_record()), &failure);
@@ -87,7 +87,7 @@ async fn keep_backed_up(context: &ProcessContext, shutdown: &Shutdown) -> Result
             }
         });
         let record = recorded.await.unwrap_or_else(|error| {
-            warn!(error = format!("{error:#}"), "cannot record the state of backups in the cluster");
+            warn!(error = format!("{error:#}"), "cannot record the backup status in the cluster");
             report::empty_record()
         });
         let mut delay = interval.saturating_sub(run.waited);

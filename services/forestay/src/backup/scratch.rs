@@ -37,7 +37,7 @@ impl Scratch {
             locked => locked.ok(),
         };
         let scratch = Self { path: path.to_owned(), directory, parents_made, _lock: lock };
-        scratch.empty().with_context(|| format!("empty {}", path.display()))?;
+        scratch.empty().with_context(|| format!("cannot empty {}", path.display()))?;
         Ok(scratch)
     }
 

@@ -133,7 +133,7 @@ impl Series {
         let Some(name) = past.max_by_key(|name| name.time) else { return Ok(None) };
         let checked = self.verify(&name).and_then(|manifest| self.prune(&manifest).map(|()| manifest));
         if let Err(error) = &checked {
-            warn!(backup = %name, error = format!("{error:#}"), "the check of the last backup failed; creating a new one");
+            warn!(backup = %name, error = format!("{error:#}"), "the last backup failed verification; creating a new one");
         }
         Ok(checked.ok())
     }
@@ -155,7 +155,8 @@ impl Series {
         for old in self.surplus(self.names()?, good, |name| self.manifest(name)) {
             // Moved first, so that a crash leaves no half backup.
             let (scratch, path) = (self.scratch()?, self.path(&old));
-            fs::rename(&path, scratch.path().join("old")).with_context(|| format!("delete {}", path.display()))?;
+            fs::rename(&path, scratch.path().join("old"))
+                .with_context(|| format!("cannot delete {}", path.display()))?;
         }
         Ok(())
     }

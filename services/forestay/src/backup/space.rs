@@ -21,7 +21,7 @@ pub fn full_store_advice(store: &Path) -> Option<String> {
     let free = disk.blocks_available().saturating_mul(disk.fragment_size());
     (free < STORE_BYTES_MIN / 2).then(|| {
         format!(
-            "the disk of {} has only {} MiB free, and a backup needs space there even if it goes to another disk. Free {} MiB and try again. Do not stop a running master: it cannot start on a full disk",
+            "the disk that holds {} has only {} MiB free, and a backup needs space there even if it goes to another disk. Free {} MiB and try again. Do not stop a running master: it cannot start on a full disk",
             store.display(),
             free >> 20,
             STORE_BYTES_MIN >> 20
@@ -52,7 +52,7 @@ impl Reserve {
 
     fn of(folder: &Path, settings: &Settings, share_of: impl Fn(u64) -> u64) -> Result<Self> {
         let store = &settings.directories().store();
-        let disk = statvfs(folder).with_context(|| format!("cannot find the disk of {}", folder.display()))?;
+        let disk = statvfs(folder).with_context(|| format!("cannot find the disk that holds {}", folder.display()))?;
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
         // Subvolumes of one file system have device numbers of their own, and its size.
         let is_shared = device(folder) == device(store) || statvfs(store).is_ok_and(|it| it.blocks() == disk.blocks());
@@ -67,8 +67,8 @@ impl Reserve {
 
     /// The bytes that may still be written.
     pub fn room(&self) -> Result<u64> {
-        let disk =
-            statvfs(&self.folder).with_context(|| format!("cannot find the disk of {}", self.folder.display()))?;
+        let disk = statvfs(&self.folder)
+            .with_context(|| format!("cannot find the disk that holds {}", self.folder.display()))?;
         Ok(disk.blocks_available().saturating_mul(disk.fragment_size()).saturating_sub(self.bytes))
     }
 

@@ -175,7 +175,8 @@ async fn ask(context: &ProcessContext, token: Option<&Token>) -> Result<Result<(
         request.metadata_mut().insert(WITHOUT_KUBELET, MetadataValue::from_static("true"));
     }
     let mut master = ClusterClient::new(context.channel_as(&Holder::Node(name.clone()))?);
-    let answer = tokio::time::timeout(JOIN_TIMEOUT, master.join_node(request)).await.context("no master responds")?;
+    let answer =
+        tokio::time::timeout(JOIN_TIMEOUT, master.join_node(request)).await.context("no master is responding")?;
     let answer = match answer {
         Ok(answer) => answer.into_inner(),
         Err(status) => return Ok(Err(status)),

@@ -208,7 +208,7 @@ impl Keyring {
         let voucher = clients.open()?;
         ensure!(
             voucher.may_cross_sign(),
-            "{} has the path length 0, so kubelets would reject the masters: replace it with `k3s certificate rotate-ca`",
+            "{} has a path length of 0, so kubelets would reject the masters: replace it with `k3s certificate rotate-ca`",
             voucher.name()
         );
         self.cluster.signer.cross_signed = vec![voucher.cross_sign(&self.cluster.signer.open()?)?];

@@ -31,7 +31,7 @@ pub struct KeysFlags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum KeysAction {
-    /// Show the CAs, the encryption key, and what an unfinished rotation waits for
+    /// Show the CAs, the encryption key, and what an unfinished rotation is waiting for
     Status {
         #[command(flatten)]
         settings: Settings,
@@ -52,11 +52,11 @@ enum KeysAction {
         #[command(flatten)]
         rotating: Rotating,
 
-        /// Stop while the old authorities are still trusted, so that users can get new certificates
+        /// Stop while the old CAs are still trusted, so that users can get new certificates
         #[arg(long, conflicts_with = "force")]
         keep_old: bool,
 
-        /// After --timeout, drop the old authorities although nodes or pods still need them
+        /// After --timeout, remove the old CAs even if nodes or pods still need them
         #[arg(long)]
         force: bool,
     },

@@ -126,7 +126,7 @@ async fn update_token_secret(client: &Client, mut secret: Secret, trusted: &str)
     }
     secret.data.insert(CA.to_owned(), trusted.as_bytes().to_vec());
     let error = client.update(&secret).await.err().filter(|error| !error.is_not_found())?;
-    Some(Pending::new(Importance::BestEffort, name, format!("cannot get the new {CA}: {error}")))
+    Some(Pending::new(Importance::BestEffort, name, format!("cannot be updated with the new {CA}: {error}")))
 }
 
 async fn outdated_config_maps(client: &Client, trusted: &str) -> Result<Vec<Pending>> {

@@ -101,7 +101,7 @@ async fn turn_encryption_on(context: &ProcessContext) {
         _ => true,
     };
     while context.settings.keys.secrets_encryption && !context.certificates().keyring().is_ok_and(is_on) {
-        let log = |step: &str| info!(step, "turning on the encryption of Secrets");
+        let log = |step: &str| info!(step, "enabling Secret encryption");
         if let Err(error) = rotation::run(context, &Goal::FirstKey, WARNING_INTERVAL, &log).await {
             warn!(error = format!("{error:#}"), "--secrets-encryption has not taken effect yet; retrying");
             sleep(WARNING_INTERVAL).await;
@@ -180,7 +180,7 @@ impl Follower<'_> {
     async fn adopt(&self, own: &Keyring, newer: &Keyring) -> Result<()> {
         ensure!(
             own.active_key().is_none_or(|key| newer.secrets_keys.contains(key)),
-            "the keyring of another master lacks the key with which this one encrypts"
+            "another master's keyring is missing this master's current encryption key"
         );
         let (folder, saved) = (self.context.settings.directories().pki(), newer.clone());
         spawn_blocking(move || keyring::lock(&folder).and_then(|_lock| saved.save(&folder))).await??;

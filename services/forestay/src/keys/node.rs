@@ -54,7 +54,7 @@ pub async fn follow(context: &ProcessContext, shutdown: &Shutdown) {
             && let Err(error) = Box::pin(catch_up(context, wanted)).await
         {
             if delay == RETRY_DELAY_MAX {
-                warn!(error = format!("{error:#}"), "cannot follow the rotation of the CAs; retrying");
+                warn!(error = format!("{error:#}"), "cannot sync the CA rotation state; retrying");
             }
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(RETRY_DELAY_MAX);

@@ -24,7 +24,7 @@ pub async fn run(context: &ProcessContext) -> Result<String> {
         let (nodes, _) = Client::from_channel(channel).list::<Node>("", Selection::default()).await?;
         Ok(table(joined.into_inner().nodes, nodes.iter().map(|node| node.meta().name.as_str()).collect()))
     };
-    tokio::time::timeout(TIMEOUT, listing).await.context("the master does not respond")?
+    tokio::time::timeout(TIMEOUT, listing).await.context("the master is not responding")?
 }
 
 fn table(joined: Vec<JoinedNode>, mut registered: BTreeSet<&str>) -> String {

@@ -122,7 +122,7 @@ fn make_certificates(settings: &Settings, plan: &Plan) -> Result<()> {
                 theirs.keep_or_issue_all(&servers, &[], lifetime)?;
             }
             MachineKind::Node => own.copy_to_node(&process.name, &theirs)?,
-            MachineKind::Witness => anyhow::bail!("`up` runs no witness"),
+            MachineKind::Witness => anyhow::bail!("`up` does not run a witness"),
         }
     }
     Ok(())

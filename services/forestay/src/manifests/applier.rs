@@ -96,7 +96,7 @@ impl Applier {
         };
         let mut server = self.client.raw();
         let answer = tokio::time::timeout(APPLY_TIMEOUT, server.patch(request)).await;
-        let object = answer.map_err(|_| Status::deadline_exceeded("the API server does not respond"))??.into_inner();
+        let object = answer.map_err(|_| Status::deadline_exceeded("the API server is not responding"))??.into_inner();
         Ok(Partial::of(&object)?.metadata.resource_version.parse().unwrap_or_default())
     }
 

@@ -31,7 +31,7 @@ impl DigestKey {
                 Err(error) if error.status().code == 409 => client.get(NAMESPACE, NAME).await?,
                 Err(error) => {
                     // A webhook may reject all Secrets until one of the manifests is applied.
-                    warn!(%error, "cannot create the Secret {NAMESPACE}/{NAME}; masters cannot compare manifests of Secrets");
+                    warn!(%error, "cannot create the Secret {NAMESPACE}/{NAME}; masters cannot compare Secret manifests");
                     return Ok(());
                 }
             },

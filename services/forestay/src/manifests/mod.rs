@@ -187,7 +187,7 @@ impl Reconciler {
         }
         let problems = shortened(&problems);
         for problem in problems.iter().filter(|problem| !folder.problems.contains(problem)) {
-            warn!(problem, "a manifest is not applied");
+            warn!(problem, "a manifest was not applied");
             self.recorder.record(event(&own, problem));
         }
         folder.problems = problems;

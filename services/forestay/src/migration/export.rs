@@ -138,12 +138,13 @@ async fn copy(source: &EncryptedStore, target: &Member, pki: &Path) -> Result<us
                     "Kubernetes does not support revocation, and will accept this certificate again: run `forestay keys rotate-authorities` before the export"
                 );
             }
-            write_keys(&key, &stored.value, pki).with_context(|| format!("export {key}"))?;
+            write_keys(&key, &stored.value, pki).with_context(|| format!("cannot export {key}"))?;
             let storage_key = StorageKey::in_forestay(&key)
                 .filter(|storage_key| !is_record(&key) && !storage_key.is_held_by_control_plane());
             let Some(storage_key) = storage_key else { continue };
             let (key, lease) = (storage_key.key_in_kubernetes(), if stored.lease == 0 { 0 } else { events });
-            let value = objects::export(storage_key, stored.value.clone()).with_context(|| format!("export {key}"))?;
+            let value =
+                objects::export(storage_key, stored.value.clone()).with_context(|| format!("cannot export {key}"))?;
             let value = source.encrypt_foreign(storage_key.group, storage_key.plural, key.as_bytes(), value).await;
             let value = value.map_err(|why| anyhow!("encrypt {key}: {why}"))?;
             puts.push(PutRequest { key: key.into(), value, lease, ..PutRequest::default() });

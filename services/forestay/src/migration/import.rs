@@ -56,27 +56,27 @@ pub struct ImportFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// A snapshot of the cluster's etcd, the data directory of a stopped member, or the SQLite database of k3s
+    /// A snapshot of the cluster's etcd, the data directory of a stopped member, or a k3s SQLite database
     #[arg(long, value_name = "PATH", required_unless_present = "k3s")]
     pub from: Option<PathBuf>,
 
-    /// The directory of a server of k3s, usually /var/lib/rancher/k3s/server: for its keys and, without --from, its objects
+    /// The k3s server directory, usually /var/lib/rancher/k3s/server. Provides the keys and, without --from, the objects
     #[arg(long, value_name = "FOLDER", conflicts_with_all = ["pki", "manifests"])]
     pub k3s: Option<PathBuf>,
 
-    /// kubeadm's certificates and keys
+    /// Directory with kubeadm's certificates and keys
     #[arg(long, value_name = "FOLDER", default_value = "/etc/kubernetes/pki")]
     pub pki: PathBuf,
 
-    /// The static pods of kube-apiserver and kube-controller-manager, for their flags
+    /// Directory with the kube-apiserver and kube-controller-manager manifests, from which their flags are read
     #[arg(long, value_name = "FOLDER", default_value = "/etc/kubernetes/manifests")]
     pub manifests: PathBuf,
 
-    /// Leave out the keys of etcd that begin with this; may be repeated
+    /// Skip etcd keys with this prefix; may be repeated
     #[arg(long, value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub leave_out: Vec<String>,
 
-    /// Only try it: convert all objects in a temporary folder in --data-dir
+    /// Test the import by converting all objects in a temporary directory in --data-dir
     #[arg(long)]
     pub dry_run: bool,
 }
@@ -93,7 +93,7 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
             && settings.keys.store_ca_file.is_none(),
         "an import keeps the cluster's keys: pass --secrets-encryption to `forestay master`, and new CAs to `forestay keys rotate-authorities`"
     );
-    let from = from.or_else(|| k3s.as_deref().map(k3s::datastore)).context("give --from")?;
+    let from = from.or_else(|| k3s.as_deref().map(k3s::datastore)).context("--from is required")?;
     let theirs = match &k3s {
         Some(server) => Keys::read(&server.join("tls"), &k3s::KEY_FILES)?,
         None => Keys::read(&pki, &KUBEADM)?,

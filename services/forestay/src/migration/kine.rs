@@ -34,13 +34,13 @@ pub fn is_in_use(path: &Path) -> Result<bool> {
     let [l_type, l_whence, unlocked] =
         [libc::F_WRLCK, libc::SEEK_SET, libc::F_UNLCK].map(|one| i16::try_from(one).unwrap_or(0));
     let mut lock = libc::flock { l_type, l_whence, l_start: 0, l_len: 0, l_pid: 0 };
-    fcntl(File::open(path)?, FcntlArg::F_GETLK(&mut lock)).context("cannot look for locks of the database")?;
+    fcntl(File::open(path)?, FcntlArg::F_GETLK(&mut lock)).context("cannot check whether the database is locked")?;
     Ok(lock.l_type != unlocked)
 }
 
 /// A store with the present keys, and at least the database's revision.
 pub async fn restore(path: &Path, folder: PathBuf) -> Result<TemporaryStore> {
-    let reading = || format!("cannot read {} as the database of k3s", path.display());
+    let reading = || format!("cannot read {} as a k3s database", path.display());
     let (database, revision) = open(path).with_context(reading)?;
     let store = TemporaryStore::empty(folder, revision).await?;
     let (member, runtime) = (store.member.clone(), Handle::current());

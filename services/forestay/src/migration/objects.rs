@@ -47,7 +47,7 @@ pub fn import(
         return Ok(vec![(storage_key.key_in_forestay(), envelope::wrap(&api_version, &kind, &raw).into())]);
     }
     let registered =
-        catalog.find(storage_key.group, storage_key.plural).context("Forestay stores no objects of this resource")?;
+        catalog.find(storage_key.group, storage_key.plural).context("Forestay does not store this resource")?;
     let is_its = |info: &&codec::ResourceInfo| info.resource.kind == kind && info.api_version() == api_version;
     let version = schema().resources().iter().find(is_its).context("its resource does not match its key")?;
     let mut object = match conversion::of(version).filter(|other| other.storage_arm() == registered.stored.arm) {
@@ -117,7 +117,7 @@ fn known_version(api_version: &str, kind: &str) -> String {
 
 fn message_of(api_version: &str, kind: &str) -> Result<MessageId> {
     schema().kind(api_version, kind).with_context(|| {
-        format!("it is stored as {api_version}, which Forestay lacks: `kubectl get -o json | kubectl replace -f -` rewrites it")
+        format!("it is stored as {api_version}, which Forestay does not support: `kubectl get -o json | kubectl replace -f -` rewrites it")
     })
 }
 

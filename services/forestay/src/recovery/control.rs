@@ -93,7 +93,7 @@ impl Drop for ControlSocket {
 async fn answer(mut stream: UnixStream, context: &ProcessContext) -> Result<String> {
     let user = stream.peer_cred()?.uid();
     if user != 0 && user != geteuid().as_raw() {
-        bail!("user {user} is neither root nor the user of this master");
+        bail!("user {user} is neither root nor the user that runs this master");
     }
     let mut request = String::new();
     timeout(REQUEST_TIMEOUT, BufReader::new((&mut stream).take(REQUEST_BYTES_MAX)).read_line(&mut request)).await??;
@@ -110,7 +110,7 @@ async fn answer(mut stream: UnixStream, context: &ProcessContext) -> Result<Stri
         (RESTART, _) => DONE,
         (AWAIT_API, _) => match timeout(READY_TIMEOUT, up::apiserver_ready(context)).await {
             Ok(Ok(())) => DONE,
-            Ok(Err(_)) | Err(_) => "its API does not respond",
+            Ok(Err(_)) | Err(_) => "its API is not responding",
         },
         _ => "this master does not support the request",
     };

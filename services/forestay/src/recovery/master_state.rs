@@ -72,7 +72,7 @@ pub async fn save(settings: &Settings) -> Result<String> {
         // These are only the remains of an interrupted operation.
         return Ok(message);
     }
-    for data_dir in data_dirs(&settings.data_dir).context("cannot list the masters of the data directory")? {
+    for data_dir in data_dirs(&settings.data_dir).context("cannot list the masters recorded in the data directory")? {
         let mut own = Settings { data_dir, servers: Vec::new(), ..settings.clone() };
         own.backups.backup_claims = false;
         if !exists(&own) {

@@ -73,7 +73,7 @@ pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<
     let was_running = control::request_restart(data_dir)?;
     if was_running {
         // It starts again once the lock is released, also if this process dies.
-        poll(|| Ok(!StoppedMember::is_in_use(&store))).await.context("wait for the master to close its store")?;
+        poll(|| Ok(!StoppedMember::is_in_use(&store))).await.context("the master did not close its store")?;
     }
     ensure!(
         !StoppedMember::is_in_use(&store),
@@ -114,7 +114,7 @@ impl Required {
             ),
             Self::Unknown => ensure!(
                 !has_witness,
-                "cannot tell whether writes are missing on this master, because the witness does not respond: start the witness or the other master; --force continues without any writes that only the other master has"
+                "cannot tell whether writes are missing on this master, because the witness is not responding: start the witness or the other master; --force continues without any writes that only the other master has"
             ),
         }
         Ok(())
@@ -127,7 +127,7 @@ async fn ask_witness(settings: &Settings, cluster_id: u64) -> Result<Required> {
     };
     ensure!(
         !answer.has_leader,
-        "a master leads with the vote of the witness, so the cluster has its majority: remove a lost master with `forestay members --remove`; --force recovers anyway"
+        "a master is leading with the witness's vote, so the cluster has its majority: remove a lost master with `forestay members --remove`; --force recovers anyway"
     );
     Ok(Required::UpTo(answer.state.unwrap_or_default().required))
 }
@@ -211,7 +211,7 @@ fn replace_store(settings: &Settings, name: &str, revision_seen: i64, required: 
     let _lock = RocksDataDir::lock(&store)?;
     renameat2(AT_FDCWD, &new_store, AT_FDCWD, &store, RenameFlags::RENAME_EXCHANGE).with_context(|| {
         format!(
-            "cannot exchange {} with the new store (on a file system that cannot: `forestay backup`, then `forestay restore --replace`)",
+            "cannot exchange {} with the new store (if the file system does not support this, run `forestay backup`, then `forestay restore --replace`)",
             store.display()
         )
     })?;

@@ -17,7 +17,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) async fn run(records: Records, mut follower: Follower) -> Infallible {
     loop {
         let Err(error) = follow(&records, &mut follower).await;
-        debug!(error = format!("{error:#}"), "cannot follow the cluster's settings; retrying");
+        debug!(error = format!("{error:#}"), "cannot sync the cluster's settings; retrying");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

@@ -23,7 +23,7 @@ pub(super) async fn run(context: &ProcessContext, mut follower: Follower) -> Inf
     loop {
         // No warning: masters of earlier builds do not have the method.
         if let Err(error) = follow(context, &mut follower, &mut backoff).await {
-            debug!(error = format!("{error:#}"), "cannot follow the cluster's settings; retrying");
+            debug!(error = format!("{error:#}"), "cannot sync the cluster's settings; retrying");
         }
         tokio::time::sleep(backoff.wait()).await;
     }

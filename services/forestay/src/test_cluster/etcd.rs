@@ -17,7 +17,7 @@ const TEMPORARY: &str = "k8s_test_framework_";
 #[derive(Parser)]
 #[command(name = "etcd", version, args_override_self = true)]
 pub struct Flags {
-    /// Data directory. If it is a temporary directory of envtest, the data stays in memory
+    /// Data directory. If it is an envtest temporary directory, the data stays in memory
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: PathBuf,
     /// Where to serve clients: a loopback address, such as http://127.0.0.1:2379
@@ -49,7 +49,7 @@ pub async fn run(flags: Flags, shutdown: Shutdown) -> Result<()> {
     let address = url.strip_prefix("http://").map(|address| address.trim_end_matches('/'));
     let address = address.with_context(|| format!("--listen-client-urls {url} must be one URL with http://"))?;
     let addresses: Vec<_> =
-        lookup_host(address).await.with_context(|| format!("resolve --listen-client-urls {url}"))?.collect();
+        lookup_host(address).await.with_context(|| format!("cannot resolve --listen-client-urls {url}"))?.collect();
     ensure!(
         addresses.iter().all(|address| address.ip().is_loopback()),
         "--listen-client-urls {url} would allow access without authentication: use a loopback address such as 127.0.0.1"

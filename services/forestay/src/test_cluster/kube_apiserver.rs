@@ -56,10 +56,10 @@ pub struct Flags {
     /// Port to listen on
     #[arg(long, value_name = "PORT", default_value_t = 6443)]
     secure_port: u16,
-    /// Address of this server in the Service kubernetes, unless it is loopback
+    /// Address of this server in the kubernetes Service, unless it is loopback
     #[arg(long, value_name = "ADDRESS")]
     advertise_address: Option<IpAddr>,
-    /// Address range of Services, or one of each IP family
+    /// Address range for Services, or one of each IP family
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.0.0.0/24")]
     service_cluster_ip_range: Cidrs,
     /// Admission plugins to turn off
@@ -68,7 +68,7 @@ pub struct Flags {
     /// Privileged containers are always allowed
     #[arg(long = "allow-privileged", value_name = "BOOL", value_parser = ["true"], num_args = 0..=1, require_equals = true)]
     _allow_privileged: Option<String>,
-    /// Has no effect: the keys of service-account tokens are in the store, and published at /openid/v1/jwks
+    /// Has no effect: the keys of service account tokens are in the store, and published at /openid/v1/jwks
     #[arg(long, value_name = "FILE")]
     service_account_key_file: Vec<PathBuf>,
     /// Has no effect: the signing key is in the store

@@ -19,7 +19,7 @@ use process_runtime::{shutdown::Shutdown, telemetry};
 
 #[derive(Subcommand)]
 pub enum TestCommand {
-    /// Run a throw-away cluster with fake nodes: in memory, on a free port, as any user
+    /// Run a disposable cluster with fake nodes: in memory, on a free port, as any user
     Sandbox(sandbox::SandboxFlags),
     /// Create a directory for KUBEBUILDER_ASSETS, so that controller-runtime's envtest starts Forestay
     Envtest(assets::EnvtestFlags),

@@ -114,7 +114,7 @@ impl TunnelClient {
         let (mut outgoing, requests) = mpsc::channel(1);
         outgoing.try_send(TunnelMessage { node: self.node.clone(), ..TunnelMessage::default() })?;
         let opened =
-            tokio::time::timeout(OPEN_TIMEOUT, client.open(requests)).await.context("the master does not respond")?;
+            tokio::time::timeout(OPEN_TIMEOUT, client.open(requests)).await.context("the master is not responding")?;
         Ok(Tunnel { outgoing, incoming: opened.map_err(refusal)?.into_inner() })
     }
 }

@@ -95,7 +95,7 @@ fn run(agent: Result<Agent>) -> BoxFuture<'static, Infallible> {
 impl Agent {
     fn new(context: &ProcessContext, machine: String, builds: Builds, link: Link, roles: &[Role]) -> Result<Self> {
         if launcher::is_superseded(&builds.read()?) {
-            info!("another binary was installed: removing the builds of earlier upgrades");
+            info!("another binary was installed: removing builds from earlier upgrades");
             builds.write(Selection::default())?;
             builds.prune();
         }
@@ -155,7 +155,7 @@ impl Agent {
                 Ok(None) => return,
                 Ok(Some(state)) => report.set_state(state),
                 Err(error) => {
-                    warn!(upgrade = task.id, action = ?task.action(), error = format!("{error:#}"), "a step of the upgrade failed");
+                    warn!(upgrade = task.id, action = ?task.action(), error = format!("{error:#}"), "an upgrade step failed");
                     // A failure is reported only by the previous build.
                     if self.builds.read().is_ok_and(|selection| selection.trial.is_some_and(|it| it.is_running())) {
                         sleep(RETRY_DELAY_MAX).await;
@@ -334,7 +334,7 @@ impl Agent {
     async fn until_healthy(&self, trial: &Trial, min_ready: Duration) -> Result<()> {
         let mut since = None;
         loop {
-            let checked = timeout(health::TIMEOUT, self.check_health(trial)).await.context("the API does not respond");
+            let checked = timeout(health::TIMEOUT, self.check_health(trial)).await.context("the API is not responding");
             let problem = match checked.and_then(|checked| checked) {
                 Ok(()) => {
                     if since.get_or_insert_with(Instant::now).elapsed() >= min_ready {

@@ -130,5 +130,5 @@ async fn watch(
     if let Some(id) = child.id().and_then(|id| i32::try_from(id).ok()) {
         kill(Pid::from_raw(id), Signal::SIGTERM)?;
     }
-    Ok(tokio::time::timeout(2 * SILENCE_MAX, child.wait()).await.context("the new build does not stop")??)
+    Ok(tokio::time::timeout(2 * SILENCE_MAX, child.wait()).await.context("the new build did not stop")??)
 }

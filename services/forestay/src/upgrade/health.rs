@@ -72,7 +72,7 @@ fn is_ready(node: &Node) -> bool {
 /// What is wrong.
 pub async fn of_kubelet(client: &Client, node: &str, started: Timestamp) -> Result<()> {
     let renewed = client.get::<Lease>("kube-node-lease", node).await?.spec.and_then(|spec| spec.renew_time);
-    ensure!(renewed.is_some_and(|time| time.seconds >= started.as_second()), "the kubelet sends no heartbeat");
+    ensure!(renewed.is_some_and(|time| time.seconds >= started.as_second()), "the kubelet is not sending heartbeats");
     ensure!(is_ready(&client.get::<Node>("", node).await?), "the node is not ready");
     Ok(())
 }

@@ -91,7 +91,7 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
         _ if purpose == Purpose::Tool => Ok(()),
         Start::Here => Ok(()),
         Start::Current(build) => {
-            info!(program = %builds.program(build).display(), "starting the build of the last upgrade");
+            info!(program = %builds.program(build).display(), "starting the build from the last upgrade");
             execute(&builds, build)
         }
         Start::ReturnToGuard => process::exit(guard::START_AGAIN),
@@ -188,7 +188,7 @@ fn execute(builds: &Builds, build: &str) -> Result<()> {
     };
     start().with_context(|| {
         format!(
-            "start {} (without {}, the installed binary runs)",
+            "cannot start {} (without {}, the installed binary runs)",
             builds.program(build).display(),
             builds.root.display()
         )

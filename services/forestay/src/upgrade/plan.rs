@@ -61,7 +61,7 @@ pub fn validate(spec: &UpgradeSpec) -> Result<()> {
 /// # Errors
 /// Where this is no digest, or the file is too large.
 pub fn validate_file(sha256: &str, bytes: u64) -> Result<()> {
-    ensure!(build_files::is_sha256(sha256), "builds: a SHA-256 digest has 64 lower-case hexadecimal digits");
+    ensure!(build_files::is_sha256(sha256), "builds: a SHA-256 digest has 64 lowercase hexadecimal digits");
     ensure!(bytes <= build_files::BYTES_MAX, "builds: {bytes} bytes exceeds {} MiB", build_files::BYTES_MAX >> 20);
     Ok(())
 }

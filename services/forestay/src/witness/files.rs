@@ -131,7 +131,7 @@ impl Files {
         for folder in self.0.ancestors().take(2) {
             File::open(folder)
                 .and_then(|open| open.sync_all())
-                .with_context(|| format!("sync {}", folder.display()))?;
+                .with_context(|| format!("cannot sync {}", folder.display()))?;
         }
         Ok(())
     }

@@ -140,7 +140,7 @@ pub async fn maintain(context: &ProcessContext, store: &Member) -> Infallible {
         if saved != witness.url {
             saved.clone_from(&witness.url);
             if let Err(error) = write_private(&path, &saved) {
-                warn!(%error, "cannot save the address of the witness");
+                warn!(%error, "cannot save the witness's address");
             }
         }
         let view = view_of(context, store).await;
@@ -213,7 +213,7 @@ pub(super) async fn renew(
     let (authorities, lifetime) = (context.certificates().keyring()?.store, context.settings.certificate_lifetime());
     answer(client.renew(issue(&authorities, (witness.id, &witness.url), &described.signing_request, lifetime)?))
         .await?;
-    info!(witness = witness.name, "renewed the certificate of the witness");
+    info!(witness = witness.name, "renewed the witness's certificate");
     Ok(())
 }
 

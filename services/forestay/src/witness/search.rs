@@ -59,7 +59,7 @@ pub async fn run(context: &ProcessContext, store: &Member, witness: &WitnessMemb
         .into_iter()
         .flatten()
         .next()
-        .context("the witness does not respond at any known address")?;
+        .context("the witness is not responding at any known address")?;
     renew(context, &mut client, &found, &described).await?;
     store.witness_found_at(found.id, &found.url);
     info!(witness = found.name, before = witness.url, now = found.url, "witness found at a new address");

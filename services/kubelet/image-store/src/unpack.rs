@@ -150,7 +150,7 @@ impl Unpacker {
 fn hide(parent: &OwnedFd, name: &[u8]) -> io::Result<()> {
     match name {
         OPAQUE => return make_opaque(parent),
-        b"" | b"." | b".." => return Err(io::Error::other("the whiteout names no file")),
+        b"" | b"." | b".." => return Err(io::Error::other("the whiteout does not name a file")),
         // Other marks of AUFS.
         _ if name.starts_with(WHITEOUT) => return Ok(()),
         _ => {}

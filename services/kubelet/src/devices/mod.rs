@@ -136,7 +136,9 @@ impl DeviceManager {
     async fn follow(&self, resource: &str, number: u64, mut client: DevicePluginClient<Channel>) {
         let mut lists = match client.list_and_watch(Empty {}).await {
             Ok(lists) => lists.into_inner(),
-            Err(error) => return warn!(resource, error = error.message(), "a device plugin does not list its devices"),
+            Err(error) => {
+                return warn!(resource, error = error.message(), "a device plugin is not listing its devices");
+            }
         };
         while let Ok(Some(list)) = lists.message().await {
             if !self.is_current(resource, number) {

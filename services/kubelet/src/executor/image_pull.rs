@@ -70,7 +70,7 @@ impl PodExecutor {
         let asked = Instant::now();
         let report = |PullProgress { received_bytes, total_bytes }| {
             let (received, total) = (received_bytes >> 20, total_bytes >> 20);
-            let message = format!("Pulling image \"{name}\": {received} of at least {total} MiB are downloaded");
+            let message = format!("Pulling image \"{name}\": {received} of at least {total} MiB downloaded");
             self.events.container(pod, container, reason::PULLING, &message);
         };
         let (mut began, mut running) = (asked, None);

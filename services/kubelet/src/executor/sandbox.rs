@@ -100,7 +100,7 @@ impl PodExecutor {
 
     async fn remove_sandbox(&self, id: &str) {
         if let Err(error) = self.runtime.remove_sandbox(id).await {
-            warn!(%error, "cannot remove a sandbox that is not usable");
+            warn!(%error, "cannot remove an unusable sandbox");
         }
     }
 

@@ -71,7 +71,7 @@ impl ImageCollector {
                 Ok(()) => {
                     retry.reset();
                 }
-                Err(error) if retry.should_log(&error) => warn!(%error, "cannot look for unused images, retrying"),
+                Err(error) if retry.should_log(&error) => warn!(%error, "cannot check for unused images, retrying"),
                 Err(_) => {}
             }
             tokio::select! {

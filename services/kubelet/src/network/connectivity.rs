@@ -121,20 +121,20 @@ async fn resolve(socket: UdpSocket, name: &Name, server: IpAddr) -> io::Result<P
     message.add_query(Query::query(name.clone(), kind));
     let request = message.to_vec().map_err(io::Error::other)?;
     if let Err(error) = socket.connect((server, DNS_PORT)).await {
-        return Ok(unanswered(format!("cannot ask {server}: {error}")));
+        return Ok(unanswered(format!("cannot query {server}: {error}")));
     }
     let (deadline, mut buffer) = (Instant::now() + ANSWER_MAX, [0; ANSWER_BYTES_MAX]);
     while Instant::now() < deadline {
         // A refusal of the last one is reported here.
         if let Err(error) = socket.send(&request).await {
-            return Ok(unanswered(format!("cannot ask {server}: {error}")));
+            return Ok(unanswered(format!("cannot query {server}: {error}")));
         }
         match timeout_at(deadline.min(Instant::now() + REPEAT_AFTER), socket.recv(&mut buffer)).await {
             Ok(Ok(read)) => {
                 let answer = Message::from_vec(&buffer[..read]).map_err(io::Error::other)?;
                 return Ok(of_answer(name, server, &answer));
             }
-            Ok(Err(error)) => return Ok(unanswered(format!("cannot ask {server}: {error}"))),
+            Ok(Err(error)) => return Ok(unanswered(format!("cannot query {server}: {error}"))),
             Err(_) => {}
         }
     }

@@ -67,7 +67,7 @@ async fn reload() {
     if let Err(error) = run("systemctl", &["reload", "firewalld.service"], "").await {
         warn!(
             error = format!("{error:#}"),
-            "cannot reload firewalld for the policies of pods: run `firewall-cmd --reload`"
+            "cannot reload firewalld to apply the policies for pods: run `firewall-cmd --reload`"
         );
     }
 }

@@ -214,7 +214,7 @@ impl KernelRoutes {
             let route = route_to(address).kind(RouteType::Local).table_id(LOCAL_TABLE).scope(RouteScope::Host);
             let route = route.output_interface(LOOPBACK_INDEX).protocol(PROBE_PROTOCOL).build();
             let added = self.handle.route().add(route).replace().execute().await;
-            added.map_err(netlink_error(format!("cannot create {address} local")))?;
+            added.map_err(netlink_error(format!("cannot add a local route for {address}")))?;
         }
         let tunnel = link(&self.handle, self.tunnel_name()).await?.map(|link| link.header.index);
         PathProbe::open(self.config.node_ip, pods, local.uplink, tunnel).map_err(io_error("cannot open an ICMP socket"))
@@ -291,7 +291,7 @@ impl KernelRoutes {
         if mtu > path_mtu {
             warn!(
                 "this node's MTU of {} is too small for IPv6 in VXLAN, so packets over {path_mtu} bytes between nodes are lost \
-                 (TCP of new pods stays below that): raise the MTU to {}, or use --wireguard",
+                 (TCP traffic from new pods stays below that size): raise the MTU to {}, or use --wireguard",
                 local.mtu,
                 mtu + vxlan_overhead(Family::IPv6)
             );
@@ -331,10 +331,10 @@ impl KernelRoutes {
     /// Adds the static neighbour and forwarding entries for a node.
     async fn add_tunnel_peer(&self, tunnel: u32, peer: IpAddr) -> Result<(), Error> {
         let neighbour = self.handle.neighbours().add(tunnel, peer).link_layer_address(&mac(peer)).replace();
-        neighbour.execute().await.map_err(netlink_error(format!("cannot set the neighbour {peer}")))?;
+        neighbour.execute().await.map_err(netlink_error(format!("cannot set the neighbor entry for {peer}")))?;
         let forwarding = self.handle.neighbours().add_bridge(tunnel, &mac(peer)).destination(peer);
         let forwarding = forwarding.flags(NeighbourFlags::Own).replace();
-        forwarding.execute().await.map_err(netlink_error(format!("cannot set the forwarding entry of {peer}")))
+        forwarding.execute().await.map_err(netlink_error(format!("cannot set the forwarding entry for {peer}")))
     }
 
     async fn remove_tunnel_peer(&self, tunnel: u32, peer: IpAddr) -> Result<(), Error> {

@@ -265,7 +265,7 @@ impl VethPairs {
             .priority(LOOPBACK_METRIC.saturating_add(index));
         match self.handle.route().add(route.build()).execute().await {
             Err(error) if !is_present(&error) => {
-                Err(netlink_error(format!("cannot add the route to ::1 by {interface}"))(error))
+                Err(netlink_error(format!("cannot add the route to ::1 via {interface}"))(error))
             }
             _ => Ok(()),
         }
@@ -362,7 +362,7 @@ impl VethPairs {
         for ip in ips.iter().copied() {
             let neighbour = self.handle.neighbours().add(index, ip).link_layer_address(&pod_mac(ips));
             let neighbour = neighbour.state(NeighbourState::Permanent).replace().execute().await;
-            neighbour.map_err(netlink_error(format!("cannot set the neighbour {ip}")))?;
+            neighbour.map_err(netlink_error(format!("cannot set the neighbor entry for {ip}")))?;
             let route = route_to(ip.into()).output_interface(index).scope(RouteScope::Link).build();
             let added = self.handle.route().add(route).replace().execute().await;
             added.map_err(netlink_error(format!("cannot add the route to {ip}")))?;
@@ -456,14 +456,15 @@ fn enable_ip_forwarding(family: Family, state_dir: &Path) -> Result<(), Error> {
     // trusted: provided by the kernel
     let now = match fs::read_to_string(setting) {
         Err(error) if error.kind() == io::ErrorKind::NotFound && family == Family::IPv6 => {
-            let message = "this machine's kernel has no IPv6: enable it, or remove the IPv6 networks from --pod-cidr and --service-cidr";
+            let message = "this machine's kernel does not support IPv6: enable it, or remove the IPv6 networks from --pod-cidr and --service-cidr";
             return Err(Error::Refused(message.to_owned()));
         }
         read => read.map_err(io_error(format!("cannot read {setting}")))?,
     };
     if now.trim() == "0" {
         if family == Family::IPv6 {
-            netfilter::keep_advertised_routes().map_err(io_error("cannot keep the routes of router advertisements"))?;
+            netfilter::keep_advertised_routes()
+                .map_err(io_error("cannot keep the routes from router advertisements"))?;
         }
         let mark = state_dir.join(ip_forward_was_off(family));
         let marked = fs::create_dir_all(state_dir).and_then(|()| fs::write(&mark, ""));

@@ -35,7 +35,8 @@ pub async fn allow_delay(delay: Duration) -> anyhow::Result<()> {
         return Ok(());
     }
     let settings = format!("[Login]\nInhibitDelayMaxSec={}\n", delay.as_secs_f64().ceil());
-    state_file::replace(SETTINGS.as_ref(), settings.as_bytes(), 0o644).with_context(|| format!("write {SETTINGS}"))?;
+    state_file::replace(SETTINGS.as_ref(), settings.as_bytes(), 0o644)
+        .with_context(|| format!("cannot write {SETTINGS}"))?;
     run("systemctl", &["kill", "--signal=HUP", "systemd-logind.service"], "").await?;
     for _ in 0..RELOAD_POLLS {
         if is_allowed().await? {

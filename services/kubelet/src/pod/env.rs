@@ -450,7 +450,7 @@ mod tests {
         assert!(environment_of(&fixture(), (0..22).map(variable).collect()).is_ok());
         assert_eq!(
             environment_of(&fixture(), (0..25).map(variable).collect()).map(drop).unwrap_err().to_string(),
-            "env \"V22\": the container's variables have more than 8388608 bytes with all $(NAME) replaced: mount large values \
+            "env \"V22\": the container's variables have more than 8388608 bytes after $(NAME) expansion: mount large values \
              as a volume"
         );
     }

@@ -12,7 +12,7 @@ pub const PATH_BYTES_MAX: usize = 4096;
 
 /// Text has grown beyond its allowance.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
-#[error("more than {bytes_max} bytes with all $(NAME) replaced")]
+#[error("more than {bytes_max} bytes after $(NAME) expansion")]
 pub struct TooLarge {
     pub bytes_max: usize,
 }

@@ -161,7 +161,7 @@ pub enum ConfigError {
     )]
     InvalidUser { id: i64, pod: String, container: String },
     #[error(
-        "appArmorProfile.localhostProfile {0:?} must name a profile of the node. For none, use the type Unconfined"
+        "appArmorProfile.localhostProfile {0:?} must name a profile on the node. For none, use the type Unconfined"
     )]
     AppArmorProfile(String),
     #[error("seccompProfile.localhostProfile {0:?} must be a relative path without \"..\"")]

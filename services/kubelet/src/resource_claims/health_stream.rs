@@ -43,7 +43,7 @@ impl HealthStream {
                     return info!(driver = %self.driver, "a driver does not report the health of its devices");
                 }
                 Err(status) if logged != Some(status.code()) => {
-                    warn!(driver = %self.driver, error = status.message(), "cannot follow device health, retrying");
+                    warn!(driver = %self.driver, error = status.message(), "cannot watch device health, retrying");
                     logged = Some(status.code());
                 }
                 _ => {}

@@ -33,8 +33,9 @@ impl Containerd {
         let plugins = answer(client.plugins(self.request(PluginsRequest {}))).await?.plugins;
         let plugin = plugins.into_iter().find(|plugin| plugin.r#type == SNAPSHOTTER && plugin.id == self.snapshotter);
         let root = plugin.and_then(|mut plugin| plugin.exports.remove("root")).map(PathBuf::from);
-        let unknown =
-            || Error::Refused(format!("containerd reports no directory for the snapshotter {}", self.snapshotter));
+        let unknown = || {
+            Error::Refused(format!("containerd did not report a directory for the snapshotter {}", self.snapshotter))
+        };
         root.filter(|root| root.is_dir()).ok_or_else(unknown)
     }
 

@@ -39,7 +39,7 @@ pub fn mount(id: &str, layers: &[PathBuf], target: &Path) -> Result<(), Error> {
     }
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     let mounted = mount_syscall(Some(id), target, Some("overlay"), flags, Some(options.as_str()));
-    mounted.map_err(|error| Error::Refused(format!("cannot mount the layers of the image: {error}")))
+    mounted.map_err(|error| Error::Refused(format!("cannot mount the image's layers: {error}")))
 }
 
 /// Docker's shorter name for a layer: its own is too long for images with many layers.

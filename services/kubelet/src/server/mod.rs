@@ -178,9 +178,7 @@ impl NodeService {
                 "\"{}\" may not access the kubelet: use the apiserver",
                 peer.common_name
             ))),
-            None => {
-                Err(Status::unauthenticated("a client certificate of the apiserver or of an administrator is required"))
-            }
+            None => Err(Status::unauthenticated("an API server or administrator client certificate is required")),
         }
     }
 

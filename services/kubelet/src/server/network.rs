@@ -47,7 +47,7 @@ impl NodeService {
         let state = self.runtime.pod(&proto::Kind::meta(&*pod).uid).await.map_err(|error| to_status(&error))?;
         match state.live_sandbox().map(|sandbox| sandbox.network_namespace.clone()) {
             Some(NetworkNamespace::Own) => {
-                Err(Status::failed_precondition("the pods of this node have no network of their own"))
+                Err(Status::failed_precondition("pods on this node do not have their own network"))
             }
             Some(namespace) => Ok(namespace),
             None => Err(Status::failed_precondition("the pod is not running")),
@@ -62,7 +62,7 @@ impl NodeService {
             Some(What::Name(name)) => {
                 let server = self.dns.servers.first().copied();
                 let server =
-                    server.ok_or_else(|| Status::failed_precondition("the pods of this node use no cluster DNS"))?;
+                    server.ok_or_else(|| Status::failed_precondition("pods on this node do not use cluster DNS"))?;
                 let whole = format!("{}.{}.", name.trim_end_matches('.'), self.dns.domain);
                 let name = Name::from_ascii(whole).map_err(|_| refused("name", &name, "a DNS name"))?;
                 Ok(Probe::Name { name, server })

@@ -67,7 +67,7 @@ async fn start(
     };
     let opened = async {
         let runtime = host.open_runtime(options, tasks, shutdown).await?;
-        anyhow::Ok((runtime.version().await.context("cannot read the version of the container runtime")?, runtime))
+        anyhow::Ok((runtime.version().await.context("cannot read the container runtime's version")?, runtime))
     };
     let (version, runtime) = match opened.await {
         Ok(opened) => opened,

@@ -83,7 +83,7 @@ impl Host for RealHost {
             return Ok(None);
         }
         if !options.wireguard {
-            wireguard::clean_up().await.context("cannot turn WireGuard off")?;
+            wireguard::clean_up().await.context("cannot disable WireGuard")?;
         }
         let network =
             Arc::new(Network::install(pod_cidr, &options.network()).await.context("cannot set up the pod network")?);
@@ -226,7 +226,7 @@ async fn open_docker(
     let docker = docker.context("cannot connect to Docker")?.with_log_driver(options.log_driver);
     let docker = docker.with_pause_binary(options.pause_binary.clone());
     let docker = docker.with_cni(options.cni_caller(setup.pod_network, &setup.cni));
-    docker.check_support().await.context("check Docker")?;
+    docker.check_support().await.context("cannot use Docker")?;
     setup.adopt(options).await?;
     docker.ensure_pause_image(options.pause_binary.as_ref()).await.context("cannot create the pause image")?;
     let folders = LogFolders::new(&options.root_dir);
@@ -235,7 +235,7 @@ async fn open_docker(
             let logs = PodLogs::new(docker.clone(), pods_dir, folders);
             tasks.spawn("pod logs", logs.run(options.relist_interval, shutdown.clone()));
         }
-        None => _ = folders.remove_all().inspect_err(|error| warn!(%error, "cannot remove the copies of pods' logs")),
+        None => _ = folders.remove_all().inspect_err(|error| warn!(%error, "cannot remove copied pod logs")),
     }
     if docker.calls_network_plugins() {
         tasks.spawn(

@@ -70,7 +70,7 @@ impl ManifestFolder {
                 Ok(_) => _ = retry.reset(),
                 // The pods stay as they are.
                 Err(error) if retry.should_log(&error) => {
-                    warn!(path = %self.path.display(), %error, "cannot read the manifests of static pods, retrying");
+                    warn!(path = %self.path.display(), %error, "cannot read static pod manifests, retrying");
                 }
                 Err(_) => {}
             }
@@ -112,7 +112,7 @@ impl ManifestFolder {
         let text = crate::file_tree::read_config(path).map_err(|error| format!("{file}: {error}"))?;
         let read = manifest::read(&text, &file, &self.node, Timestamp::now())?;
         for warning in read.warnings {
-            warn!(warning, "a field in the manifest of a static pod has no effect");
+            warn!(warning, "a field in a static pod manifest has no effect");
         }
         info!(pod = read.pod.meta().name, namespace = read.pod.meta().namespace, file, "loaded a static pod");
         Ok(read.pod)

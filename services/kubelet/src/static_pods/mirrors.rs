@@ -154,7 +154,7 @@ impl MirrorPods {
             Action::Create(pod) => {
                 let (namespace, name) = name_of(&pod);
                 match self.client.create(&pod).await {
-                    Ok(_) => info!(namespace, name, "created the mirror of a static pod"),
+                    Ok(_) => info!(namespace, name, "created a mirror pod"),
                     // The watch has not delivered it yet.
                     Err(error) if error.is_already_exists() => {}
                     Err(error) => return Err(format!("cannot create the mirror pod {namespace}/{name}: {error}")),

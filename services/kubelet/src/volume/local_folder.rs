@@ -50,7 +50,7 @@ pub async fn ensure(client: &Client, mut volume: PersistentVolume, root: &Path) 
         match client.update(&volume).await {
             Ok(_) => return Ok(path),
             Err(error) if error.is_conflict() => {}
-            Err(error) => return Err(format!("cannot report the directory of the volume: {error}")),
+            Err(error) => return Err(format!("cannot report the volume's directory: {error}")),
         }
         let name = volume.meta().name.clone();
         let newer: PersistentVolume =
@@ -60,7 +60,7 @@ pub async fn ensure(client: &Client, mut volume: PersistentVolume, root: &Path) 
         }
         volume = newer;
     }
-    Err("cannot report the directory of the volume: too many conflicting updates".to_owned())
+    Err("cannot report the volume's directory: too many conflicting updates".to_owned())
 }
 
 async fn recover_or_create(data: &VolumeData, volume: &PersistentVolume, name: &str) -> anyhow::Result<()> {
@@ -94,7 +94,7 @@ pub fn existing(path: &Path) -> Result<PathBuf, String> {
     match fs::metadata(path) {
         Ok(found) if found.is_dir() => Ok(path.to_owned()),
         Ok(_) => Err(format!("{} is not a directory", path.display())),
-        Err(error) => Err(format!("the directory {} of the volume cannot be found: {error}", path.display())),
+        Err(error) => Err(format!("the volume's directory {} cannot be found: {error}", path.display())),
     }
 }
 
@@ -153,7 +153,7 @@ async fn sync(
             && !error.is_not_found()
             && !error.is_conflict()
         {
-            warn!(volume = volume.meta().name, %error, "cannot update the finalizer of a volume, retrying");
+            warn!(volume = volume.meta().name, %error, "cannot update a volume's finalizer, retrying");
             has_failed = true;
         }
     }

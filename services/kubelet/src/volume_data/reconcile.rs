@@ -212,7 +212,7 @@ fn record(root: &Path, from: &str, to: &str) -> Result<()> {
     let mut renames = found.renames.clone();
     renames.retain(|name, _| !found.successors(name).is_empty());
     renames.insert(from.to_owned(), to.to_owned());
-    state_file::write(&file, &renames).with_context(|| format!("write {}", file.display()))?;
+    state_file::write(&file, &renames).with_context(|| format!("cannot write {}", file.display()))?;
     Ok(File::open(root)?.sync_all()?)
 }
 

@@ -28,7 +28,7 @@ pub struct ProviderConfig {
 pub fn read(text: &str, file: &str, providers: &mut Vec<ProviderConfig>) -> Result<(), Error> {
     let documents = user_files::documents::parse_within(text, file, VALUES_MAX)?;
     let [document] = documents.as_slice() else {
-        let message = format!("the file has {} documents: write one {KIND}", documents.len());
+        let message = format!("the file has {} documents: expected a single {KIND}", documents.len());
         return Err(Error { file: file.to_owned(), line: 1, column: 1, message });
     };
     let root = Field { document, path: String::new(), value: &document.value };
@@ -73,7 +73,7 @@ fn name(field: &Field<'_>) -> Result<String, Error> {
 }
 
 fn match_images(field: &Field<'_>) -> Result<Vec<String>, Error> {
-    const REMEDY: &str = "write HOST[:PORT][/PATH], such as *.registry.example:5000/shop";
+    const REMEDY: &str = "use HOST[:PORT][/PATH], such as *.registry.example:5000/shop";
     let mut patterns = Vec::new();
     for item in field.items()? {
         let pattern = item.text()?;
@@ -108,7 +108,7 @@ fn pattern_problem(pattern: &str) -> Option<&'static str> {
 }
 
 fn duration(field: &Field<'_>) -> Result<Duration, Error> {
-    const REMEDY: &str = "write a duration such as 10m, or 0s for no cache";
+    const REMEDY: &str = "use a duration such as 10m, or 0s for no cache";
     let text = field.required(REMEDY)?;
     proto::duration::parse_unsigned(&text).map_err(|error| field.invalid(&format!("{error}: {REMEDY}")))
 }

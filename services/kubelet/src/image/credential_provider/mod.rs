@@ -70,7 +70,7 @@ impl CredentialProviders {
                     return Err(Error::NoProgram { program, file });
                 }
                 for pattern in added.match_images.iter().filter(|pattern| pattern.contains("://")) {
-                    warn!(provider = %added.name, %pattern, "matchImages: this matches no image: remove its scheme");
+                    warn!(provider = %added.name, %pattern, "matchImages: this pattern cannot match any image: remove its scheme");
                 }
             }
         }

@@ -44,7 +44,7 @@ impl Device {
         let nlas = vec![GenlCtrlAttrs::FamilyName(WireguardMessage::family_name().to_owned())];
         let answers = match request(0, GenlCtrl { cmd: GenlCtrlCmd::GetFamily, nlas }, NLM_F_ACK).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            answers => answers.map_err(io_error("cannot ask the kernel for WireGuard"))?,
+            answers => answers.map_err(io_error("cannot query the kernel for WireGuard support"))?,
         };
         let found = answers.into_iter().flat_map(|answer| answer.nlas).find_map(|attribute| match attribute {
             GenlCtrlAttrs::FamilyId(family) => Some(Self { family }),
@@ -53,7 +53,7 @@ impl Device {
         found.ok_or_else(|| {
             let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
             Error::Refused(format!(
-                "the cluster uses --wireguard, but this machine's kernel {} has no WireGuard: install the `wireguard` module, or boot a kernel with CONFIG_WIREGUARD",
+                "the cluster uses --wireguard, but this machine's kernel {} does not support WireGuard: install the `wireguard` module, or boot a kernel with CONFIG_WIREGUARD",
                 release.trim()
             ))
         })

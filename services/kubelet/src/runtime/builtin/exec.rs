@@ -82,7 +82,7 @@ impl SessionControl for Control {
 
     async fn exit_code(&self) -> Result<i32, Error> {
         let ended = self.exit_code.subscribe().wait_for(Option::is_some).await.ok().and_then(|code| *code);
-        ended.ok_or_else(|| Error::Unavailable("the command has no exit code".into()))
+        ended.ok_or_else(|| Error::Unavailable("the command did not return an exit code".into()))
     }
 }
 

@@ -145,7 +145,7 @@ impl Staging {
             let mapping = libc::mount_attr { attr_set: libc::MOUNT_ATTR_IDMAP, userns_fd, ..UNCHANGED };
             set_attributes(&copy, true, &mapping).map_err(|error| {
                 io::Error::other(format!(
-                    "cannot map its ids: {error}: its file system needs id-mapped mounts (tmpfs has them since Linux 6.3, NFS has none)"
+                    "cannot map its IDs: {error}: its file system needs id-mapped mounts (tmpfs has them since Linux 6.3, NFS has none)"
                 ))
             })?;
         }

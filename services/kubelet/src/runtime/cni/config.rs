@@ -42,7 +42,7 @@ impl NetworkConfig {
             return Err("\"plugins\" is empty".to_owned());
         }
         if let Some(name) = plugins.iter().map(program).find(|name| name.is_empty() || name.contains('/')) {
-            return Err(format!("\"type\" is {name:?}: write the file name of a plugin"));
+            return Err(format!("\"type\" is {name:?}: specify a plugin's file name"));
         }
         Ok(Self { name, cni_version: version.to_owned(), plugins })
     }
@@ -102,7 +102,7 @@ pub fn capability_arguments(config: &SandboxConfig, pod_cidr: Option<Cidrs>) -> 
         let key = format!("kubernetes.io/{direction}-bandwidth");
         let Some(text) = config.annotations.get(&key) else { continue };
         let rate = Amount::parse(text).map(|rate| rate.value()).filter(|rate| (1000..=10_i64.pow(15)).contains(rate));
-        let rate = rate.ok_or_else(|| format!("annotation {key}: {text:?}: write bits per second, from 1k to 1P"))?;
+        let rate = rate.ok_or_else(|| format!("annotation {key}: {text:?}: specify bits per second, from 1k to 1P"))?;
         bandwidth.insert(format!("{direction}Rate"), json!(rate));
         bandwidth.insert(format!("{direction}Burst"), json!(u32::MAX));
     }
@@ -151,7 +151,7 @@ mod tests {
     fn a_configuration_names_its_mistake() {
         for (text, mistake) in [
             (r#"{"type": "bridge"}"#, "\"name\" is missing"),
-            (r#"{"name": "n", "type": "../sh"}"#, "file name of a plugin"),
+            (r#"{"name": "n", "type": "../sh"}"#, "a plugin's file name"),
             (r#"{"name": "n", "plugins": []}"#, "is empty"),
             (r#"{"name": "n", "type": "a", "cniVersion": "2.0.0"}"#, "use one of 0.1.0"),
         ] {

@@ -160,7 +160,7 @@ impl Cni {
         let ips = one_of_each_family(result.iter().flat_map(config::addresses), self.primary_family);
         if ips.is_empty() {
             return Err(Error::Refused(format!(
-                "the plugins of network {:?} assigned no address to {INTERFACE}",
+                "the plugins of network {:?} did not assign an address to {INTERFACE}",
                 record.network.name
             )));
         }

@@ -67,7 +67,7 @@ impl Cri {
         let folder = answer.image_filesystems.into_iter().find_map(|usage| usage.fs_id);
         folder
             .map(|folder| folder.mountpoint.into())
-            .ok_or_else(|| Error::Refused("the runtime reports no image directory".into()))
+            .ok_or_else(|| Error::Refused("the runtime did not report an image directory".into()))
     }
 
     /// The folders of an image's layers, the topmost first.

@@ -36,7 +36,7 @@ pub fn image_error(name: &str, error: BollardError) -> Error {
     match error {
         BollardError::JsonDataError { message, .. } if message.starts_with("missing field `Type`") => {
             Error::Refused(format!(
-                "Docker has only a part of image {name}: upgrade Docker, or remove it and the other images with \
+                "Docker has only part of image {name}: upgrade Docker, or remove it and the other images with \
                  its layers, and pull it again"
             ))
         }
@@ -228,7 +228,7 @@ mod tests {
     fn an_incomplete_image_is_not_taken_for_an_outage() {
         let unread = serde_json::from_str::<bollard::models::ImageInspect>(r#"{"RootFS":{}}"#).unwrap_err();
         let error = image_error("web:1", BollardError::JsonDataError { message: unread.to_string(), column: 0 });
-        assert!(matches!(&error, Error::Refused(why) if why.contains("only a part of image web:1")), "{error}");
+        assert!(matches!(&error, Error::Refused(why) if why.contains("only part of image web:1")), "{error}");
     }
 
     #[test]

@@ -116,7 +116,7 @@ impl Docker {
         let engine = negotiate(socket).await.map_err(unavailable)?;
         let may_lower_oom_score = may_lower_oom_score();
         if !may_lower_oom_score {
-            tracing::info!("CAP_SYS_RESOURCE is missing: pods get no OOM score below the kubelet's");
+            tracing::info!("CAP_SYS_RESOURCE is missing: pods cannot have an OOM score below the kubelet's");
         }
         Ok(Self {
             socket: socket.to_owned(),
@@ -166,7 +166,7 @@ impl Docker {
                 // trusted: installed by the administrator
                 let program = tokio::fs::read(path).await;
                 let read_error =
-                    |error| Error::Refused(format!("cannot read the pause program {}: {error}", path.display()));
+                    |error| Error::Refused(format!("cannot read the pause binary {}: {error}", path.display()));
                 Cow::Owned(program.map_err(read_error)?)
             }
         };
@@ -242,7 +242,8 @@ impl Docker {
         let is_confined = found.process_label.is_some_and(|label| !label.is_empty());
         let Some(label) = found.mount_label.filter(|label| is_confined && !label.is_empty()) else { return Ok(()) };
         let relabel = move || {
-            let failed = |path: &Path, error| format!("give {} the SELinux label {label}: {error}", path.display());
+            let failed =
+                |path: &Path, error| format!("cannot give {} the SELinux label {label}: {error}", path.display());
             paths.iter().try_for_each(|path| se_linux::relabel(path, &label).map_err(|error| failed(path, error)))
         };
         // There may be many files.
@@ -312,7 +313,7 @@ impl Runtime for Docker {
         let api = self.engine().client_version();
         let root_dir = PathBuf::from(info.docker_root_dir.as_deref().unwrap_or("/var/lib/docker"));
         let image_dir = image_store::folder(&info).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot find containerd's image store: watching the disk of Docker's directory instead");
+            tracing::warn!(%error, "cannot find containerd's image store: monitoring the disk that holds Docker's directory instead");
             None
         });
         let has_recursive_read_only = (api.major_version, api.minor_version) >= RECURSIVE_READ_ONLY_SINCE;
@@ -431,7 +432,7 @@ impl Runtime for Docker {
     async fn start_sandbox(&self, config: &SandboxConfig) -> Result<Sandbox, Error> {
         if config.first_host_id.is_some() {
             let message =
-                "hostUsers: false: Docker has no user namespaces for single pods: use a node with --runtime cri";
+                "hostUsers: false: Docker does not support per-pod user namespaces: use a node with --runtime cri";
             return Err(Error::Refused(message.to_owned()));
         }
         let cni = self.cni.as_ref().filter(|_| !config.host_network);
@@ -451,7 +452,7 @@ impl Runtime for Docker {
         convert::add_to_pod(self.inspect(&id).await?, None, &mut state);
         let sandbox = state.sandboxes.pop().filter(|sandbox| sandbox.running);
         let sandbox = sandbox.ok_or_else(|| {
-            Error::Refused("the sandbox exited immediately: is the pause program built for this architecture?".into())
+            Error::Refused("the sandbox exited immediately: is the pause binary built for this architecture?".into())
         })?;
         if !config.host_network && sandbox.network_namespace == NetworkNamespace::Unknown {
             self.remove_container(&id).await?;
@@ -497,7 +498,7 @@ impl Runtime for Docker {
         if !config.annotations.is_empty() && version < ANNOTATIONS_SINCE {
             tracing::warn!(
                 container = config.name, annotations = ?config.annotations,
-                "annotations of a device plugin have no effect: they need Docker 24 or newer"
+                "device plugin annotations have no effect: they need Docker 24 or newer"
             );
         }
         let is_recursive = |mount: &Mount| mount.recursive_read_only == RecursiveReadOnly::Enabled;
@@ -598,7 +599,7 @@ impl Runtime for Docker {
     async fn delete_image(&self, name: &str) -> Result<(), Error> {
         let mounted = image_mount::mounted();
         if !mounted.is_empty() && self.image(name).await?.is_some_and(|image| mounted.contains(&image.id)) {
-            return Err(Error::Conflict(format!("image {name} is a volume of a pod")));
+            return Err(Error::Conflict(format!("image {name} is mounted as a volume by a pod")));
         }
         let removed = self.engine().remove_image(name, None::<RemoveImageOptions>, None).await;
         removed.map(drop).map_err(runtime_error)

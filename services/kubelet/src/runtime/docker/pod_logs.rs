@@ -103,7 +103,7 @@ impl PodLogs {
         for id in gone.intersection(&self.gone) {
             self.copies.remove(id);
             if let Err(error) = self.folders.remove(id) {
-                debug!(id, %error, "cannot remove the log files of a container, retrying");
+                debug!(id, %error, "cannot remove a container's log files, retrying");
             }
         }
         self.gone = gone;
@@ -155,6 +155,6 @@ impl PodLogs {
 }
 
 fn failed(id: &str, error: String) -> State {
-    warn!(container = id, error, "cannot copy the log of a container for log collectors, retrying");
+    warn!(container = id, error, "cannot copy a container's log for log collectors, retrying");
     State::Failed(error)
 }

@@ -33,7 +33,7 @@ pub async fn rotate_logs(writer: impl LogWriter, interval: Duration, shutdown: S
                 // The node's condition says so.
                 Err(Error::Unavailable(_)) => {}
                 Err(error) if retry.should_log(&error) => {
-                    warn!(%error, "cannot rotate the logs of containers, retrying")
+                    warn!(%error, "cannot rotate container logs, retrying")
                 }
                 Err(_) => {}
             }

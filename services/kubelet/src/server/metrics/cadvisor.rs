@@ -18,8 +18,8 @@ use crate::{
 };
 
 const COUNTERS: &[Definition<Stats>] = &[
-    ("container_cpu_system_seconds_total", "CPU time in the kernel.", |stats| seconds(stats.cpu_system_ns)),
-    ("container_cpu_user_seconds_total", "CPU time outside the kernel.", |stats| seconds(stats.cpu_user_ns)),
+    ("container_cpu_system_seconds_total", "System CPU time consumed.", |stats| seconds(stats.cpu_system_ns)),
+    ("container_cpu_user_seconds_total", "User CPU time consumed.", |stats| seconds(stats.cpu_user_ns)),
 ];
 
 const GAUGES: &[Definition<Stats>] = &[
@@ -27,20 +27,18 @@ const GAUGES: &[Definition<Stats>] = &[
     ("container_memory_mapped_file", "Bytes of mapped files.", |stats| stats.memory.mapped_files as f64),
     ("container_memory_rss", "Memory without page cache, in bytes.", |stats| stats.memory.rss as f64),
     ("container_memory_swap", "Swap usage in bytes.", |stats| stats.memory.swap as f64),
-    ("container_memory_usage_bytes", "Memory with all page cache.", |stats| stats.memory.usage as f64),
-    ("container_memory_working_set_bytes", "Memory that cannot be reclaimed at once.", |stats| {
-        stats.memory_bytes as f64
-    }),
-    ("container_threads", "Threads of all processes.", |stats| stats.threads as f64),
+    ("container_memory_usage_bytes", "Memory usage, including page cache.", |stats| stats.memory.usage as f64),
+    ("container_memory_working_set_bytes", "Working set in bytes.", |stats| stats.memory_bytes as f64),
+    ("container_threads", "Number of threads in the container.", |stats| stats.threads as f64),
 ];
 
 /// Counters of containers with a CPU limit.
 const OF_LIMITED_CONTAINERS: &[Definition<Throttling>] = &[
-    ("container_cpu_cfs_periods_total", "Periods in which the container wanted to run.", |cpu| cpu.periods as f64),
-    ("container_cpu_cfs_throttled_periods_total", "Periods in which it reached its CPU limit.", |cpu| {
+    ("container_cpu_cfs_periods_total", "Elapsed CPU enforcement periods.", |cpu| cpu.periods as f64),
+    ("container_cpu_cfs_throttled_periods_total", "Periods in which the container was throttled.", |cpu| {
         cpu.throttled_periods as f64
     }),
-    ("container_cpu_cfs_throttled_seconds_total", "Time for which its CPU limit stopped it.", |cpu| {
+    ("container_cpu_cfs_throttled_seconds_total", "Total time the container was throttled.", |cpu| {
         seconds(cpu.throttled_ns)
     }),
 ];
@@ -147,7 +145,7 @@ fn add_cpu(metrics: &mut Metrics, measured: &Measurement, rows: &[Row]) {
     let of_node = at(measured, of_node, seconds(measured.node_cpu_ns));
     let of_containers =
         rows.iter().map(|row| at(measured, row.with("cpu", "total"), seconds(row.container.total.cpu_ns)));
-    let help = "CPU time of the container, or with the id \"/\" of the node.";
+    let help = "CPU time consumed by the container, or by the node if id is \"/\".";
     metrics.counter("container_cpu_usage_seconds_total", help, of_containers.chain([of_node]));
     let limited = || rows.iter().filter(|row| row.container.total.throttling.periods > 0);
     for (name, help, value) in OF_LIMITED_CONTAINERS {
@@ -224,11 +222,11 @@ fn add_spec(metrics: &mut Metrics, rows: &[Row]) {
         "CPU limit in microseconds for each period.",
         limited().map(|(row, resources)| Sample::now(row.labels(), resources.cpu_quota_us as f64)),
     );
-    let help = "Memory limit; 0 without one.";
+    let help = "Memory limit; 0 if unlimited.";
     metrics.gauge("container_spec_memory_limit_bytes", help, of_all(|spec| spec.memory_bytes));
     metrics.gauge(
         "container_start_time_seconds",
-        "When the container was started, since 1970.",
+        "Container start time, in seconds since the Unix epoch.",
         rows.iter().filter_map(|row| Some(Sample::now(row.labels(), started_at(row.pod, row.container)? as f64))),
     );
 }
@@ -242,9 +240,9 @@ fn add_machine(metrics: &mut Metrics, machine: &MachineInfo) {
         ]
     };
     let cores = machine.cpus as f64;
-    metrics.gauge("machine_cpu_cores", "Processors of the machine.", [Sample::now(labels(), cores)]);
+    metrics.gauge("machine_cpu_cores", "Number of logical CPUs.", [Sample::now(labels(), cores)]);
     let memory = machine.memory_bytes as f64;
-    metrics.gauge("machine_memory_bytes", "Memory of the machine.", [Sample::now(labels(), memory)]);
+    metrics.gauge("machine_memory_bytes", "Installed memory in bytes.", [Sample::now(labels(), memory)]);
 }
 
 #[cfg(test)]

@@ -21,12 +21,12 @@ pub struct RunningContainers {
 }
 
 const OF_VOLUMES: &[Definition<DiskSpace>] = &[
-    ("kubelet_volume_stats_available_bytes", "Free bytes of the claim's volume.", |space| space.available_bytes as f64),
+    ("kubelet_volume_stats_available_bytes", "Free bytes in the volume.", |space| space.available_bytes as f64),
     ("kubelet_volume_stats_capacity_bytes", "Size of the claim's volume.", |space| space.capacity_bytes as f64),
-    ("kubelet_volume_stats_inodes", "Inodes of the claim's volume.", |space| space.inodes as f64),
-    ("kubelet_volume_stats_inodes_free", "Free inodes of the claim's volume.", |space| space.inodes_free as f64),
-    ("kubelet_volume_stats_inodes_used", "Used inodes of the claim's volume.", |space| space.inodes_used() as f64),
-    ("kubelet_volume_stats_used_bytes", "Used bytes of the claim's volume.", |space| space.used_bytes as f64),
+    ("kubelet_volume_stats_inodes", "Total inodes in the volume.", |space| space.inodes as f64),
+    ("kubelet_volume_stats_inodes_free", "Free inodes in the volume.", |space| space.inodes_free as f64),
+    ("kubelet_volume_stats_inodes_used", "Used inodes in the volume.", |space| space.inodes_used() as f64),
+    ("kubelet_volume_stats_used_bytes", "Used bytes in the volume.", |space| space.used_bytes as f64),
 ];
 
 pub fn kubelet(
@@ -65,9 +65,9 @@ pub fn kubelet(
         let labels = vec![("container_type", end.container_type), ("exit_code", code.as_str()), ("reason", end.reason)];
         Sample::now(labels, *count as f64)
     });
-    metrics.counter("kubelet_terminated_containers_total", "Containers that have ended.", ends);
+    metrics.counter("kubelet_terminated_containers_total", "Containers that have terminated.", ends);
     let panics = crate::panics::counts().map(|(work, count)| Sample::now(vec![("work", work)], count as f64));
-    metrics.counter("kubelet_pod_panics_total", "Panics in the work for one pod, which is then tried again.", panics);
+    metrics.counter("kubelet_pod_panics_total", "Panics in pod workers; the work is retried.", panics);
     // Several pods may use a claim.
     let claims: BTreeMap<(&str, &str), &DiskSpace> =
         claims.iter().map(|usage| ((usage.namespace.as_str(), usage.claim.as_str()), &usage.space)).collect();
@@ -113,7 +113,7 @@ pub fn probes(counts: &ProbeCounts) -> String {
         Sample::now(labels, *count as f64)
     });
     let mut metrics = Metrics::default();
-    metrics.counter("prober_probe_total", "Probes by their result.", samples);
+    metrics.counter("prober_probe_total", "Probes by result.", samples);
     metrics.text()
 }
 
@@ -176,7 +176,7 @@ mod tests {
             counts.add(ProbeOutcome { pod, container, kind: ProbeKind::Readiness, result });
         }
         expect![[r#"
-            # HELP prober_probe_total Probes by their result.
+            # HELP prober_probe_total Probes by result.
             # TYPE prober_probe_total counter
             prober_probe_total{container="c",namespace="shop",pod="web",pod_uid="u1",probe_type="Readiness",result="failed"} 1
             prober_probe_total{container="c",namespace="shop",pod="web",pod_uid="u1",probe_type="Readiness",result="successful"} 2

@@ -15,44 +15,44 @@ pub fn resource(measured: &Measurement) -> String {
     let mut metrics = Metrics::default();
     metrics.counter(
         "container_cpu_usage_seconds_total",
-        "CPU time of the container since its start.",
+        "Cumulative CPU time consumed by the container.",
         containers().map(|(pod, container)| at(of_container(pod, container), seconds(container.total.cpu_ns))),
     );
     metrics.gauge(
         "container_memory_working_set_bytes",
-        "Memory of the container that cannot be reclaimed at once.",
+        "Container working set in bytes.",
         containers().map(|(pod, container)| at(of_container(pod, container), container.total.memory_bytes as f64)),
     );
     metrics.gauge(
         "container_start_time_seconds",
-        "When the container was started, since 1970.",
+        "Container start time, in seconds since the Unix epoch.",
         containers().filter_map(|(pod, container)| {
             Some(Sample::now(of_container(pod, container), started_at(pod, container)? as f64))
         }),
     );
     metrics.counter(
         "node_cpu_usage_seconds_total",
-        "CPU time of the node since its start.",
+        "Cumulative CPU time consumed by the node.",
         [at(Vec::new(), seconds(measured.node_cpu_ns))],
     );
     metrics.gauge(
         "node_memory_working_set_bytes",
-        "Memory of the node that cannot be reclaimed at once.",
+        "Node working set in bytes.",
         [at(Vec::new(), measured.node.memory_bytes as f64)],
     );
     metrics.counter(
         "pod_cpu_usage_seconds_total",
-        "CPU time of the pod since its start.",
+        "Cumulative CPU time consumed by the pod.",
         running().map(|pod| at(of_pod(pod), seconds(pod.cpu_ns))),
     );
     metrics.gauge(
         "pod_memory_working_set_bytes",
-        "Memory of the pod that cannot be reclaimed at once.",
+        "Pod working set in bytes.",
         running().map(|pod| at(of_pod(pod), pod.usage().memory_bytes as f64)),
     );
     let errors = f64::from(u8::from(measured.is_incomplete));
     for name in ["resource_scrape_error", "scrape_error"] {
-        let help = "1 if the container runtime did not respond, so that containers are missing.";
+        let help = "1 if the container runtime did not respond and container metrics are missing.";
         metrics.gauge(name, help, [Sample::now(Vec::new(), errors)]);
     }
     metrics.text()
@@ -79,31 +79,31 @@ mod tests {
     #[test]
     fn cpu_time_and_memory_have_the_time_of_their_measurement() {
         expect![[r#"
-            # HELP container_cpu_usage_seconds_total CPU time of the container since its start.
+            # HELP container_cpu_usage_seconds_total Cumulative CPU time consumed by the container.
             # TYPE container_cpu_usage_seconds_total counter
             container_cpu_usage_seconds_total{container="c",namespace="shop",pod="web"} 2.5 1700000060000
-            # HELP container_memory_working_set_bytes Memory of the container that cannot be reclaimed at once.
+            # HELP container_memory_working_set_bytes Container working set in bytes.
             # TYPE container_memory_working_set_bytes gauge
             container_memory_working_set_bytes{container="c",namespace="shop",pod="web"} 7 1700000060000
-            # HELP container_start_time_seconds When the container was started, since 1970.
+            # HELP container_start_time_seconds Container start time, in seconds since the Unix epoch.
             # TYPE container_start_time_seconds gauge
             container_start_time_seconds{container="c",namespace="shop",pod="web"} 1700000000
-            # HELP node_cpu_usage_seconds_total CPU time of the node since its start.
+            # HELP node_cpu_usage_seconds_total Cumulative CPU time consumed by the node.
             # TYPE node_cpu_usage_seconds_total counter
             node_cpu_usage_seconds_total 9 1700000060000
-            # HELP node_memory_working_set_bytes Memory of the node that cannot be reclaimed at once.
+            # HELP node_memory_working_set_bytes Node working set in bytes.
             # TYPE node_memory_working_set_bytes gauge
             node_memory_working_set_bytes 1073741824 1700000060000
-            # HELP pod_cpu_usage_seconds_total CPU time of the pod since its start.
+            # HELP pod_cpu_usage_seconds_total Cumulative CPU time consumed by the pod.
             # TYPE pod_cpu_usage_seconds_total counter
             pod_cpu_usage_seconds_total{namespace="shop",pod="web"} 3 1700000060000
-            # HELP pod_memory_working_set_bytes Memory of the pod that cannot be reclaimed at once.
+            # HELP pod_memory_working_set_bytes Pod working set in bytes.
             # TYPE pod_memory_working_set_bytes gauge
             pod_memory_working_set_bytes{namespace="shop",pod="web"} 7 1700000060000
-            # HELP resource_scrape_error 1 if the container runtime did not respond, so that containers are missing.
+            # HELP resource_scrape_error 1 if the container runtime did not respond and container metrics are missing.
             # TYPE resource_scrape_error gauge
             resource_scrape_error 0
-            # HELP scrape_error 1 if the container runtime did not respond, so that containers are missing.
+            # HELP scrape_error 1 if the container runtime did not respond and container metrics are missing.
             # TYPE scrape_error gauge
             scrape_error 0
         "#]]

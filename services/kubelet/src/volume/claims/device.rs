@@ -35,7 +35,7 @@ pub enum Error {
     Run { program: String, source: io::Error },
     #[error("{program} failed: {said}")]
     Failed { program: String, said: String },
-    #[error("fsType {0:?} is not the name of a file system")]
+    #[error("fsType {0:?} is not a valid file system type")]
     Type(String),
     #[error("the device has partitions: specify one of them")]
     Partitions,
@@ -47,7 +47,7 @@ pub enum Error {
     UnformattedReadOnly,
     #[error("the device is mounted read-only, and becomes writable after its current pods terminate")]
     MountedReadOnly,
-    #[error("file systems of type {0:?} cannot grow")]
+    #[error("file systems of type {0:?} cannot be expanded")]
     CannotGrow(String),
 }
 
@@ -81,7 +81,7 @@ impl DeviceMount {
             return Err(Error::Type(self.fs_type.clone()));
         }
         let device = lock(&self.device)?;
-        if is_mounted(&self.target).map_err(io_error("look for its mount"))? {
+        if is_mounted(&self.target).map_err(io_error("cannot check whether the volume is mounted"))? {
             return Ok(());
         }
         let mut options: Vec<&str> = self.options.iter().flat_map(|option| option.split(',')).collect();
@@ -93,7 +93,7 @@ impl DeviceMount {
             None => (self.prepare()?, self.read_only),
         };
         options.push(if read_only { "ro" } else { "rw" });
-        fs::create_dir_all(&self.target).map_err(io_error("create the mount point"))?;
+        fs::create_dir_all(&self.target).map_err(io_error("cannot create the mount point"))?;
         let mut command = Command::new("mount");
         // Without `-w` it falls back to reading on a device that cannot be written.
         command.args(["-t", &fs_type, "-o", &options.join(","), if read_only { "-r" } else { "-w" }, "--"]);
@@ -123,7 +123,8 @@ impl DeviceMount {
 /// Its type cannot grow, or the program fails.
 pub fn grow(device: &Path, target: &Path) -> Result<(), Error> {
     let locked = lock(device)?;
-    let not_mounted = || Error::Io { what: "look for its mount", source: io::ErrorKind::NotFound.into() };
+    let not_mounted =
+        || Error::Io { what: "cannot check whether the volume is mounted", source: io::ErrorKind::NotFound.into() };
     match mounted(&locked)?.ok_or_else(not_mounted)?.fs_type.as_str() {
         "ext3" | "ext4" => run(Command::new("resize2fs").arg(device)),
         "xfs" => run(Command::new("xfs_growfs").arg("-d").arg(target)),
@@ -137,10 +138,10 @@ pub fn grow(device: &Path, target: &Path) -> Result<(), Error> {
 /// # Errors
 /// What `mount` says.
 pub fn bind(folder: &Path, options: &[String], target: &Path) -> Result<(), Error> {
-    if is_mounted(target).map_err(io_error("look for its mount"))? {
+    if is_mounted(target).map_err(io_error("cannot check whether the volume is mounted"))? {
         return Ok(());
     }
-    fs::create_dir_all(target).map_err(io_error("create the mount point"))?;
+    fs::create_dir_all(target).map_err(io_error("cannot create the mount point"))?;
     // Otherwise what is mounted inside the folder would be unmounted there too, when the pod ends.
     run(Command::new("mount")
         .args(["--rbind", "--make-rslave", "-o", &options.join(","), "--"])
@@ -151,8 +152,8 @@ pub fn bind(folder: &Path, options: &[String], target: &Path) -> Result<(), Erro
 /// Waits for others that work on the device, by the lock that udev heeds too. It lasts as long as the file.
 fn lock(device: &Path) -> Result<File, Error> {
     // trusted: the block device of a PersistentVolume
-    let file = File::open(device).map_err(io_error("open it"))?;
-    flock(&file, FlockOperation::LockExclusive).map_err(|error| io_error("lock it")(error.into()))?;
+    let file = File::open(device).map_err(io_error("cannot open the device"))?;
+    flock(&file, FlockOperation::LockExclusive).map_err(|error| io_error("cannot lock the device")(error.into()))?;
     Ok(file)
 }
 
@@ -164,9 +165,9 @@ struct Mounted {
 }
 
 fn mounted(device: &File) -> Result<Option<Mounted>, Error> {
-    let number = device.metadata().map_err(io_error("read its number"))?.rdev();
+    let number = device.metadata().map_err(io_error("cannot read the device number"))?.rdev();
     let shown = format!("{}:{}", rustix::fs::major(number), rustix::fs::minor(number));
-    let mounts = fs::read("/proc/self/mountinfo").map_err(io_error("list the mounts"))?;
+    let mounts = fs::read("/proc/self/mountinfo").map_err(io_error("cannot list the mounts"))?;
     let of_device = |line: &str| {
         let (mount, file_system) = line.split_once(" - ")?;
         let mut fields = file_system.split(' ');
@@ -204,7 +205,7 @@ fn repair(device: &Path) -> Result<(), Error> {
 }
 
 fn make_file_system(device: &Path, fs_type: &str) -> Result<(), Error> {
-    if !is_empty(device).map_err(io_error("see whether it is empty"))? {
+    if !is_empty(device).map_err(io_error("cannot check whether the device is empty"))? {
         return Err(Error::UnknownData(fs_type.to_owned()));
     }
     info!(device = %device.display(), fs_type, "formatting an empty device");

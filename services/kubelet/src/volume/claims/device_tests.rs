@@ -145,7 +145,7 @@ async fn a_device_with_anything_on_it_is_not_formatted() {
         assert!(fs::read(&testbed.device).unwrap() == before, "{refused}");
         refused
     };
-    assert!(refusal("../ext4").await.contains("is not the name of a file system"));
+    assert!(refusal("../ext4").await.contains("is not a valid file system type"));
     for offset in [9000, DISK_BYTES - 4] {
         device.write_all_at(b"data", offset).unwrap();
         assert!(refusal("ext4").await.contains("is not empty"));

@@ -52,7 +52,7 @@ impl ClaimedVolumes {
             _ => self.grow_local(prepared, claim, known).await,
         };
         grown.unwrap_or_else(|error| {
-            debug!(claim = claim.meta().name, error, "cannot grow a volume, retrying");
+            debug!(claim = claim.meta().name, error, "cannot expand a volume, retrying");
             known
         })
     }

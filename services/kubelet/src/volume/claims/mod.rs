@@ -294,7 +294,7 @@ impl ClaimedVolumes {
         if mode == BLOCK {
             let Some(local) = &source.local else {
                 return Err(format!(
-                    "volume {} has volumeMode Block, which only local and csi volumes have",
+                    "volume {} has volumeMode Block, which only local and csi volumes support",
                     used.volume
                 ));
             };
@@ -430,13 +430,13 @@ fn raw_device(path: &Path) -> Result<PathBuf, String> {
     match std::fs::metadata(path) {
         Ok(_) if device::is_device(path) => Ok(path.to_owned()),
         Ok(_) => Err(format!("{} is not a block device", path.display())),
-        Err(error) => Err(format!("the device {} of the volume cannot be found: {error}", path.display())),
+        Err(error) => Err(format!("the volume's device {} cannot be found: {error}", path.display())),
     }
 }
 
 fn group(context: &PodSecurityContext) -> Result<Option<u32>, String> {
     let group = context.fs_group.map(u32::try_from).transpose();
-    group.map_err(|_| format!("fsGroup {} is not a valid group id", context.fs_group.unwrap_or_default()))
+    group.map_err(|_| format!("fsGroup {} is not a valid group ID", context.fs_group.unwrap_or_default()))
 }
 
 /// Names the kind of volume. `message` is the type of `source`.

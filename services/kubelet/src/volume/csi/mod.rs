@@ -250,7 +250,8 @@ impl CsiVolumes {
         let target = self.folders.target(uid, &volume.record);
         let is_published = known.as_ref().is_some_and(|known| known.published == Progress::Done);
         if !is_published
-            || !is_mounted(&target).map_err(|error| format!("cannot look for {}: {error}", target.display()))?
+            || !is_mounted(&target)
+                .map_err(|error| format!("cannot check whether {} exists: {error}", target.display()))?
         {
             // Its folder tells a later kubelet that the pod is one of this node.
             fs::create_dir_all(pod_dir).map_err(|error| format!("cannot create {}: {error}", pod_dir.display()))?;

@@ -143,7 +143,7 @@ impl Registration {
 
     async fn report(&self, driver: &str, info: &NodeGetInfoResponse) -> Result<(), String> {
         if info.node_id.is_empty() {
-            return Err("the driver returned no node id".to_owned());
+            return Err("the driver did not return a node ID".to_owned());
         }
         let node = self.change_node(|meta| add_to_node(meta, driver, info)).await?;
         let wanted = csi_node_driver(driver, info);

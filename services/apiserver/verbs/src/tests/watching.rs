@@ -49,7 +49,7 @@ fn map(name: &str, label: &str) -> ConfigMap {
 async fn current_objects_are_sent_before_changes() {
     let cluster = cluster().await;
     cluster.create(&map("a", "yes")).await.unwrap();
-    let sets = vec![set::<ConfigMap>(&cluster, "", 0), set::<Namespace>(&cluster, "", 0)];
+    let sets = vec![set::<ConfigMap>(&cluster, "on=yes", 0), set::<Namespace>(&cluster, "", 0)];
     let mut watch_stream = watch(&cluster, sets).await;
     let first = watch_stream.next().await.unwrap().unwrap();
     assert!(first.initial);

@@ -277,7 +277,7 @@ async fn a_runtime_that_hangs_makes_the_node_not_ready_until_it_answers_again() 
     };
     hollow.fake.hang(true);
     hollow.api.until("the node is not ready", |api| ready(api).status == "False").await;
-    assert_eq!(ready(&hollow.api).message, "container runtime is down: its answer took longer than 50ms");
+    assert_eq!(ready(&hollow.api).message, "container runtime is down: the runtime's response took longer than 50ms");
     hollow.fake.hang(false);
     hollow.api.until("the node is ready again", |api| ready(api).status == "True").await;
     assert!(hollow.fake.state(&uid).containers[0].is_running());

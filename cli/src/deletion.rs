@@ -17,10 +17,10 @@ pub struct DeletionFlags {
     /// Delete and recreate objects: all of them for replace, those that cannot be patched for apply
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
-    /// Deletion of dependent objects: background, foreground or orphan [default: background]
+    /// How to delete dependent objects: background, foreground or orphan [default: background]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "background", value_parser = propagation)]
     pub cascade: Option<String>,
-    /// Seconds for pods to terminate; -1 uses the grace period of each pod
+    /// Seconds to allow pods to terminate; -1 uses each pod's grace period
     #[arg(long, allow_negative_numbers = true)]
     pub grace_period: Option<i64>,
     /// How long to wait until an object is gone: 30s, 5m; 0s waits indefinitely

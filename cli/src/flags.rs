@@ -14,22 +14,22 @@ pub struct Connection {
     /// Path to the kubeconfig file [default: $KUBECONFIG, ~/.kube/config, /var/lib/forestay/admin.kubeconfig]
     #[arg(long, global = true, value_name = "FILE")]
     pub kubeconfig: Option<String>,
-    /// The context of the kubeconfig file to use
+    /// The kubeconfig context to use
     #[arg(long, global = true)]
     pub context: Option<String>,
-    /// The cluster of the kubeconfig file to use
+    /// The kubeconfig cluster to use
     #[arg(long, global = true)]
     pub cluster: Option<String>,
-    /// The user of the kubeconfig file to use
+    /// The kubeconfig user to use
     #[arg(long, global = true)]
     pub user: Option<String>,
-    /// Address of the API server; several, separated by commas, are tried in turn
+    /// Address of the API server; multiple comma-separated addresses are tried in order
     #[arg(short, long, global = true, value_name = "URL")]
     pub server: Option<String>,
-    /// The namespace
+    /// The namespace to use
     #[arg(short, long, global = true)]
     pub namespace: Option<String>,
-    /// Path to the certificate of the CA that signed the server's certificate
+    /// Path to the CA certificate used to verify the server
     #[arg(long, global = true, value_name = "FILE")]
     pub certificate_authority: Option<String>,
     /// Path to the client certificate
@@ -53,7 +53,7 @@ pub struct Connection {
     /// Act as a user with this extra attribute; can be repeated
     #[arg(long, global = true, value_name = "KEY=VALUE")]
     pub as_user_extra: Vec<String>,
-    /// The name that the server's certificate must have, in place of its host
+    /// Name to verify the server's certificate against, instead of its hostname
     #[arg(long, global = true, value_name = "NAME")]
     pub tls_server_name: Option<String>,
     /// Do not verify the server's certificate; an attacker on the network can then read and change all requests
@@ -65,7 +65,7 @@ pub struct Connection {
     /// Verbosity; at 6 or higher, requests for objects are printed to standard error
     #[arg(short = 'v', long = "v", global = true, value_name = "LEVEL", default_value_t = 0)]
     pub verbosity: u32,
-    /// Exit with 1 if the server has sent a warning
+    /// Exit with code 1 if the server sends a warning
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub warnings_as_errors: bool,
 }
@@ -88,7 +88,7 @@ pub struct Filenames {
     /// Process directories recursively
     #[arg(short = 'R', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub recursive: bool,
-    /// The manifests that kustomize builds from this directory; needs kustomize or kubectl
+    /// Build manifests from this kustomization directory; needs kustomize or kubectl
     #[arg(short = 'k', long, value_name = "DIR")]
     pub kustomize: Option<String>,
 }
@@ -108,7 +108,7 @@ pub struct SelectorFlags {
     /// Field selector: status.phase=Running,spec.nodeName!=n1
     #[arg(long, value_name = "FIELDS")]
     pub field_selector: Option<String>,
-    /// In all namespaces
+    /// Include all namespaces
     #[arg(short = 'A', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_namespaces: bool,
 }
@@ -131,7 +131,7 @@ pub struct WriteFlags {
     /// Name of the field manager
     #[arg(long, global = true, default_value = "stay")]
     pub field_manager: String,
-    /// Unknown and duplicate fields: "strict" (true) fails, "warn" prints warnings, "ignore" (false) accepts
+    /// How to handle unknown and duplicate fields: "strict" (true) fails, "warn" prints warnings, "ignore" (false) accepts
     #[arg(long, global = true, value_enum, num_args = 0..=1, require_equals = true, default_value = "strict", default_missing_value = "strict")]
     pub validate: Validate,
 }

@@ -490,8 +490,8 @@ pub mod tests {
         cluster.last_backup = None;
         expect![[r#"
             error: m2 cannot reach the store of m1 at https://m1:2380: connection refused
-            error: the store of m2 says: memberID:1 alarm:NOSPACE
-            error: master m3 does not respond: no route to host
+            error: the store of m2 reports: memberID:1 alarm:NOSPACE
+            error: master m3 is not responding: no route to host
             error: node w2 is not ready
             warning: the certificate of the apiserver on m2 expires in 5 days
             warning: w1: its certificate ends

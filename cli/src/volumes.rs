@@ -35,7 +35,7 @@ impl Inventory {
         let client = session.client()?;
         let lists =
             futures::future::try_join(client.list("", Selection::default()), client.list("", Selection::default()));
-        let ((claims, _), (volumes, _)) = timeout(2 * TIMEOUT, lists).await.context("the API does not respond")??;
+        let ((claims, _), (volumes, _)) = timeout(2 * TIMEOUT, lists).await.context("the API is not responding")??;
         let (service, deadline) = (session.volume_directories_client()?, Instant::now() + ALL_NODES_TIMEOUT);
         let names: Vec<String> =
             nodes.iter().filter(|node| serves_grpc(node)).map(|node| node.meta().name.clone()).collect();

@@ -17,7 +17,7 @@ const ADMITS_PEERS: &str = "every certificate signed by --peer-trusted-ca-file t
 const ISSUE: &str = "create certificates and set --cert-file, --key-file and --trusted-ca-file";
 const ISSUE_FOR_PEERS: &str =
     "create certificates and set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file";
-const BOTH_USAGES: &str = "--peer-cert-file is also used as client certificate: it needs both key usages";
+const BOTH_USAGES: &str = "--peer-cert-file is also used as the client certificate: it needs both key usages";
 const TLS: &str = "TLS 1.2 and 1.3 are supported, with cipher suites that have forward secrecy";
 const V3_ONLY: &str = "only etcd's v3 API is supported: migrate the clients first";
 

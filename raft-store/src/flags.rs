@@ -39,7 +39,7 @@ pub struct Flags {
     /// URLs to listen on for clients
     #[arg(long, env = "ETCD_LISTEN_CLIENT_URLS", default_value = "http://localhost:2379")]
     pub listen_client_urls: Urls,
-    /// Client URLs advertised to clients; default: those listened on
+    /// Client URLs advertised to clients; defaults to the listen URLs
     #[arg(long, env = "ETCD_ADVERTISE_CLIENT_URLS")]
     advertise_client_urls: Option<Urls>,
     /// Additional URLs to listen on, for health and metrics only; over http, anyone can read them
@@ -113,28 +113,28 @@ pub struct Flags {
     /// bcrypt cost for new passwords, from 4 to 31
     #[arg(long, env = "ETCD_BCRYPT_COST", default_value_t = 10)]
     bcrypt_cost: u32,
-    /// Server certificate, PEM
+    /// Server certificate, in PEM format
     #[arg(long, env = "ETCD_CERT_FILE", requires = "key_file")]
     cert_file: Option<PathBuf>,
-    /// Key of the server certificate, PEM
+    /// Private key for the server certificate, in PEM format
     #[arg(long, env = "ETCD_KEY_FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
-    /// CA certificate that client certificates are verified with, PEM. Without it, clients over https need a password
+    /// CA certificate for verifying clients, in PEM format. Without it, clients over https need a password
     #[arg(long, env = "ETCD_TRUSTED_CA_FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
-    /// Certificate for connections between members, as server and as client, PEM
+    /// Certificate for connections between members, as server and as client, in PEM format
     #[arg(long, env = "ETCD_PEER_CERT_FILE", requires = "peer_key_file", requires = "peer_trusted_ca_file")]
     peer_cert_file: Option<PathBuf>,
-    /// Key of the certificate for other members, PEM
+    /// Private key for the peer certificate, in PEM format
     #[arg(long, env = "ETCD_PEER_KEY_FILE", requires = "peer_cert_file")]
     peer_key_file: Option<PathBuf>,
-    /// CA certificate that the other members' certificates are verified with, PEM
+    /// CA certificate for verifying other members, in PEM format
     #[arg(long, env = "ETCD_PEER_TRUSTED_CA_FILE", requires = "peer_cert_file")]
     peer_trusted_ca_file: Option<PathBuf>,
-    /// Heartbeat interval in milliseconds; the same on all members
+    /// Heartbeat interval in milliseconds; must be the same on all members
     #[arg(long, env = "ETCD_HEARTBEAT_INTERVAL")]
     heartbeat_interval: Option<u64>,
-    /// Election timeout in milliseconds; the same on all members
+    /// Election timeout in milliseconds; must be the same on all members
     #[arg(long, env = "ETCD_ELECTION_TIMEOUT")]
     election_timeout: Option<u64>,
     /// Number of log entries between snapshots
@@ -172,7 +172,7 @@ pub struct Flags {
     /// Maximum state machine version; keeping it below what the installed builds support allows a downgrade
     #[arg(long, env = "RAFT_STORE_MACHINE_VERSION_MAX")]
     machine_version_max: Option<u32>,
-    /// How long after all members support a newer state machine version the cluster is upgraded to it, such as 24h; 0
+    /// Delay before upgrading to a newer state machine version once all members support it, such as 24h; 0
     /// means immediately. Until then a downgrade to the previous build is possible
     #[arg(long, env = "RAFT_STORE_FINALIZE_UPGRADE_AFTER", default_value = "24h")]
     finalize_upgrade_after: String,
@@ -442,7 +442,7 @@ impl Flags {
             (_, Ok(0)) => return Ok(None),
             (CompactionMode::Revision, Ok(revisions)) => AutoCompaction::Revision(i64::try_from(revisions)?),
             (CompactionMode::Revision, Err(_)) => bail!(
-                "--auto-compaction-retention is {retention:?}, and --auto-compaction-mode is revision: use a number of revisions"
+                "--auto-compaction-retention is {retention:?}, but --auto-compaction-mode is revision: use a number of revisions"
             ),
             (CompactionMode::Periodic, Ok(hours)) => {
                 AutoCompaction::Periodic(Duration::from_secs(hours.saturating_mul(3_600)))
@@ -500,10 +500,10 @@ impl Flags {
         for gate in self.feature_gates.split(',').map(str::trim).filter(|gate| !gate.is_empty()) {
             let set = gate.split_once('=').and_then(|(name, is_on)| Some((name, parse_bool(is_on).ok()?)));
             let (name, is_on) =
-                set.with_context(|| format!("--feature-gates has {gate:?}: use <name>=true or <name>=false"))?;
+                set.with_context(|| format!("--feature-gates contains {gate:?}: use <name>=true or <name>=false"))?;
             ensure!(
                 GATES.contains(&name),
-                "--feature-gates has {name:?}, which is unknown; the known gates are {}",
+                "--feature-gates contains {name:?}, which is unknown; the known gates are {}",
                 GATES.join(", ")
             );
             if name == wanted {

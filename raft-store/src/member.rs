@@ -434,7 +434,7 @@ fn open(dir: &Path, state: &Tuning, has_other_members: bool) -> io::Result<Rocks
                 return Err(damaged("the state was previously marked as corrupt".to_owned()));
             }
             tracing::warn!(
-                "the state was found to be corrupt before; to rebuild it, name another running member in --initial-cluster"
+                "the state was previously found to be corrupt; to rebuild it, name another running member in --initial-cluster"
             );
         }
         let position = state_machine::layout::read_position(&*data_dir.state())?;

@@ -39,7 +39,7 @@ pub struct RepairFlags {
 /// The flags of `etcdutl snapshot restore`.
 #[derive(Args, Debug)]
 pub struct RestoreFlags {
-    /// The file written by `etcdctl snapshot save`, of this store or of etcd; or the data directory of a stopped etcd
+    /// A file written by `etcdctl snapshot save` (from this store or etcd), or the data directory of a stopped etcd
     snapshot: PathBuf,
     /// Name of this member
     #[arg(long, default_value = "default")]

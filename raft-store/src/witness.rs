@@ -102,7 +102,7 @@ fn check_admission(name: &str, members: &[(u64, Peer, bool)], present: Option<&W
     // A learner of the same name is left of a join that was interrupted.
     if let Some(present) = present.filter(|present| present.votes || present.name != name) {
         return Err(Status::already_exists(format!(
-            "the cluster has the witness {} at {}, and can have only one: remove that member first",
+            "the cluster already has the witness {} at {}, and can have only one: remove that member first",
             present.name, present.url
         )));
     }

@@ -110,7 +110,7 @@ async fn a_member_that_differs_from_the_others_is_found_out_and_filled_anew() {
     // The leader's next check finds it.
     healed(&cluster, number).await;
     let leader = cluster.leader().await;
-    let found = (1..=3).any(|other| cluster.log(other).contains("the state of this member differs from the others"));
+    let found = (1..=3).any(|other| cluster.log(other).contains("this member's state differs from the others"));
     assert!(found, "n{leader} said nothing");
     // Also after a restart.
     cluster.kill(number);
@@ -136,7 +136,7 @@ async fn a_member_whose_disk_gives_back_other_bytes_is_filled_anew() {
     assert!(spoiled > 0);
     cluster.start(number);
     healed(&cluster, number).await;
-    assert!(cluster.log(number).contains("the state of this member is corrupt"), "the checksum was not looked at");
+    assert!(cluster.log(number).contains("this member's state is corrupt"), "the checksum was not looked at");
     for key in ["k000", "k060", "k119"] {
         let local = RangeRequest { key: bytes(key), serializable: true, ..RangeRequest::default() };
         assert_eq!(cluster.range(number, local).await.unwrap().kvs.len(), 1);
@@ -201,7 +201,7 @@ fn spoil(cluster: &TestCluster, number: usize) -> Vec<PathBuf> {
     states
 }
 
-const FILLED: &str = "the state of this member is corrupt; rebuilding it from the leader";
+const FILLED: &str = "this member's state is corrupt; rebuilding it from the leader";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_cannot_read_its_state_at_all_is_filled_before_it_takes_part() {

@@ -165,7 +165,7 @@ spec:
   await press("Preview changes");
   const plan = (name) => page.getByRole("list", { name: `Pods of ${name}` }).textContent();
   assert.match(await plan("small"), /2 pods would run on n1/);
-  assert.match(await plan("huge"), /1 pod would not run: .*requests cpu 10000, and n1 has only/);
+  assert.match(await plan("huge"), /1 pod would not run: .*requests cpu 10000, but n1 has only/);
   assert.doesNotMatch(await cluster.stay("get", "deployments", "-n", "shop"), /small|huge/);
 });
 
@@ -363,7 +363,7 @@ test("the explanation of a Service follows its pods, though the Service stays th
   await cluster.stay("run", "late", "--image=main:1", "--labels=app=late", "-n", "shop");
   await see("1 of 1");
   // Only a ready pod is tried, and no fake one listens. The page asks again after 15 s in any case.
-  await problem.getByText("service/late routes to port 80 of pod/late, and nothing listens there").first().waitFor({ timeout: 8000 });
+  await problem.getByText("service/late routes to port 80 of pod/late, and nothing is listening there").first().waitFor({ timeout: 8000 });
   await cluster.stay("delete", "service/late", "pod/late", "-n", "shop");
 });
 

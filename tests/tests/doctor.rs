@@ -213,7 +213,7 @@ async fn a_foreign_firewall_is_named_if_it_is_in_the_way() {
     let up = sandbox.one_node().await;
     let named = "error: a firewall on a (nftables table inet site)";
     shell(&format!("nft add rule inet site in tcp dport {} reject with tcp reset", up.settings.ports.kubelet_port));
-    until_first_line(&[admin(&up)], &format!("{named} may be blocking the port of its kubelet")).await;
+    until_first_line(&[admin(&up)], &format!("{named} may be blocking its kubelet port")).await;
     shell(
         "nft 'flush table inet site; add chain inet site through { type filter hook forward priority 0; policy drop; }'",
     );
@@ -294,7 +294,7 @@ async fn two_leaders_after_a_restore_beside_the_running_cluster_are_named() {
     let restore = role_arguments("restore", &settings, &[&format!("--from={}", backup.display())]);
     assert!(Command::new(binary("forestay")).args(restore).status().unwrap().success());
     let b = sandbox.start(&[], "master", settings, &[]);
-    until_first_line(&[admin(&b)], "error: old master a belongs to another cluster than b").await;
+    until_first_line(&[admin(&b)], "error: old master a belongs to a different cluster from b").await;
     until_first_line(
         &[sandbox.kubeconfig(&[&a, &b], None)],
         "error: the masters form 2 clusters, each with its own leader",
@@ -307,8 +307,8 @@ async fn certificates_are_named_and_no_recovery_is_advised() {
     let Some(sandbox) = Sandbox::enter() else { return };
     let up = sandbox.one_node().await;
     for (shift, line) in [
-        ("+100d", "error: the certificate of the API server has expired"),
-        ("-1d", "error: the clock of this machine is behind that of the master"),
+        ("+100d", "error: the API server's certificate has expired"),
+        ("-1d", "error: this machine's clock is behind the master's"),
     ] {
         let said = until_first_line(&[clock(shift), vec![admin(&up)]].concat(), line).await;
         assert!(!said.contains("recover"), "{said}");
@@ -320,8 +320,7 @@ async fn certificates_are_named_and_no_recovery_is_advised() {
 
     let authority = certificates.cluster_authority().unwrap().unwrap();
     let short = authority.issue(&Subject::client("admin", &["system:masters"]), Duration::from_secs(1)).unwrap();
-    until_first_line(&[sandbox.kubeconfig(&[&up], Some(short))], "error: the certificate of this kubeconfig expired")
-        .await;
+    until_first_line(&[sandbox.kubeconfig(&[&up], Some(short))], "error: this kubeconfig's certificate expired").await;
 }
 
 #[tokio::test]

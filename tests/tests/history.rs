@@ -361,7 +361,7 @@ async fn a_release_that_does_not_become_ready_is_undone_with_its_config_maps() {
         .with(
             &broken,
             &format!("{apply} --timeout 2s"),
-            &["configmap/old pruned", "deployment.apps/web has not become ready", "was undone", "[exit 1]"],
+            &["configmap/old pruned", "deployment.apps/web did not become ready", "was undone", "[exit 1]"],
         )
         .await;
     shell.says("stay get deploy/web cm/settings cm/old -o 'jsonpath=<{..image} {..color}>'", &["<web:1 red>"]).await;

@@ -234,12 +234,12 @@ async fn a_cluster_without_masters_is_restored_from_its_backup() {
     others[1].process.kill();
     eventually("the doctor names the master that died", || async {
         let (said, code) = first.stay(&["doctor"]);
-        let is_named = said.contains("master c does not respond") && said.contains("members --remove c");
+        let is_named = said.contains("master c is not responding") && said.contains("members --remove c");
         (code == Some(1) && is_named).then_some(())
     })
     .await;
     eventually("why names it too", || async {
-        first.stay(&["why", "-A"]).0.contains("master c does not respond").then_some(())
+        first.stay(&["why", "-A"]).0.contains("master c is not responding").then_some(())
     })
     .await;
     // Reset, it leaves the others.

@@ -173,7 +173,8 @@ async fn a_running_survivor_continues_with_every_write_and_old_masters_are_refus
 
     restart(folder, &mut a);
     until_node_follows(&a).await;
-    let named = ["old master b belongs to another cluster than a", "old master c belongs to another cluster than a"];
+    let named =
+        ["old master b belongs to a different cluster from a", "old master c belongs to a different cluster from a"];
     for verb in ["doctor", "status"] {
         until_doctor_says(&a, verb, &named).await;
         until_doctor_says(&b, verb, &[named[0], "stopped serving"]).await;

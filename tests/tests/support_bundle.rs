@@ -82,5 +82,5 @@ async fn a_bundle_has_what_can_be_had_and_no_secret() {
     );
     assert!(read("masters/a/log.txt").contains("the API answers"));
     master.process.kill();
-    assert!(bundle(&master, &path("none.tar.gz"))("doctor.txt").contains("does not respond"));
+    assert!(bundle(&master, &path("none.tar.gz"))("doctor.txt").contains("is not responding"));
 }

@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 /// What `stay why` is asked, and parts of its answer.
 const CASES: &[(&str, &[&str])] = &[
-    ("pod/large", &["it requests cpu 9000, and hollow-0 has only"]),
+    ("pod/large", &["it requests cpu 9000, but hollow-0 has only"]),
     // Who may not read nodes has only the scheduler's Event.
     ("pod/large --as ann", &["1 node has too little cpu left", "1 node has the taint team=db"]),
     ("pod/picky", &["no node has the label disk=ssd"]),
@@ -25,8 +25,8 @@ const CASES: &[(&str, &[&str])] = &[
     ("deployment/anonymous", &["their ServiceAccount \"robot\" does not exist"]),
     ("deployment/rollout", &["No node fits pod/rollout-", "has exceeded its deadline: stay rollout undo"]),
     ("deployment/web -n quota", &["the quota \"small\" allows pods=1, pods=1 is in use"]),
-    ("deployment/web -n requests", &["the quota \"compute\" requires that every container sets requests.cpu"]),
-    ("deployment/web -n bounds", &["the LimitRange \"bounds\" forbids them", "memory 128Mi, and the maximum is 64Mi"]),
+    ("deployment/web -n requests", &["the quota \"compute\" requires every container to set requests.cpu"]),
+    ("deployment/web -n bounds", &["the LimitRange \"bounds\" forbids them", "memory 128Mi, but the maximum is 64Mi"]),
     ("deployment/web -n secure", &["enforces the Pod Security level baseline", "hostPID"]),
     ("deployment/web -n reviewed", &["must review them", "service/policy in reviewed does not exist"]),
     ("namespace/stuck", &["cannot be removed until it is empty", "example.com/keep"]),

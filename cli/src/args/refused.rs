@@ -7,9 +7,9 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
-const NO_CACHE: &str = "stay keeps no cache and asks the server each time: omit the flag";
-const NO_MANAGED_FIELDS: &str = "this output has no managedFields: omit the flag";
-const LAST_APPLIED: &str = "the annotation kubectl.kubernetes.io/last-applied-configuration has the text: use `stay get`, \
+const NO_CACHE: &str = "stay does not cache, and queries the server each time: omit the flag";
+const NO_MANAGED_FIELDS: &str = "this output does not include managedFields: omit the flag";
+const LAST_APPLIED: &str = "the text is in the kubectl.kubernetes.io/last-applied-configuration annotation: use `stay get`, \
                             `stay edit` or `stay apply`";
 
 /// Commands, separated by commas, or none for all; their flags or subcommands; what to do in their place.
@@ -22,14 +22,14 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("", "--cache-dir", NO_CACHE),
     ("", "--disable-compression", "stay never asks for compression: omit the flag"),
     ("", "--match-server-version", "compare the versions that `stay version` prints"),
-    ("", "--username --password", "the API server has no passwords: use --token or a client certificate"),
-    ("", "--profile --profile-output", "they profile Go programs: use perf"),
-    ("", "--log-flush-frequency --vmodule", "use -v=6, which prints each request at once"),
+    ("", "--username --password", "the API server does not accept passwords: use --token or a client certificate"),
+    ("", "--profile --profile-output", "Go profiling does not apply to stay: use perf"),
+    ("", "--log-flush-frequency --vmodule", "use -v=6, which prints each request immediately"),
     ("", "--record", "set the annotation kubernetes.io/change-cause"),
     ("api-resources", "--cached", NO_CACHE),
     ("api-resources, auth whoami, config view", "--show-managed-fields", NO_MANAGED_FIELDS),
     ("apply", "view-last-applied set-last-applied edit-last-applied", LAST_APPLIED),
-    ("apply", "--openapi-patch", "stay has the merge keys of all built-in kinds: omit the flag"),
+    ("apply", "--openapi-patch", "stay knows the merge keys of all built-in kinds: omit the flag"),
     ("apply", "--applyset", "use --prune with -l"),
     ("attach, run", "--detach-keys", "stop stay from another terminal to detach: the container keeps running"),
     ("cluster-info", "dump", "use `stay support-bundle`"),
@@ -45,7 +45,7 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("edit", "--save-config", "edit a file, and use `stay apply -f FILE`"),
     ("edit, taint", "--validate", "the change is always validated: omit the flag"),
     ("exec", "--filename -f", "name the pod, or TYPE/NAME"),
-    ("explain", "--output -o", "there is one format; `stay get --raw /openapi/v3` leads to the schemas"),
+    ("explain", "--output -o", "there is only one format; `stay get --raw /openapi/v3` lists the schemas"),
     ("expose", "--overrides --override-type", "pipe --dry-run=client -o yaml into `stay patch --local -f -`"),
     ("get", "--server-print", "choose columns with -o custom-columns"),
     ("logs", "--insecure-skip-tls-verify-backend", "`stay doctor` diagnoses problems with a node's certificate"),

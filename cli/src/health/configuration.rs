@@ -52,7 +52,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         if machine.strip_prefix("node ").is_some_and(|name| cluster.nodes.iter().all(|node| node.meta().name != name)) {
             continue;
         }
-        let what = format!("{machine} does not run with the cluster's settings: {reason}");
+        let what = format!("{machine} is not running with the cluster's settings: {reason}");
         problems.push(match refused {
             true => error(what, "correct that on the machine, or change the value with `forestay settings set`"),
             false => warning(what, "masters restart one at a time: `forestay settings list` shows the progress"),

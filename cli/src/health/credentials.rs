@@ -37,30 +37,31 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let Some(reason) = &cluster.api else {
         let overdue = cluster.credentials.iter().filter(|validity| validity.is_overdue(now));
         return overdue
-            .map(|own| warning(format!("the certificate of this kubeconfig expires at {}", own.ends), COPY))
+            .map(|own| warning(format!("this kubeconfig's certificate expires at {}", own.ends), COPY))
             .collect();
     };
     let ended = cluster.credentials.as_ref().filter(|validity| validity.ends < now);
     // The texts of rustls.
     let problem = match (reason.split_once("invalid peer certificate: "), ended) {
         (Some((_, why)), _) if why.contains("not valid yet") => error(
-            "the clock of this machine is behind that of the master, whose certificate is not valid yet",
+            "this machine's clock is behind the master's, so the master's certificate is not valid yet",
             "synchronize all clocks: `timedatectl set-ntp true`",
         ),
         (Some((_, why)), _) if why.contains("expired") => error(
-            format!("the certificate of the API server has expired, if it is {now:.0} now"),
+            format!("the API server's certificate has expired, assuming the current time is {now:.0}"),
             "compare the clocks of this machine and the master; if both are right, restart the master",
         ),
         (Some((_, why)), _) => error(
-            format!("the certificate of the API server does not match this kubeconfig: {why}"),
+            format!("the API server's certificate does not match this kubeconfig: {why}"),
             format!("check the server's address; {COPY}"),
         ),
-        (None, Some(own)) => error(format!("the certificate of this kubeconfig expired at {}", own.ends), COPY),
-        (None, None) if cluster.examined.is_ca_dropped || reason.contains("UnknownCA") => {
-            error("the API server does not trust the CA of this kubeconfig's certificate, as after a CA rotation", COPY)
-        }
+        (None, Some(own)) => error(format!("this kubeconfig's certificate expired at {}", own.ends), COPY),
+        (None, None) if cluster.examined.is_ca_dropped || reason.contains("UnknownCA") => error(
+            "the API server does not trust the CA that signed this kubeconfig's certificate, for example after a CA rotation",
+            COPY,
+        ),
         (None, None) if cluster.is_refused => error(
-            format!("the cluster rejects the credentials of this kubeconfig: {reason}"),
+            format!("the cluster rejects this kubeconfig's credentials: {reason}"),
             "doctor needs administrator credentials: use the admin.kubeconfig of a master",
         ),
         (None, None) => return Vec::new(),

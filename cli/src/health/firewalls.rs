@@ -37,8 +37,8 @@ fn lost_at(cluster: &Cluster, machine: &str) -> Option<&'static str> {
     });
     let losses = [
         (between_stores, "the connections between the masters' stores"),
-        (nodes::unreachable(cluster).any(|(node, ..)| node == machine), "the port of its kubelet"),
-        (cluster.examined.lost_probes.iter().any(|lost| lost.node == machine), "the connections of its pods"),
+        (nodes::unreachable(cluster).any(|(node, ..)| node == machine), "its kubelet port"),
+        (cluster.examined.lost_probes.iter().any(|lost| lost.node == machine), "its pods' connections"),
         (cluster.paths.iter().any(|path| path.is_lost_at(machine)), "the network between the nodes"),
     ];
     losses.into_iter().find_map(|(is_lost, what)| is_lost.then_some(what))

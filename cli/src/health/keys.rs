@@ -72,7 +72,7 @@ fn unregistered(cluster: &Cluster) -> Vec<Problem> {
         warning(
             format!("the machine at {address} holds the certificates of node {name}, but there is no such Node"),
             format!(
-                "this is expected while it starts, or with --runtime none; if you do not know it, run `forestay revocations create user:system:node:{name}` on a master"
+                "this is expected while it starts, or with --runtime none; if you do not recognize the machine, run `forestay revocations create user:system:node:{name}` on a master"
             ),
         )
     };

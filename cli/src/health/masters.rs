@@ -78,7 +78,7 @@ impl Cluster {
         let problem = |((old, successor), serves)| {
             let state = if serves { "it is still running and may accept writes" } else { "it has stopped serving" };
             let what = format!(
-                "old master {old} belongs to another cluster than {successor}, where this one was recovered or restored: {state}; it may have writes that the cluster of {successor} lacks"
+                "old master {old} belongs to a different cluster from {successor}, where this one was recovered or restored: {state}; it may have writes that the cluster of {successor} lacks"
             );
             error(what, rejoin(old, successor))
         };
@@ -125,7 +125,10 @@ mod tests {
         for cluster in [recovered, old] {
             let problems = cluster.problems(now());
             assert_eq!((problems.len(), problems[0].severity), (1, Severity::Error), "{problems:?}");
-            assert!(problems[0].what.starts_with("old master b belongs to another cluster than m1"), "{problems:?}");
+            assert!(
+                problems[0].what.starts_with("old master b belongs to a different cluster from m1"),
+                "{problems:?}"
+            );
             assert!(problems[0].what.contains("may have writes"), "{problems:?}");
             assert!(problems[0].remedy.starts_with("on b, stop the master and run `forestay reset --master-only"));
         }

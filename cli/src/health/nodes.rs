@@ -32,7 +32,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     let of_ca = |name: &&str| {
         error(
             format!(
-                "node {name} has a certificate of a CA that the masters do not trust: it missed a CA rotation, or a backup from before one was restored"
+                "node {name} has a certificate from a CA that the masters do not trust: it missed a CA rotation, or a backup from before one was restored"
             ),
             format!(
                 "run `forestay token create --print-join-command` on a master, and restart the node on {name} with the printed command"

@@ -8,7 +8,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (name, master) in &cluster.masters {
         if let Err(silence) = master {
-            problems.push(error(format!("master {name} does not respond: {silence}"), cluster.remedy_for_lost(name)));
+            problems.push(error(format!("master {name} is not responding: {silence}"), cluster.remedy_for_lost(name)));
         } else if cluster.part_of(name) == "learns" {
             let remedy = "wait until it has caught up: `stay status` then shows it as a voter";
             problems.push(error(format!("master {name} does not vote yet"), remedy));
@@ -24,7 +24,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     if let Some(reason) = &cluster.api {
         let remedy =
             format!("start more than half of the masters: each master's log shows why it is not running; {RECOVER}");
-        problems.push(error(format!("the API does not respond: {reason}"), remedy));
+        problems.push(error(format!("the API is not responding: {reason}"), remedy));
     }
     if cluster.masters.len() > 1 && cluster.masters.len().is_multiple_of(2) && cluster.witness().is_none() {
         let (count, less) = (cluster.masters.len(), cluster.masters.len() - 1);

@@ -180,7 +180,9 @@ pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
         let (what, remedy) = if path.loses_long_packets() {
             let (sent, less) = (large.packet_bytes, large.packet_bytes - passes_bytes);
             (
-                format!("packets of {sent} bytes to pods on {name} are lost, and those of {passes_bytes} are not"),
+                format!(
+                    "packets of {sent} bytes to pods on {name} are lost, but packets of {passes_bytes} bytes get through"
+                ),
                 format!(
                     "allow larger packets between the nodes, or lower the MTU of the nodes' interfaces by \
                      {less}: `ip link set dev INTERFACE mtu SIZE`"
@@ -192,7 +194,7 @@ pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
             (
                 format!("pods on {name} are unreachable through WireGuard: {}", small.error),
                 format!(
-                    "open UDP port {WIREGUARD} of all nodes that are not behind NAT, and start those that are with --behind-nat"
+                    "open UDP port {WIREGUARD} on all nodes that are not behind NAT, and start the others with --behind-nat"
                 ),
             )
         } else if node.is_answered {
@@ -253,7 +255,7 @@ mod tests {
         let told = problems(&paths).into_iter().map(|problem| format!("{}\n", problem.what)).collect::<String>();
         expect![[r#"
             from n1, n2: n3 is unreachable at 10.0.0.9: no answer
-            from n3: packets of 1450 bytes to pods on n2 are lost, and those of 1380 are not
+            from n3: packets of 1450 bytes to pods on n2 are lost, but packets of 1380 bytes get through
             from n2: pods on n1 are unreachable, although the node is reachable: no answer
         "#]]
         .assert_eq(&told);

@@ -35,7 +35,7 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
             true => "delete unused objects, or free disk space: writes resume automatically",
             false => "docs/store/run.md explains what each alarm means and how it clears",
         };
-        problems.push(error(format!("the store of {name} says: {}", alarm.trim()), remedy));
+        problems.push(error(format!("the store of {name} reports: {}", alarm.trim()), remedy));
     }
     let lag = cluster.lag_of(store);
     if lag > LAG_MAX {

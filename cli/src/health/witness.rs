@@ -32,12 +32,12 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         let remedy = format!(
             "start it, and open that port to the masters; if they have moved, run `forestay reconnect` on it; if it is gone, {remove}, then join a new one"
         );
-        return vec![error(format!("witness {name} does not respond at {url}: {silence}"), remedy)];
+        return vec![error(format!("witness {name} is not responding at {url}: {silence}"), remedy)];
     }
     let mut problems = of_masters(cluster);
     problems.extend(of_itself(cluster, witness, now));
     if !count.is_multiple_of(2) {
-        let what = format!("witness {name} does not help an odd number of masters ({count})");
+        let what = format!("witness {name} does not help with an odd number of masters ({count})");
         problems.push(warning(what, format!("join another master, or run {remove}")));
     }
     problems
@@ -120,7 +120,7 @@ mod tests {
     fn two_masters_are_sound_while_their_witness_can_vote() {
         assert_eq!(text(&with_stores(|_, _| {})), "");
         let lost = with_stores(|_, witness| witness.silence = "refused".into());
-        assert_eq!(text(&lost), "error: witness w does not respond at https://w:2380: refused\n");
+        assert_eq!(text(&lost), "error: witness w is not responding at https://w:2380: refused\n");
         let full = with_stores(|_, witness| witness.disk_error = "no space".into());
         assert_eq!(text(&full), "error: witness w cannot store a vote: no space\n");
     }
@@ -130,7 +130,7 @@ mod tests {
         let mut cluster = with_stores(|store, _| store.members[1].silence = "refused".into());
         cluster.masters.insert("m2".into(), Err("refused".into()));
         expect![[r#"
-            error: master m2 does not respond: refused
+            error: master m2 is not responding: refused
             warning: new writes are only on m1
         "#]]
         .assert_eq(&text(&cluster));

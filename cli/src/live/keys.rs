@@ -78,7 +78,7 @@ impl State {
             KeyCode::Enter if self.document.is_none() => return self.open_details(),
             KeyCode::Char('d') => self.ask_to_delete(),
             KeyCode::Char('r') => self.ask_for_replicas(),
-            KeyCode::Char(':') => self.chooser = Some(Chooser::new("List the kind", Vec::new(), Typed::Kind)),
+            KeyCode::Char(':') => self.chooser = Some(Chooser::new("Kind to list", Vec::new(), Typed::Kind)),
             KeyCode::Char('n') => self.choose_namespace(),
             code if self.document.is_some() => self.scroll(code),
             code => self.move_in_table(code),

@@ -171,14 +171,14 @@ impl<'a> View<'a> {
                 self.watching()
             }
             Ok(Err(error)) => Input::Message(failure::of_server(&error, "")),
-            Err(_) => Input::Message("The server does not respond".to_owned()),
+            Err(_) => Input::Message("The server is not responding".to_owned()),
         }
     }
 
     async fn list(&self, kind: &str, namespace: &str) -> String {
         match timeout(WATCH_TIMEOUT, (self.table)(self.session, kind, namespace)).await {
             Ok(table) => table.unwrap_or_else(|error| failure::describe(&error)),
-            Err(_) => "The server does not respond".to_owned(),
+            Err(_) => "The server is not responding".to_owned(),
         }
     }
 

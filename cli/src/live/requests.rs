@@ -138,7 +138,7 @@ impl Answers {
 async fn yaml(client: &Client, target: Target) -> anyhow::Result<String> {
     let object = client.get_object(target, View::Full).await?;
     let info =
-        resource::of_kind(&object.api_version, &object.kind).context("cannot find the resource of the object")?;
+        resource::of_kind(&object.api_version, &object.kind).context("cannot find the object's resource type")?;
     Ok(objects::yaml::to_string(&ResourceObject { info, object }.shown_value(false)?))
 }
 
@@ -177,7 +177,7 @@ async fn follow(
         last = take_lines(&mut rest, &prefix);
     }
     last.push(match outcome {
-        Ok(()) => format!("{prefix}(end of the log of container {name:?})"),
+        Ok(()) => format!("{prefix}(end of log for container {name:?})"),
         Err(status) => format!("{prefix}({})", text::line(&failure::of_server(&Error::from(status), ""))),
     });
     answers.send(Response::Lines(last)).await;

@@ -132,7 +132,7 @@ fn progress(meta: &ObjectMeta, replicas: &Replicas) -> (String, Health) {
     } else if updated < desired {
         (format!("{updated} of {desired} pods run the new revision"), Health::Progressing)
     } else if old > 0 {
-        (format!("{old} pods of old revisions are left"), Health::Progressing)
+        (format!("{old} pods from old revisions remain"), Health::Progressing)
     } else if ready < desired {
         (format!("{} of {desired} pods are not ready", desired - ready), Health::Progressing)
     } else if desired == 0 {
@@ -227,7 +227,7 @@ mod tests {
         expect![[r#"
             3/3 Progressing: Waiting for its controller
             3/3 Progressing: 1 of 3 pods run the new revision
-            3/3 Progressing: 1 pods of old revisions are left
+            3/3 Progressing: 1 pods from old revisions remain
             2/3 Progressing: 1 of 3 pods are not ready
             3/3 Healthy: All pods are ready
             0/0 Finished: Scaled to 0

@@ -345,7 +345,7 @@ fn a_namespace_is_chosen_by_typing() {
     assert!(screen.contains("namespace shop") && !screen.contains("dns") && !screen.contains("NAMESPACE"), "{screen}");
     // Who may watch only one namespace names the other one.
     person.tell(Input::Watching { namespace: "shop".into(), unreadable: vec!["nodes"] });
-    assert!(person.screen().contains("You may not watch: nodes"));
+    assert!(person.screen().contains("No permission to watch: nodes"));
     person.type_text("nteam-a");
     person.press(KeyCode::Enter);
     assert_eq!(person.commands, [Command::Watch("team-a".into())]);

@@ -10,16 +10,16 @@ use crate::{
     session::Session,
 };
 
-/// Show the resources of the server
+/// List the resource types that the server supports
 #[derive(Debug, clap::Args)]
 pub struct ApiResources {
     /// Only namespaced resources, or only cluster-scoped ones (=false)
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub namespaced: Option<bool>,
-    /// Only resources of this API group; "" for the core group
+    /// Only resources in this API group; "" for the core group
     #[arg(long)]
     pub api_group: Option<String>,
-    /// Only resources of these categories
+    /// Only resources in these categories
     #[arg(long, value_delimiter = ',')]
     pub categories: Vec<String>,
     /// Only resources with all of these verbs

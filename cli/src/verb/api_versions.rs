@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::{output::Streams, session::Session};
 
-/// Show the API versions of the server, as group/version
+/// List the API versions that the server supports, as group/version
 #[derive(Debug, clap::Args)]
 pub struct ApiVersions {}
 

@@ -15,7 +15,7 @@ pub struct Attach {
     /// POD, or TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: String,
-    /// The container
+    /// Container name
     #[arg(short, long)]
     pub container: Option<String>,
     /// Pass standard input to the container
@@ -24,7 +24,7 @@ pub struct Attach {
     /// Standard input is a TTY
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub tty: bool,
-    /// Print only the output of the container
+    /// Print only the container's output
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub quiet: bool,
     #[command(flatten)]

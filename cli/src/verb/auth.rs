@@ -46,13 +46,13 @@ pub struct CanI {
     /// A subresource, such as log or scale
     #[arg(long, default_value = "")]
     pub subresource: String,
-    /// In all namespaces
+    /// Include all namespaces
     #[arg(short = 'A', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_namespaces: bool,
     /// List all allowed actions
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub list: bool,
-    /// Omit headers of the list
+    /// Omit headers with --list
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
     /// Print nothing; only set the exit code

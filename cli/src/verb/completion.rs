@@ -24,7 +24,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// Print a completion script for a shell: `source <(stay completion bash)`
 #[derive(Debug, clap::Args)]
 pub struct Completion {
-    /// The shell
+    /// Shell to generate completions for
     #[arg(value_enum)]
     pub shell: Shell,
 }

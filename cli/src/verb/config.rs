@@ -64,7 +64,7 @@ pub enum Action {
 /// Show the merged kubeconfig files
 #[derive(Debug, clap::Args)]
 pub struct View {
-    /// Only what the current context uses
+    /// Show only the entries used by the current context
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub minify: bool,
     /// Include certificates, keys and other secrets
@@ -92,7 +92,7 @@ pub struct GetContexts {
     pub no_headers: bool,
 }
 
-/// Create or change a context, by --cluster, --user and --namespace
+/// Create or change a context using --cluster, --user and --namespace
 #[derive(Debug, clap::Args)]
 pub struct SetContext {
     /// Name of the context

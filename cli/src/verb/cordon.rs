@@ -35,7 +35,7 @@ pub struct Nodes {
     /// Names of nodes
     #[arg(value_name = "NODE")]
     pub names: Vec<String>,
-    /// Label selector of the nodes: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector for the nodes: key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
 }

@@ -31,7 +31,7 @@ pub struct Cp {
     pub source: String,
     /// PATH, or [NAMESPACE/]POD:PATH
     pub destination: String,
-    /// The container
+    /// Container name
     #[arg(short, long)]
     pub container: Option<String>,
     /// Do not keep permissions and owners

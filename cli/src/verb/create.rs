@@ -33,10 +33,10 @@ pub struct Create {
     pub files: Filenames,
     #[command(flatten)]
     pub flags: CreateFlags,
-    /// Only the objects of the files with these labels: key1=value1,key2!=value2
+    /// Create only objects with these labels: key1=value1,key2!=value2
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// Send the file unchanged with POST to a path of the REST API, and print the response
+    /// Send the file unchanged with POST to a REST API path, and print the response
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
     #[command(subcommand)]

@@ -43,27 +43,27 @@ pub struct Debug {
     /// Name of the new container, or with --copy-to, of an existing container to change
     #[arg(short, long)]
     pub container: Option<String>,
-    /// See the processes of this container of the pod
+    /// Share this container's process namespace
     #[arg(long, value_name = "CONTAINER", conflicts_with = "copy_to")]
     pub target: Option<String>,
     /// Make a copy of the pod with this name, and leave the original unchanged
     #[arg(long, value_name = "NAME")]
     pub copy_to: Option<String>,
-    /// Delete the pod that is copied
+    /// Delete the original pod when making a copy
     #[arg(long, requires = "copy_to", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub replace: bool,
     /// Run the copy on the same node
     #[arg(long, requires = "copy_to", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub same_node: bool,
-    /// Other images for containers of the copy; * matches all
+    /// Change container images in the copy; * matches all
     #[arg(long, requires = "copy_to", value_name = "CONTAINER=IMAGE", value_delimiter = ',')]
     pub set_image: Vec<String>,
-    /// Let the containers of the copy see each other's processes [default: true, unless the pod says otherwise]
+    /// Let the containers in the copy see each other's processes [default: true, unless the pod says otherwise]
     #[arg(long, requires = "copy_to", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub share_processes: Option<bool>,
     #[command(flatten)]
     pub keep: Keep,
-    /// An environment variable
+    /// Environment variable to set in the container
     #[arg(long, value_name = "NAME=VALUE", value_delimiter = ',')]
     pub env: Vec<String>,
     /// When to pull the image
@@ -72,7 +72,7 @@ pub struct Debug {
     /// Security profile of the container
     #[arg(long, value_enum, default_value_t = Profile::General)]
     pub profile: Profile,
-    /// File with fields of a container, in JSON or YAML, that are merged into the new one
+    /// JSON or YAML file with a partial container spec to merge into the new container
     #[arg(long, value_name = "FILE")]
     pub custom: Option<String>,
     /// Pass standard input to the container
@@ -81,10 +81,10 @@ pub struct Debug {
     /// Standard input is a TTY
     #[arg(short, long, requires = "stdin", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub tty: bool,
-    /// Attach to the container once it runs; the default with -i
+    /// Attach to the container once it is running; the default with -i
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub attach: Option<bool>,
-    /// Print only the output of the container
+    /// Print only the container's output
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub quiet: bool,
     /// Use the words after -- as arguments, not as the command

@@ -28,7 +28,7 @@ pub struct Delete {
     /// Print only names
     #[arg(short, long, value_name = "FORMAT", value_parser = ["name"])]
     pub output: Option<String>,
-    /// All objects of the type in the namespace
+    /// Select all objects of this type in the namespace
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
     /// Wait until the objects are gone
@@ -37,16 +37,16 @@ pub struct Delete {
     /// How long to wait: 30s, 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
-    /// Seconds for pods to terminate; -1 uses the grace period of each pod; 0 needs --force, else it means 1
+    /// Seconds to allow pods to terminate; -1 uses each pod's grace period; 0 needs --force, and otherwise means 1
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub grace_period: i64,
-    /// With a grace period of 1 second
+    /// Use a grace period of 1 second
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub now: bool,
     /// Delete immediately, without confirmation by the node
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
-    /// Deletion of dependent objects: background, foreground or orphan
+    /// How to delete dependent objects: background, foreground or orphan
     #[arg(long, default_value = "background", num_args = 0..=1, require_equals = true, default_missing_value = "background")]
     pub cascade: String,
     /// Ignore objects that do not exist
@@ -58,7 +58,7 @@ pub struct Delete {
     /// List the objects, and ask before deleting them
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub interactive: bool,
-    /// Send DELETE to a path of the REST API, with the -f file as the body, and print the response
+    /// Send DELETE to a REST API path, with the -f file as the body, and print the response
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
 }

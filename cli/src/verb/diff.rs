@@ -119,7 +119,7 @@ impl Diff {
                 .find(|info| info.resource.group == target.group && info.resource.plural == target.resource)
             else {
                 session.warn(format!(
-                    "{}.{} is no longer served: `stay history` has its changes",
+                    "{}.{} is no longer served: `stay history` shows its changes",
                     target.resource, target.group
                 ));
                 continue;

@@ -42,13 +42,13 @@ pub struct Drain {
     pub nodes: Nodes,
     #[command(flatten)]
     pub filters: PodFilters,
-    /// Seconds for pods to terminate; -1 uses the grace period of each pod
+    /// Seconds to allow pods to terminate; -1 uses each pod's grace period
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub grace_period: i64,
     /// How long to wait: 30s, 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
-    /// Label selector of the pods to evict
+    /// Label selector for the pods to evict
     #[arg(long, default_value = "", value_name = "LABELS")]
     pub pod_selector: String,
     /// Delete the pods instead of evicting them: ignores disruption budgets
@@ -64,7 +64,7 @@ pub struct PodFilters {
     /// Evict pods without a controller too: nothing replaces them
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
-    /// Leave pods of DaemonSets on the node
+    /// Leave DaemonSet pods on the node
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub ignore_daemonsets: bool,
     /// Evict pods with emptyDir volumes too: their data is lost

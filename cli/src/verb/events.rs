@@ -19,13 +19,13 @@ use crate::{
 /// Show events in chronological order: `stay events --for pod/web --watch`
 #[derive(Debug, clap::Args)]
 pub struct Events {
-    /// Only events of this object
+    /// Only events for this object
     #[arg(long = "for", value_name = "TYPE/NAME")]
     pub object: Option<String>,
     /// Only events of these types: Normal, Warning
     #[arg(long, value_delimiter = ',', value_parser = ["Normal", "Warning"], ignore_case = true)]
     pub types: Vec<String>,
-    /// In all namespaces
+    /// Include all namespaces
     #[arg(short = 'A', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_namespaces: bool,
     /// After listing the events, watch for new ones
@@ -40,7 +40,7 @@ pub struct Events {
 
 impl Events {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        let info = resource::of_kind(Event::API_VERSION, Event::KIND).context("cannot find the resource of events")?;
+        let info = resource::of_kind(Event::API_VERSION, Event::KIND).context("cannot find the events resource")?;
         let namespace = if self.all_namespaces { String::new() } else { session.namespace() };
         let (target, selection) = (target(info, &namespace, ""), self.selection(session).await?);
         let client = session.client()?;
@@ -108,8 +108,7 @@ impl Events {
         streams: &mut Streams<'_>,
     ) -> anyhow::Result<()> {
         if let Some(format) = &self.print_flags.output {
-            let info =
-                resource::of_kind(Event::API_VERSION, Event::KIND).context("cannot find the resource of events")?;
+            let info = resource::of_kind(Event::API_VERSION, Event::KIND).context("cannot find the events resource")?;
             let found: Vec<ResourceObject> =
                 events.iter().map(|event| ResourceObject { info, object: Object::of(event) }).collect();
             return output::print_list(streams.out, format, &found, self.print_flags.show_managed_fields);

@@ -15,7 +15,7 @@ pub struct Exec {
     /// POD, or TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: String,
-    /// In this container
+    /// Container name
     #[arg(short, long)]
     pub container: Option<String>,
     /// Pass standard input to the container

@@ -15,7 +15,7 @@ use crate::{
     session::Session,
 };
 
-/// Explain a resource or a field of it: `stay explain pod.spec.containers`
+/// Explain a resource or one of its fields: `stay explain pod.spec.containers`
 #[derive(Debug, clap::Args)]
 pub struct Explain {
     /// TYPE, or TYPE.field.field

@@ -28,13 +28,13 @@ pub struct Expose {
     pub words: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,
-    /// Port of the Service [default: the ports of the containers]
+    /// Service port [default: the container ports]
     #[arg(long, value_delimiter = ',')]
     pub port: Vec<u16>,
-    /// Port of the pods, by number or name [default: the port of the Service]
+    /// Target port on the pods, by number or name [default: the Service port]
     #[arg(long)]
     pub target_port: Option<String>,
-    /// Protocol of the ports [default: that of the containers]
+    /// Protocol of the ports [default: the containers' protocol]
     #[arg(long, value_parser = ["TCP", "UDP", "SCTP"], ignore_case = true)]
     pub protocol: Option<String>,
     /// Name of the Service [default: the name of the exposed object]
@@ -58,7 +58,7 @@ pub struct Expose {
     /// Address of the load balancer
     #[arg(long = "load-balancer-ip", value_name = "ADDRESS")]
     pub load_balancer_ip: Option<String>,
-    /// ClientIP sends all connections of a client to the same pod
+    /// ClientIP sends all connections from a client to the same pod
     #[arg(long, value_parser = ["None", "ClientIP"])]
     pub session_affinity: Option<String>,
     #[command(flatten)]

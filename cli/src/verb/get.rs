@@ -29,7 +29,7 @@ use rows::Rows;
 /// Show objects: `stay get pods`, `stay get rc/web svc/web`, `stay get all -A`
 #[derive(Debug, Default, clap::Args)]
 pub struct Get {
-    /// TYPE, TYPE NAME..., or TYPE/NAME...; several types with commas
+    /// TYPE, TYPE NAME..., or TYPE/NAME...; separate multiple types with commas
     pub words: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,
@@ -49,7 +49,7 @@ pub struct Get {
     /// Omit headers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
-    /// Show all labels in a last column
+    /// Show all labels in the last column
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub show_labels: bool,
     /// Labels to show as columns
@@ -73,7 +73,7 @@ pub struct Get {
     /// Show the objects as they were declared at this time, without their status: 09:30, 1h
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true, conflicts_with_all = ["watch", "watch_only", "subresource", "raw", "field_selector"])]
     pub at: Option<i64>,
-    /// Print the server's response for a path of the REST API: /readyz
+    /// Print the server's response for a REST API path: /readyz
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
 }
@@ -228,7 +228,7 @@ impl Get {
             return Ok(());
         }
         if self.at.is_some() && matches!(self.print_flags.output, None | Some(Format::Wide)) {
-            writeln!(streams.err, "The history has no status: columns that show one are empty or 0.")?;
+            writeln!(streams.err, "The history does not record status: status columns are empty or 0.")?;
         }
         let rows = self.rows(is_mixed);
         let is_one_table =
@@ -270,7 +270,7 @@ impl Get {
 
     async fn watch(&self, session: &Session, requests: &[Request], streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let [request] = requests else {
-            bail!("you may only specify a single resource type, and one name of it at most, to watch");
+            bail!("you may only specify a single resource type, and at most one name, to watch");
         };
         let info = request.info;
         let mut table = Table {

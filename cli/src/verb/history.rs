@@ -47,7 +47,7 @@ impl History {
                 let (name, request) =
                     (format!("{}/{}", scope.resource, scope.name), EraseHistoryRequest { target: Some(scope) });
                 let erased = session.client()?.history().erase(request).await.map_err(Error::from)?.into_inner().erased;
-                writeln!(streams.out, "{erased} changes of {name} erased")?;
+                writeln!(streams.out, "{erased} changes to {name} erased")?;
             }
             return Ok(());
         }

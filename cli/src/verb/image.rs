@@ -31,7 +31,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Messages that wait for the network.
 const QUEUED_MAX: usize = 4;
 
-/// List, import and remove images of nodes: `stay image import web.tar`
+/// List, import and remove images on nodes: `stay image import web.tar`
 #[derive(Debug, clap::Args)]
 pub struct Image {
     #[command(subcommand)]
@@ -48,14 +48,14 @@ pub enum ImageAction {
     Remove(RemoveImages),
 }
 
-/// Show the images of nodes
+/// Show the images on nodes
 #[derive(Debug, clap::Args)]
 pub struct ListImages {
     #[command(flatten)]
     pub nodes: ImageNodes,
 }
 
-/// Copy images to nodes, from archives of `docker save`, or from directories or archives in the OCI layout
+/// Copy images to nodes, from `docker save` archives, or from directories or archives in the OCI layout
 #[derive(Debug, clap::Args)]
 pub struct ImportImages {
     /// Archives or directories; - for an archive on standard input
@@ -81,7 +81,7 @@ pub struct RemoveImages {
 /// The nodes whose images are meant.
 #[derive(Debug, clap::Args)]
 pub struct ImageNodes {
-    /// A node; repeat for several [default: all nodes]
+    /// Target node; can be repeated [default: all nodes]
     #[arg(long = "node", value_name = "NODE")]
     pub nodes: Vec<String>,
 }
@@ -104,7 +104,7 @@ impl ImageNodes {
             let (nodes, _) = client.list::<Node>("", Selection::default()).await?;
             let nodes: Vec<Node> = nodes.into_iter().filter(objects::node::serves_grpc).collect();
             if nodes.is_empty() {
-                bail!("no node has a kubelet that can be reached");
+                bail!("cannot reach the kubelet on any node");
             }
             return Ok(nodes);
         }

@@ -38,19 +38,19 @@ pub struct MetadataFlags {
     pub files: Filenames,
     #[command(flatten)]
     pub selector_flags: SelectorFlags,
-    /// All objects of the type in the namespace
+    /// Select all objects of this type in the namespace
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
     /// Allow changing keys that already have a value
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub overwrite: bool,
-    /// Print the pairs as they would be, and change nothing
+    /// Print the resulting key-value pairs without changing anything
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub list: bool,
     /// Change the manifests given with -f and print them; the server is not contacted
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub local: bool,
-    /// Precondition: the resourceVersion of the object
+    /// Update only if the object has this resourceVersion
     #[arg(long)]
     pub resource_version: Option<String>,
     #[command(flatten)]

@@ -32,31 +32,31 @@ pub struct PodFlags {
     pub pod_running_timeout: Duration,
 }
 
-/// Print logs of containers: `stay logs web`, `stay logs -f deploy/web -c app`
+/// Print container logs: `stay logs web`, `stay logs -f deploy/web -c app`
 #[derive(Debug, clap::Args)]
 pub struct Logs {
     /// POD, or TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: Option<String>,
-    /// The container; same as -c
+    /// Container name; same as -c
     #[arg(value_name = "CONTAINER")]
     pub container_word: Option<String>,
-    /// The container
+    /// Container name
     #[arg(short, long)]
     pub container: Option<String>,
-    /// Logs of all containers
+    /// Show logs from all containers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_containers: bool,
     /// Stream new log lines
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub follow: bool,
-    /// Logs of the previous instance of the container
+    /// Show logs from the previous container instance
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub previous: bool,
     /// Prefix each line with its timestamp
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub timestamps: bool,
-    /// Only the last lines; -1 for all (10 with a selector)
+    /// Number of recent lines to show; -1 for all (10 with a selector)
     #[arg(long, value_name = "LINES", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(-1..))]
     pub tail: Option<i64>,
     /// Only lines newer than this duration: 5s, 2m, 3h
@@ -65,16 +65,16 @@ pub struct Logs {
     /// Only lines newer than this time: 09:30, 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     pub since_time: Option<Time>,
-    /// At most this many bytes
+    /// Maximum number of bytes to show
     #[arg(long, value_name = "BYTES")]
     pub limit_bytes: Option<i64>,
-    /// Prefix each line with pod and container
+    /// Prefix each line with the pod and container name
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub prefix: bool,
-    /// Label selector of the pods: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector for the pods: key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// Logs of all pods of a workload; implies --prefix
+    /// Show logs from all pods in a workload; implies --prefix
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_pods: bool,
     /// Continue with the other containers if a log cannot be read

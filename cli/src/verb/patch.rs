@@ -23,7 +23,7 @@ pub struct Patch {
     /// The patch, in JSON or YAML
     #[arg(short, long, conflicts_with = "patch_file")]
     pub patch: Option<String>,
-    /// File with the patch
+    /// File containing the patch
     #[arg(long, value_name = "FILE")]
     pub patch_file: Option<String>,
     /// strategic merges lists by their keys, merge replaces them (RFC 7386), json lists operations (RFC 6902)

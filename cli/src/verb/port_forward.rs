@@ -119,7 +119,7 @@ fn of_pod(pod: &Pod, port: &str) -> anyhow::Result<u16> {
     let mut ports = pod::containers(pod).flat_map(|container| &container.ports);
     let named =
         ports.find(|found| found.name == port).with_context(|| format!("the pod has no port named {port:?}"))?;
-    u16::try_from(named.container_port).context("the port of the container is out of range")
+    u16::try_from(named.container_port).context("the container port is out of range")
 }
 
 /// A port of the Service, by number or name, and the port of the pod behind it.
@@ -169,7 +169,7 @@ pub async fn listen_for_service(
 async fn ready_backend(client: &Client, namespace: &str, name: &str, port: i32) -> anyhow::Result<(Container, u16)> {
     let service: Service = client.get(namespace, name).await?;
     let selector = service.spec.as_ref().map(|spec| &spec.selector).filter(|selector| !selector.is_empty());
-    let selector = selector.with_context(|| format!("the Service {name} has no selector, and so no pods"))?;
+    let selector = selector.with_context(|| format!("the Service {name} has no selector, so it has no pods"))?;
     let labels = selector.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
     let (pods, _) = client.list::<Pod>(namespace, Selection { labels, ..Selection::default() }).await?;
     let ready: Vec<&Pod> = pods.iter().filter(|pod| pod::is_live(pod) && pod::is_ready(pod)).collect();

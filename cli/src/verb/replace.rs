@@ -24,7 +24,7 @@ pub struct Replace {
     /// Replace a subresource, such as status
     #[arg(long)]
     pub subresource: Option<String>,
-    /// Send the file unchanged with PUT to a path of the REST API, and print the response
+    /// Send the file unchanged with PUT to a REST API path, and print the response
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
     /// Save the configuration in an annotation, for a later `stay apply`

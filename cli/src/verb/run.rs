@@ -37,13 +37,13 @@ pub struct Run {
     /// Use the arguments as the command, instead of the image's entrypoint
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub command: bool,
-    /// An environment variable
+    /// Environment variable to set in the container
     #[arg(long, value_name = "NAME=VALUE")]
     pub env: Vec<String>,
     /// Labels of the pod [default: run=NAME]
     #[arg(short, long, value_name = "KEY=VALUE", value_delimiter = ',')]
     pub labels: Vec<String>,
-    /// An annotation of the pod
+    /// Annotation to set on the pod
     #[arg(long, value_name = "KEY=VALUE")]
     pub annotations: Vec<String>,
     /// Port that the container exposes
@@ -58,10 +58,10 @@ pub struct Run {
     /// When to pull the image
     #[arg(long, value_parser = ["Always", "IfNotPresent", "Never"])]
     pub image_pull_policy: Option<String>,
-    /// Run the container privileged
+    /// Run the container in privileged mode
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub privileged: bool,
-    /// Fields in JSON that are merged into the pod
+    /// JSON fields to merge into the pod
     #[arg(long, value_name = "JSON")]
     pub overrides: Option<String>,
     /// How --overrides are merged
@@ -73,19 +73,19 @@ pub struct Run {
     /// Standard input is a TTY
     #[arg(short, long, requires = "stdin", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub tty: bool,
-    /// Attach to the container once it runs; the default with -i
+    /// Attach to the container once it is running; the default with -i
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub attach: Option<bool>,
-    /// Keep standard input of the container open after the first client disconnects
+    /// Keep the container's standard input open after the first client disconnects
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub leave_stdin_open: bool,
     /// Delete the pod after it exits
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub rm: bool,
-    /// Print only the output of the container
+    /// Print only the container's output
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub quiet: bool,
-    /// How long to wait until the pod runs: 30s, 5m
+    /// How long to wait for the pod to start: 30s, 5m
     #[arg(long, value_name = "SPAN", default_value = "1m", value_parser = seconds)]
     pub pod_running_timeout: i64,
     #[command(flatten)]

@@ -27,10 +27,10 @@ pub struct Scale {
     /// The desired number of replicas
     #[arg(long, required = true)]
     pub replicas: u32,
-    /// Precondition: the current value of spec.replicas
+    /// Scale only if spec.replicas currently has this value
     #[arg(long)]
     pub current_replicas: Option<u32>,
-    /// Precondition: the resourceVersion of the object
+    /// Update only if the object has this resourceVersion
     #[arg(long)]
     pub resource_version: Option<String>,
     /// Print what would be done: "client" sends no request, "server" runs all checks without storing
@@ -39,7 +39,7 @@ pub struct Scale {
     /// How long to wait until there are that many replicas: 30s, 5m; 0s does not wait
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
-    /// All objects of the type
+    /// Select all objects of this type
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
     #[command(flatten)]

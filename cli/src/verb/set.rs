@@ -43,7 +43,7 @@ pub struct SetFlags {
     /// Label selector: key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// All objects of the type in the namespace
+    /// Select all objects of this type in the namespace
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
     /// Change the manifests given with -f and print them; the server is not contacted

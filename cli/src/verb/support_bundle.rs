@@ -49,7 +49,7 @@ const OBJECTS_MAX: usize = 2_000;
 /// Nodes whose logs and metrics are read.
 const NODES_MAX: usize = 20;
 
-/// Pack what a bug report needs into one archive, without secrets
+/// Collect diagnostics for a bug report into one archive, without secrets
 #[derive(Debug, clap::Args)]
 pub struct SupportBundle {
     /// The archive to create [default: forestay-support-TIME.tar.gz]

@@ -16,13 +16,13 @@ use crate::{
 
 const EFFECTS: [&str; 3] = [taint::NO_SCHEDULE, taint::PREFER_NO_SCHEDULE, taint::NO_EXECUTE];
 
-/// Set and remove taints of nodes: `stay taint nodes n1 dedicated=db:NoSchedule old-`
+/// Set and remove node taints: `stay taint nodes n1 dedicated=db:NoSchedule old-`
 #[derive(Debug, clap::Args)]
 pub struct Taint {
     /// nodes NAME..., then KEY=VALUE:EFFECT to set, and KEY:EFFECT- or KEY- to remove
     #[arg(value_name = "nodes NAME | KEY=VALUE:EFFECT | KEY:EFFECT-")]
     pub words: Vec<String>,
-    /// Label selector of the nodes: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector for the nodes: key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
     /// All nodes

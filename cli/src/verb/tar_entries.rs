@@ -23,7 +23,7 @@ impl<R: Read> Read for Limited<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let left = self.bytes_left.get();
         if left == 0 {
-            return Err(io::Error::other(format!("the header of an entry has more than {HEADER_BYTES_MAX} bytes")));
+            return Err(io::Error::other(format!("an entry's header is larger than {HEADER_BYTES_MAX} bytes")));
         }
         let size = self.inner.by_ref().take(left).read(buffer)?;
         self.bytes_left.set(left - size as u64);

@@ -24,7 +24,7 @@ use crate::{
     session::Session,
 };
 
-/// See the cluster as it changes: `stay top`; or only CPU and memory usage: `stay top nodes`, `stay top pods`
+/// Show a live view of the cluster: `stay top`; or only CPU and memory usage: `stay top nodes`, `stay top pods`
 #[derive(Debug, clap::Args)]
 pub struct Top {
     #[command(subcommand)]
@@ -39,10 +39,10 @@ pub enum TopOf {
     Pods(TopPods),
 }
 
-/// Usage of nodes, also as a percentage of allocatable resources
+/// Show resource usage of nodes, also as a percentage of allocatable resources
 #[derive(Debug, clap::Args)]
 pub struct TopNodes {
-    /// One node; by default all
+    /// Node name; defaults to all nodes
     #[arg(conflicts_with = "selector")]
     pub name: Option<String>,
     /// Label selector: key1=value1,key2!=value2,key3 in (a,b)
@@ -54,15 +54,15 @@ pub struct TopNodes {
     /// Omit headers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
-    /// In percent of the node's capacity
+    /// Show usage as a percentage of the node's capacity
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub show_capacity: bool,
 }
 
-/// Usage of pods or their containers
+/// Show resource usage of pods or their containers
 #[derive(Debug, clap::Args)]
 pub struct TopPods {
-    /// One pod; by default all pods in the namespace
+    /// Pod name; defaults to all pods in the namespace
     #[arg(conflicts_with_all = ["selector", "field_selector"])]
     pub name: Option<String>,
     #[command(flatten)]
@@ -70,7 +70,7 @@ pub struct TopPods {
     /// Sort by this resource, highest first
     #[arg(long, value_enum)]
     pub sort_by: Option<SortBy>,
-    /// A line for each container
+    /// Show usage for each container
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub containers: bool,
     /// Omit headers

@@ -207,7 +207,7 @@ impl Proxy {
         let is_websocket = request.headers().get(header::UPGRADE).is_some_and(|name| name.as_bytes() == b"websocket");
         let answer = if is_websocket { self.upgrade(request).await } else { self.forward(request).await };
         answer.unwrap_or_else(|error| {
-            refuse(StatusCode::BAD_GATEWAY, &format!("the API server does not respond: {error:#}"))
+            refuse(StatusCode::BAD_GATEWAY, &format!("the API server is not responding: {error:#}"))
         })
     }
 

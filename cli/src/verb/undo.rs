@@ -30,10 +30,10 @@ pub struct Undo {
     /// Revert all changes after this time, in the namespace or to the named objects: 09:30, 10m
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true)]
     pub to: Option<i64>,
-    /// Also revert the other changes of the same run of kubectl or stay, such as a whole apply
+    /// Also revert the other changes from the same run of kubectl or stay, such as a whole apply
     #[arg(long, conflicts_with = "to", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub whole_command: bool,
-    /// Overwrite fields that were changed since
+    /// Overwrite fields that have since been changed
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
     /// Only show what would be done
@@ -138,7 +138,7 @@ impl Undo {
                     !is_controller(&change.user) || change.after.is_empty() && !change.before.is_empty()
                 });
                 Changes::Revision(
-                    last.with_context(|| format!("the history has no change of {}/{}", scope.resource, scope.name))?
+                    last.with_context(|| format!("the history has no changes to {}/{}", scope.resource, scope.name))?
                         .revision,
                 )
             }

@@ -42,7 +42,7 @@ pub struct Upgrade {
     #[arg(long, conflicts_with_all = ["resume", "abort"])]
     #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     dry_run: bool,
-    /// Skip this node; repeat for several
+    /// Skip this node; can be repeated
     #[arg(long, value_name = "NAME", conflicts_with_all = ["resume", "abort"])]
     skip_node: Vec<String>,
     /// Skip the witness
@@ -154,7 +154,7 @@ async fn upload(masters: &mut Masters, path: &Path, build: wire::Build) -> anyho
 
 async fn get(masters: &mut Masters) -> Result<wire::Upgrade, Status> {
     let answer = timeout(ANSWER_TIMEOUT, masters.get(wire::GetUpgradeRequest {})).await;
-    Ok(answer.map_err(|_| Status::deadline_exceeded("the master does not respond"))??.into_inner())
+    Ok(answer.map_err(|_| Status::deadline_exceeded("the master is not responding"))??.into_inner())
 }
 
 /// Finds the last upgrade, or aborts it. It may just take a step, or restart the master that is asked.
@@ -226,7 +226,7 @@ async fn follow(
 fn refused(status: Status) -> anyhow::Error {
     match status.code() {
         Code::Unimplemented => anyhow!(
-            "the responding master does not support `stay upgrade`: upgrade it by package (`stay status` lists the versions)"
+            "the responding master does not support `stay upgrade`: upgrade it with the package manager (`stay status` lists the versions)"
         ),
         _ => api_client::Error::from(status).into(),
     }

@@ -39,7 +39,7 @@ pub enum VolumeAction {
 pub struct Purge {
     #[command(flatten)]
     pub location: Location,
-    /// Required: confirms that the files are deleted, even if this is their last copy
+    /// Required: confirm that the files should be deleted, even if this is their last copy
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub delete_files: bool,
 }

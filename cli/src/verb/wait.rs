@@ -21,7 +21,7 @@ const WEEK: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// Time between two searches for objects that do not exist yet.
 const SEARCH_DELAY: Duration = Duration::from_millis(500);
 
-/// Wait for a state of objects: `stay wait --for=condition=Ready pod/web --timeout=60s`
+/// Wait for objects to reach a condition: `stay wait --for=condition=Ready pod/web --timeout=60s`
 #[derive(Debug, clap::Args)]
 pub struct Wait {
     /// TYPE NAME..., TYPE/NAME..., or TYPE with -l or --all
@@ -31,7 +31,7 @@ pub struct Wait {
     pub files: Filenames,
     #[command(flatten)]
     pub selector_flags: SelectorFlags,
-    /// All objects of the type in the namespace
+    /// Select all objects of this type in the namespace
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
     /// create, delete, condition=NAME[=STATUS] or jsonpath={PATH}[=VALUE]; several are waited for in turn

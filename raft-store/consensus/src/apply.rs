@@ -149,7 +149,7 @@ impl AppliedState {
         let is_corruption = error.kind() == io::ErrorKind::InvalidData && self.has_peers.load(Ordering::Relaxed);
         let is_corruption = is_corruption && !self.is_single_member();
         if is_corruption && !self.has_corrupt_rows.send_replace(true) {
-            tracing::error!(%error, "the state of this member is corrupt; rejecting requests until the state has been rebuilt");
+            tracing::error!(%error, "this member's state is corrupt; rejecting requests until the state has been rebuilt");
         }
         is_corruption
     }
@@ -413,7 +413,7 @@ impl StateMachine {
         let next = |position: &Position| applied_index(position) + 1;
         if next(&position) <= reached && log.first_index() > next(&position) {
             return Err(io::Error::other(format!(
-                "the snapshot ends at log entry {}, and the log of this member begins with {}",
+                "the snapshot ends at log entry {}, and this member's log begins at {}",
                 applied_index(&position),
                 log.first_index()
             )));

@@ -41,12 +41,12 @@ impl CompactionWorker {
                             reclaimed = self.reclaim() => reclaimed,
                         };
                         if let Err(error) = reclaimed {
-                            tracing::warn!(%error, "cannot reclaim disk space of deleted rows; the next compaction tries again")
+                            tracing::warn!(%error, "cannot reclaim disk space from deleted rows; the next compaction will retry")
                         }
                     }
                     Err(error) => {
                         self.applied_state.report_corruption(&error);
-                        tracing::warn!(%error, compacted, "deleting compacted revisions failed; the next compaction continues")
+                        tracing::warn!(%error, compacted, "cannot delete compacted revisions; the next compaction will retry")
                     }
                 }
             }

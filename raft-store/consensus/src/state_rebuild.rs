@@ -52,7 +52,7 @@ impl RaftNode {
                 Ok(FingerprintResponse { hash: 0, is_unsound: true })
             }
             Ok(Err(error)) => {
-                tracing::error!(%error, "cannot read the state of this member");
+                tracing::error!(%error, "cannot read this member's state");
                 Err(EtcdError::Stopped)
             }
             Err(_) => Err(EtcdError::Stopped),
@@ -89,7 +89,7 @@ impl RaftNode {
     /// The rows are corrupt, or an I/O error.
     pub async fn send_state(&self) -> io::Result<mpsc::Receiver<SnapshotChunk>> {
         if self.applied_state().is_corrupt(self.id()) {
-            return Err(io::Error::other("the state of this member is corrupt as well"));
+            return Err(io::Error::other("this member's state is corrupt as well"));
         }
         let data_dir = self.data_dir().clone();
         let (copy, meta, files) = tokio::task::spawn_blocking(move || {
@@ -113,9 +113,8 @@ impl RaftNode {
     /// # Errors
     /// There is no leader, the transfer was interrupted, or an I/O error.
     pub async fn rebuild_state(&self) -> io::Result<u64> {
-        let forwarder = self
-            .forwarder()
-            .ok_or_else(|| io::Error::other("there is not a peer of this member to rebuild the state from"))?;
+        let forwarder =
+            self.forwarder().ok_or_else(|| io::Error::other("this member has no peer to rebuild the state from"))?;
         let mut chunks = forwarder.refill().await.map_err(io::Error::other)?;
         let mut incoming = None;
         while let Some(chunk) = chunks.next().await {

@@ -352,7 +352,7 @@ impl Reader {
         let begin = (from - self.from) as usize;
         let value = &self.bytes[begin..begin + len];
         if crc32fast::hash(value) != row.crc32 {
-            let place = format!("checksum mismatch of the row at byte {from} of segment {}", row.segment);
+            let place = format!("checksum mismatch in the row at byte {from} of segment {}", row.segment);
             return Err(io::Error::new(io::ErrorKind::InvalidData, place));
         }
         Ok(value)

@@ -221,7 +221,7 @@ mod tests {
         newer.extend_from_slice(&[0x5a; 5_000]);
         let refused = log.rows_with(&newer).expect_err("a newer log was opened");
         assert_eq!(refused.kind(), io::ErrorKind::Unsupported);
-        assert!(refused.to_string().contains("has format 2, this build supports 1"), "{refused}");
+        assert!(refused.to_string().contains("has format 2, but this build supports 1"), "{refused}");
         assert!(truncate_log(log.dir.path()).is_err() && inspect_log(log.dir.path()).is_err());
         assert_eq!(fs::read(&log.file).unwrap(), newer);
     }

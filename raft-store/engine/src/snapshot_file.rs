@@ -88,7 +88,7 @@ impl SnapshotFileWriter {
                 Content::File(file) => io::copy(&mut file.take(size), &mut chunks)?,
             };
             if copied != size {
-                return Err(invalid(format!("{name} of the snapshot has {copied} bytes instead of {size}")));
+                return Err(invalid(format!("snapshot file {name} has {copied} bytes instead of {size}")));
             }
             chunks.write_all(&[0; BLOCK][..padding(size)])?;
         }

@@ -212,7 +212,7 @@ impl PartialSnapshot {
             match &mut self.place {
                 Sink::Directory { file: Some(file), .. } => file.write_all(&part)?,
                 Sink::Directory { file: None, .. } => {
-                    return Err(invalid("no file of the snapshot is open".to_owned()));
+                    return Err(invalid("no snapshot file is open".to_owned()));
                 }
                 Sink::Memory(rows) => rows.extend_from_slice(&part),
             }
@@ -260,7 +260,7 @@ impl PartialSnapshot {
                 let found = hasher.finalize();
                 if found != file.crc32 {
                     return Err(invalid(format!(
-                        "{} of the snapshot was damaged during the transfer: its checksum is {found:08x} instead of {:08x}",
+                        "snapshot file {} was damaged during the transfer: its checksum is {found:08x} instead of {:08x}",
                         file.name, file.crc32
                     )));
                 }
@@ -312,10 +312,9 @@ pub(super) fn decode(mut bytes: Bytes) -> io::Result<BTreeMap<Bytes, Bytes>> {
         if bytes.is_empty() {
             return Ok(None);
         }
-        let len =
-            bytes.try_get_u32().map_err(|_| invalid("a row of the snapshot has a truncated length".to_owned()))?;
+        let len = bytes.try_get_u32().map_err(|_| invalid("a snapshot row has a truncated length".to_owned()))?;
         if bytes.len() < len as usize {
-            return Err(invalid("a row of the snapshot is truncated".to_owned()));
+            return Err(invalid("a snapshot row is truncated".to_owned()));
         }
         Ok(Some(bytes.split_to(len as usize)))
     };
@@ -478,7 +477,7 @@ mod tests {
             PartialSnapshot::begin(SnapshotTarget::Directory(new_snapshot_target.clone()), &all_of(&announced))
                 .unwrap();
         let error = chunks.into_iter().find_map(|chunk| damaged.write(chunk).err()).unwrap();
-        assert!(error.to_string().contains("1.sst of the snapshot was damaged during the transfer"), "{error}");
+        assert!(error.to_string().contains("snapshot file 1.sst was damaged during the transfer"), "{error}");
         drop(damaged);
         assert!(!new_snapshot_target.exists());
     }

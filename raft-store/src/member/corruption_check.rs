@@ -88,7 +88,7 @@ pub(super) async fn rebuild_when_corrupt(member: Member) {
                 continue;
             }
             if let Err(error) = member.rebuild_own_state().await {
-                tracing::warn!(error = format!("{error:#}"), "cannot rebuild the state of this member yet");
+                tracing::warn!(error = format!("{error:#}"), "cannot rebuild this member's state yet");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }
@@ -157,7 +157,7 @@ impl Member {
                     tracing::error!(
                         member = format!("{member:x}"),
                         revision,
-                        "corruption check failed: the state of this member differs from the others"
+                        "corruption check failed: this member's state differs from the others"
                     );
                     self.raise_alarm(member).await?;
                 }
@@ -182,9 +182,7 @@ impl Member {
     async fn rebuild_own_state(&self) -> anyhow::Result<()> {
         let (raft_node, own) = (self.raft_node(), self.member_id());
         raft_node.applied_state().mark_corrupt();
-        tracing::warn!(
-            "the state of this member is corrupt; rejecting requests until it has been rebuilt from the leader"
-        );
+        tracing::warn!("this member's state is corrupt; rejecting requests until it has been rebuilt from the leader");
         if raft_node.is_leader() {
             raft_node.transfer_leadership(None, LEADER_TRANSFER_TIMEOUT).await?;
         }

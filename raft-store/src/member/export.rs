@@ -84,7 +84,7 @@ impl Member {
     /// # Errors
     /// The state is corrupt, the disk is full, or an I/O error.
     pub fn export(&self) -> anyhow::Result<Export> {
-        ensure!(self.check_not_corrupt().is_ok(), "the state of this member is corrupt: use another member");
+        ensure!(self.check_not_corrupt().is_ok(), "this member's state is corrupt: use another member");
         Export::of(&**self.raft_node().data_dir())
     }
 }

@@ -83,7 +83,7 @@ fn decode_identity(stored: Bytes) -> anyhow::Result<Identity> {
     let identity = Identity::decode(stored).context("cannot decode the IDENTITY file")?;
     ensure!(
         identity.format == FORMAT,
-        "the data directory has format {}, this build supports {FORMAT}: start the build that wrote it",
+        "the data directory has format {}, but this build supports {FORMAT}: start the build that wrote it",
         identity.format
     );
     Ok(identity)
@@ -120,7 +120,7 @@ pub fn member_in(dir: &Path) -> anyhow::Result<u64> {
 /// The identity of an initial member of a new cluster, or of one restored from the snapshot with this checksum.
 pub fn initial_identity(cluster: &Cluster, name: &str, restored_from: &[u8]) -> anyhow::Result<Identity> {
     let member_id =
-        cluster.member_id(name).with_context(|| format!("--initial-cluster does not have the member {name}"))?;
+        cluster.member_id(name).with_context(|| format!("--initial-cluster does not list the member {name}"))?;
     Ok(Identity {
         format: FORMAT,
         cluster_id: cluster.id_restored_from(restored_from),
@@ -149,14 +149,14 @@ fn check_flags(identity: &Identity, members: &BTreeMap<u64, Peer>, options: &Opt
         // Created as a single member; others may have joined since.
         ensure!(
             cluster.members.len() == 1 || members.len() > 1 || matches!(options.bootstrap, Bootstrap::JoinExisting(_)),
-            "the data directory {dir} belongs to a single member, and --initial-cluster has {} members: start without --initial-cluster, or with an empty --data-dir",
+            "the data directory {dir} belongs to a single member, but --initial-cluster has {} members: start without --initial-cluster, or with an empty --data-dir",
             cluster.members.len()
         );
         return Ok(());
     }
     if identity.name != options.name {
         bail!(
-            "the data directory {dir} belongs to the member {:?}, and --name is {:?}: correct one of them",
+            "the data directory {dir} belongs to the member {:?}, but --name is {:?}: correct one of them",
             identity.name,
             options.name
         );
@@ -171,7 +171,7 @@ fn check_flags(identity: &Identity, members: &BTreeMap<u64, Peer>, options: &Opt
     }
     let flags = initial_identity(cluster, &options.name, &identity.restored_from)?;
     bail!(
-        "the data directory {dir} belongs to member {:x} of cluster {:x}, and --initial-cluster with --initial-cluster-token describe member {:x} of cluster {:x}: use the flags the cluster was created with, or --initial-cluster-state=existing if all members have moved, or an empty --data-dir",
+        "the data directory {dir} belongs to member {:x} of cluster {:x}, but --initial-cluster and --initial-cluster-token describe member {:x} of cluster {:x}: use the flags the cluster was created with, or --initial-cluster-state=existing if all members have moved, or an empty --data-dir",
         identity.member_id,
         identity.cluster_id,
         flags.member_id,

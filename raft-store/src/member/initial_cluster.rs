@@ -29,7 +29,7 @@ impl Cluster {
         let mut seen = BTreeSet::new();
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
             let (name, url) = part.split_once('=').filter(|(name, _)| !name.is_empty()).with_context(|| {
-                format!("--initial-cluster has {part:?}: use <name>=<peer URL>, such as n1=http://10.0.0.1:2380")
+                format!("--initial-cluster has the invalid entry {part:?}: use <name>=<peer URL>, such as n1=http://10.0.0.1:2380")
             })?;
             let url = url.trim_end_matches('/');
             ensure!(
@@ -39,7 +39,7 @@ impl Cluster {
             ensure!(seen.insert(url.to_owned()), "--initial-cluster has the peer URL {url} twice");
             members.entry(name.to_owned()).or_default().push(url.to_owned());
         }
-        ensure!(!members.is_empty(), "--initial-cluster has no member");
+        ensure!(!members.is_empty(), "--initial-cluster has no members");
         members.values_mut().for_each(|urls| urls.sort());
         Ok(Cluster { token: token.to_owned(), members })
     }
@@ -85,13 +85,13 @@ impl Cluster {
     pub fn check_member(&self, name: &str, advertised: &[String]) -> anyhow::Result<()> {
         let Some(urls) = self.members.get(name) else {
             let names: Vec<&str> = self.members.keys().map(String::as_str).collect();
-            bail!("--name is {name:?}, and --initial-cluster has {}: add this member", names.join(", "));
+            bail!("--name is {name:?}, but --initial-cluster has {}: add this member", names.join(", "));
         };
         let mut advertised: Vec<&str> = advertised.iter().map(|url| url.trim_end_matches('/')).collect();
         advertised.sort_unstable();
         ensure!(
             urls.iter().map(String::as_str).eq(advertised.iter().copied()),
-            "--initial-cluster has the peer URLs {} for {name}, and --initial-advertise-peer-urls is {}: they must be the same",
+            "--initial-cluster has the peer URLs {} for {name}, but --initial-advertise-peer-urls is {}: they must be the same",
             urls.join(", "),
             advertised.join(", ")
         );

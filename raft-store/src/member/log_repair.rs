@@ -58,7 +58,7 @@ impl Repair {
             Some(voters) => bail!(
                 "this member is one of {voters}, and the others have the lost log entries: remove it from the cluster and add it again with an empty data directory"
             ),
-            None => bail!("neither the state nor the intact part of the log has the membership"),
+            None => bail!("neither the state nor the intact part of the log contains the membership"),
         }
         let mut readable_after: Vec<u64> = lost.keys.iter().filter_map(|key| consensus::entry_index(key)).collect();
         readable_after.sort_unstable();

@@ -56,7 +56,7 @@ pub(super) async fn publish_self(member: Member) {
         tokio::select! {
             try_publish_self = member.try_publish_self() => match try_publish_self {
                 Ok(()) => return,
-                Err(status) => tracing::debug!(%status, "cannot publish the attributes of this member yet"),
+                Err(status) => tracing::debug!(%status, "cannot publish this member's attributes yet"),
             },
             () = shutdown.triggered() => return,
         }

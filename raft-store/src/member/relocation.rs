@@ -202,7 +202,7 @@ impl Member {
         let free = |url: &String| if taken.contains(url) { format!("{url}/") } else { url.clone() };
         let change = Change::Update(relocation.itself_at(relocation.own_urls().iter().map(free).collect()));
         match timeout(ANSWER_TIMEOUT, self.change_members(change)).await {
-            Ok(Ok(())) => info!(urls = ?relocation.own_urls(), "the membership has this member's new address"),
+            Ok(Ok(())) => info!(urls = ?relocation.own_urls(), "membership updated with this member's new address"),
             outcome => debug!(?outcome, "cannot commit this member's new address yet"),
         }
     }

@@ -92,7 +92,7 @@ impl Restore {
         let data_dir = RocksDataDir::open(dir, &Tuning::state()).context("cannot create the data directory")?;
         let filled = match own {
             Some(opened) => {
-                let installed = data_dir.install(opened.copy).context("cannot open the state of the snapshot");
+                let installed = data_dir.install(opened.copy).context("cannot open the snapshot's state");
                 installed.map(|_| opened.checksum)
             }
             None => etcd_files::import(&self.snapshot, checksum, &*data_dir.state())

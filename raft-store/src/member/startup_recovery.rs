@@ -34,7 +34,7 @@ pub(super) async fn rebuilt_from_leader(options: &Options, damage: io::Error) ->
         let remedy = "the state is corrupt, and no other member is known to rebuild it from: name a running member in --initial-cluster and start again; if there is none, restore the data directory from a backup, or create a new one from a snapshot with raft-store restore";
         return Err(damage).context(remedy);
     }
-    tracing::error!(error = %damage, "the state of this member is corrupt; rebuilding it from the leader");
+    tracing::error!(error = %damage, "this member's state is corrupt; rebuilding it from the leader");
     let (dir, state) = (options.data_dir.clone(), options.state_tuning.clone());
     let opened = tokio::task::spawn_blocking(move || RocksDataDir::open_without_state(&dir, &state)).await?;
     let data_dir = opened.context("cannot open the data directory without its state")?;

@@ -260,5 +260,5 @@ impl Member {
 
 /// The response type always matches the command; anything else is a bug.
 pub(super) fn unexpected(response: &Response) -> Status {
-    Status::internal(format!("etcdserver: unexpected response of the state machine: {response:?}"))
+    Status::internal(format!("etcdserver: unexpected response from the state machine: {response:?}"))
 }

@@ -72,7 +72,7 @@ impl PeerService {
             if let Err(error) = self.serve(listener, tls, shutdown).await {
                 tracing::error!(
                     error = format!("{error:#}"),
-                    "the peer listener has failed; other members cannot reach this one any more"
+                    "the peer listener has failed; other members cannot reach this one anymore"
                 );
             }
         });
@@ -106,13 +106,13 @@ impl PeerService {
         let route = route.ok_or_else(|| Status::invalid_argument("the request has no route"))?;
         if route.cluster_id != self.cluster_id {
             return Err(Status::failed_precondition(format!(
-                "this member belongs to cluster {:x}, the request is for cluster {:x}: use the same --initial-cluster and --initial-cluster-token on all members",
+                "this member belongs to cluster {:x}, but the request is for cluster {:x}: use the same --initial-cluster and --initial-cluster-token on all members",
                 self.cluster_id, route.cluster_id
             )));
         }
         if route.to_member != self.raft_node.id() {
             return Err(Status::failed_precondition(format!(
-                "this is member {:x}, the request is for member {:x}: check the peer URLs in --initial-cluster",
+                "this is member {:x}, but the request is for member {:x}: check the peer URLs in --initial-cluster",
                 self.raft_node.id(),
                 route.to_member
             )));
@@ -168,7 +168,7 @@ impl Discovery for PeerService {
         let LocateRequest { cluster_id, sender } = request.into_inner();
         if cluster_id != self.cluster_id {
             return Err(Status::failed_precondition(format!(
-                "this member belongs to cluster {:x}, the request is for cluster {cluster_id:x}",
+                "this member belongs to cluster {:x}, but the request is for cluster {cluster_id:x}",
                 self.cluster_id
             )));
         }
@@ -276,7 +276,7 @@ impl Raft for PeerService {
     ) -> Result<Response<ChangeMembersResponse>, Status> {
         let (caller, request) = (PeerIdentity::of(&request), request.into_inner());
         self.check_member(&caller, request.route.as_ref()).await?;
-        let change = request.change.ok_or_else(|| Status::invalid_argument("the request has no change"))?;
+        let change = request.change.ok_or_else(|| Status::invalid_argument("the request does not specify a change"))?;
         let index = self.raft_node.change_members_as_leader(change).await?.ok_or(EtcdError::NotLeader)?;
         Ok(Response::new(ChangeMembersResponse { index }))
     }
@@ -292,8 +292,10 @@ impl Raft for PeerService {
     async fn reform(&self, request: Request<ReformRequest>) -> Result<Response<MembersResponse>, Status> {
         let caller = PeerIdentity::of(&request);
         caller.check_kind()?;
-        let requested =
-            request.into_inner().change.ok_or_else(|| Status::invalid_argument("the request has no change"))?;
+        let requested = request
+            .into_inner()
+            .change
+            .ok_or_else(|| Status::invalid_argument("the request does not specify a change"))?;
         if let RequestedChange::Admit(peer) = &requested {
             caller.check_urls(&peer.peer_urls)?;
         }

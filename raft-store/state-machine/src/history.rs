@@ -40,7 +40,7 @@ pub fn visit(
     let compacted = position.compacted_revision;
     view.scan(b"r", &after_prefix(b"r"), &mut |row, change| {
         let (revision, sub) = layout::split_change_key(row)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a row of the history has no revision"))?;
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a history row has no revision"))?;
         let Change { kv, deleted, .. } = layout::decode("a change", change)?;
         let kv = kv.unwrap_or_default();
         let is_reachable = revision >= compacted

@@ -229,7 +229,7 @@ pub fn changes_between(
     let mut current = from;
     view.scan(&layout::change_key(from, 0), &layout::change_key(to + 1, 0), &mut |row, change| {
         let (revision, _) = layout::split_change_key(row)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a row of the history has no revision"))?;
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a history row has no revision"))?;
         // Stops only between revisions, and after a bounded amount of work.
         if revision != current && (bytes > bytes_max || looked_at > 10_000) {
             next = revision;

@@ -422,10 +422,7 @@ impl<'a> RangeReader<'a> {
             let mut passed = 0;
             view.scan(&from, &to, &mut |row, version| {
                 let Some((user_key, row_revision)) = layout::split_version_key(row) else {
-                    return Err(io::Error::new(
-                        io::ErrorKind::InvalidData,
-                        "a row of the version index has no revision",
-                    ));
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, "a version index row has no revision"));
                 };
                 let versions_of = &row[..row.len() - 8];
                 let is_newer = row_revision > revision;

@@ -77,7 +77,7 @@ fn at_limit(object: &ObjectRef, target: &ObjectRef, reason: &str, min: i32, max:
                 .run("Raise the maximum", patch("maxReplicas"))
         }
         reason::TOO_FEW_REPLICAS => {
-            Cause::normal(format!("{object} keeps its minimum of {min} replicas, although {target} needs fewer."))
+            Cause::normal(format!("{object} is at its minimum of {min} replicas, although {target} needs fewer."))
                 .run("Lower the minimum", patch("minReplicas"))
         }
         _ => Cause::normal(format!("{object} changes {target} no faster than its spec.behavior allows.")),

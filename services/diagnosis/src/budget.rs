@@ -29,8 +29,10 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
     if expected == 0 {
         steps.problem(object.clone(), "selects no pods");
         return Some(
-            Cause::new(format!("The PodDisruptionBudget {name:?} protects nothing: no pod matches its selector."))
-                .run("Correct spec.selector", format!("stay edit {}", argument(&object))),
+            Cause::new(format!(
+                "The PodDisruptionBudget {name:?} does not protect any pods: no pod matches its selector."
+            ))
+            .run("Correct spec.selector", format!("stay edit {}", argument(&object))),
         );
     }
     let finding = format!("allows no eviction: {healthy} of {expected} pods are healthy, and the minimum is {desired}");

@@ -183,7 +183,9 @@ fn consumer(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Step
     let uses = |pod: &Pod| claims_of(pod).iter().any(|used| used.claim == *name) && !is_deleting(pod.meta());
     let Some(user) = pods.into_iter().find(|pod| uses(pod)) else {
         steps.ok(object, "is waiting for the first pod that uses it");
-        return Some(Cause::normal(format!("The claim {name:?} gets its volume once a pod uses it, and none does.")));
+        return Some(Cause::normal(format!(
+            "The claim {name:?} will get its volume once a pod uses it; no pod does yet."
+        )));
     };
     let reference = ObjectRef::of(&**user);
     steps.problem(object, format!("is waiting for {reference} to be scheduled"));
@@ -214,7 +216,7 @@ fn by_event(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Step
     Cause::new(format!(
         "The claim {name:?} is waiting for the provisioner {provisioner}, which has not created its volume."
     ))
-    .advise("Check that the pods of this provisioner are running, and read their logs")
+    .advise("Check that the provisioner's pods are running, and read their logs")
     .advise("If it is not installed, recreate the claim with another StorageClass")
 }
 
@@ -226,7 +228,7 @@ pub fn explain_volume(_: &Snapshot, volume: &PersistentVolume, steps: &mut Steps
     match phase(volume) {
         phase::volume::RELEASED => {
             steps.problem(object, format!("its claim {owner} was deleted, and its data is kept"));
-            let text = "and its reclaim policy keeps the data, so no other claim gets it";
+            let text = "and its reclaim policy keeps the data, so no other claim can use it";
             Some(release(volume, format!("The claim {owner} of the volume {name:?} was deleted, {text}.")))
         }
         phase::volume::FAILED => {

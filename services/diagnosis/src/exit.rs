@@ -130,8 +130,8 @@ pub fn not_started(pod: &Pod, container: &Container, message: &str) -> Cause {
             .advise("Make the file executable in the image: RUN chmod +x FILE"),
         Some(ExecError::NotFound) => {
             let field = remedies::field(pod, &format!("containers[{name}].command"));
-            cause(&format!("the image {image:?} does not have {program}"))
-                .advise(format!("Correct {field}, or use an image that has the program"))
+            cause(&format!("the image {image:?} does not contain {program}"))
+                .advise(format!("Correct {field}, or use an image that contains the program"))
         }
         Some(ExecError::MissingController(controller)) => {
             let node = &spec(pod).node_name;

@@ -98,7 +98,7 @@ fn claim_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> C
             .advise("To keep its data, copy the files out of the pod, or set the volume's reclaim policy to Retain"),
     };
     cause.advise(format!(
-        "Only if its data is no longer needed, remove {user}: a replacement pod does not get the files"
+        "Only if its data is no longer needed, remove {user}: a replacement pod will not have the files"
     ))
 }
 

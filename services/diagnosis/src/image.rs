@@ -40,7 +40,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
         }
         Some(PullError::WrongPlatform) => {
             let field = remedies::field(pod, "nodeSelector");
-            cause(format!("the image {image:?} does not exist for the architecture of {node}"))
+            cause(format!("the image {image:?} is not available for the architecture of {node}"))
                 .with([other_image("Use an image for this architecture, or a multi-architecture image")])
                 .advise(format!("Or select matching nodes: add kubernetes.io/arch: ARCH to {field}"))
         }
@@ -67,13 +67,11 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
         Some(PullError::DiskFull) => not_pulled(format!("the disk of {node} is full"))
             .run("See how much space its images use", format!("stay image list --node={node}"))
             .advise("Free disk space there, or give the node a larger disk"),
-        Some(PullError::UnknownHost) => {
-            not_pulled(format!("{node} cannot resolve the name of the registry, {registry}"))
-                .with([other_image("Correct the name, if it is wrong")])
-                .advise("Otherwise check DNS on the node: /etc/resolv.conf")
-        }
-        Some(PullError::Unreachable) => not_pulled(format!("{node} cannot reach the registry, {registry}"))
-            .advise("Check the network, firewall and proxy settings of the node")
+        Some(PullError::UnknownHost) => not_pulled(format!("{node} cannot resolve the registry name {registry}"))
+            .with([other_image("Correct the name, if it is wrong")])
+            .advise("Otherwise check DNS on the node: /etc/resolv.conf"),
+        Some(PullError::Unreachable) => not_pulled(format!("{node} cannot reach the registry {registry}"))
+            .advise("Check the node's network, firewall and proxy settings")
             .run("Or copy the image to the nodes", "stay image import ARCHIVE"),
         None => cause(format!("its image {image:?} cannot be pulled: {}", quoted(message)))
             .with([other_image("Use another image")]),

@@ -56,7 +56,7 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
         steps.problem(ObjectRef::of(&***class), format!("belongs to the controller {controller}"));
         return Some(
             Cause::new(format!("{object} has no address: the Ingress controller {controller} has not reported one."))
-                .advise("Check that the pods of this controller are running, and read their logs")
+                .advise("Check that the controller's pods are running, and read their logs")
                 .advise("Some controllers never report an address; in that case, try the address of the controller's Service"),
         );
     }
@@ -74,8 +74,8 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
             format!("{object} has no effect: there is no IngressClass {name:?}."),
         ),
         None => (
-            "names no IngressClass, and none is the default".to_owned(),
-            format!("{object} has no effect: it names no IngressClass, and there is no default."),
+            "does not specify an IngressClass, and none is the default".to_owned(),
+            format!("{object} has no effect: it does not specify an IngressClass, and there is no default."),
         ),
     };
     steps.problem(object.clone(), finding);

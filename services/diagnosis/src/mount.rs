@@ -108,7 +108,9 @@ fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
         let time = span((snapshot.now - last_seen(begin)).max(0));
         steps.problem(object.clone(), format!("is on {node}, which has been pulling an image for {time}"));
         steps.evidence(&pulling.message);
-        return Cause::normal(format!("{object} starts once {node} has pulled its image; the pull began {time} ago."));
+        return Cause::normal(format!(
+            "{object} will start once {node} has pulled its image; the pull began {time} ago."
+        ));
     }
     let seconds = meta.creation_timestamp.as_ref().map_or(0, |time| snapshot.now - time.seconds).max(0);
     let time = span(seconds);

@@ -163,8 +163,8 @@ fn pressure(name: &str, conditions: &[NodeCondition], object: &ObjectRef, steps:
     steps.problem(object.clone(), format!("is ready, but low on {what}"));
     steps.evidence(find(conditions, kind).map_or("", |condition| &condition.message));
     Some(
-        Cause::new(format!("{name} is low on {what}: it accepts no new pods, and evicts some."))
-            .run("See what uses it", see)
+        Cause::new(format!("{name} is low on {what}: it is rejecting new pods and evicting existing ones."))
+            .run("See what is using it", see)
             .advise("Set accurate resource requests, or add capacity to the node"),
     )
 }
@@ -188,7 +188,7 @@ fn cordoned(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Cause
     steps.problem(object, format!("is cordoned, and has {} besides those of DaemonSets", counted(left.len(), "pod")));
     let Some((pod, budget)) = blocked else {
         return Some(
-            Cause::new(format!("{name} is cordoned: it keeps its pods, and gets no new ones."))
+            Cause::new(format!("{name} is cordoned: its pods keep running, but no new pods are scheduled on it."))
                 .run("Allow new pods again", format!("stay uncordon {name}"))
                 .run("Or move its pods to other nodes", format!("stay drain {name} --ignore-daemonsets")),
         );

@@ -129,7 +129,7 @@ fn reason(pod: &Pod, container: &Container, probe: &Probe, event: &Event) -> Str
         (.., Some(exec)) => return format!("the command {:?} fails", exec.command.join(" ")),
         _ => return quoted(message),
     };
-    let Some(port) = port else { return "no port of the container has the name that the probe uses".to_owned() };
+    let Some(port) = port else { return "the container does not declare the port name that the probe uses".to_owned() };
     let asked = format!("{asked} {port}");
     match (failure, ConnectError::of(message)) {
         (ProbeFailure::HttpStatus(code), _) => format!("{asked} responds with status {code}"),
@@ -141,7 +141,7 @@ fn reason(pod: &Pod, container: &Container, probe: &Probe, event: &Event) -> Str
             let others: Vec<String> = others.map(|port| port.to_string()).collect();
             let declared =
                 if others.is_empty() { String::new() } else { format!("; it declares {}", others.join(", ")) };
-            format!("nothing listens on port {port}{declared}")
+            format!("nothing is listening on port {port}{declared}")
         }
         (_, None) => format!("{asked}: {}", quoted(os_error(message).unwrap_or(message))),
     }

@@ -89,7 +89,7 @@ pub fn on_nodes(snapshot: &Snapshot, cluster: &SchedulerSnapshot, pod: &Pod, ste
     let mut verdicts = cluster.verdicts(pod);
     if verdicts.is_empty() {
         steps.problem(object.clone(), "the cluster has no nodes");
-        return Cause::new(format!("{object} has no node, because the cluster has none."))
+        return Cause::new(format!("{object} cannot be scheduled because the cluster has no nodes."))
             .run("On a master, print the command to join a node", "forestay token create --print-join-command");
     }
     let pinned = pinned_to(pod);
@@ -116,10 +116,10 @@ fn by_event(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) ->
     let event = snapshot.warning(pod, &[reason::FAILED_SCHEDULING]).filter(|event| event.message == message);
     let (unfit, nodes) = event.and_then(EventCause::of).and_then(recorded).unwrap_or_default();
     if unfit.is_empty() {
-        steps.problem(object.clone(), "has no node yet");
+        steps.problem(object.clone(), "is not scheduled yet");
         steps.evidence(message);
         let why = if message.is_empty() { "the scheduler has not processed it yet".into() } else { quoted(message) };
-        return Cause::new(format!("{object} has no node: {why}."));
+        return Cause::new(format!("{object} is not scheduled: {why}."));
     }
     steps.problem(object, fits_none(nodes));
     add_evidence(&unfit, steps);
@@ -154,13 +154,13 @@ fn fits(snapshot: &Snapshot, pod: &Pod, node: &str, steps: &mut Steps) -> Cause 
     let object = ObjectRef::of(pod);
     let created = pod.meta().creation_timestamp.as_ref().map_or(snapshot.now, |time| time.seconds);
     let waited = snapshot.now - created;
-    steps.problem(object.clone(), format!("has no node yet, and fits {node}"));
+    steps.problem(object.clone(), format!("is not scheduled yet, but fits {node}"));
     if waited < BIND_SECONDS_MAX {
         return Cause::normal(format!("{object} is about to be scheduled."));
     }
     let waited = span(waited);
     Cause::new(format!(
-        "{object} has had no node for {waited}, although it fits {node}: the scheduler is not running, or {node} \
+        "{object} has been unscheduled for {waited}, although it fits {node}: the scheduler is not running, or {node} \
          has only just gained capacity."
     ))
     .run("Check the masters", "stay doctor")

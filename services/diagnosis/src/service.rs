@@ -196,8 +196,8 @@ fn endpoints(
     };
     let unready = match selected.len() - ready.len() {
         0 => String::new(),
-        1 => "; 1 more pod is not ready, and gets no traffic".to_owned(),
-        unready => format!("; {unready} more pods are not ready, and get no traffic"),
+        1 => "; 1 more pod is not ready and does not receive traffic".to_owned(),
+        unready => format!("; {unready} more pods are not ready and do not receive traffic"),
     };
     steps.ok(ObjectRef::of(&***slice), format!("nodes forward to {}{unready}", shown(&addresses)));
     None

@@ -75,7 +75,7 @@ async fn rotation_ends_at_sigterm_and_a_node_that_misses_it_rejoins() {
     let force = || m1.command(&["keys", "rotate-authorities", "--force", "--timeout=1s"]).output().unwrap();
     eventually("the rotation is forced", || async { force().status.success().then_some(()) }).await;
     signal("CONT", node.id());
-    let report = until_doctor_says(&m1, "node w1 has a certificate of a CA that the masters do not trust").await;
+    let report = until_doctor_says(&m1, "node w1 has a certificate from a CA that the masters do not trust").await;
     assert!(!report.contains("start `forestay node`"), "{report}");
     let output = Command::new(binary("stay")).arg("doctor").env("KUBECONFIG", old_kubeconfig).output().unwrap();
     let report = String::from_utf8(output.stdout).unwrap();
@@ -112,7 +112,7 @@ async fn restore_across_a_rotation_reports_the_second_cluster_and_nodes_rejoin()
     assert!(report.contains("master m1 at") && !report.contains("start it"), "{report}");
     others.iter_mut().for_each(|master| master.process.kill());
     assert!(refusal(&others[0], &["recover"]).contains("is running with different CAs"));
-    until_doctor_says(&m1, "node w1 has a certificate of a CA that the masters do not trust").await;
+    until_doctor_says(&m1, "node w1 has a certificate from a CA that the masters do not trust").await;
 
     // The first token is valid again, but must not make the node trust a CA that it has dropped.
     node.kill();

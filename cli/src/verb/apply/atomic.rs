@@ -230,16 +230,16 @@ impl Apply {
         };
         let Err(error) = duration::within(timeout, all).await else { return Ok(()) };
         if error.downcast_ref::<Error>().is_some() {
-            return Err(error.context("the release stays applied, but its readiness cannot be checked"));
+            return Err(error.context("the release was applied, but its readiness cannot be checked"));
         }
-        let why = format!("{} has not become ready ({error:#})", awaited.map(ObjectRef::line_name).unwrap_or_default());
+        let why = format!("{} did not become ready ({error:#})", awaited.map(ObjectRef::line_name).unwrap_or_default());
         if let Some(object) = awaited
             && let Ok(found) = diagnosis::diagnose(session.diagnosis_source()?, &object.target).await
         {
             writeln!(streams.err, "{}", found.cause)?;
         }
         if revision == 0 {
-            bail!("{why}, and this apply has changed nothing that could be undone");
+            bail!("{why}, and this apply changed nothing that could be undone");
         }
         let (client, request) = (
             session.client()?,
@@ -250,7 +250,7 @@ impl Apply {
             plan.warnings.iter().chain(&plan.conflicts).for_each(|warning| session.warn(warning.clone()));
             undo::carry_out(&client, &request, &plan, "stay apply --wait").await.map(|_| plan.warnings.is_empty())
         };
-        let is_whole = undone.await.with_context(|| format!("{why}, and `stay undo {revision}` has failed"))?;
+        let is_whole = undone.await.with_context(|| format!("{why}, and `stay undo {revision}` failed"))?;
         bail!("{why}, so change {revision} was undone{}", if is_whole { "" } else { " only in part: see the warnings" })
     }
 }

@@ -109,7 +109,7 @@ fn explained(error: anyhow::Error) -> anyhow::Error {
     }
     anyhow::anyhow!(
         "{message}\nTo make these fields yours, add --force-conflicts. To leave them to their managers, remove them from the \
-         file. To share them, declare the values that they have."
+         file. To share them, declare their current values."
     )
 }
 

@@ -59,7 +59,7 @@ pub struct Rule {
     /// Resources: pods, deployments.apps, pods/log, or * for all
     #[arg(long, value_delimiter = ',')]
     pub resource: Vec<String>,
-    /// Only objects of this name
+    /// Restrict the rule to objects with this name
     #[arg(long, value_name = "NAME")]
     pub resource_name: Vec<String>,
 }
@@ -94,13 +94,13 @@ pub struct ClusterRoleBinding {
 #[derive(Debug, clap::Args)]
 pub struct Subjects {
     // Has the name of the global flag, and replaces it here, as in kubectl.
-    /// A user who gets the role
+    /// User to grant the role to
     #[arg(long, value_name = "NAME")]
     pub user: Vec<String>,
-    /// A group that gets the role
+    /// Group to grant the role to
     #[arg(long, value_name = "NAME")]
     pub group: Vec<String>,
-    /// A service account that gets the role
+    /// Service account to grant the role to
     #[arg(long, value_name = "NAMESPACE:NAME")]
     pub serviceaccount: Vec<String>,
 }

@@ -48,10 +48,10 @@ pub enum SecretKind {
     Tls {
         /// Name of the Secret
         name: String,
-        /// Path to the certificate, in PEM
+        /// Path to the certificate, in PEM format
         #[arg(long, value_name = "FILE")]
         cert: String,
-        /// Path to the private key, in PEM
+        /// Path to the private key, in PEM format
         #[arg(long, value_name = "FILE")]
         key: String,
     },
@@ -80,13 +80,13 @@ pub enum SecretKind {
 /// Where keys and values come from.
 #[derive(Debug, Default, clap::Args)]
 pub struct Sources {
-    /// A file, by default under its own name, or all files of a directory
+    /// Add a file, or all files in a directory; the key defaults to the file name
     #[arg(long, value_name = "[KEY=]FILE", value_delimiter = ',')]
     pub from_file: Vec<String>,
-    /// A value
+    /// Add a key with a literal value
     #[arg(long, value_name = "KEY=VALUE")]
     pub from_literal: Vec<String>,
-    /// A file with lines KEY=VALUE
+    /// Read KEY=VALUE lines from a file
     #[arg(long, value_name = "FILE", value_delimiter = ',', conflicts_with_all = ["from_file", "from_literal"])]
     pub from_env_file: Vec<String>,
 }

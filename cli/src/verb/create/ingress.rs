@@ -19,7 +19,7 @@ pub struct Ingress {
     /// The Ingress class
     #[arg(long)]
     pub class: Option<String>,
-    /// Annotation of the Ingress
+    /// Annotation to set on the Ingress
     #[arg(long, value_name = "KEY=VALUE")]
     pub annotation: Vec<String>,
 }

@@ -39,16 +39,16 @@ pub struct Budget {
 pub struct PriorityClass {
     /// Name of the PriorityClass
     pub name: String,
-    /// The priority of its pods
+    /// Priority of pods in this class
     #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
     pub value: i32,
-    /// Use it for pods without a priority class
+    /// Make this the default for pods without a priority class
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub global_default: bool,
-    /// When to use this class
+    /// Description of when to use this class
     #[arg(long, default_value = "")]
     pub description: String,
-    /// Whether its pods may preempt others
+    /// Whether pods in this class may preempt others
     #[arg(long, default_value = "PreemptLowerPriority", value_parser = ["PreemptLowerPriority", "Never"])]
     pub preemption_policy: String,
 }

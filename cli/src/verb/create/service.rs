@@ -46,9 +46,9 @@ pub enum ServiceKind {
 
 #[derive(Debug, clap::Args)]
 pub struct Ports {
-    /// Name of the Service, and value of the label `app` of its pods
+    /// Name of the Service; selects pods labeled app=NAME
     pub name: String,
-    /// Port of the Service, and that of the pods if it differs
+    /// Service port, and the target port if it differs
     #[arg(long, value_name = "PORT[:TARGET]", value_delimiter = ',')]
     pub tcp: Vec<String>,
 }

@@ -17,7 +17,7 @@ use crate::{
     session::{Session, write_options},
 };
 
-/// Request a token of a service account, and print it
+/// Request a service account token and print it
 #[derive(Debug, clap::Args)]
 pub struct Token {
     /// Name of the service account
@@ -32,10 +32,10 @@ pub struct Token {
     /// Kind of the object that the token is bound to: Pod, Secret or Node
     #[arg(long, value_name = "KIND", requires = "bound_object_name")]
     pub bound_object_kind: Option<String>,
-    /// Name of that object
+    /// Name of the bound object
     #[arg(long, value_name = "NAME", requires = "bound_object_kind")]
     pub bound_object_name: Option<String>,
-    /// UID of that object; defaults to the UID of the existing object
+    /// UID of the bound object; defaults to the UID of the existing object
     #[arg(long, value_name = "UID", requires = "bound_object_kind")]
     pub bound_object_uid: Option<String>,
 }

@@ -23,7 +23,7 @@ pub struct Deployment {
     /// Port that the first container exposes
     #[arg(long)]
     pub port: Option<u16>,
-    /// Command of the container and its arguments, after --
+    /// Container command and arguments, after --
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
@@ -39,7 +39,7 @@ pub struct Job {
     /// CronJob whose template is used: cronjob/NAME
     #[arg(long, value_name = "CRONJOB", conflicts_with = "command")]
     pub from: Option<String>,
-    /// Command of the container and its arguments, after --
+    /// Container command and arguments, after --
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
@@ -58,7 +58,7 @@ pub struct CronJob {
     /// Restart policy of the pods
     #[arg(long, default_value = "OnFailure", value_parser = ["OnFailure", "Never"])]
     pub restart: String,
-    /// Command of the container and its arguments, after --
+    /// Container command and arguments, after --
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }

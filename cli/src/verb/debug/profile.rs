@@ -53,7 +53,7 @@ pub enum Profile {
     Restricted,
     /// Administer networks
     Netadmin,
-    /// Everything: a privileged container
+    /// Run a privileged container with full access
     Sysadmin,
 }
 

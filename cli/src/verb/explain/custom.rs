@@ -36,7 +36,7 @@ pub async fn explain(
     let definition: CustomResourceDefinition = session.get_as("", &name).await?;
     let versions = definition.spec.unwrap_or_default().versions;
     let version = versions.into_iter().find(|version| version.name == info.resource.version);
-    let version = version.with_context(|| format!("{name} has no version {} any more", info.resource.version))?;
+    let version = version.with_context(|| format!("{name} has no version {} anymore", info.resource.version))?;
     let schema = version.schema.and_then(|schema| schema.open_apiv3_schema).unwrap_or_default();
 
     let (mut found, mut field) = (&schema, None);

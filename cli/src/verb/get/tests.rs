@@ -168,7 +168,7 @@ async fn a_watch_is_of_one_type() {
         .check(
             "get pods,rc -w",
             expect![[r#"
-        stderr: error: you may only specify a single resource type, and one name of it at most, to watch
+        stderr: error: you may only specify a single resource type, and at most one name, to watch
         exit code 1
     "#]],
         )

@@ -171,7 +171,7 @@ fn images(folder: &Path, architecture: &str, given: Option<&str>) -> anyhow::Res
     let mut images = Vec::new();
     for entry in entries {
         let Some(name) = given.map(str::to_owned).or_else(|| name(entry)) else {
-            bail!("an image of the layout has no name: give it one with --name NAME:TAG");
+            bail!("an image in the layout has no name: give it one with --name NAME:TAG");
         };
         let manifest = manifest(folder, entry, architecture, INDEX_DEPTH_MAX)?;
         let manifest = manifest.with_context(|| format!("{name} is not available for linux/{architecture}"))?;

@@ -90,7 +90,7 @@ impl Findings {
         let name = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
         let Some(message) = schema().kind(api_version, kind) else {
             let remedy = "delete these objects, or pass their keys to `forestay import --leave-out`";
-            return self.add(error(format!("Forestay has no {kind} of {api_version}"), remedy), &name);
+            return self.add(error(format!("Forestay does not support {kind} in {api_version}"), remedy), &name);
         };
         match value_to_proto(message, object).map(|decoded| decoded.issues) {
             Ok(issues) if issues.is_empty() => *self.taken.entry(plural.to_owned()).or_default() += 1,
@@ -280,7 +280,7 @@ mod tests {
         assert_eq!(
             said(&objects),
             [
-                "error: Forestay has no PodSecurityPolicy of policy/v1beta1: podsecuritypolicys/p",
+                "error: Forestay does not support PodSecurityPolicy in policy/v1beta1: podsecuritypolicys/p",
                 "error: Forestay does not know the field newField of a Pod: pods/a/1, pods/a/2, pods/a/3 and 2 more",
                 "error: Forestay does not attach volumes of the type iscsi: pods/a/1, pods/a/2, pods/a/3 and 2 more",
                 "warning: `forestay import` does not carry over these flags of kube-apiserver: --client-ca-file, --oidc-client-id",

@@ -21,7 +21,7 @@ pub enum Disrupt {
     Lose {
         #[command(flatten)]
         nodes: Nodes,
-        /// All nodes of these zones, by the label topology.kubernetes.io/zone
+        /// Select all nodes in these zones, by the label topology.kubernetes.io/zone
         #[arg(long, value_name = "ZONE", value_delimiter = ',', conflicts_with_all = ["names", "selector"])]
         zone: Vec<String>,
     },

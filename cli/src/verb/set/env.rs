@@ -15,13 +15,13 @@ use crate::{
     session::Session,
 };
 
-/// Change environment variables of containers: `stay set env deployment/web MODE=fast DEBUG-`
+/// Change container environment variables: `stay set env deployment/web MODE=fast DEBUG-`
 #[derive(Debug, clap::Args)]
 pub struct Env {
     /// TYPE NAME... or TYPE/NAME..., then NAME=VALUE to set or NAME- to remove
     #[arg(value_name = "TYPE NAME | TYPE/NAME | NAME=VALUE | NAME-")]
     pub words: Vec<String>,
-    /// A variable NAME=VALUE; - reads lines of them from standard input
+    /// Variable to set, as NAME=VALUE; - reads one per line from standard input
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub env: Vec<String>,
     /// Import variables from a ConfigMap or a Secret: configmap/settings
@@ -30,7 +30,7 @@ pub struct Env {
     /// Import only these keys
     #[arg(long, value_delimiter = ',', requires = "from")]
     pub keys: Vec<String>,
-    /// Prefix of the names of the variables
+    /// Prefix to add to variable names
     #[arg(long, default_value = "")]
     pub prefix: String,
     /// Names of the containers; * matches any text

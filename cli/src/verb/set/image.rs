@@ -5,7 +5,7 @@ use anyhow::bail;
 use super::{SetFlags, containers_mut};
 use crate::{output::Streams, pairs, session::Session};
 
-/// Change images of containers: `stay set image deployment/web web=nginx:1.29`
+/// Change container images: `stay set image deployment/web web=nginx:1.29`
 #[derive(Debug, clap::Args)]
 pub struct Image {
     /// TYPE NAME... or TYPE/NAME..., then CONTAINER=IMAGE...; * matches all containers

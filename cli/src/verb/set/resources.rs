@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{SetFlags, containers_mut};
 use crate::{output::Streams, session::Session};
 
-/// Change requests and limits of containers: `stay set resources deployment/web --limits=cpu=200m,memory=512Mi`
+/// Change container requests and limits: `stay set resources deployment/web --limits=cpu=200m,memory=512Mi`
 #[derive(Debug, clap::Args)]
 pub struct Resources {
     /// TYPE NAME... or TYPE/NAME...

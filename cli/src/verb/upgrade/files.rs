@@ -12,7 +12,7 @@ use proto::forestay::cluster::v1::{Build, UpgradeSpec};
 
 #[derive(Debug, clap::Args)]
 pub struct Trust {
-    /// The SHA-256 digest of a build, instead of a list; repeat for several
+    /// The SHA-256 digest of a build, instead of a list; can be repeated
     #[arg(long, value_name = "HEX", conflicts_with_all = ["checksums", "public_key"])]
     sha256: Vec<String>,
     /// Checksum list in sha256sum format; FILE.sig is its signature, if it exists [default: SHA256SUMS beside the first build]
@@ -89,6 +89,6 @@ fn read_small(path: &Path) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(CHECKSUMS_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
     read.with_context(|| format!("cannot read {}", path.display()))?;
-    ensure!(bytes.len() <= CHECKSUMS_BYTES_MAX, "{} has more than {CHECKSUMS_BYTES_MAX} bytes", path.display());
+    ensure!(bytes.len() <= CHECKSUMS_BYTES_MAX, "{} is larger than {CHECKSUMS_BYTES_MAX} bytes", path.display());
     Ok(bytes)
 }

@@ -27,10 +27,10 @@ use crate::{health::is_ready, output::Streams, session::Session, volumes::Invent
 pub struct Adopt {
     #[command(flatten)]
     pub location: Location,
-    /// The claim. If it does not exist, it is created, and so is its namespace
+    /// Name of the claim. The claim and its namespace are created if they do not exist
     #[arg(long, value_name = "NAME")]
     pub claim: String,
-    /// Allow a claim that has files. Its current directory becomes an orphan
+    /// Allow a claim that already has files. Its current directory becomes an orphan
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub replace: bool,
 }
@@ -166,7 +166,7 @@ async fn restart_pods(
             Err(error) if error.is_not_found() || error.is_conflict() => continue,
             deleted => deleted.with_context(|| format!("cannot delete pod {}", meta.name))?,
         };
-        let next = if controller_of(meta).is_some() { "its controller replaces it" } else { "create it again" };
+        let next = if controller_of(meta).is_some() { "its controller will replace it" } else { "create it again" };
         writeln!(streams.out, "pod/{} deleted: {next}", meta.name)?;
     }
     Ok(())

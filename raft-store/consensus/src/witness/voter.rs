@@ -81,7 +81,7 @@ impl Witness {
         let (before, route) = (self.state(), request.route.unwrap_or_default());
         if (route.cluster_id, route.to_member) != (before.cluster_id, before.member_id) {
             return Err(Status::failed_precondition(format!(
-                "this is witness {:x} of cluster {:x}, the request is for member {:x} of cluster {:x}",
+                "this is witness {:x} of cluster {:x}, but the request is for member {:x} of cluster {:x}",
                 before.member_id, before.cluster_id, route.to_member, route.cluster_id
             )));
         }

@@ -33,7 +33,7 @@ impl Limits<'_> {
             let meta = envelope::metadata(&one.object.raw).unwrap_or_default();
             let longest = meta.name.len().max(meta.namespace.len());
             if longest > NAME_BYTES_MAX && pods_may_have_name_of(&one.object) {
-                let why = format!("a name or namespace has {longest} bytes, at most {NAME_BYTES_MAX} are allowed");
+                let why = format!("a name or namespace has {longest} bytes, but at most {NAME_BYTES_MAX} are allowed");
                 return Err(Error::from_status(failure(400, "BadRequest", why)));
             }
         }
@@ -50,7 +50,7 @@ impl Limits<'_> {
         }
         if count > self.pods_and_claims_max {
             let limit = self.pods_and_claims_max;
-            return Err(too_large(&format!("would have {count} new pods and claims, at most {limit} are allowed")));
+            return Err(too_large(&format!("would have {count} new pods and claims, but at most {limit} are allowed")));
         }
         self.check_bytes(bytes)
     }
@@ -60,7 +60,7 @@ impl Limits<'_> {
             return Ok(());
         }
         let (needed, limit) = (bytes.div_ceil(1 << 20), self.bytes_max >> 20);
-        Err(too_large(&format!("would need {needed} MiB of memory, at most {limit} MiB are allowed")))
+        Err(too_large(&format!("would need {needed} MiB of memory, but at most {limit} MiB are allowed")))
     }
 
     pub(super) fn check_cancelled(&self) -> Result<(), Error> {

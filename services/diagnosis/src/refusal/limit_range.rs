@@ -94,13 +94,13 @@ fn broken_bounds(item: &LimitRangeItem, requests: &Resources, limits: &Resources
     let mut found = Vec::new();
     for (name, min) in Resources::of(&item.min).0 {
         if requests.0.get(&name).is_none_or(|request| *request < min) {
-            found.push(format!("requests {name} {}, and the minimum is {min}", requests.get(&name)));
+            found.push(format!("requests {name} {}, but the minimum is {min}", requests.get(&name)));
         }
     }
     for (name, max) in Resources::of(&item.max).0 {
         match limits.0.get(&name).map(|limit| requests.get(&name).max(*limit)) {
-            None => found.push(format!("has no {name} limit, and the maximum is {max}")),
-            Some(most) if most > max => found.push(format!("asks for {name} {most}, and the maximum is {max}")),
+            None => found.push(format!("has no {name} limit, but the maximum is {max}")),
+            Some(most) if most > max => found.push(format!("asks for {name} {most}, but the maximum is {max}")),
             Some(_) => {}
         }
     }

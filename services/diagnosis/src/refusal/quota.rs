@@ -133,7 +133,7 @@ fn undeclared<'a>(quota: &'a ResourceQuota, pod: &Pod) -> Vec<&'a str> {
 fn requires(quota: &ResourceQuota, workload: &ObjectRef, missing: &[&str], steps: &mut Steps) -> Cause {
     let (names, namespace) = (missing.join(", "), &workload.namespace);
     steps.problem(ObjectRef::of(quota), format!("requires {names} of every container"));
-    no_pods(workload, &format!("the quota {:?} requires that every container sets {names}", quota.meta().name))
+    no_pods(workload, &format!("the quota {:?} requires every container to set {names}", quota.meta().name))
         .with([set_at(workload, "Set them", "resources", &flags(missing))])
         .run("Or set container defaults with a LimitRange", format!("stay apply -n {namespace} -f LIMITRANGE.yaml"))
 }

@@ -74,7 +74,7 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
         Reason::Taint { key, value } => taints(snapshot, pod, unfit, &nodes, key, value),
         Reason::TooManyPods => (
             format!("{nodes} {have} reached the pod limit"),
-            vec![advice("Add a node, or raise --max-pods of the kubelet")],
+            vec![advice("Add a node, or raise the kubelet's --max-pods")],
         ),
         Reason::Unschedulable => {
             (format!("{nodes} {are} cordoned"), vec![command("Allow new pods again", format!("stay uncordon {node}"))])
@@ -166,14 +166,14 @@ fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement
     };
     let wanted = shown(resource, whole.requested);
     if whole.allocatable <= 0 {
-        let text = format!("it requests {resource} {wanted}, and {nodes} {have} none");
+        let text = format!("it requests {resource} {wanted}, but {nodes} {have} none");
         return (text, vec![advice(format!("Add a node that has {resource}")), lower]);
     }
     if whole.allocatable < whole.requested {
         let most = shown(resource, whole.allocatable);
         let text = match unfit.count {
-            1 => format!("it requests {resource} {wanted}, and {largest} has only {most} in total"),
-            _ => format!("it requests {resource} {wanted}, and the largest node, {largest}, has only {most} in total"),
+            1 => format!("it requests {resource} {wanted}, but {largest} has only {most} in total"),
+            _ => format!("it requests {resource} {wanted}, but the largest node, {largest}, has only {most} in total"),
         };
         return (text, vec![lower, advice("Or add a larger node")]);
     }
@@ -234,11 +234,11 @@ fn affinity(snapshot: &Snapshot, pod: &Pod, nodes: &str, is_one: bool) -> Judgem
     let missing = selector.iter().find(|(key, value)| !all.iter().any(|node| has(node, key, value)));
     if let Some((key, value)) = missing.or_else(|| selector.iter().next()) {
         let text = match missing {
-            Some(_) if !all.is_empty() => format!("no node has the label {key}={value} of its nodeSelector"),
+            Some(_) if !all.is_empty() => format!("no node has the label {key}={value} required by its nodeSelector"),
             _ => {
                 let wanted: Vec<String> = selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
                 let lack = if is_one { "lacks" } else { "lack" };
-                format!("{nodes} {lack} the labels of its nodeSelector, {}", wanted.join(","))
+                format!("{nodes} {lack} the labels required by its nodeSelector, {}", wanted.join(","))
             }
         };
         let label = command("Label the intended node", format!("stay label node NODE {key}={value}"));
@@ -293,7 +293,10 @@ fn spread(pod: &Pod, nodes: &str, reason: &Reason<'_>) -> Judgement {
     let prefer = advice(format!("Or make the rule a preference: whenUnsatisfiable: ScheduleAnyway in {field}"));
     if *reason == Reason::MissingTopologyLabel {
         let label = advice(format!("Label the nodes with {keys}"));
-        return (format!("{nodes} lack the label {keys} of its topologySpreadConstraints"), vec![label, prefer]);
+        return (
+            format!("{nodes} lack the label {keys} required by its topologySpreadConstraints"),
+            vec![label, prefer],
+        );
     }
     let skew = required.iter().map(|one| one.max_skew).min().unwrap_or(1);
     (

@@ -130,7 +130,7 @@ fn refused(
         .advise("Make the application listen on all addresses, 0.0.0.0");
     }
     let declared = declared_ports(pod).map_or_else(String::new, |ports| format!(" Its containers declare {ports}."));
-    Cause::new(format!("{object} routes to port {number} of {reference}, and nothing listens there.{declared}"))
+    Cause::new(format!("{object} routes to port {number} of {reference}, and nothing is listening there.{declared}"))
         .run("If it listens on another port, correct targetPort", correct(object, port, pod))
         .run("If it should listen there, read its log", format!("stay logs {}", argument(&reference)))
 }

@@ -97,7 +97,7 @@ fn a_budget_lets_the_next_pod_go_once_a_replacement_runs() {
         &cluster(&pods, &budget("web", 2, 1)),
         &drain("n2"),
         expect![[r#"
-        ! replicaset/web in shop: 1 pod would not run. No node fits a pod of replicaset/web: it requests cpu 3, and the largest node, n1, has only 2 in total; n2 is cordoned.
+        ! replicaset/web in shop: 1 pod would not run. No node fits a pod of replicaset/web: it requests cpu 3, but the largest node, n1, has only 2 in total; n2 is cordoned.
         ! poddisruptionbudget/web in shop: keeps web-2, so the drain would not finish: 1 would be healthy, and the minimum is 1
 
         1 of 1 replacements would not run. Nothing was changed.

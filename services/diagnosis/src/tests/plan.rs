@@ -180,7 +180,7 @@ CronJob/backup:
         expect![[r#"
             daemonset/agent  would be created
               n1: 1 pod
-            ! 1 pod would not run. No node fits a pod of daemonset/agent: it requests cpu 1.5, and n3 has only 1 in total.
+            ! 1 pod would not run. No node fits a pod of daemonset/agent: it requests cpu 1.5, but n3 has only 1 in total.
             cronjob/backup   would be created
               each run: n3: 1 pod
 

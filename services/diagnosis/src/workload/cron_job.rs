@@ -30,7 +30,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
         steps.ok(object.clone(), "is suspended");
         let patch = r#"'{"spec":{"suspend":false}}'"#;
         return Some(
-            Cause::normal(format!("{object} starts no Jobs because it is suspended."))
+            Cause::normal(format!("{object} is not starting Jobs because it is suspended."))
                 .run("Resume it", format!("stay patch {} -p {patch}", argument(&object))),
         );
     }
@@ -39,7 +39,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
         Err(error) => {
             steps.problem(object.clone(), format!("has the invalid schedule {:?}", spec.schedule));
             return Some(
-                Cause::new(format!("{object} starts no Jobs: {}.", quoted(&error)))
+                Cause::new(format!("{object} is not starting Jobs: {}.", quoted(&error)))
                     .run("Correct spec.schedule or spec.timeZone", format!("stay edit {}", argument(&object))),
             );
         }
@@ -55,7 +55,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
         let running = ObjectRef::of(&***active);
         steps.problem(object.clone(), format!("is waiting for {running}: its concurrencyPolicy is Forbid"));
         let cause = job::explain(snapshot, active, steps)?;
-        let sentence = format!("{object} starts no new Job until {running} has finished.");
+        let sentence = format!("{object} will not start a new Job until {running} has finished.");
         return Some(Cause { is_normal: false, ..cause.after(sentence) });
     }
     match jobs.first() {

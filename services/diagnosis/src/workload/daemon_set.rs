@@ -67,7 +67,10 @@ fn no_node(snapshot: &Snapshot, set: &DaemonSet, object: &ObjectRef) -> Cause {
         return Cause::new(format!("{object} has no pods: no node matches its nodeAffinity."))
             .advise(format!("Correct spec.template.spec.affinity of {object}, or label the intended nodes"));
     };
-    Cause::new(format!("{object} has no pods: no node has the labels {} of its nodeSelector.", labels.join(",")))
-        .run("Label the intended nodes", format!("stay label node NODE {label}"))
-        .advise(format!("Or correct spec.template.spec.nodeSelector of {object}"))
+    Cause::new(format!(
+        "{object} has no pods: no node has the labels {} required by its nodeSelector.",
+        labels.join(",")
+    ))
+    .run("Label the intended nodes", format!("stay label node NODE {label}"))
+    .advise(format!("Or correct spec.template.spec.nodeSelector of {object}"))
 }

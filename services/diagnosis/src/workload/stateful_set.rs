@@ -51,9 +51,9 @@ pub fn explain(snapshot: &Snapshot, set: &StatefulSet, steps: &mut Steps) -> Opt
     let later = names[at + 1..].iter().skip_while(|name| find(name).is_some());
     let absent: Vec<&String> = later.take_while(|name| find(name).is_none()).collect();
     Some(match &absent[..] {
-        [next] if is_ordered => cause.followed_by(format!("{next} is created once {name} is ready.")),
+        [next] if is_ordered => cause.followed_by(format!("{next} will be created once {name} is ready.")),
         [next, .., last] if is_ordered => {
-            cause.followed_by(format!("{next} to {last} are created once {name} is ready."))
+            cause.followed_by(format!("{next} to {last} will be created once {name} is ready."))
         }
         _ => cause,
     })
@@ -74,7 +74,7 @@ fn of_pod(
     // The controller waits for a broken pod before it replaces it, also by a corrected one.
     Some(match is_outdated && is_ordered && !cause.is_normal {
         true => cause.run(
-            "If the template has been corrected since, delete the pod: the controller waits for it",
+            "If the template has since been corrected, delete the pod: the controller is waiting for it",
             format!("stay delete {}", argument(&ObjectRef::of(&**found))),
         ),
         false => cause,

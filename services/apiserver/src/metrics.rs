@@ -170,7 +170,7 @@ impl Metrics {
                 Histogram::with_opts(
                     HistogramOpts::new(
                         "apiserver_client_certificate_expiration_seconds",
-                        "Remaining validity of the client certificate of each request.",
+                        "Remaining validity of each request's client certificate.",
                     )
                     .buckets(CERTIFICATE_HOURS.map(|hours| hours * 3600.0).to_vec()),
                 ),
@@ -212,18 +212,28 @@ impl FlowFamilies {
         let seconds = |of: &str, help: &str| histograms(registry, &name(of), help, &flow, &SEAT_DURATIONS);
         let rejected = [flow[0], flow[1], "reason"];
         Self {
-            dispatched: counters(registry, &name("dispatched_requests_total"), "Requests that got a seat.", &flow),
-            rejected: counters(registry, &name("rejected_requests_total"), "Requests without a seat.", &rejected),
-            waiting: gauge("current_inqueue_requests", "Requests that wait for a seat."),
-            executing: gauge("current_executing_requests", "Requests with a seat."),
+            dispatched: counters(
+                registry,
+                &name("dispatched_requests_total"),
+                "Requests dispatched by flow control.",
+                &flow,
+            ),
+            rejected: counters(
+                registry,
+                &name("rejected_requests_total"),
+                "Requests rejected by flow control.",
+                &rejected,
+            ),
+            waiting: gauge("current_inqueue_requests", "Requests waiting for a seat."),
+            executing: gauge("current_executing_requests", "Requests currently holding a seat."),
             executing_seats: gauge("current_executing_seats", "Seats in use."),
-            wait_seconds: seconds("request_wait_duration_seconds", "Time that requests waited in a queue."),
-            execution_seconds: seconds("request_execution_seconds", "Time that requests had a seat."),
+            wait_seconds: seconds("request_wait_duration_seconds", "Time requests spent waiting in a queue."),
+            execution_seconds: seconds("request_execution_seconds", "Time requests spent holding a seat."),
             limits: [
-                limit("nominal_limit_seats", "Seats of a priority level by its shares."),
+                limit("nominal_limit_seats", "Nominal number of seats for a priority level, based on its shares."),
                 limit("lower_limit_seats", "Seats that a priority level never lends."),
-                limit("upper_limit_seats", "Seats that a priority level never exceeds."),
-                limit("current_limit_seats", "Seats that a priority level could have now."),
+                limit("upper_limit_seats", "Maximum number of seats for a priority level."),
+                limit("current_limit_seats", "Current seat limit for a priority level."),
             ],
         }
     }

@@ -314,7 +314,7 @@ impl Server {
                 tokio::select! {
                     served = &mut serving => return served,
                     () = shutdown.triggered() => {}
-                    () = expired(&*clock, expiry) => debug!("the certificate of a client has expired"),
+                    () = expired(&*clock, expiry) => debug!("a client certificate has expired"),
                 }
                 // Running requests may finish. New ones need a new connection.
                 serving.as_mut().graceful_shutdown();

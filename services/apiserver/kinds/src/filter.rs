@@ -147,7 +147,8 @@ impl Filter {
         let fields = Fields::parse(&selection.fields).map_err(|error| StatusError::bad_request(error.to_string()))?;
         for (name, count) in [("labelSelector", labels.requirements().len()), ("fieldSelector", fields.terms().len())] {
             if count > REQUIREMENTS_MAX {
-                let message = format!("the {name} has {count} requirements, at most {REQUIREMENTS_MAX} are allowed");
+                let message =
+                    format!("the {name} has {count} requirements, but at most {REQUIREMENTS_MAX} are allowed");
                 return Err(StatusError::bad_request(message));
             }
         }

@@ -11,14 +11,14 @@ use serde_json::Value;
 /// Ignored fields of other resources: group, resource, path, effect. `[]` means each element, `=` requires a value.
 const FIELDS: &[(&str, &str, &str, &str)] = &[
     ("", "persistentvolumes", "spec.persistentVolumeReclaimPolicy=Recycle", "is ignored: delete the data manually"),
-    ("storage.k8s.io", "csidrivers", "spec.seLinuxMount=true", "is ignored: volumes are relabelled file by file"),
+    ("storage.k8s.io", "csidrivers", "spec.seLinuxMount=true", "is ignored: volumes are relabeled file by file"),
 ];
 
 /// Ignored fields of a pod's spec, or of a workload's pod template.
 const POD_FIELDS: &[(&str, &str)] = &[
     (
         "hostUsers=false",
-        "needs a node with the built-in runtime or containerd 2: Docker has no user namespaces for single pods",
+        "needs a node with the built-in runtime or containerd 2: Docker does not support per-pod user namespaces",
     ),
     ("securityContext.windowsOptions", WINDOWS_ONLY),
     ("containers[].securityContext.windowsOptions", WINDOWS_ONLY),

@@ -82,7 +82,7 @@ impl KubeletClients {
     pub fn channel(&self, name: &str, node: &Node) -> Result<Channel> {
         let address = self.address(name, node)?;
         let tls = self.tls.as_ref().ok_or_else(|| {
-            StatusError::unavailable("this apiserver was started without a client certificate for kubelets")
+            StatusError::unavailable("this API server was started without a client certificate for kubelets")
         })?;
         let way = match (is_behind_nat(node), has_stock_kubelet(node)) {
             (true, _) => Way::Tunnel,

@@ -200,7 +200,7 @@ impl ServiceClient {
             let body = http_client::read_body(body, bytes_max).await;
             Ok(Response::from_parts(
                 parts,
-                body.with_context(|| format!("cannot read the response of {}", self.location))?,
+                body.with_context(|| format!("cannot read the response from {}", self.location))?,
             ))
         };
         let timed_out = || format!("{} did not respond within {} s", self.location, timeout.as_secs_f32());

@@ -120,7 +120,7 @@ impl Log {
         thread::Builder::new()
             .name("audit-log".to_owned())
             .spawn(write)
-            .context("cannot start the audit log's thread")?;
+            .context("cannot start the audit log thread")?;
         Ok(log)
     }
 

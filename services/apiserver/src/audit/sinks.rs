@@ -71,7 +71,7 @@ impl Sinks {
             warn!(
                 ?tenant,
                 is_congested,
-                "a tenant has exceeded --audit-tenant-budget; events of its rejected requests may be dropped"
+                "a tenant has exceeded --audit-tenant-budget; events for its rejected requests may be dropped"
             );
             *warned = Some(now);
         }

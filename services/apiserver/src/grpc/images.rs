@@ -29,7 +29,7 @@ impl ImagesService {
     /// Connects to the kubelet of a node. As for other requests to kubelets, this needs the right to `nodes/proxy`.
     async fn kubelet(&self, state: &RequestState, node: &str, verb: Verb) -> Result<ImagesClient<Channel>> {
         if node.is_empty() {
-            return Err(StatusError::bad_request("node is required: the name of a node"));
+            return Err(StatusError::bad_request("node is required: specify a node name"));
         }
         let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
         self.api.authorize(state, verb, &Target { resource, namespace: "", name: node, subresource: "proxy" }).await?;

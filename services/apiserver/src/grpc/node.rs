@@ -47,7 +47,7 @@ impl NodeService {
         let target = Target { resource: pods, namespace, name, subresource };
         let found = self.api.connect(state, target, &requested.container, session).await?;
         if !requested.uid.is_empty() && requested.uid != found.target.uid {
-            let why = format!("the pod of that name has the uid {}, not {}", found.target.uid, requested.uid);
+            let why = format!("the pod with that name has UID {}, not {}", found.target.uid, requested.uid);
             return Err(StatusError::conflict(pods, &requested.pod, &why));
         }
         Ok(found)
@@ -56,7 +56,7 @@ impl NodeService {
     /// Connects to the kubelet of a node.
     async fn kubelet(&self, state: &RequestState, name: &str, subresource: &str) -> Result<NodeClient<Channel>> {
         if name.is_empty() {
-            return Err(StatusError::bad_request("node is required: the name of a node"));
+            return Err(StatusError::bad_request("node is required: specify a node name"));
         }
         let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
         self.api.authorize(state, Verb::Get, &Target { resource, namespace: "", name, subresource }).await?;

@@ -30,7 +30,7 @@ impl VolumesService {
 
     async fn channel(&self, state: &RequestState, verb: Verb, node: &str) -> Result<Channel> {
         if node.is_empty() {
-            return Err(StatusError::bad_request("node is required: the name of a node"));
+            return Err(StatusError::bad_request("node is required: specify a node name"));
         }
         let resource = self.0.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
         let target = Target { resource, namespace: "", name: node, subresource: "proxy" };

@@ -46,7 +46,7 @@ pub struct Received {
 /// 413 above [`BODY_BYTES_MAX`]; 400 if the client aborts; 504 if it takes longer than [`READ_TIMEOUT`].
 pub async fn read(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
     tokio::time::timeout(READ_TIMEOUT, read_whole(headers, body)).await.unwrap_or_else(|_| {
-        Err(StatusError::timeout(format!("the request's body was not complete within {} s", READ_TIMEOUT.as_secs())))
+        Err(StatusError::timeout(format!("the request body was not complete within {} s", READ_TIMEOUT.as_secs())))
     })
 }
 
@@ -60,7 +60,7 @@ async fn read_whole(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
     let mut size = 0;
     while let Some(frame) = body.frame().await {
         let frame =
-            frame.map_err(|error| StatusError::bad_request(format!("cannot read the request's body: {error}")))?;
+            frame.map_err(|error| StatusError::bad_request(format!("cannot read the request body: {error}")))?;
         let Ok(chunk) = frame.into_data() else { continue };
         size += chunk.len();
         if size <= BODY_BYTES_MAX {
@@ -400,7 +400,7 @@ mod tests {
     async fn a_body_that_never_ends_is_refused_in_time() {
         let parts = futures::stream::iter([Ok::<_, std::io::Error>("{")]).chain(futures::stream::pending());
         let error = read(&HeaderMap::new(), &mut Body::from_stream(parts)).await.unwrap_err();
-        assert_eq!((error.code(), error.message()), (504, "the request's body was not complete within 60 s"));
+        assert_eq!((error.code(), error.message()), (504, "the request body was not complete within 60 s"));
     }
 
     #[tokio::test]

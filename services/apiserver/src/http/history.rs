@@ -27,7 +27,7 @@ pub async fn serve(api: &Api, state: &RequestState, info: &RequestInfo, parts: &
     let (scope, mut audit_hints) = (scope(info, &query), Extensions::new());
     if scope.namespace != info.namespace {
         return Err(StatusError::bad_request(
-            "the history of a Namespace is in that namespace: name it in the path, too",
+            "a Namespace's history is stored in that namespace: include the namespace in the path",
         ));
     }
     let number = |name| query.number(name).map(|number| number.unwrap_or(0).max(0).unsigned_abs());

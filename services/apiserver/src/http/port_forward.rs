@@ -99,14 +99,14 @@ fn ports(query: &Query) -> Result<Vec<u16>> {
         let port = text.parse().ok().filter(|port| *port > 0);
         port.ok_or_else(|| {
             StatusError::bad_request(format!(
-                "invalid value {text:?} of query parameter ports: must be a port, 1 to 65535"
+                "invalid value {text:?} of query parameter ports: must be a port from 1 to 65535"
             ))
         })
     };
     let ports: Vec<u16> = query.all("ports").flat_map(|ports| ports.split(',')).map(parse).collect::<Result<_>>()?;
     if ports.is_empty() || ports.len() > PORTS_MAX {
         let message =
-            format!("query parameter ports is required, with 1 to {PORTS_MAX} ports of the pod: ports=80,443");
+            format!("query parameter ports is required, with 1 to {PORTS_MAX} pod ports, such as ports=80,443");
         return Err(StatusError::bad_request(message));
     }
     Ok(ports)

@@ -50,7 +50,7 @@ async fn users_are_warned_of_fields_without_effect() {
         ..Default::default()
     }));
     let answer = user.create(create("a")).await.unwrap();
-    let expected = "spec.seLinuxMount: is ignored: volumes are relabelled file by file";
+    let expected = "spec.seLinuxMount: is ignored: volumes are relabeled file by file";
     assert_eq!(answer.metadata().get("warning").unwrap(), expected);
     let target = wire::Target {
         group: "storage.k8s.io".into(),
@@ -69,7 +69,7 @@ async fn users_are_warned_of_fields_without_effect() {
     unsafe_pod.spec.as_mut().unwrap().host_users = Some(false);
     let request = wire::CreateRequest { object: Some(Object::of(&unsafe_pod)), ..Default::default() };
     let answer = user.create(request).await.unwrap();
-    let expected = "spec.hostUsers: needs a node with the built-in runtime or containerd 2: Docker has no user namespaces for single pods";
+    let expected = "spec.hostUsers: needs a node with the built-in runtime or containerd 2: Docker does not support per-pod user namespaces";
     assert_eq!(answer.metadata().get("warning").unwrap(), expected);
 
     // A pod without ignored fields, and components of the control plane, get no warnings.

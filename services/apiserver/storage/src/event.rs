@@ -141,7 +141,7 @@ impl Event {
                 Some(Arc::new(StoredObject::with_kind(self.resource, kind, self.revision, raw)))
             }
             Err(error) => {
-                warn!(name = self.name, revision = self.revision, %error, "cannot decode a changed object of the store");
+                warn!(name = self.name, revision = self.revision, %error, "cannot decode a changed object from the store");
                 None
             }
         }

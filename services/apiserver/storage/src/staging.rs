@@ -164,7 +164,7 @@ pub fn merged(writes: &[Write]) -> Result<TxnRequest> {
     let all = TxnRequest { compare, success, failure: Vec::new() };
     if all.encoded_len() > BYTES_MAX || operations > OPERATIONS_MAX {
         let message = format!(
-            "with its history this transaction has {} bytes and {operations} keys, and the limits are {BYTES_MAX} and {OPERATIONS_MAX}: split it",
+            "with its history this transaction has {} bytes and {operations} keys, but the limits are {BYTES_MAX} and {OPERATIONS_MAX}: split it",
             all.encoded_len()
         );
         return Err(StatusError::new(413, "RequestEntityTooLarge", message));

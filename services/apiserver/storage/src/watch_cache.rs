@@ -132,7 +132,7 @@ impl WatchCache {
             match ended {
                 Ok(FollowEnd::Stopped) => info!(revision = after, "the store closed the watch, watching again"),
                 Ok(FollowEnd::Compacted) => return FollowEnd::Compacted,
-                Err(error) => warn!(revision = after, %error, "the watch of the store failed, watching again"),
+                Err(error) => warn!(revision = after, %error, "the store watch failed, watching again"),
             }
             tokio::select! {
                 () = shutdown.triggered() => return FollowEnd::Stopped,

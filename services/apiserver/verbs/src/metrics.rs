@@ -53,7 +53,7 @@ impl Default for ApiMetrics {
             watchers: registered(&registry, IntGauge::new("forestay_watchers", "Running watches.")),
             wake_ups: registered(
                 &registry,
-                IntCounter::new("forestay_watcher_wake_ups_total", "Times that a change woke a watcher."),
+                IntCounter::new("forestay_watcher_wake_ups_total", "Number of times a change woke a watcher."),
             ),
             deferred_heartbeats: registered(
                 &registry,
@@ -63,13 +63,13 @@ impl Default for ApiMetrics {
             unavailable_apis: gauges(
                 &registry,
                 "aggregator_unavailable_apiservice",
-                "Whether an APIService of another server is unavailable.",
+                "Whether an aggregated APIService is unavailable.",
                 &["name"],
             ),
             lost_apis: counters(
                 &registry,
                 "aggregator_unavailable_apiservice_total",
-                "Times that an APIService of another server became unavailable.",
+                "Number of times an aggregated APIService became unavailable.",
                 &["name", "reason"],
             ),
             measures: Mutex::default(),

@@ -90,7 +90,7 @@ impl fmt::Display for Change {
                 write!(out, "change the destination {} of the service {target}", destination.address)
             }
             Self::DeleteDestination(target, address) => {
-                write!(out, "delete the destination {address} of the service {target}")
+                write!(out, "delete the destination {address} from the service {target}")
             }
             Self::Zero(Some(target)) => write!(out, "zero the counters of the service {target}"),
             Self::Zero(None) => out.write_str("zero all counters"),

@@ -8,7 +8,7 @@ use crate::{attributes::Incoming, change::Change};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("this kernel has no IPVS: the ip_vs module is missing or cannot be loaded")]
+    #[error("this kernel does not support IPVS: the ip_vs module is missing or cannot be loaded")]
     Missing,
     #[error("cannot communicate with the kernel over netlink: {0}")]
     Socket(#[from] io::Error),
@@ -43,7 +43,7 @@ pub enum Reason {
     NoScheduler,
     #[error("there is no such network interface")]
     NoInterface,
-    #[error("it requires root or CAP_NET_ADMIN in this network namespace")]
+    #[error("this operation requires root or CAP_NET_ADMIN in this network namespace")]
     Denied,
     #[error("the lower threshold is above the upper one, or the weight is out of range")]
     OutOfRange,

@@ -142,7 +142,7 @@ impl Segment {
         let left = self.groups.difference(&wanted).map(|group| (group, socket.leave_multicast_v6(group, index)));
         for (group, outcome) in joined.chain(left) {
             if let Err(error) = outcome {
-                debug!(interface = self.interface.name, %group, %error, "cannot change the membership of a multicast group");
+                debug!(interface = self.interface.name, %group, %error, "cannot change multicast group membership");
             }
         }
         self.groups = wanted;

@@ -274,7 +274,7 @@ impl Resolvers {
         }
         let next_try = (!is_alive).then(|| Instant::now() + RETRY_INTERVAL);
         if std::mem::replace(&mut *self.next_try.lock(), next_try).is_none() && !is_alive {
-            warn!("the node's DNS resolvers do not respond: external names fail immediately until one does");
+            warn!("the node's DNS resolvers are not responding: external lookups fail immediately until one recovers");
         }
         found
     }

@@ -249,7 +249,7 @@ pub async fn remove(state_dir: &Path) -> anyhow::Result<()> {
             kernel.change(Step::Flush).await?;
             timeouts::restore(&mut kernel, &marker).await?;
         }
-        Err(Error::Missing) => warn!("this kernel no longer has IPVS; nothing to remove"),
+        Err(Error::Missing) => warn!("this kernel no longer supports IPVS; nothing to remove"),
         Err(error) => return Err(error).context("cannot remove the virtual services from IPVS"),
     }
     fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))

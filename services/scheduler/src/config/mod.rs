@@ -84,7 +84,7 @@ impl Configuration {
         let text = user_files::text::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         let (configuration, without_effect) = Self::parse(&text, &path.display().to_string())?;
         for (field, why) in without_effect {
-            warn!(file = %path.display(), field, why, "a field of the scheduler's configuration has no effect");
+            warn!(file = %path.display(), field, why, "a scheduler configuration field has no effect");
         }
         Ok(configuration)
     }

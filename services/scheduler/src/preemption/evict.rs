@@ -49,7 +49,7 @@ pub async fn evict(evictor: &Evictor, eviction: &Eviction) -> Vec<Arc<PodInfo>> 
         match evict_one(evictor, eviction, &victim).await {
             Ok(()) => None,
             Err(error) => {
-                warn!(victim = %victim.key, %error, "cannot evict a pod of lower priority");
+                warn!(victim = %victim.key, %error, "cannot evict a lower-priority pod");
                 Some(victim)
             }
         }

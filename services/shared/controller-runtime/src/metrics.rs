@@ -55,16 +55,13 @@ impl Metrics {
         let request_durations =
             HistogramOpts::new("rest_client_request_duration_seconds", "Latency of requests to the API server.");
         Self {
-            depth: registered(
-                &registry,
-                IntGaugeVec::new(of_queue("depth", "Keys that wait for a worker."), &["name"]),
-            ),
+            depth: registered(&registry, IntGaugeVec::new(of_queue("depth", "Keys waiting for a worker."), &["name"])),
             adds: registered(&registry, IntCounterVec::new(of_queue("adds_total", "Keys added."), &["name"])),
             retries: registered(
                 &registry,
                 IntCounterVec::new(of_queue("retries_total", "Keys added again after a failure."), &["name"]),
             ),
-            waited: durations("queue_duration_seconds", "Time that keys waited for a worker."),
+            waited: durations("queue_duration_seconds", "Time keys spent waiting for a worker."),
             worked: durations("work_duration_seconds", "Time spent processing a key."),
             unfinished: registered(
                 &registry,

@@ -44,7 +44,7 @@ pub fn check(range: ClusterRange, route: HostRoute) -> Option<RouteConflict> {
     let condition = if is_fatal { String::new() } else { format!("if other hosts use addresses in {network}, ") };
     Some(RouteConflict {
         is_fatal,
-        problem: format!("the {name} {network} overlaps the route {destination} of this machine"),
+        problem: format!("the {name} {network} overlaps the route {destination} on this machine"),
         fix: format!("{condition}choose another range with {flag}"),
     })
 }

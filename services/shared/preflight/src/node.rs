@@ -138,7 +138,7 @@ fn isolation(facts: &Facts) -> Vec<Finding> {
         (
             facts.cgroups.lacks_cpu_quota,
             "CpuLimits",
-            "the cpu cgroup controller is off or has no quotas, so CPU limits are not enforced",
+            "the cpu cgroup controller is off or does not support quotas, so CPU limits are not enforced",
             "boot a kernel with CONFIG_CFS_BANDWIDTH, without cgroup_disable=cpu",
         ),
         (
@@ -150,13 +150,13 @@ fn isolation(facts: &Facts) -> Vec<Finding> {
         (
             facts.lacks_seccomp,
             "Seccomp",
-            "the kernel has no seccomp, so containers with a seccomp profile cannot start",
+            "the kernel does not support seccomp, so containers with a seccomp profile cannot start",
             "install a kernel with CONFIG_SECCOMP_FILTER",
         ),
     ];
     let namespaces = (!facts.missing_namespaces.is_empty()).then(|| {
         let names = facts.missing_namespaces.join(", ");
-        let problem = format!("the kernel has no {names} namespaces, so containers cannot start");
+        let problem = format!("the kernel does not support {names} namespaces, so containers cannot start");
         Finding::error(problem, "install the distribution's full kernel").reported_as("Namespaces")
     });
     let missing = optional.into_iter().filter(|(is_missing, ..)| *is_missing);

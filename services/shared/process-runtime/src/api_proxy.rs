@@ -190,7 +190,7 @@ async fn forward(
             Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the master was rejected"))
         }
         () = dead => {
-            let reason = format!("{} does not respond to health probes", authority(&server.0, server.1));
+            let reason = format!("{} is not responding to health probes", authority(&server.0, server.1));
             Err(io::Error::new(io::ErrorKind::TimedOut, reason))
         }
     }

@@ -34,7 +34,7 @@ fn decode(descriptors: &[u8]) -> Result<Routes, Status> {
         .register_encoded_file_descriptor_set(descriptors)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
-        .map_err(|error| Status::internal(format!("cannot load the descriptors of the gRPC services: {error}")))?;
+        .map_err(|error| Status::internal(format!("cannot load the gRPC service descriptors: {error}")))?;
     Ok(Routes::new(service.max_decoding_message_size(REQUEST_BYTES_MAX)))
 }
 
@@ -92,6 +92,6 @@ mod tests {
     #[tokio::test]
     async fn broken_descriptors_are_an_error_of_the_request() {
         let error = services(&Reflection::new(&[0xff])).await.unwrap_err();
-        assert!(error.message().starts_with("cannot load the descriptors"), "{error}");
+        assert!(error.message().starts_with("cannot load the gRPC service descriptors"), "{error}");
     }
 }

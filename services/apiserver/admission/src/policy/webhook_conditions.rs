@@ -26,7 +26,7 @@ pub(crate) async fn allow_call(
     match conditions.hold(prepared.inputs(None)?) {
         Ok(is_called) => Ok(is_called),
         Err(why) if fails_open => {
-            warn!(why, "cannot evaluate the match conditions of a webhook, continuing without it");
+            warn!(why, "cannot evaluate a webhook's match conditions, continuing without it");
             Ok(false)
         }
         Err(why) => {

@@ -39,8 +39,7 @@ fn take_protocol(headers: &mut HeaderMap) -> Result<Option<String>> {
         }
         _ => return Err(unauthorized("several subprotocols contain tokens: send only one")),
     };
-    let token =
-        token.ok_or_else(|| unauthorized("the token in the subprotocol is not in base64url without padding"))?;
+    let token = token.ok_or_else(|| unauthorized("the token in the subprotocol is not unpadded base64url"))?;
     // The server has to choose a subprotocol, and must not send the token back.
     if others.is_empty() {
         return Err(unauthorized("a second subprotocol is required in addition to the one with the token"));

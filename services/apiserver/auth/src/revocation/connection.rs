@@ -74,7 +74,7 @@ impl CertificateCheck {
                 Some(format!("the certificate of {KUBELET_CLIENT} is for kubelets only: use admin.kubeconfig"))
             }
             Some(Fault::Early(begins)) if path != RENEWAL => Some(format!(
-                "the client certificate is not valid until {begins}: correct the clock of this master, or get a new certificate"
+                "the client certificate is not valid until {begins}: correct this master's clock, or get a new certificate"
             )),
             Some(Fault::Early(_)) | None => checked.revocations.refusal(&checked.certificate),
         };

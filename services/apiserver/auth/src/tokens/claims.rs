@@ -97,7 +97,7 @@ impl Claims {
         }
         // A pod cannot ask for another token when the clock is set back, and this one ends with the pod anyway.
         if self.kubernetes.pod.is_none() && now.saturating_add(LEEWAY_SECONDS) < self.nbf.max(self.iat) {
-            let why = "the token is not valid yet: check the clocks of the masters";
+            let why = "the token is not valid yet: check the clocks on the masters";
             return Err(unauthorized(why));
         }
         Ok(())

@@ -133,7 +133,7 @@ impl OidcOptions {
             return Err(unauthorized("the token has expired: log in again"));
         }
         if !texts(claims.get("aud")).contains(&self.client_id.as_str()) {
-            return Err(unauthorized("the token is for another client: request one for this cluster's client id"));
+            return Err(unauthorized("the token is for another client: request one for this cluster's client ID"));
         }
         for (claim, value) in &self.required_claims {
             if claims.get(claim).and_then(Value::as_str) != Some(value.as_str()) {

@@ -153,7 +153,7 @@ fn schema_of(definition: &CustomResourceDefinition, version: &CustomResourceDefi
                 definition = name,
                 version,
                 problem = violations.first().map(|violation| violation.message.as_str()),
-                "the schema of a custom resource is not structural, its objects are not validated"
+                "a custom resource schema is not structural, so its objects are not validated"
             );
             anything()
         }

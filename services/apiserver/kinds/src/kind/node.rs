@@ -184,12 +184,12 @@ fn validate_annotations(node: &Node, causes: &mut Causes) {
     if let Some(text) = annotation(TAINTS) {
         match parse_taints(text) {
             Some(taints) => validate_taints(&taints, &format!("{field}.{TAINTS}"), causes),
-            None => causes.invalid(field, TAINTS, "must be a list of taints in JSON"),
+            None => causes.invalid(field, TAINTS, "must be a JSON list of taints"),
         }
     }
     let Some(text) = annotation(AVOIDED_PODS) else { return };
     let Ok(avoided @ (Value::Object(_) | Value::Null)) = serde_json::from_str::<Value>(text) else {
-        return causes.invalid(format!("{field}.AvoidPods"), AVOIDED_PODS, "must be an object in JSON");
+        return causes.invalid(format!("{field}.AvoidPods"), AVOIDED_PODS, "must be a JSON object");
     };
     for (index, entry) in avoided["preferAvoidPods"].as_array().into_iter().flatten().enumerate() {
         let field = format!("{field}.{AVOIDED_PODS}[{index}].PodSignature");

@@ -38,13 +38,13 @@ impl WebhookMetrics {
             requests: counters(
                 registry,
                 &name("request_total"),
-                "Calls of admission webhooks.",
+                "Calls to admission webhooks.",
                 &["name", "type", "operation", "code", "rejected"],
             ),
             rejections: counters(
                 registry,
                 &name("rejection_count"),
-                "Requests rejected by an admission webhook or because it failed.",
+                "Requests rejected by an admission webhook or because of a webhook failure.",
                 &["name", "type", "operation", "error_type", "rejection_code"],
             ),
             failed_open: counters(
@@ -56,7 +56,7 @@ impl WebhookMetrics {
             conversions: counters(
                 registry,
                 "apiserver_conversion_webhook_request_total",
-                "Calls of conversion webhooks.",
+                "Calls to conversion webhooks.",
                 &converted,
             ),
             conversion_durations: histograms(

@@ -166,7 +166,7 @@ async fn selectors_have_few_requirements() {
     for (name, requirement) in [("labelSelector", "!a"), ("fieldSelector", "metadata.name!%3Da")] {
         assert_eq!(api.get(&format!("{MAPS}?{name}={}", [requirement; 256].join(","))).await.0, 200);
         let answer = error_text(api.get(&format!("{MAPS}?{name}={}", [requirement; 257].join(","))).await);
-        assert_eq!(answer, format!("400 BadRequest: the {name} has 257 requirements, at most 256 are allowed"));
+        assert_eq!(answer, format!("400 BadRequest: the {name} has 257 requirements, but at most 256 are allowed"));
     }
 }
 

@@ -75,10 +75,7 @@ impl CustomKind {
         let items = json!({ "type": "array", "items": reference(&names.object), "description": "The objects." });
         let mut list = Map::new();
         list.insert("type".to_owned(), "object".into());
-        list.insert(
-            "description".to_owned(),
-            format!("A list of objects of the kind {}.", self.info.resource.kind).into(),
-        );
+        list.insert("description".to_owned(), format!("A list of {} objects.", self.info.resource.kind).into());
         list.insert("required".to_owned(), json!(["items"]));
         list.insert("properties".to_owned(), json!({ "items": items }));
         add_properties(&mut list, version, "ListMeta");

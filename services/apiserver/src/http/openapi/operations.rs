@@ -251,19 +251,17 @@ impl Endpoint<'_> {
     /// An operation without its parameters, body and responses.
     fn described(&self, verb: &str, path: &str) -> Value {
         let (resource, kind) = (self.resource, self.kind);
-        let older = "Deprecated: use the parameter watch of a list.";
+        let older = "Deprecated: use the watch parameter with a list operation.";
         let (action, name, description) = match verb {
             "get" => ("get", "read", format!("Reads one {kind}.")),
-            "list" => ("list", "list", format!("Lists or watches objects of the kind {kind}.")),
+            "list" => ("list", "list", format!("Lists or watches {kind} objects.")),
             "watch" => ("watch", "watch", format!("Watches one {kind}. {older}")),
-            "watchlist" => ("watchlist", "watch", format!("Watches objects of the kind {kind}. {older}")),
+            "watchlist" => ("watchlist", "watch", format!("Watches {kind} objects. {older}")),
             "create" => ("post", "create", format!("Creates one {kind}.")),
             "update" => ("put", "replace", format!("Replaces one {kind}.")),
             "patch" => ("patch", "patch", format!("Changes fields of one {kind}.")),
             "delete" => ("delete", "delete", format!("Deletes one {kind}.")),
-            "deletecollection" => {
-                ("deletecollection", "delete", format!("Deletes all selected objects of the kind {kind}."))
-            }
+            "deletecollection" => ("deletecollection", "delete", format!("Deletes all selected {kind} objects.")),
             _ => ("connect", "connect", format!("Connects to one {}.", resource.kind)),
         };
         let words = match (verb, self.words(path)) {

@@ -18,54 +18,54 @@ pub const LOG: &[&str] = &[
 
 const UNSAFE_DELETE: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
 /// Generated clients have these parameters all the same.
-const ALPHA: &str = "Has no effect: Kubernetes has it behind a feature gate that is off.";
+const ALPHA: &str = "Has no effect: its Kubernetes feature gate is disabled.";
 
 /// Name, type and description.
 #[rustfmt::skip]
 const PARAMETERS: &[(&str, &str, &str)] = &[
     ("allowWatchBookmarks", "boolean", "Whether a watch sends BOOKMARK events, which have only a new resourceVersion."),
-    ("command", "string", "The program to run, then its arguments, each as a parameter of this name."),
-    ("container", "string", "The container; by default the only one, or that of the annotation kubectl.kubernetes.io/default-container."),
-    ("continue", "string", "The continue value of the previous page's metadata. The other parameters must be the same."),
-    ("dryRun", "string", "All: the request is processed, but nothing is stored."),
+    ("command", "string", "The command to run. Repeat this parameter for each argument."),
+    ("container", "string", "The container name. Defaults to the only container, or the one named by the annotation kubectl.kubernetes.io/default-container."),
+    ("continue", "string", "The continue token from the previous page's metadata. The other parameters must be the same."),
+    ("dryRun", "string", "If set to All, the request is processed, but nothing is stored."),
     ("fieldManager", "string", "The name under which managedFields records the changed fields."),
-    ("fieldSelector", "string", "Only objects with these field values: status.phase=Running,spec.nodeName!=n1."),
-    ("fieldValidation", "string", "The result of unknown or duplicate fields: an error (Strict), a warning (Warn, the default) or nothing (Ignore)."),
+    ("fieldSelector", "string", "Selects objects by field, for example status.phase=Running,spec.nodeName!=n1."),
+    ("fieldValidation", "string", "How to handle unknown or duplicate fields: fail (Strict), warn (Warn, the default) or ignore them (Ignore)."),
     ("follow", "boolean", "Whether to stream new lines as they are written."),
     ("force", "boolean", "Server-side apply: takes over fields that another manager owns."),
     ("gracePeriodSeconds", "integer", "Seconds until the object is removed; 0 removes it at once. Defaults to the object's own grace period."),
     (UNSAFE_DELETE, "boolean", ALPHA),
     ("insecureSkipTLSVerifyBackend", "boolean", "Has no effect: the kubelet's certificate is always verified."),
-    ("labelSelector", "string", "Only objects with these labels: app=web,tier!=test."),
+    ("labelSelector", "string", "Selects objects by label, for example app=web,tier!=test."),
     ("limit", "integer", "The maximum number of objects per page. If there are more, the list's metadata has a continue value."),
     ("limitBytes", "integer", "Ends the log after this many bytes."),
-    ("orphanDependents", "boolean", "Older form of propagationPolicy: true is Orphan."),
-    ("path", "string", "Has no effect: the rest of the URL's path is the path of the request."),
-    ("ports", "integer", "Ports of the pod, for a WebSocket without SPDY."),
-    ("pretty", "string", "true: the JSON has line breaks and indentation."),
+    ("orphanDependents", "boolean", "Older form of propagationPolicy: true means Orphan."),
+    ("path", "string", "Has no effect: the request path is taken from the rest of the URL."),
+    ("ports", "integer", "The pod ports to forward when using a WebSocket without SPDY."),
+    ("pretty", "string", "If true, the JSON output is pretty-printed."),
     ("previous", "boolean", "Whether to return the log of the previous container instance."),
     ("propagationPolicy", "string", "What happens to objects that this one owns: deleted before it (Foreground), after it (Background), or kept (Orphan)."),
     ("resourceVersion", "string", "The version to read or to watch from; 0 for any."),
     ("resourceVersionMatch", "string", "Whether a list has exactly that version (Exact), or at least that version (NotOlderThan)."),
     ("sendInitialEvents", "boolean", "Whether a watch begins with the objects that exist, followed by an annotated bookmark."),
     ("shardSelector", "string", ALPHA),
-    ("sinceSeconds", "integer", "Only lines newer than this many seconds."),
-    ("stderr", "boolean", "Whether the client gets the standard error."),
+    ("sinceSeconds", "integer", "Returns only lines newer than this many seconds."),
+    ("stderr", "boolean", "Whether the client receives standard error."),
     ("stdin", "boolean", "Whether the client sends standard input."),
-    ("stdout", "boolean", "Whether the client gets the standard output."),
+    ("stdout", "boolean", "Whether the client receives standard output."),
     ("stream", "string", ALPHA),
     ("tailLines", "integer", "The number of lines to return from the end of the log."),
     ("timeoutSeconds", "integer", "Ends a watch after this time."),
     ("timestamps", "boolean", "Whether each line begins with a timestamp."),
-    ("tty", "boolean", "Whether the command gets a terminal."),
-    ("watch", "boolean", "Sends changes as they happen, in place of a list."),
+    ("tty", "boolean", "Whether to allocate a terminal for the command."),
+    ("watch", "boolean", "Streams changes as they happen instead of returning a list."),
 ];
 
 /// Parameters that are a part of the path.
 const IN_PATH: [(&str, &str); 3] = [
     ("name", "The name of the object."),
     ("namespace", "The namespace of the object."),
-    ("path", "The path of the request at the pod, service or node."),
+    ("path", "The path to request from the pod, service or node."),
 ];
 
 /// A parameter of the query.

@@ -137,10 +137,10 @@ pub fn render(name: &str, definition: &Definition) -> Value {
 fn version_field(name: &str) -> String {
     let part = if name.to_lowercase().ends_with("major") { "first" } else { "second" };
     match name {
-        "major" | "minor" => format!("The {part} number of the version of Kubernetes' API."),
-        "emulationMajor" | "emulationMinor" => format!("The {part} number of the version that the server behaves as."),
+        "major" | "minor" => format!("The {part} version of the Kubernetes API."),
+        "emulationMajor" | "emulationMinor" => format!("The {part} version that the server emulates."),
         "minCompatibilityMajor" | "minCompatibilityMinor" => {
-            format!("The {part} number of the oldest version that the server is compatible with.")
+            format!("The {part} version of the oldest release that the server is compatible with.")
         }
         _ => "How the server was built.".to_owned(),
     }
@@ -164,7 +164,7 @@ fn of_message(id: MessageId) -> Value {
     if !message.comment.is_empty() {
         value["description"] = message.comment.into();
     } else if let Some(kind) = message.name.strip_suffix("List") {
-        value["description"] = format!("A list of objects of the kind {kind}.").into();
+        value["description"] = format!("A list of {kind} objects.").into();
     }
     if message.form != Form::Plain {
         return value;

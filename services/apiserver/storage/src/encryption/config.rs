@@ -221,7 +221,7 @@ fn providers(element: &Map<String, Value>, place: &str, plugins: &mut Plugins<'_
             return Err(format!("a key of {name} needs a name without ':'"));
         }
         let secret =
-            BASE64_STANDARD.decode(secret).map_err(|_| format!("the secret of key {key:?} is not in base64"))?;
+            BASE64_STANDARD.decode(secret).map_err(|_| format!("the secret of key {key:?} is not valid base64"))?;
         let length = secret.len();
         let cipher = open(&secret)
             .ok_or_else(|| format!("the secret of key {key:?} has {length} bytes: {name} requires {lengths}"))?;
@@ -279,7 +279,7 @@ mod tests {
             f:4:95: resources[0].providers[1]: resources[0].providers[0] is also named "a": give each KMS plugin a unique name
             f:4:38: resources[0].providers[0]: each list element must have exactly one provider: kms, aescbc, aesgcm, secretbox or identity
             f:4:38: resources[0].providers[0]: the secret of key "a" has 3 bytes: aescbc requires 16, 24 or 32
-            f:4:38: resources[0].providers[0]: the secret of key "a" is not in base64
+            f:4:38: resources[0].providers[0]: the secret of key "a" is not valid base64
         "#]]
         .assert_eq(&(results.join("\n") + "\n"));
     }

@@ -35,7 +35,7 @@ impl Default for EncryptionMetrics {
             used_keys: counters(
                 &registry,
                 &name("key_id_hash_total"),
-                "Values encrypted and decrypted, by the key of the KMS plugin.",
+                "Values encrypted and decrypted, by KMS key.",
                 &by_key,
             ),
             named_keys: gauges(
@@ -47,7 +47,7 @@ impl Default for EncryptionMetrics {
             invalid_key_ids: counters(
                 &registry,
                 &name("invalid_key_id_from_status_total"),
-                "Times that a KMS plugin reported an invalid key ID.",
+                "Number of times a KMS plugin reported an invalid key ID.",
                 &["provider_name", "error"],
             ),
             sources: gauges(

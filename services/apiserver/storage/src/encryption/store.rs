@@ -148,7 +148,7 @@ async fn decrypt_events(providers: &Providers, response: &mut WatchResponse) {
     for event in &mut response.events {
         for pair in event.kv.iter_mut().chain(&mut event.prev_kv) {
             if let Err(status) = lookup.decrypt(pair).await {
-                error!(error = status.message(), "an event of the store cannot be read");
+                error!(error = status.message(), "cannot read a store event");
                 pair.value = Bytes::new();
             }
         }

@@ -62,7 +62,9 @@ async fn get(aggregation: &Aggregation, aggregated: &AggregatedApi, path: &str, 
     };
     let answer: anyhow::Result<Value> = answer.await;
     let name = &aggregated.name;
-    answer.inspect_err(|error| debug!(name, path, "an aggregated API server has no document: {error:#}")).ok()
+    answer
+        .inspect_err(|error| debug!(name, path, "cannot fetch a document from an aggregated API server: {error:#}"))
+        .ok()
 }
 
 async fn resources(aggregation: &Aggregation, aggregated: &AggregatedApi) -> Option<Value> {

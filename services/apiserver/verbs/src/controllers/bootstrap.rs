@@ -114,7 +114,7 @@ async fn reconcile(
     }
     if let Err(error) = older_masters::follow(api, has_older_masters).await {
         // The rest does not depend on it.
-        warn!(%error, "cannot set the permissions of the controller manager, trying again");
+        warn!(%error, "cannot set the controller manager's permissions, trying again");
     }
     let apiservers = running_apiservers(api).await?;
     ensure(api, service(api, apiservers.first().copied()), |desired, found| {

@@ -37,7 +37,7 @@ pub(crate) async fn run(api: &Api) {
         let pause = match repair(api).await {
             Ok(()) => PERIOD,
             Err(error) => {
-                debug!(%error, "cannot compare the addresses of Services yet, trying again");
+                debug!(%error, "cannot check Service addresses yet, trying again");
                 RETRY
             }
         };

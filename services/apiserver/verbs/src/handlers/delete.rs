@@ -244,8 +244,8 @@ impl Api {
 pub(super) fn check_options(options: &DeleteOptions, notes: &Notes) -> Result<()> {
     if options.ignore_store_read_error_with_cluster_breaking_potential == Some(true) {
         notes.warn(
-            "ignoreStoreReadErrorWithClusterBreakingPotential is not supported: only an object that can be read is \
-             deleted; if it is encrypted, its key must be in --encryption-provider-config",
+            "ignoreStoreReadErrorWithClusterBreakingPotential is not supported: only readable objects can be \
+             deleted; if the object is encrypted, its key must be in --encryption-provider-config",
         );
     }
     let mut causes = Causes::default();

@@ -169,7 +169,7 @@ impl Api {
         }
         if kubelet_client::is_behind_nat(&node) {
             return Err(StatusError::bad_request(format!(
-                "node {:?} is behind NAT, where only its kubelet and its pods are reachable: use the proxy of a pod for port {}",
+                "node {:?} is behind NAT, where only its kubelet and its pods are reachable: use the pod proxy for port {}",
                 requested.name, requested.port
             )));
         }

@@ -35,7 +35,7 @@ fn with_approval_of(
     now: Time,
 ) -> Result<Box<dyn AnyObject>> {
     let (Some(request), Some(stored)) = (sent.as_kind::<CertificateSigningRequest>(), old.as_kind()) else {
-        return Err(StatusError::bad_request("only a CertificateSigningRequest has the subresource approval"));
+        return Err(StatusError::bad_request("only a CertificateSigningRequest has an approval subresource"));
     };
     let approved = approve(request, stored, now)
         .map_err(|causes| StatusError::invalid(target.resource, &old.meta().name, causes.into_causes()))?;
@@ -46,7 +46,7 @@ fn with_approval_of(
 /// namespace is removed.
 fn with_finalizers_of(target: &Target<'_>, sent: &dyn AnyObject, old: &dyn AnyObject) -> Result<Box<dyn AnyObject>> {
     let sent: &Namespace =
-        sent.as_kind().ok_or_else(|| StatusError::bad_request("only a Namespace has the subresource finalize"))?;
+        sent.as_kind().ok_or_else(|| StatusError::bad_request("only a Namespace has a finalize subresource"))?;
     let mut new = old.duplicate();
     if let Some(namespace) = new.as_kind_mut::<Namespace>() {
         let finalizers = sent.spec.as_ref().map(|spec| spec.finalizers.clone()).unwrap_or_default();

@@ -120,7 +120,7 @@ impl Api {
             bytes += result.as_ref().map_or(0, |written| written.object.raw.len());
             if bytes > OBJECTS_BYTES_MAX {
                 let message =
-                    format!("the objects of this transaction have more than {OBJECTS_BYTES_MAX} bytes: split it");
+                    format!("the objects in this transaction total more than {OBJECTS_BYTES_MAX} bytes: split it");
                 return Err(StatusError::new(413, "RequestEntityTooLarge", message));
             }
             results.push((index, result));

@@ -94,7 +94,7 @@ impl Api {
         }
         plan.conflicts.extend(reused_names.iter().map(|name| {
             format!(
-                "these changes belong to an earlier namespace named {name}, which had another uid. Undoing them gives its objects to the users of the current namespace, and its RoleBindings apply there. Delete the current namespace first, unless both have the same users"
+                "these changes belong to an earlier namespace named {name}, which had a different UID. Undoing them gives its objects to the users of the current namespace, and its RoleBindings apply there. Delete the current namespace first, unless both have the same users"
             )
         }));
         if !is_forced && !plan.conflicts.is_empty() {
@@ -215,7 +215,7 @@ impl Planner<'_> {
         let Rollback { past, conflicts, maintainer, deletion, .. } = api.roll_back(trail, present.clone()).await?;
         if let Some(user) = maintainer.filter(|_| !is_storage(key)) {
             self.plan.left_alone.push(format!(
-                "{}: the changes by {user} are left alone, because they look like the running state of software. To revert one, undo it by its number",
+                "{}: the changes by {user} are left alone, because they look like an application's runtime state. To revert one, undo it by its number",
                 shown(key)
             ));
         }

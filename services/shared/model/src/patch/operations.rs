@@ -102,7 +102,7 @@ fn parse(patch: &[u8]) -> Result<Vec<PatchOperation>, Error> {
     if operations.len() > OPERATIONS_MAX {
         let count = operations.len();
         return Err(Error::Malformed(format!(
-            "the JSON patch has {count} operations, at most {OPERATIONS_MAX} are allowed"
+            "the JSON patch has {count} operations, but at most {OPERATIONS_MAX} are allowed"
         )));
     }
     // As in Kubernetes, only a wrong type makes an operation malformed. One that is unknown or incomplete fails.

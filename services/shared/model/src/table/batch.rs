@@ -25,7 +25,7 @@ const JOB_COLUMNS: &[Column] = &[
     NAME,
     Column::text("Status", "The status of the Job."),
     Column::text("Completions", "Succeeded pods out of the required number."),
-    Column::text("Duration", "Time from its start to its completion, or until now."),
+    Column::text("Duration", "How long the Job ran, or has been running."),
     AGE,
     Column::text("Containers", "Names of the template's containers.").wide(),
     Column::text("Images", "Images of the template's containers.").wide(),

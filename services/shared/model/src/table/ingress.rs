@@ -15,7 +15,7 @@ pub static INGRESSES: Printer = printer!(
     &[
         NAME,
         Column::text("Class", "The IngressClass of this Ingress."),
-        Column::text("Hosts", "The host names that it routes; * for all."),
+        Column::text("Hosts", "The host names that this Ingress routes; * for all."),
         Column::text("Address", "The address assigned by the ingress controller."),
         Column::text("Ports", "80, and 443 if TLS is configured."),
         AGE,
@@ -79,7 +79,7 @@ pub static INGRESS_CLASSES: Printer = printer!(
 );
 
 pub static NETWORK_POLICIES: Printer = printer!(
-    &[NAME, Column::text("Pod-Selector", "The pods whose traffic it restricts; <none> for all."), AGE],
+    &[NAME, Column::text("Pod-Selector", "The pods that this policy applies to; <none> for all."), AGE],
     NetworkPolicy,
     |policy: &NetworkPolicy, now| {
         let selector = policy.spec.as_ref().and_then(|spec| spec.pod_selector.as_ref());
@@ -98,7 +98,7 @@ pub static SERVICE_CIDRS: Printer = printer!(
 );
 
 pub static IP_ADDRESSES: Printer = printer!(
-    &[NAME, Column::text("ParentRef", "The object that has the address.")],
+    &[NAME, Column::text("ParentRef", "The object that the address is assigned to.")],
     IpAddress,
     |address: &IpAddress, _now| {
         let parent = address.spec.as_ref().and_then(|spec| spec.parent_ref.clone()).map(|parent| {

@@ -8,10 +8,10 @@ use super::{AGE, Column, NAME, Printer, Row, age, text};
 pub static PRIORITY_CLASSES: Printer = printer!(
     &[
         NAME,
-        Column::integer("Value", "The priority of its pods."),
+        Column::integer("Value", "The priority of pods in this class."),
         Column::text("Global-Default", "Whether this is the default class."),
         AGE,
-        Column::text("PreemptionPolicy", "Whether its pods evict others of lower priority."),
+        Column::text("PreemptionPolicy", "Whether pods in this class preempt lower-priority pods."),
     ],
     PriorityClass,
     |class: &PriorityClass, now| {

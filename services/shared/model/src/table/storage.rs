@@ -24,7 +24,7 @@ const ACCESS_MODES: Column = Column::text(
 );
 const CLASS: Column = Column::text("StorageClass", "The StorageClass.");
 const ATTRIBUTES_CLASS: Column =
-    Column::text("VolumeAttributesClass", "The class of attributes that may change, such as throughput.");
+    Column::text("VolumeAttributesClass", "The class of mutable attributes, such as throughput.");
 const MODE: Column = Column::text("VolumeMode", "Filesystem, or Block for a raw device.").wide();
 
 pub static VOLUMES: Printer = printer!(
@@ -122,7 +122,7 @@ pub static CLASSES: Printer = printer!(
 pub static CSI_DRIVERS: Printer = printer!(
     &[
         NAME,
-        Column::text("AttachRequired", "Whether its volumes have to be attached to a node first."),
+        Column::text("AttachRequired", "Whether the driver's volumes must be attached to a node first."),
         Column::text("PodInfoOnMount", "Whether the driver receives pod information on mount."),
         Column::text("StorageCapacity", "Whether the driver publishes its storage capacity."),
         Column::text("TokenRequests", "The audiences of the tokens that the driver receives."),

@@ -103,7 +103,7 @@ pub async fn remove(prefixes: ChainPrefixes) -> anyhow::Result<()> {
             }
             Err(error) if error.root_cause().is::<io::Error>() => debug!(program = variant.save, "not installed"),
             Err(error) if family == Family::IPv6 => {
-                debug!(error = format!("{error:#}"), "this kernel has no chains for IPv6")
+                debug!(error = format!("{error:#}"), "this kernel does not support IPv6 chains")
             }
             Err(error) => {
                 warn!(error = format!("{error:#}"), ?prefixes, "cannot read iptables chains; they are not removed")

@@ -119,8 +119,8 @@ impl Reader<'_> {
             end += if bytes[end] == b'\\' { 2 } else { 1 };
         }
         let raw = self.text.get(start..=end).ok_or_else(|| self.error("unterminated string"))?;
-        let text =
-            serde_json::from_str(raw).map_err(|_| self.error("a string with a bad escape or a control character"))?;
+        let text = serde_json::from_str(raw)
+            .map_err(|_| self.error("a string contains a bad escape or a control character"))?;
         self.at = end + 1;
         Ok(text)
     }

@@ -44,10 +44,10 @@ impl Problem {
 fn of_client(error: &CertificateError) -> (&'static str, &'static str) {
     match error {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            ("the client's certificate has expired", "issue a new one, and check the clocks of both machines")
+            ("the client's certificate has expired", "issue a new one, and check the clocks on both machines")
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            ("the client's certificate is not valid yet", "check the clocks of both machines")
+            ("the client's certificate is not valid yet", "check the clocks on both machines")
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => (
             "the client's certificate is signed by an unknown CA",
@@ -80,7 +80,7 @@ fn of_server(alert: AlertDescription) -> Option<(&'static str, &'static str)> {
         | AlertDescription::CertificateExpired
         | AlertDescription::UnsupportedCertificate => Some((
             "the client rejected this server's certificate",
-            "check that it is valid, and for the host name that the client uses",
+            "check that the certificate is valid and covers the host name that the client uses",
         )),
         _ => None,
     }
@@ -94,7 +94,7 @@ impl Problems {
     pub fn report(&self, address: IpAddr, error: &io::Error) {
         match Problem::of(error) {
             Some(Problem { reason, remedy }) if self.is_due(address, reason, Instant::now()) => {
-                warn!(%address, reason, remedy, %error, "TLS handshake failed; further failures of this client are not logged for 24 hours");
+                warn!(%address, reason, remedy, %error, "TLS handshake failed; further failures from this client are not logged for 24 hours");
             }
             _ => debug!(%address, %error, "TLS handshake failed"),
         }

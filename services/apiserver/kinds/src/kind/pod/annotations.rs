@@ -65,7 +65,7 @@ fn is_cost(text: &str) -> bool {
 
 fn validate_tolerations(text: &str, field: &str, causes: &mut Causes) {
     let Some(tolerations) = parse_tolerations(text) else {
-        return causes.invalid(field, TOLERATIONS, "must be a list of tolerations in JSON");
+        return causes.invalid(field, TOLERATIONS, "must be a JSON list of tolerations");
     };
     for (index, toleration) in tolerations.iter().enumerate() {
         validate_toleration(toleration, &format!("{field}.{TOLERATIONS}[{index}]"), causes);

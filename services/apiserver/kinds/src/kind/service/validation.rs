@@ -158,7 +158,7 @@ fn validate_external_ips(spec: &ServiceSpec, old: Option<&ServiceSpec>, causes: 
             validate_reachable(address, &field, &mut found);
         }
         if found.is_empty() && validate::sloppy_ip(address).is_some_and(|parsed| parsed.is_multicast()) {
-            found.invalid(field, address, "must be an address that reaches a node from outside");
+            found.invalid(field, address, "must be an externally reachable address");
         }
         causes.extend(found.into_causes());
     }

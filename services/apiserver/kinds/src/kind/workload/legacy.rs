@@ -65,8 +65,10 @@ pub(super) fn warnings(new: Version<'_>, old: Version<'_>, path: &str) -> Vec<St
     let warning = |(stale, verdict): (Stale, Verdict)| {
         let Stale { path: field, value, .. } = stale;
         let what = match (verdict, stale.is_kept, stale.blocks) {
-            (Verdict::Doubtful, true, _) => "stays; remove it unless you chose it",
-            (Verdict::Doubtful, false, true) => "no longer fits and is removed; set another if you chose it",
+            (Verdict::Doubtful, true, _) => "is kept; remove it unless you set it deliberately",
+            (Verdict::Doubtful, false, true) => {
+                "is removed because it no longer applies; if you set it deliberately, set a new value"
+            }
             _ => return None,
         };
         Some(format!("{path}.spec.{field}: {value} may be a default of Forestay 0.2, and {what}"))

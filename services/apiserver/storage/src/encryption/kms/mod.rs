@@ -285,7 +285,7 @@ impl Connection {
             annotations: encrypted.annotations,
         };
         let source = source.check().map_err(|why| format!("the plugin returned {why}"))?;
-        info!(name = self.options.name, "new values are encrypted with another key of the KMS plugin");
+        info!(name = self.options.name, "new values are encrypted with a different KMS key");
         Ok(Seed { source, keys: Arc::new(KeySource::new(source_type, &secret)?) })
     }
 

@@ -203,7 +203,9 @@ impl NodeRenewals {
                 renewals.iter().for_each(|sent| table.merge(&sent.node, sent.received(now)));
                 asked.1 = until;
             }
-            Err(error) => debug!(server = format!("{id:x}"), %error, "cannot fetch the renewals of another API server"),
+            Err(error) => {
+                debug!(server = format!("{id:x}"), %error, "cannot fetch lease renewals from another API server")
+            }
         }
     }
 

@@ -134,7 +134,7 @@ async fn external_ips_are_no_addresses_of_the_node_itself() {
         422 Service "s" is invalid: spec.externalIPs[0]: Invalid value: "::ffff:127.0.0.1": must not be an IPv4-mapped IPv6 address
         422 Service "s" is invalid: spec.externalIPs[0]: Invalid value: "127.0.0.1": may not be in the loopback range (127.0.0.0/8, ::1/128)
         422 Service "s" is invalid: spec.externalIPs[0]: Invalid value: "fe80::1": may not be in the link-local range (169.254.0.0/16, fe80::/10)
-        422 Service "s" is invalid: spec.externalIPs[0]: Invalid value: "239.1.1.1": must be an address that reaches a node from outside
+        422 Service "s" is invalid: spec.externalIPs[0]: Invalid value: "239.1.1.1": must be an externally reachable address
         ok
     "#]].assert_eq(&outcomes(&cluster().await, services).await);
 }

@@ -762,7 +762,7 @@ mod tests {
         assert!(checks("LeaseCheckpoint=true").unwrap());
         assert!(!checks("CompactHashCheck=true,InitialCorruptCheck=false").unwrap());
         let refused = |gates: &str| checks(gates).unwrap_err().to_string();
-        assert!(refused("Nonsense=true").contains("known are InitialCorruptCheck, AllAlpha"));
+        assert!(refused("Nonsense=true").contains("known gates are InitialCorruptCheck, AllAlpha"));
         assert!(refused("InitialCorruptCheck").contains("use <name>=true"));
     }
 

@@ -299,7 +299,7 @@ async fn an_operator_gives_authorities_and_unfit_ones_are_refused_by_name() {
         (with("usage", "-addext keyUsage=digitalSignature"), "keyCertSign"),
         (with("servers", "-addext extendedKeyUsage=serverAuth"), "clientAuth"),
         (with("names", "-addext nameConstraints=permitted;DNS:example.test"), "nameConstraints"),
-        (with("short", "-days 2"), "30 days left"),
+        (with("short", "-days 2"), "at least 30 more days"),
         (authority(folder, "weak", "-newkey rsa:1024"), "2048 to 4096 bits"),
         ([root[0].clone(), with("other", "")[1].clone()], "does not belong"),
         ([root[0].clone(), root[1].replace("root.key", "root.crt")], "not in PEM format"),

@@ -327,7 +327,7 @@ async fn masters_join_and_leave_while_clients_write() {
     eventually("the second of a name gives up", || std::future::ready((!stranger.process.is_running()).then_some(())))
         .await;
     let said = stranger.log_text();
-    assert!(said.contains("a member named b exists already"), "{said}");
+    assert!(said.contains("a member named b already exists"), "{said}");
 
     // The one that follows last, then the one that founded the cluster and leads it.
     let mut second = others.remove(0);

@@ -244,7 +244,7 @@ fn the_programs_of_kubernetes_are_not_replaced() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("kube-apiserver"), "real").unwrap();
     let refused = write_assets(folder.path());
-    assert!(!refused.status.success() && text(&refused.stderr).contains("has a kube-apiserver already"));
+    assert!(!refused.status.success() && text(&refused.stderr).contains("already contains kube-apiserver"));
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
 }
 

@@ -149,7 +149,7 @@ async fn all_machines_take_a_build_and_all_go_back_from_one_that_fails_on_the_la
     let (settings, processes) = (&cluster.settings, ["m1", "m2", "m3", "n1"].map(|name| cluster.process_of(name)));
     let (sound, faulty) = (Build::sound("one"), Build::faulty("node", "return 7"));
     upgrade(settings, &[&sound.archive, "--dry-run"], 0, "node/n1 would be upgraded");
-    upgrade(settings, &[&sound.archive, "--dry-run", "--skip-node=n9"], 1, "node/n9 is no node");
+    upgrade(settings, &[&sound.archive, "--dry-run", "--skip-node=n9"], 1, "node/n9 is neither");
     assert!(!settings.data_dir.join("builds").exists());
 
     upgrade(settings, &[&sound.archive, AT_ONCE], 0, "The upgrade succeeded\n");

@@ -210,7 +210,7 @@ async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
     witness.process.kill();
     eventually("the rotation waits for the witness", || async {
         refusal(&a, &["keys", "rotate-authorities", "--timeout=2s"])
-            .contains("witness w has not followed")
+            .contains("witness w has not caught up")
             .then_some(())
     })
     .await;

@@ -92,7 +92,7 @@ pub mod tests {
         header.set_size(16 << 20);
         header.set_cksum();
         let refused = read(header.as_bytes().as_slice().chain(io::repeat(b'a').take(16 << 20))).unwrap_err();
-        assert!(format!("{refused:#}").ends_with("more than 1048576 bytes"), "{refused:#}");
+        assert!(format!("{refused:#}").ends_with("larger than 1048576 bytes"), "{refused:#}");
         read(archive(&[("large", &"x".repeat(3 << 20)), ("next", "")]).as_slice()).unwrap();
     }
 

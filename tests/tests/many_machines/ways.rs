@@ -67,7 +67,7 @@ fn what_is_in_the_way_between_nodes_is_named() {
         cluster.testbed.machine("w1").run("nft", &[rules]);
         let told = ["a firewall on w1 (nftables table inet cut)", "pods on w1 cannot reach the cluster's DNS"];
         let said = until_stay_says(&cluster, "doctor", &told).await;
-        assert!(!said.contains("pods on w2 do not") && !said.contains("the API's Service"), "{said}");
+        assert!(!said.contains("pods on w2 cannot reach") && !said.contains("the API's Service"), "{said}");
         open(&cluster, "w1");
 
         // A firewall that lets nothing of the tunnel pass.

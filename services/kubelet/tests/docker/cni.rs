@@ -53,7 +53,7 @@ async fn a_plugin_that_is_missing_or_talks_nonsense_makes_the_node_not_ready_and
     testbed.put_network(&[json!({"type": "last"})]);
     testbed.until_api("it is missing", |api| node_problem(api).contains("failed to find plugin \"last\"")).await;
     put_plugin(testbed, "nonsense", "true");
-    testbed.until_api("it is quoted", |api| node_problem(api).contains("no JSON: \"nonsense\"")).await;
+    testbed.until_api("it is quoted", |api| node_problem(api).contains("not valid JSON: \"nonsense\"")).await;
     put_plugin(testbed, VERSIONS, r#"echo '{"code": 7, "msg": "no room"}'; exit 1"#);
     testbed.until_api("the node is ready", is_node_ready).await;
     testbed.client.create(&pod("later", &[("a", "sleep 1000")])).await.unwrap();

@@ -42,7 +42,7 @@ fn a_backend_that_leaves_keeps_its_connections_and_then_goes() {
     check(
         &services.remove_drained(target, &BTreeSet::new(), now + 100 * DRAIN_TIMEOUT),
         expect![[r#"
-            delete the destination 10.244.0.1:8080 of the service 10.96.0.1:80 TCP
+            delete the destination 10.244.0.1:8080 from the service 10.96.0.1:80 TCP
         "#]],
     );
     // A service is deleted with its last backend.
@@ -50,7 +50,7 @@ fn a_backend_that_leaves_keeps_its_connections_and_then_goes() {
     check(
         &services.remove_drained(target, &BTreeSet::new(), now),
         expect![[r#"
-            delete the destination 10.244.0.2:8080 of the service 10.96.0.1:80 TCP
+            delete the destination 10.244.0.2:8080 from the service 10.96.0.1:80 TCP
             delete the service 10.96.0.1:80 TCP
         "#]],
     );
@@ -134,7 +134,7 @@ fn a_node_port_is_served_at_every_address_of_the_node() {
     check(
         &services.retain_only(&kept, now),
         expect![[r#"
-            delete the destination 10.244.0.1:53 of the service 192.168.77.1:30053 UDP
+            delete the destination 10.244.0.1:53 from the service 192.168.77.1:30053 UDP
             delete the service 192.168.77.1:30053 UDP
         "#]],
     );

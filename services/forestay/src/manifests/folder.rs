@@ -60,6 +60,8 @@ pub(super) struct Content {
     pub manifests: Vec<Manifest>,
     /// One for each file of which nothing is applied.
     pub problems: Vec<String>,
+    /// Files with a wrong extension. Unlike unreadable files, they hold no claims on objects.
+    pub skipped: Vec<String>,
 }
 
 pub(super) fn list(root: &Path) -> Listing {
@@ -143,6 +145,9 @@ fn read_within(root: &Path, listing: &Listing, bytes_max: usize) -> Content {
                     .push(format!("{file}: this file would exceed the directory's limit of {} MiB", bytes_max >> 20));
             }
             Ok(found) => content.manifests.extend(found),
+            Err(problem) if matches!(select(&path, MANIFEST_EXTENSIONS), Selection::Misnamed(_)) && !path.is_dir() => {
+                content.skipped.push(problem)
+            }
             Err(problem) => content.problems.push(problem),
         }
     }
@@ -249,7 +254,7 @@ mod tests {
         ] {
             fs::write(root.join(name), text).unwrap();
         }
-        let Content { manifests, problems } = read(root, &list(root));
+        let Content { manifests, problems, .. } = read(root, &list(root));
         assert_eq!((manifests.len(), problems.len()), (1, 1));
         assert!(manifests[0].place.ends_with("inner/good.yml:1") && manifests[0].json.contains(LABEL));
         assert!(problems[0].contains("half.yaml:5:1: apiVersion must be"), "{problems:?}");
@@ -295,7 +300,7 @@ mod tests {
         for name in ["a.yaml", "b.yaml"] {
             fs::write(folder.path().join(name), MAP).unwrap();
         }
-        let Content { manifests, problems } = read_within(folder.path(), &list(folder.path()), 200);
+        let Content { manifests, problems, .. } = read_within(folder.path(), &list(folder.path()), 200);
         assert!(manifests.len() == 1 && problems[0].contains("b.yaml: this file would exceed"), "{problems:?}");
     }
 
@@ -322,8 +327,8 @@ mod tests {
             let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
             fs::write(directory.path().join(name), bytes).unwrap();
         }
-        let Content { manifests, problems } = read(directory.path(), &list(directory.path()));
+        let Content { manifests, problems, skipped } = read(directory.path(), &list(directory.path()));
         assert_eq!(manifests[0].digest, parse(MAP, "").unwrap()[0].digest);
-        assert!(manifests.len() == 1 && problems[0].contains("b.YAML: skipped"), "{problems:?}");
+        assert!(manifests.len() == 1 && problems.is_empty() && skipped[0].contains("b.YAML: skipped"), "{problems:?}");
     }
 }

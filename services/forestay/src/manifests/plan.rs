@@ -59,7 +59,7 @@ pub(super) fn plan<'content>(
     own: &str,
     digest_key: &DigestKey,
 ) -> Plan<'content> {
-    let mut plan = Plan { problems: content.problems.clone(), ..Plan::default() };
+    let mut plan = Plan { problems: [&content.problems[..], &content.skipped].concat(), ..Plan::default() };
     let mut folders = folders.clone();
     for (key, claim) in folders.values_mut().flat_map(|folder| &mut folder.claims) {
         claim.digest = digest_key.protect(key, &claim.digest);
@@ -157,8 +157,8 @@ mod tests {
 
     fn content(text: &str) -> Content {
         match parse(text, "f") {
-            Ok(manifests) => Content { manifests, problems: Vec::new() },
-            Err(error) => Content { manifests: Vec::new(), problems: vec![error.to_string()] },
+            Ok(manifests) => Content { manifests, ..Content::default() },
+            Err(error) => Content { problems: vec![error.to_string()], ..Content::default() },
         }
     }
 

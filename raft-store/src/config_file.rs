@@ -35,11 +35,9 @@ pub fn read(text: &str, is_flag: impl Fn(&str) -> bool) -> anyhow::Result<Settin
         if FREE_TEXT.contains(&lowercase.as_str())
             && (value.is_number() || value.is_boolean())
             && let Some(written) = documents::as_written(text, document, key)
+            && written != text_of(value)?
         {
-            ensure!(
-                written == text_of(value)?,
-                "YAML reads `{key}: {written}` as {value}: quote the value that you mean"
-            );
+            settings.ignored.push(format!("(the spelling of `{key}: {written}`, which YAML reads as {value})"));
         }
         let entries = match value {
             Value::Object(section) => in_order_of_precedence(section)
@@ -148,12 +146,17 @@ mod tests {
             ("client-transport-security: {allowed-cn: [a]}", "client-transport-security.allowed-cn is \"a\""),
             ("discovery-config: {discovery-token: t}", "discovery-config.discovery-token is \"t\""),
             ("force-new-cluster: true", "force-new-cluster is \"true\""),
-            ("name: 010", "YAML reads `name: 010` as 8"),
             ("data-dir\u{a0}: a", "YAML:1:1: unexpected no-break space"),
             ("- name", "the file is not a YAML mapping"),
         ] {
             assert!(read(file).unwrap_err().starts_with(name), "{file}");
         }
+    }
+
+    #[test]
+    fn a_name_that_yaml_converts_causes_a_warning() {
+        let settings = super::read("name: 010", |_| true).unwrap();
+        assert_eq!(settings.ignored, ["(the spelling of `name: 010`, which YAML reads as 8)"]);
     }
 
     #[test]

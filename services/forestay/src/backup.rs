@@ -8,6 +8,7 @@ mod copy_choice;
 mod encryption;
 pub mod flags;
 mod inventory;
+mod kubelets;
 mod last_copies;
 mod manifest;
 mod origin;
@@ -88,6 +89,7 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default of `--backup-claims-timeout` for `forestay backup`.
 const CLAIMS_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const KUBELETS_TIMEOUT: Duration = Duration::from_secs(20);
 /// For the whole snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2 * 3600);
 
@@ -262,6 +264,7 @@ async fn write_contents(context: &ProcessContext, folder: &Path, with_claims: bo
     if matches!(source, Source::Api) {
         manifest.cluster = cluster_id(context).await.unwrap_or_default();
         if with_claims {
+            _ = tokio::time::timeout(KUBELETS_TIMEOUT, Box::pin(kubelets::wait_for_all(context))).await;
             let timeout = settings.backups.backup_claims_timeout.unwrap_or(CLAIMS_TIMEOUT);
             match claims::export(context, folder, &reserve, &claims::Share::All, timeout, &mut manifest).await {
                 Ok(()) => manifest.claims_pending = false,

@@ -10,17 +10,8 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use proto::forestay::node::v1::{
-    ImportVolumeRequest, ListVolumeDirectoriesRequest, volume_directories_client::VolumeDirectoriesClient,
-    volumes_client::VolumesClient,
-};
-use tokio::{
-    fs::File,
-    io::AsyncReadExt,
-    sync::Notify,
-    time::{sleep, timeout},
-};
-use tonic::Code;
+use proto::forestay::node::v1::{ImportVolumeRequest, volumes_client::VolumesClient};
+use tokio::{fs::File, io::AsyncReadExt, sync::Notify, time::timeout};
 use tracing::warn;
 
 use super::{
@@ -30,6 +21,7 @@ use super::{
     copy_time,
     flags::{Location, RestoreFlags},
     inventory::Inventory,
+    kubelets,
     last_copies::Release,
     manifest::{Manifest, VolumeCopy},
     relocate,
@@ -44,7 +36,6 @@ use crate::{certificates::Holder, recovery::unfinished::RESTORE_SCRATCH, role::P
 /// How long a node may take for a chunk of an import; after the last it syncs its disk and deletes the old files.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
 const KUBELET_TIMEOUT: Duration = Duration::from_secs(45);
-const KUBELET_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The backups to choose from, oldest first.
 #[derive(Default)]
@@ -226,7 +217,7 @@ async fn import(
         let is_ready = inventory.ready_nodes.contains(&volume.id.node_uid);
         let hint = if is_ready { "" } else { " is not ready (if it is lost, add --to-node NODE)" };
         if is_ready {
-            wait_for_kubelet(context, &volume.node).await?;
+            _ = timeout(KUBELET_TIMEOUT, kubelets::wait_for(context, &volume.node)).await;
         }
         upload(first).await.with_context(|| format!("node {}{hint}", volume.node))?;
         format!("restored on node {}", volume.node)
@@ -242,19 +233,6 @@ async fn import(
         }
     }
     Ok(format!("{line}\n  from the copy of {}", copy.time))
-}
-
-/// A cluster that was just restored shows a node as ready before its kubelet is back. If it stays away, the upload reports why.
-async fn wait_for_kubelet(context: &ProcessContext, node: &str) -> Result<()> {
-    let mut client = VolumeDirectoriesClient::new(context.channel_as(&Holder::Admin)?);
-    let attempts = async {
-        let request = ListVolumeDirectoriesRequest { node: node.to_owned() };
-        while client.list(request.clone()).await.is_err_and(|status| status.code() != Code::Unimplemented) {
-            sleep(KUBELET_POLL_INTERVAL).await;
-        }
-    };
-    _ = timeout(KUBELET_TIMEOUT, attempts).await;
-    Ok(())
 }
 
 async fn send(context: &ProcessContext, first: ImportVolumeRequest, archive: File) -> Result<()> {

@@ -210,7 +210,7 @@ impl<'testbed> Site<'testbed> {
 
     fn with_environment(&self, script: &str) -> String {
         format!(
-            "export PATH={:?}:$PATH KUBECONFIG={DATA_DIR}/admin.kubeconfig FORESTAY_CONFIG=/mnt/config.yaml HOME=/run RUST_BACKTRACE=0; {script}",
+            "export PATH={:?}:$PATH KUBECONFIG={DATA_DIR}/admin.kubeconfig FORESTAY_CONFIG=/mnt/config.yaml HOME=/run NO_PROXY='*' RUST_BACKTRACE=0; {script}",
             self.binaries
         )
     }

@@ -11,7 +11,7 @@ updates:
         exclude-patterns: [openraft, rocksdb, librocksdb-sys]
 
   - package-ecosystem: npm
-    directories: [/clients/typescript, /services/console/libraries, /tests/clients/node, /tests/console, /tests/lint]
+    directories: [/clients/typescript, /services/console/libraries, /tests/clients/node, /tests/clients/console, /tests/lint]
     schedule:
       interval: monthly
     groups:

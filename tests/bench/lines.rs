@@ -6,7 +6,7 @@ use std::{
 };
 
 pub fn print() {
-    let root = tests::package().join("..");
+    let root = tests::package().join("../..");
     let mut crates = Vec::new();
     find_crates(&root, &mut crates);
     crates.sort();

@@ -98,7 +98,7 @@ async fn many_at_once(server: &Server) -> (Duration, Duration) {
 
 /// Builds the image as `deploy/quickstart` does.
 async fn build_image() {
-    let root = tests::package().join("..");
+    let root = tests::package().join("../..");
     let script = format!(". deploy/lib/machine.sh; . deploy/lib/hello-image.sh; hello_image {IMAGE}");
     let status = Command::new("bash").arg("-ec").arg(script).current_dir(root).status().await.unwrap();
     assert!(status.success(), "cannot build the image {IMAGE}");

@@ -2,7 +2,7 @@ import js from "@eslint/js";
 import globals from "globals";
 import typescript from "typescript-eslint";
 
-const SKIP = "A test that does not run must not pass: see tests/skips.";
+const SKIP = "A test that does not run must not pass: see tests/support/skips.";
 
 export default [
   // Bundles of other people's libraries.
@@ -16,7 +16,7 @@ export default [
   { files: ["services/console/**"], languageOptions: { globals: globals.browser } },
   { ignores: ["services/console/**"], languageOptions: { globals: globals.node } },
   // Parts of these run in the page.
-  { files: ["tests/console/browser.test.js", "tests/console/readable.js"], languageOptions: { globals: globals.browser } },
+  { files: ["tests/clients/console/browser.test.js", "tests/clients/console/readable.js"], languageOptions: { globals: globals.browser } },
   {
     files: ["tests/**"],
     rules: {

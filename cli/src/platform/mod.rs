@@ -1,6 +1,6 @@
 //! What differs between operating systems: the terminal, signals, the editor and the browser.
 //!
-//! Both implementations export the same items. `tests/cross-check` type-checks them.
+//! Both implementations export the same items. `tests/install/cross-check` type-checks them.
 
 #[cfg(unix)]
 mod unix;

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use history::{
+use linearizability::{
     EtcdRequest, History, Kv, Message, Precondition, Range, Recorder, Request, Response, WatchOptions, WriteOp,
 };
 use proto::etcdserverpb::{

@@ -50,7 +50,7 @@ pub async fn judge(cluster: &TestCluster, load: Load) {
         history.operations.len(),
         history.watches.len()
     );
-    let story = history::check(&history).unwrap_or_else(|violation| panic!("{violation}"));
+    let story = linearizability::check(&history).unwrap_or_else(|violation| panic!("{violation}"));
     println!("one story of {} revisions, compacted at {}", story.revision(), story.compacted());
     assert!(story.compacted() > 1, "nothing was compacted");
 }

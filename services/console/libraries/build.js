@@ -1,6 +1,6 @@
 // Bundles the console's libraries into ../assets/vendor: npm ci && node build.js
 //
-// The results are in git, so that building Forestay needs no Node.js. tests/console/run checks that they are current.
+// The results are in git, so that building Forestay needs no Node.js. tests/clients/console/run checks that they are current.
 
 import fs from "node:fs";
 import path from "node:path";

@@ -62,7 +62,7 @@ async fn a_cluster_scoped_manifest_visits_no_other_namespace() {
     assert_eq!(remaining(&fixture).await, ALL);
 }
 
-/// The fake has no dry run of deletions: `tests/tests/command_lines.rs` tries that of the server.
+/// The fake has no dry run of deletions: `tests/cluster/tests/command_lines.rs` tries that of the server.
 #[tokio::test]
 async fn a_dry_run_and_diff_prune_nothing() {
     let fixture = fixture().await;

@@ -54,7 +54,7 @@ fn continue_tokens_are_decoded_or_refused() {
 #[test]
 fn bodies_are_decoded_or_refused() {
     let kind = GroupVersionKind::of(path::resource("apps", "v1", "deployments").unwrap());
-    let manifests = fs::read_to_string("../../tests/tests/data/every-kind.yaml").unwrap();
+    let manifests = fs::read_to_string("../../tests/cluster/tests/data/every-kind.yaml").unwrap();
     let deployments: Vec<&str> =
         manifests.split("\n---\n").filter(|text| text.lines().any(|line| line == "kind: Deployment")).collect();
     let words = ["managedFields: []", "&a [*a]", "<<: ", "!!binary ", "\n---\n", "\"\": ", "null", "{}"];

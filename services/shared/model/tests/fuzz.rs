@@ -26,7 +26,7 @@ const VALUES_MAX: usize = 100_000;
 
 /// Every kind of object, as a user would write it.
 static MANIFESTS: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let text = fs::read_to_string("../../../tests/tests/data/every-kind.yaml").unwrap();
+    let text = fs::read_to_string("../../../tests/cluster/tests/data/every-kind.yaml").unwrap();
     text.split("\n---\n").filter(|text| text.contains("kind:")).map(str::to_owned).collect()
 });
 

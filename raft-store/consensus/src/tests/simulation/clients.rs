@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use history::{
+use linearizability::{
     EtcdRequest, Kv, Message, OperationId, Precondition, Range, Recorder, Request, Response, WatchOptions, WriteOp,
 };
 use parking_lot::Mutex;

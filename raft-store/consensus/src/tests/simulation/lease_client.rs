@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use history::{OperationId, Range, Recorder, Request, Response, WriteOp};
+use linearizability::{OperationId, Range, Recorder, Request, Response, WriteOp};
 use parking_lot::Mutex;
 use proto::{
     etcdserverpb::{LeaseGrantRequest, PutRequest},

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
-use history::{History, Range, Recorder, Request, WatchOptions};
+use linearizability::{History, Range, Recorder, Request, WatchOptions};
 use proto::forestay::raft::v1::{Joiner, Peer, change_members_request::Change};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
@@ -562,7 +562,8 @@ impl Simulation {
 
     fn judge(mut self) -> Outcome {
         let history: History = self.recorder.history();
-        let story = history::check(&history).unwrap_or_else(|violation| panic!("seed {}: {violation}", self.seed));
+        let story =
+            linearizability::check(&history).unwrap_or_else(|violation| panic!("seed {}: {violation}", self.seed));
         let outcome = &mut self.outcome;
         outcome.requests = history.operations.len() as u64;
         outcome.lost = history.operations.iter().filter(|operation| operation.returned.is_none()).count() as u64;

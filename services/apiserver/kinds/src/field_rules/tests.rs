@@ -1,4 +1,4 @@
-//! What the rules do to objects is held against Kubernetes' answers by `tests/differential`.
+//! What the rules do to objects is held against Kubernetes' answers by `tests/conformance/differential`.
 
 use proto::{
     codec::{Cardinality, FieldType, Scalar, schema},

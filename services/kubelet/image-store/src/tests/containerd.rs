@@ -1,4 +1,4 @@
-//! Performs the pulls of `tests/images/compare.py`, which compares the results with containerd's recorded answers.
+//! Performs the pulls of `tests/conformance/images/compare.py`, which compares the results with containerd's recorded answers.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -33,7 +33,7 @@ fn pulls_match_containerd() {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let mut driver = Command::new("unshare")
-        .args(["--mount", "python3", "-B", "../../../tests/images/compare.py", "pulls"])
+        .args(["--mount", "python3", "-B", "../../../tests/conformance/images/compare.py", "pulls"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

@@ -1,4 +1,4 @@
-//! Updates of templates that 0.2 stored. `tests/tests/released.rs` has some on its real data.
+//! Updates of templates that 0.2 stored. `tests/cluster/tests/released.rs` has some on its real data.
 
 use expect_test::expect;
 use model::managed_fields::LAST_APPLIED;

@@ -1,0 +1,270 @@
+//! The manifests have only the dependencies that ARCHITECTURE.md allows, and leave out no file of tests.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+    process::Command,
+};
+
+use serde_json::Value;
+
+/// The packages that each package may use, except as dev-dependencies.
+const ALLOWED: &[(&str, &[&str])] = &[
+    ("proto", &[]),
+    ("process-runtime", &[]),
+    ("kit", &["process-runtime"]),
+    ("http-client", &["process-runtime"]),
+    ("ipvs-rs", &[]),
+    ("fuzzing", &[]),
+    ("skips", &[]),
+    ("test-ports", &[]),
+    ("build-files", &[]),
+    ("manual", &[]),
+    ("pause", &[]),
+    ("preflight", &[]),
+    ("workspace-hack", &[]),
+    ("linearizability", &["proto"]),
+    ("compatibility", &[]),
+    ("rest-client", &[]),
+    ("vm", &[]),
+    ("website-operator", &[]),
+    ("store-bench", &["proto"]),
+    ("objects", &["proto"]),
+    ("model", &["objects", "proto"]),
+    ("user-files", &["objects"]),
+    ("user-time", &["proto"]),
+    ("netfilter", &["objects"]),
+    ("spdy", &[]),
+    ("api-client", &["objects", "process-runtime", "proto", "user-files"]),
+    ("controller-runtime", &["api-client", "objects", "process-runtime", "proto"]),
+    ("client-testing", &["api-client", "model", "objects", "process-runtime", "proto"]),
+    ("client", &["api-client", "client-testing", "controller-runtime"]),
+    ("expressions", &["model", "objects", "proto"]),
+    ("raft-store-engine", &["process-runtime", "proto"]),
+    ("raft-store-state-machine", &["proto", "raft-store-engine"]),
+    ("raft-store-consensus", &["process-runtime", "proto", "raft-store-engine", "raft-store-state-machine"]),
+    (
+        "raft-store",
+        &[
+            "manual",
+            "process-runtime",
+            "proto",
+            "raft-store-consensus",
+            "raft-store-engine",
+            "raft-store-state-machine",
+            "user-files",
+            "user-time",
+        ],
+    ),
+    ("apiserver-request", &["objects", "proto"]),
+    ("apiserver-storage", &["apiserver-request", "objects", "process-runtime", "proto", "user-files"]),
+    ("apiserver-kinds", &["apiserver-request", "expressions", "model", "objects", "process-runtime", "proto"]),
+    (
+        "apiserver-outbound",
+        &["apiserver-request", "apiserver-storage", "http-client", "objects", "process-runtime", "proto", "spdy"],
+    ),
+    (
+        "apiserver-auth",
+        &[
+            "apiserver-kinds",
+            "apiserver-outbound",
+            "apiserver-request",
+            "apiserver-storage",
+            "http-client",
+            "objects",
+            "process-runtime",
+            "proto",
+        ],
+    ),
+    (
+        "apiserver-admission",
+        &[
+            "apiserver-auth",
+            "apiserver-kinds",
+            "apiserver-outbound",
+            "apiserver-request",
+            "apiserver-storage",
+            "expressions",
+            "model",
+            "objects",
+            "process-runtime",
+            "proto",
+        ],
+    ),
+    (
+        "apiserver-verbs",
+        &[
+            "apiserver-admission",
+            "apiserver-auth",
+            "apiserver-kinds",
+            "apiserver-outbound",
+            "apiserver-request",
+            "apiserver-storage",
+            "model",
+            "objects",
+            "process-runtime",
+            "proto",
+        ],
+    ),
+    (
+        "apiserver",
+        &[
+            "apiserver-admission",
+            "apiserver-auth",
+            "apiserver-kinds",
+            "apiserver-outbound",
+            "apiserver-request",
+            "apiserver-storage",
+            "apiserver-verbs",
+            "model",
+            "objects",
+            "process-runtime",
+            "proto",
+            "spdy",
+        ],
+    ),
+    (
+        "scheduler",
+        &["api-client", "controller-runtime", "expressions", "objects", "process-runtime", "proto", "user-files"],
+    ),
+    ("diagnosis", &["api-client", "model", "objects", "process-runtime", "proto", "scheduler", "user-time"]),
+    ("console", &["api-client", "diagnosis", "objects", "proto"]),
+    ("controllers", &["api-client", "controller-runtime", "objects", "process-runtime", "proto"]),
+    ("image-store", &["http-client", "objects"]),
+    (
+        "kubelet",
+        &[
+            "api-client",
+            "image-store",
+            "netfilter",
+            "objects",
+            "pause",
+            "preflight",
+            "process-runtime",
+            "proto",
+            "spdy",
+            "user-files",
+            "user-time",
+        ],
+    ),
+    ("proxy", &["api-client", "ipvs-rs", "netfilter", "objects", "process-runtime", "proto"]),
+    (
+        "stay",
+        &[
+            "api-client",
+            "build-files",
+            "diagnosis",
+            "manual",
+            "model",
+            "objects",
+            "process-runtime",
+            "proto",
+            "user-files",
+            "user-time",
+        ],
+    ),
+    ("simulation", &["api-client", "apiserver", "controllers", "objects", "process-runtime", "proto", "scheduler"]),
+];
+/// Packages that may use all others.
+const UNRESTRICTED: &[&str] = &["forestay", "tests"];
+
+fn packages() -> Vec<Value> {
+    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
+    let output =
+        Command::new(cargo).args(["metadata", "--format-version=1", "--no-deps", "--offline"]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+    metadata["packages"].as_array().unwrap().clone()
+}
+
+fn name(value: &Value) -> &str {
+    value["name"].as_str().unwrap()
+}
+
+fn dependencies(package: &Value) -> impl Iterator<Item = &str> {
+    package["dependencies"].as_array().unwrap().iter().filter(|dependency| dependency["kind"].is_null()).map(name)
+}
+
+#[test]
+fn packages_use_only_allowed_packages() {
+    let packages = packages();
+    let names: BTreeSet<&str> = packages.iter().map(name).collect();
+    let rules: BTreeMap<&str, &[&str]> = ALLOWED.iter().copied().collect();
+    for package in packages.iter().filter(|package| !UNRESTRICTED.contains(&name(package))) {
+        let allowed = rules.get(name(package)).unwrap_or_else(|| panic!("{} is missing in ALLOWED", name(package)));
+        for used in dependencies(package).filter(|used| names.contains(used)) {
+            assert!(allowed.contains(&used), "{} may not use {used}", name(package));
+        }
+    }
+}
+
+/// Programs do not contain the fake API server.
+#[test]
+fn only_tests_use_the_fake_api_server() {
+    for package in packages().iter().filter(|package| !["client", "tests"].contains(&name(package))) {
+        for used in package["dependencies"].as_array().unwrap().iter().filter(|used| used["kind"].is_null()) {
+            assert!(
+                !["client", "client-testing"].contains(&name(used)),
+                "{} compiles the fake API server: make it a dev-dependency",
+                name(package)
+            );
+        }
+    }
+}
+
+#[test]
+fn one_package_uses_openraft_and_one_rocksdb() {
+    for (library, owner) in [("openraft", "raft-store-consensus"), ("rocksdb", "raft-store-engine")] {
+        for package in packages().iter().filter(|package| name(package) != owner) {
+            assert!(dependencies(package).all(|used| used != library), "{} uses {library}", name(package));
+        }
+    }
+}
+
+/// Whether a Rust file at or below `path` has a test.
+fn has_tests(path: &Path) -> bool {
+    if path.is_dir() {
+        return fs::read_dir(path).unwrap().any(|entry| has_tests(&entry.unwrap().path()));
+    }
+    is_rust(path) && has_line(path, |line| line == "#[test]" || line.starts_with("#[tokio::test"))
+}
+
+fn is_rust(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "rs")
+}
+
+fn has_line(file: &Path, is_wanted: impl Fn(&str) -> bool) -> bool {
+    file.exists() && fs::read_to_string(file).unwrap().lines().any(|line| is_wanted(line.trim()))
+}
+
+/// With `autotests = false`, Cargo silently ignores a file that nothing lists.
+#[test]
+fn every_file_of_integration_tests_is_compiled() {
+    for package in packages() {
+        let manifest = Path::new(package["manifest_path"].as_str().unwrap());
+        let folder = manifest.with_file_name("tests");
+        if !folder.is_dir() || !has_line(manifest, |line| line == "autotests = false") {
+            continue;
+        }
+        let main = folder.join("main.rs");
+        let targets = package["targets"].as_array().unwrap();
+        let roots: Vec<&Path> = targets.iter().map(|target| Path::new(target["src_path"].as_str().unwrap())).collect();
+        for entry in fs::read_dir(&folder).unwrap() {
+            let path = entry.unwrap().path();
+            if !is_rust(&path) && !has_tests(&path) {
+                continue;
+            }
+            let declaration = format!("mod {}", path.file_stem().unwrap().to_str().unwrap());
+            let declares = |line: &str| matches!(line.strip_prefix(declaration.as_str()), Some(";" | " {"));
+            let is_module = roots.iter().any(|root| root.parent() == path.parent() && has_line(root, declares));
+            let is_target = roots.iter().any(|root| root.starts_with(&path));
+            assert!(
+                is_module || is_target,
+                "{} is not compiled: add `{declaration};` to {}",
+                path.display(),
+                main.display()
+            );
+        }
+    }
+}

@@ -17,6 +17,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("http-client", &["process-runtime"]),
     ("ipvs-rs", &[]),
     ("fuzzing", &[]),
+    ("eventually", &[]),
     ("skips", &[]),
     ("test-ports", &[]),
     ("build-files", &[]),

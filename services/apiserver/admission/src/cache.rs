@@ -10,7 +10,7 @@ use std::{
 };
 
 use apiserver_request::status_error::{Result, StatusError};
-use apiserver_storage::{Entry, Event, Objects, keys};
+use apiserver_storage::{Entry, Event, Objects, Staged, keys};
 use parking_lot::RwLock;
 use prost::Message;
 use proto::{
@@ -219,12 +219,20 @@ impl AdmissionCache {
     }
 
     /// As [`Self::get`]. Reads the store if the cache has no such object, since it may be behind.
-    pub async fn find<K: Resource>(&self, store: &Objects, namespace: &str, name: &str) -> Result<Option<Arc<K>>> {
+    pub async fn find<K: Resource>(
+        &self,
+        store: &Objects,
+        staged: &Staged,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Arc<K>>> {
         if let Some(found) = self.get(namespace, name) {
             return Ok(Some(found));
         }
         let info = schema().resource(K::GROUP, K::PLURAL).ok_or_else(StatusError::unknown_resource)?;
-        let Some(entry) = store.get_with_staged(&keys::object(info, namespace, name)).await? else { return Ok(None) };
+        let Some(entry) = store.get_with_staged(staged, &keys::object(info, namespace, name)).await? else {
+            return Ok(None);
+        };
         K::decode(entry.raw).map(|object| Some(Arc::new(object))).map_err(StatusError::internal)
     }
 

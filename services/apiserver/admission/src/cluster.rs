@@ -9,7 +9,7 @@ use apiserver_request::{
     CUSTOM_ARM, GroupVersionKind,
     status_error::{Result, StatusError},
 };
-use apiserver_storage::{Objects, keys};
+use apiserver_storage::{Objects, Staged, keys};
 use prost::Message;
 use proto::{
     Resource,
@@ -43,13 +43,13 @@ impl Cluster {
     ///
     /// # Errors
     /// 404.
-    pub async fn namespace(&self, name: &str) -> Result<Arc<Namespace>> {
+    pub async fn namespace(&self, staged: &Staged, name: &str) -> Result<Arc<Namespace>> {
         if let Some(found) = self.cache.namespace(name) {
             return Ok(found);
         }
         // The cache may be behind the store.
         let info = schema().resource(Namespace::GROUP, Namespace::PLURAL).ok_or_else(StatusError::unknown_resource)?;
-        let entry = self.objects.get_with_staged(&keys::object(info, "", name)).await?;
+        let entry = self.objects.get_with_staged(staged, &keys::object(info, "", name)).await?;
         let entry = entry.ok_or_else(|| StatusError::not_found(info, name))?;
         Namespace::decode(entry.raw).map(Arc::new).map_err(StatusError::internal)
     }

@@ -88,7 +88,7 @@ impl Matching {
         if request.caller.namespace().is_empty() {
             return Ok(true);
         }
-        let namespace = request.cluster.namespace(request.caller.namespace()).await?;
+        let namespace = request.cluster.namespace(&request.caller.state.staged, request.caller.namespace()).await?;
         Ok(self.namespaces.matches(labels_of(&namespace)))
     }
 }

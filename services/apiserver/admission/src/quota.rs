@@ -13,7 +13,7 @@ use apiserver_request::{
     GroupVersionKind,
     status_error::{DeniedBy, Result, StatusError},
 };
-use apiserver_storage::{Objects, RelatedUpdate, keys, staging};
+use apiserver_storage::{Objects, RelatedUpdate, Staged, keys, staging};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use objects::{
@@ -67,6 +67,7 @@ impl QuotaAdmission {
     /// 403 if a quota would be exceeded.
     pub fn charge<'a>(
         &'a self,
+        staged: &'a Staged,
         info: &'a ResourceInfo,
         new: &'a dyn AnyObject,
         old: Option<&'a dyn AnyObject>,
@@ -75,14 +76,14 @@ impl QuotaAdmission {
         Box::pin(async move {
             let namespace = &new.meta().namespace;
             let is_countable = usage::is_countable(&info.resource.group, &info.resource.plural);
-            if namespace.is_empty() || !is_countable || self.quotas(namespace).is_empty() {
+            if namespace.is_empty() || !is_countable || self.quotas(staged, namespace).is_empty() {
                 return Ok(QuotaCharge::default());
             }
             let mut whole = used(info, new, now);
             let growth = old.map(|old| increase(whole.clone(), &used(info, old, now)));
             if let (Some(old), Some(growth)) = (old, &growth)
                 && growth.0.is_empty()
-                && self.quotas(namespace).iter().all(|(_, quota)| {
+                && self.quotas(staged, namespace).iter().all(|(_, quota)| {
                     // Nothing grows, and no quota starts to count the object.
                     counts(&quota.object, old) || !counts(&quota.object, new)
                 })
@@ -92,18 +93,18 @@ impl QuotaAdmission {
             let lock = self.locks.lock(namespace).await;
             // The requests of a claim never change.
             if let (None, Some(claim)) = (old, new.as_kind::<ResourceClaim>())
-                && self.quotas(namespace).iter().any(|(_, quota)| limits_claimed_resources(&quota.object))
+                && self.quotas(staged, namespace).iter().any(|(_, quota)| limits_claimed_resources(&quota.object))
             {
                 let others =
                     if extended_claim_owner(claim).is_some() { self.claims(namespace).await? } else { Vec::new() };
                 // It comes after all others, also those of this second.
                 let mut newest = claim.clone();
                 proto::Kind::meta_mut(&mut newest).creation_timestamp = None;
-                whole.add(&self.extended_resources(&newest, &others, now).await?);
+                whole.add(&self.extended_resources(staged, &newest, &others, now).await?);
             }
             let name = &new.meta().name;
             let mut matching = Vec::new();
-            for (quota_name, quota) in self.quotas(namespace) {
+            for (quota_name, quota) in self.quotas(staged, namespace) {
                 // Creating a quota that exists fails because of its name; it must not be written twice.
                 let is_itself = is_quota(info) && quota_name == *name;
                 if is_itself || !counts(&quota.object, new) {
@@ -122,7 +123,7 @@ impl QuotaAdmission {
             }
             let mut charge = QuotaCharge { namespace: namespace.clone(), updated: Vec::new(), _lock: Some(lock) };
             for (quota_name, quota, delta) in matching {
-                let Quota { revision, object } = self.with_usage(namespace, &quota_name, quota, now).await?;
+                let Quota { revision, object } = self.with_usage(staged, namespace, &quota_name, quota, now).await?;
                 let object = Arc::new(add_usage(info, name, &quota_name, &object, &delta)?);
                 charge.updated.push((quota_name, Quota { revision, object }));
             }
@@ -131,18 +132,17 @@ impl QuotaAdmission {
     }
 
     /// Those of a namespace, as the earlier writes of the same transaction leave them.
-    fn quotas(&self, namespace: &str) -> Vec<(String, Quota)> {
+    fn quotas(&self, staged: &Staged, namespace: &str) -> Vec<(String, Quota)> {
         let mut quotas = self.cache.quotas(namespace);
-        if !staging::is_active() {
+        if !staged.is_active() {
             return quotas;
         }
         let prefix = key(namespace, "");
-        for (key, entry) in staging::below(&prefix) {
+        for (key, entry) in staging::below(staged, &prefix) {
             let name = &key[prefix.len()..];
             quotas.retain(|(known, _)| known != name);
-            let staged = entry.and_then(|entry| Some((entry.revision, ResourceQuota::decode(entry.raw).ok()?)));
-            quotas
-                .extend(staged.map(|(revision, object)| (name.to_owned(), Quota { revision, object: object.into() })));
+            let quota = entry.and_then(|entry| Some((entry.revision, ResourceQuota::decode(entry.raw).ok()?)));
+            quotas.extend(quota.map(|(revision, object)| (name.to_owned(), Quota { revision, object: object.into() })));
         }
         quotas
     }
@@ -177,7 +177,7 @@ impl QuotaAdmission {
     }
 
     /// The quota with a complete `status.used`. A new quota has none yet: its usage is counted from the stored objects.
-    async fn with_usage(&self, namespace: &str, name: &str, quota: Quota, now: i64) -> Result<Quota> {
+    async fn with_usage(&self, staged: &Staged, namespace: &str, name: &str, quota: Quota, now: i64) -> Result<Quota> {
         let mut hard = hard(&quota.object);
         // The status does not name limits that count nothing.
         hard.0.retain(|name, _| {
@@ -187,7 +187,7 @@ impl QuotaAdmission {
         if hard.0.keys().all(|resource| known.0.contains_key(resource)) {
             return Ok(quota);
         }
-        let is_staged = staging::get(&key(namespace, name)).is_some();
+        let is_staged = staging::get(staged, &key(namespace, name)).is_some();
         let stored = if is_staged { Some(quota.clone()) } else { self.read(namespace, name).await? };
         let Some(stored) = stored else { return Ok(quota) };
         let mut total = Resources(hard.0.keys().map(|resource| (resource.clone(), Amount::default())).collect());
@@ -206,7 +206,7 @@ impl QuotaAdmission {
         if limits_claimed_resources(&stored.object) {
             let claims = self.claims(namespace).await?;
             for claim in &claims {
-                total.add(&limited_by(&stored.object, &self.extended_resources(claim, &claims, now).await?));
+                total.add(&limited_by(&stored.object, &self.extended_resources(staged, claim, &claims, now).await?));
             }
         }
         let mut object = (*stored.object).clone();
@@ -216,10 +216,16 @@ impl QuotaAdmission {
     }
 
     /// The extended resources that a claim uses and no pod is counted for. `claims` are those of its namespace.
-    async fn extended_resources(&self, claim: &ResourceClaim, claims: &[ResourceClaim], now: i64) -> Result<Resources> {
+    async fn extended_resources(
+        &self,
+        staged: &Staged,
+        claim: &ResourceClaim,
+        claims: &[ResourceClaim],
+        now: i64,
+    ) -> Result<Resources> {
         let meta = proto::Kind::meta(claim);
         let pod = match controller_of(meta).filter(|_| extended_claim_owner(claim).is_some()) {
-            Some(owner) => self.cache.find::<Pod>(&self.objects, &meta.namespace, &owner.name).await?,
+            Some(owner) => self.cache.find::<Pod>(&self.objects, staged, &meta.namespace, &owner.name).await?,
             None => None,
         };
         let pod = pod.filter(|pod| is_extended_claim_of(claim, pod, claims));

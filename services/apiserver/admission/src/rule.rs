@@ -1,5 +1,7 @@
 //! The shape of a built-in admission rule, and the write that it looks at.
 
+use std::sync::Arc;
+
 use apiserver_kinds::AnyObject;
 use apiserver_request::{
     Target,
@@ -65,6 +67,11 @@ impl Attempt<'_> {
                 .inspect_err(|error| debug!(rule = rule.name, code = error.code(), "admission rejected a write"))?;
         }
         Ok(())
+    }
+
+    /// Looks an object up in the cache, then in the request's staged writes, then in the store.
+    pub(super) async fn find<K: proto::Resource>(&self, namespace: &str, name: &str) -> Result<Option<Arc<K>>> {
+        self.cluster.cache.find(&self.cluster.objects, &self.state.staged, namespace, name).await
     }
 
     pub(super) fn old_as<K: proto::Kind>(&self) -> Option<&K> {

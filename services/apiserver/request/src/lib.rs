@@ -14,6 +14,7 @@ pub mod status_error;
 pub mod testing;
 pub mod user;
 pub mod verbs;
+pub mod write;
 
 use std::{
     any::Any,

@@ -11,6 +11,7 @@ use crate::{
     author::Author,
     notes::Notes,
     status_error::{Result, StatusError},
+    write::Staged,
 };
 
 /// The longest time for a request. Clients may want an earlier answer.
@@ -27,6 +28,7 @@ pub struct InProcess;
 pub struct RequestState {
     identity: Arc<RequestContext>,
     pub notes: Notes,
+    pub staged: Staged,
     /// The term of the leader that sent it.
     pub fencing_token: Option<fencing::Token>,
     /// See [`InProcess`].
@@ -44,6 +46,7 @@ impl RequestState {
         Self {
             identity: user,
             notes: Notes::default(),
+            staged: Staged::default(),
             fencing_token: None,
             is_in_process: false,
             author: Author::default(),

@@ -22,6 +22,7 @@ mod ttl_leases;
 mod watch_cache;
 mod watch_index;
 
+pub use apiserver_request::write::{AllocationChanges, AllocationKey, RelatedUpdate, Staged, Write};
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use proto::etcdserverpb::{
@@ -33,7 +34,7 @@ pub use self::{
     encryption::{EncryptedStore, SecretsKeys, kms_testing},
     etcd::EtcdStore,
     event::{Event, ResourceLookup, Revision},
-    objects::{AllocationChanges, AllocationKey, Entry, Objects, Outcome, Page, RelatedUpdate, Write, store_error},
+    objects::{Entry, Objects, Outcome, Page, store_error},
     pagination::ContinueToken,
     ttl_leases::TtlLeases,
     watch_cache::{CacheRead, FollowEnd, WatchCache},

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use apiserver_request::{
     StoredObject,
     status_error::{Result, StatusError},
+    write::{AllocationKey, RelatedUpdate, Write},
 };
 use bytes::Bytes;
-use objects::fencing;
 use process_runtime::message_size::MessageTooLarge;
 use proto::{
     Resource,
@@ -73,57 +73,8 @@ pub struct Page {
     pub remaining: i64,
 }
 
-/// Cluster IPs and node ports that an object allocates and releases. Each is a key of its own.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AllocationChanges {
-    pub allocate: Vec<AllocationKey>,
-    pub release: Vec<String>,
-}
-
-/// The key of an allocated value, and what is stored there: the object that has the value.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AllocationKey {
-    pub key: String,
-    pub value: Bytes,
-}
-
-/// An update of another object in the same transaction.
-#[derive(Clone, Debug)]
-pub struct RelatedUpdate {
-    pub key: String,
-    pub expected_revision: i64,
-    /// The new envelope.
-    pub value: Bytes,
-}
-
-/// The transaction that writes one object.
-#[derive(Clone, Debug, Default)]
-pub struct Write {
-    pub key: String,
-    /// The revision that the object must have; 0: it must not exist.
-    pub expected_revision: i64,
-    /// The new envelope; `None` deletes the object.
-    pub value: Option<Bytes>,
-    /// The key of the object's namespace, if that must exist.
-    pub namespace_key: Option<String>,
-    /// A change of the namespace after this revision is a [`Outcome::RelatedConflict`].
-    pub namespace_revision_max: Option<i64>,
-    pub allocations: AllocationChanges,
-    pub related: Vec<RelatedUpdate>,
-    /// A key that is no object, and its value, which replaces any earlier one.
-    pub record: Option<(String, Bytes)>,
-    /// Key and record of this change in the history.
-    pub history: Option<(String, Bytes)>,
-    /// The lease that expires the object; 0 for none.
-    pub lease: i64,
-    /// The write is refused if a later term has begun.
-    pub fencing_token: Option<fencing::Token>,
-}
-
-impl Write {
-    fn is_lease_renewal(&self) -> bool {
-        self.expected_revision != 0 && self.value.is_some() && self.key.starts_with(keys::NODE_LEASES)
-    }
+fn is_lease_renewal(write: &Write) -> bool {
+    write.expected_revision != 0 && write.value.is_some() && write.key.starts_with(keys::NODE_LEASES)
 }
 
 /// The result of a [`Write`]. All but `Written` changed nothing.
@@ -266,7 +217,7 @@ impl Objects {
     /// # Errors
     /// 409 if the term of [`Write::fencing_token`] is over; or the store's.
     pub async fn commit(&self, write: &Write) -> Result<Outcome> {
-        if write.is_lease_renewal() {
+        if is_lease_renewal(write) {
             self.lease_renewals.join().await;
         }
         let answer = match self.store.txn(transaction(write)).await {

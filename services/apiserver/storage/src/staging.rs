@@ -1,13 +1,9 @@
-//! Several writes in one transaction (docs/design/0046). Inside [`collect`], the verbs stage their writes instead of storing them.
+//! Several writes in one transaction (docs/design/0046). The verbs add their writes to the [`Staged`] of their request.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use apiserver_request::status_error::{Result, StatusError};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use prost::Message;
 use proto::{
     etcdserverpb::{RangeRequest, TxnRequest, request_op::Request},
@@ -16,7 +12,7 @@ use proto::{
 use tracing::warn;
 
 use crate::{
-    Entry, Objects, Outcome, Write,
+    Entry, Objects, Outcome, Staged, Write,
     history::seen_by_caches,
     objects::{put, transaction},
     store_error,
@@ -29,27 +25,11 @@ pub const OPERATIONS_MAX: usize = 2048;
 /// Written by each transaction of several objects.
 const SHARED_REVISION: &str = "/registry/forestay/shared-revision";
 
-tokio::task_local! {
-    static STAGED: Arc<Mutex<Vec<Write>>>;
-}
-
-/// Runs `work`, and returns the writes that it has staged.
-pub async fn collect<T>(work: impl Future<Output = T>) -> (T, Vec<Write>) {
-    let staged = Arc::<Mutex<Vec<Write>>>::default();
-    let result = STAGED.scope(staged.clone(), work).await;
-    (result, std::mem::take(&mut staged.lock()))
-}
-
-pub fn is_active() -> bool {
-    STAGED.try_with(|_| ()).is_ok()
-}
-
 /// The staged objects whose keys begin with `prefix`, with the revisions that they have in the store; `None` for a deletion.
-pub fn below(prefix: &str) -> BTreeMap<String, Option<Entry>> {
+pub fn below(staged: &Staged, prefix: &str) -> BTreeMap<String, Option<Entry>> {
     let mut found = BTreeMap::new();
-    // Outside of `collect` nothing is staged.
-    let _ = STAGED.try_with(|staged| {
-        for write in staged.lock().iter() {
+    staged.with(|writes| {
+        for write in writes.iter() {
             let related = write.related.iter().map(|other| (&other.key, other.expected_revision, Some(&other.value)));
             for (key, mod_revision, value) in
                 related.chain([(&write.key, write.expected_revision, write.value.as_ref())])
@@ -70,23 +50,26 @@ pub fn below(prefix: &str) -> BTreeMap<String, Option<Entry>> {
 }
 
 /// The object that is staged with this key.
-pub fn get(key: &str) -> Option<Entry> {
-    below(key).remove(key).flatten()
+pub fn get(staged: &Staged, key: &str) -> Option<Entry> {
+    below(staged, key).remove(key).flatten()
+}
+
+fn any(staged: &Staged, predicate: impl Fn(&Write) -> bool) -> bool {
+    staged.with(|writes| writes.iter().any(predicate)) == Some(true)
 }
 
 impl Objects {
     /// As [`Self::get`], for admission: it also sees what the same transaction creates.
-    pub async fn get_with_staged(&self, key: &str) -> Result<Option<Entry>> {
-        match get(key) {
-            Some(staged) => Ok(Some(staged)),
+    pub async fn get_with_staged(&self, staged: &Staged, key: &str) -> Result<Option<Entry>> {
+        match get(staged, key) {
+            Some(entry) => Ok(Some(entry)),
             None => self.get(key).await,
         }
     }
 
     /// Answers as [`Self::commit`] would now, with the revision 0.
-    pub async fn stage(&self, write: Write) -> Result<Outcome> {
-        let staged = STAGED.try_with(Arc::clone).map_err(StatusError::internal)?;
-        if staged.lock().iter().any(|earlier| earlier.key == write.key) {
+    pub async fn stage(&self, staged: &Staged, write: Write) -> Result<Outcome> {
+        if any(staged, |earlier| earlier.key == write.key) {
             return Err(StatusError::bad_request("a transaction writes an object only once: remove one of the two"));
         }
         if write.expected_revision == 0
@@ -95,13 +78,12 @@ impl Objects {
             return Ok(Outcome::Conflict(Some(stored)));
         }
         for wanted in &write.allocations.allocate {
-            let is_staged =
-                staged.lock().iter().flat_map(|earlier| &earlier.allocations.allocate).any(|own| own.key == wanted.key);
+            let is_staged = any(staged, |earlier| earlier.allocations.allocate.iter().any(|own| own.key == wanted.key));
             if is_staged || self.keys(&wanted.key).await?.contains(&wanted.key) {
                 return Ok(Outcome::AlreadyAllocated(wanted.key.clone()));
             }
         }
-        staged.lock().push(write);
+        staged.with(|writes| writes.push(write)).ok_or_else(|| StatusError::internal("no transaction is open"))?;
         Ok(Outcome::Written { revision: 0 })
     }
 

@@ -37,7 +37,7 @@ impl<'a> Prepared<'a> {
         let namespace = if name.is_empty() || is_namespaces(caller.target.resource) {
             None
         } else {
-            let found = request.cluster.namespace(name).await?;
+            let found = request.cluster.namespace(&caller.state.staged, name).await?;
             let message = schema().message("k8s.api.core.v1.Namespace").ok_or_else(StatusError::unknown_resource)?;
             Some(proto_to_value(message, &found.encode_to_vec(), None).map_err(StatusError::internal)?)
         };

@@ -19,7 +19,7 @@ pub(super) fn applies(attempt: &Attempt<'_>, object: &dyn AnyObject) -> bool {
 
 pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
     let Some(index) = first_request(object) else { return Ok(()) };
-    let namespace = attempt.cluster.namespace(&object.meta().namespace).await?;
+    let namespace = attempt.cluster.namespace(&attempt.state.staged, &object.meta().namespace).await?;
     check(&namespace.meta().labels).map_err(|why| {
         let mut causes = Causes::default();
         causes.forbidden(format!("spec.devices.requests[{index}].adminAccess"), why);

@@ -7,7 +7,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::is_resource,
 };
-use apiserver_storage::{Objects, keys};
+use apiserver_storage::{Objects, Staged, keys};
 use proto::{codec::ResourceInfo, k8s::meta::v1::StatusCause};
 
 use crate::{
@@ -33,7 +33,9 @@ pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> R
     let is_terminating = match cache.is_terminating(&meta.namespace) {
         Some(is_terminating) => Some(is_terminating),
         // The cache may be behind the store.
-        None => read_is_terminating(objects, &meta.namespace).await?.map(|(is_terminating, _)| is_terminating),
+        None => read_is_terminating(objects, &attempt.state.staged, &meta.namespace)
+            .await?
+            .map(|(is_terminating, _)| is_terminating),
     };
     match is_terminating {
         Some(false) => Ok(()),
@@ -46,8 +48,14 @@ pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> R
 ///
 /// # Errors
 /// 403 if it is terminating.
-pub async fn validate_stored(objects: &Objects, info: &ResourceInfo, object: &dyn AnyObject) -> Result<i64> {
-    let (is_terminating, revision) = read_is_terminating(objects, &object.meta().namespace).await?.unwrap_or_default();
+pub async fn validate_stored(
+    objects: &Objects,
+    staged: &Staged,
+    info: &ResourceInfo,
+    object: &dyn AnyObject,
+) -> Result<i64> {
+    let (is_terminating, revision) =
+        read_is_terminating(objects, staged, &object.meta().namespace).await?.unwrap_or_default();
     if is_terminating { Err(terminating(info, object)) } else { Ok(revision) }
 }
 
@@ -63,8 +71,8 @@ fn terminating(info: &ResourceInfo, object: &dyn AnyObject) -> StatusError {
 }
 
 /// With the namespace's revision.
-async fn read_is_terminating(objects: &Objects, name: &str) -> Result<Option<(bool, i64)>> {
-    let entry = objects.get_with_staged(&format!("{}namespaces/{name}", keys::ROOT)).await?;
+async fn read_is_terminating(objects: &Objects, staged: &Staged, name: &str) -> Result<Option<(bool, i64)>> {
+    let entry = objects.get_with_staged(staged, &format!("{}namespaces/{name}", keys::ROOT)).await?;
     let Some(entry) = entry else { return Ok(None) };
     let meta = proto::envelope::metadata(&entry.raw).map_err(StatusError::internal)?;
     Ok(Some((meta.deletion_timestamp.is_some(), entry.revision)))

@@ -26,7 +26,7 @@ pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> R
     let (namespace, notes) = (&object.meta().namespace, &attempt.state.notes);
     let policy = match attempt.cluster.cache.pod_security(namespace) {
         Some(policy) => policy,
-        None => Policy::of(&attempt.cluster.namespace(namespace).await?.meta().labels).0,
+        None => Policy::of(&attempt.cluster.namespace(&attempt.state.staged, namespace).await?.meta().labels).0,
     };
     if policy.allows_everything() {
         return Ok(());

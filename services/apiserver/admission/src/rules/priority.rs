@@ -7,15 +7,14 @@ use apiserver_kinds::AnyObject;
 use apiserver_request::status_error::Result;
 use proto::k8s::{core::v1::Pod, scheduling::v1::PriorityClass};
 
-use crate::{cluster::Cluster, rule::Attempt};
+use crate::rule::Attempt;
 
 pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
     let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
-    let Cluster { cache, objects, .. } = attempt.cluster;
     let class = match objects::pod::spec(pod).priority_class_name.as_str() {
-        "" => default_class(&cache.list("")),
+        "" => default_class(&attempt.cluster.cache.list("")),
         class => {
-            let found = cache.find::<PriorityClass>(objects, "", class).await?;
+            let found = attempt.find::<PriorityClass>("", class).await?;
             Some(found.ok_or_else(|| attempt.forbid(pod, &format!("no PriorityClass with name {class} was found")))?)
         }
     };

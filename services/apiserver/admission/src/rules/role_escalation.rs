@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 use apiserver_auth::{attributes::Attributes, rbac::missing_role};
 use apiserver_kinds::AnyObject;
 use apiserver_request::{
-    Causes, RequestContext, Target,
+    Causes, Target,
+    state::RequestState,
     status_error::{Result, StatusError},
     user::is_superuser,
 };
-use apiserver_storage::{keys, staging};
+use apiserver_storage::{Staged, keys, staging};
 use objects::rbac::{COMBINATIONS_MAX, GROUP, combinations, compact, describe, uncovered};
 use prost::Message;
 use proto::{
@@ -60,10 +61,10 @@ fn changes_only_ownership(new: &dyn AnyObject, old: &dyn AnyObject) -> bool {
 }
 
 /// Those of a role that the same transaction writes. Both kinds of roles have their rules in the same field.
-fn staged_rules(plural: &str, namespace: &str, name: &str) -> Option<Vec<PolicyRule>> {
-    let staged = staging::get(&keys::object(schema().resource(GROUP, plural)?, namespace, name))?;
+fn staged_rules(staged: &Staged, plural: &str, namespace: &str, name: &str) -> Option<Vec<PolicyRule>> {
+    let entry = staging::get(staged, &keys::object(schema().resource(GROUP, plural)?, namespace, name))?;
     // The rules of an aggregated one come later.
-    ClusterRole::decode(staged.raw).ok().filter(|role| !is_aggregated(role)).map(|role| role.rules)
+    ClusterRole::decode(entry.raw).ok().filter(|role| !is_aggregated(role)).map(|role| role.rules)
 }
 
 fn is_aggregated(role: &ClusterRole) -> bool {
@@ -73,7 +74,7 @@ fn is_aggregated(role: &ClusterRole) -> bool {
 /// A user who writes a role or binding.
 struct Writer<'a> {
     cluster: &'a Cluster,
-    context: &'a RequestContext,
+    context: &'a RequestState,
     target: &'a Target<'a>,
     object_name: &'a str,
 }
@@ -108,7 +109,7 @@ impl Writer<'_> {
         if self.may("bind", plural, self.target.namespace, &role.name) {
             return Ok(());
         }
-        let rules = staged_rules(plural, role_namespace, &role.name);
+        let rules = staged_rules(&self.context.staged, plural, role_namespace, &role.name);
         let rules = rules.or_else(|| self.cluster.authorizer.rules_of_role(role_namespace, &role.name));
         let rules = rules.ok_or_else(|| StatusError::new(404, "NotFound", missing_role(role)))?;
         self.check_rules("roleRef", &rules)

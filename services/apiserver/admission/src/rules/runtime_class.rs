@@ -8,16 +8,15 @@ use proto::k8s::{
     node::v1::{RuntimeClass, Scheduling},
 };
 
-use crate::{cluster::Cluster, rule::Attempt};
+use crate::rule::Attempt;
 
 const OWN_OVERHEAD: &str = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
 
 pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
     let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
-    let Cluster { cache, objects, .. } = attempt.cluster;
     let class = match &objects::pod::spec(pod).runtime_class_name {
         Some(class) => {
-            let found = cache.find::<RuntimeClass>(objects, "", class).await?;
+            let found = attempt.find::<RuntimeClass>("", class).await?;
             Some(found.ok_or_else(|| attempt.forbid(pod, &format!("pod rejected: RuntimeClass {class:?} not found")))?)
         }
         None => None,

@@ -29,16 +29,15 @@ pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> 
     if pod.meta().annotations.contains_key(CONFIG_MIRROR) {
         return check_mirror(pod).map_err(|why| attempt.forbid(pod, &why));
     }
-    let Cluster { cache, objects, .. } = attempt.cluster;
     let (namespace, account) = (pod.meta().namespace.clone(), set_default(pod));
     let found = if account == DEFAULT {
         // It may be missing for good: no reason to read the store for each pod.
-        cache.get::<ServiceAccount>(&namespace, &account)
+        attempt.cluster.cache.get::<ServiceAccount>(&namespace, &account)
     } else {
-        cache.find::<ServiceAccount>(objects, &namespace, &account).await?
+        attempt.find::<ServiceAccount>(&namespace, &account).await?
     };
     mutate(pod, &namespace, found.as_deref()).map_err(|why| attempt.forbid(pod, &why))?;
-    if cache.allows_token(&objects::pod::spec(pod).node_name) {
+    if attempt.cluster.cache.allows_token(&objects::pod::spec(pod).node_name) {
         mount_token(pod, found.as_deref(), &generate_name(""));
     }
     Ok(())
@@ -51,8 +50,7 @@ pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> R
     if spec.ephemeral_containers == objects::pod::spec(old).ephemeral_containers {
         return Ok(());
     }
-    let Cluster { cache, objects, .. } = attempt.cluster;
-    let account = cache.find::<ServiceAccount>(objects, &pod.meta().namespace, &spec.service_account_name).await?;
+    let account = attempt.find::<ServiceAccount>(&pod.meta().namespace, &spec.service_account_name).await?;
     check_ephemeral(pod, account.as_deref()).map_err(|why| attempt.forbid(pod, &why))
 }
 

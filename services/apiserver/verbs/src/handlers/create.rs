@@ -25,7 +25,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
-use apiserver_storage::{Entry, Outcome, Write, keys, staging};
+use apiserver_storage::{Entry, Outcome, Write, keys};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use proto::codec::ResourceInfo;
@@ -253,9 +253,9 @@ impl Api {
             }
             let raw = encode_within_limit(&mut *object);
             let value = self.to_storage(registered, &raw).await?;
-            let charge = self.admission.quotas.charge(info, &*object, None, self.now_seconds()).await?;
+            let charge = self.admission.quotas.charge(&state.staged, info, &*object, None, self.now_seconds()).await?;
             let allocations = allocation_changes(registered, Some(&*object), None, self.now());
-            let outcome = if dry_run && !staging::is_active() {
+            let outcome = if dry_run && !state.staged.is_active() {
                 let key = keys::object(info, &object.meta().namespace, &object.meta().name);
                 if let Some(stored) = self.objects.get(&key).await? {
                     return Err(name_taken(info, &object.meta().name, Some(&stored)));
@@ -310,7 +310,8 @@ impl Api {
                     }
                 }
                 Outcome::RelatedConflict => {
-                    namespace_revision = namespace_lifecycle::validate_stored(&self.objects, info, &*object).await?;
+                    namespace_revision =
+                        namespace_lifecycle::validate_stored(&self.objects, &state.staged, info, &*object).await?;
                     self.admission.quotas.refresh(&charge).await?;
                 }
             }

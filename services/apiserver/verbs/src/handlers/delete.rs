@@ -14,7 +14,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::{Verb, is_resource},
 };
-use apiserver_storage::{Entry, Outcome, Write, staging};
+use apiserver_storage::{Entry, Outcome, Write};
 use futures::future::BoxFuture;
 use objects::finalizer::{FOREGROUND_DELETION, ORPHAN};
 use proto::{
@@ -106,7 +106,7 @@ impl Api {
 
                 // 4. The transaction.
                 let raw = object.encode();
-                if is_dry_run && !staging::is_active() {
+                if is_dry_run && !caller.state.staged.is_active() {
                     return Ok(DeleteResult { object: written_object(info, raw, entry.revision)?, gone: is_gone });
                 }
                 let value = if is_gone { None } else { Some(self.to_storage(registered, &raw).await?) };
@@ -155,7 +155,7 @@ impl Api {
             && old.meta().deletion_timestamp.is_none()
             && registered.strategy.grace_seconds(old, None) == Some(0);
         // A transaction writes each object once.
-        if !is_immediate || staging::is_active() {
+        if !is_immediate || state.staged.is_active() {
             return self.commit(state, write).await;
         }
         let mark = async {

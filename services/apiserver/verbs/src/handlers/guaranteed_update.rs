@@ -15,7 +15,7 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
-use apiserver_storage::{Entry, Outcome, Write, keys, staging};
+use apiserver_storage::{Entry, Outcome, Write, keys};
 use futures::future::BoxFuture;
 use proto::{
     codec::ResourceInfo,
@@ -243,11 +243,11 @@ impl Api {
         let allocations = allocation_changes(registered, (!is_deleted).then_some(&*new), Some(old), self.now());
         let charge = match request.scope {
             UpdateScope::Spec => {
-                self.admission.quotas.charge(registered.info, new, Some(old), self.now_seconds()).await?
+                self.admission.quotas.charge(&state.staged, registered.info, new, Some(old), self.now_seconds()).await?
             }
             UpdateScope::Status | UpdateScope::Internal => QuotaCharge::default(),
         };
-        if dry_run && !staging::is_active() {
+        if dry_run && !state.staged.is_active() {
             let Some(key) = self.find_allocated(&allocations).await? else {
                 return written_object(registered.info, raw, entry.revision).map(Some);
             };
@@ -274,7 +274,7 @@ impl Api {
             lease: self.ttl_leases.lease(self.objects.store(), registered.strategy.ttl_seconds()).await?,
             ..Write::default()
         };
-        if !staging::is_active()
+        if !state.staged.is_active()
             && self.options.heartbeats.defer(&self.objects, &state.user, (&*new, old), &write).await?
         {
             self.metrics.deferred_heartbeats.inc();

@@ -66,7 +66,9 @@ impl Api {
             )));
         }
         for _ in 0..ATTEMPTS {
-            let (results, staged) = staging::collect(self.stage_all(state, writes)).await;
+            state.staged.begin();
+            let results = self.stage_all(state, writes).await;
+            let staged = state.staged.finish();
             let mut results = results?;
             if results.iter().any(Result::is_err) || staged.is_empty() {
                 return Ok(Committed { revision: 0, results });
@@ -159,6 +161,10 @@ impl Api {
     /// 409 if it comes from a leader whose successor has been elected.
     pub(super) async fn commit(&self, state: &RequestState, write: Write) -> Result<Outcome> {
         let write = Write { fencing_token: state.fencing_token, ..write };
-        if staging::is_active() { self.objects.stage(write).await } else { self.objects.commit(&write).await }
+        if state.staged.is_active() {
+            self.objects.stage(&state.staged, write).await
+        } else {
+            self.objects.commit(&write).await
+        }
     }
 }

@@ -22,7 +22,7 @@ use super::{
     apply::{AppliedState, StateMachine},
     convert,
     leadership::REQUEST_TIMEOUT,
-    peers::{Chunks, PeerClient},
+    peers::{Chunks, PeerClient, PeerError},
     timing::Timing,
     witness::is_witness,
 };
@@ -178,17 +178,10 @@ impl Forwarder {
     ///
     /// # Errors
     /// It does not answer, has not reached the revision, or has compacted it.
-    pub async fn fingerprint(&self, member: u64, peer: &Peer, revision: i64) -> Result<FingerprintResponse, String> {
-        match tokio::time::timeout(
-            FINGERPRINT_TIMEOUT,
-            self.leader_client.peer_client.fingerprint(member, peer, revision),
-        )
-        .await
-        {
-            Ok(Ok(found)) => Ok(found),
-            Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err(format!("no response within {FINGERPRINT_TIMEOUT:?}")),
-        }
+    pub async fn fingerprint(&self, member: u64, peer: &Peer, revision: i64) -> Result<FingerprintResponse, PeerError> {
+        let request = self.leader_client.peer_client.fingerprint(member, peer, revision);
+        let response = tokio::time::timeout(FINGERPRINT_TIMEOUT, request).await;
+        response.map_err(|_| PeerError::Timeout(FINGERPRINT_TIMEOUT))?.map_err(PeerError::Status)
     }
 
     /// Whether the cluster has removed this member. Asks every member: a leader that was removed no longer hears from
@@ -207,7 +200,7 @@ impl Forwarder {
     ///
     /// # Errors
     /// There is no leader, or it does not answer.
-    pub async fn refill(&self) -> Result<Chunks, String> {
+    pub(crate) async fn refill(&self) -> Result<Chunks, String> {
         let (leader, peer) = self.leader_client.leader().ok_or("there is no leader")?;
         self.leader_client.peer_client.refill(leader, &peer).await.map_err(|status| status.message().to_owned())
     }

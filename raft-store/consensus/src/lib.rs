@@ -55,7 +55,7 @@ pub use log_rewrite::{
     continue_log_after, count_voters, drop_conflicting, entry_index, last_purged, summarize_log, write_initial_log,
 };
 pub use peer_requests::IncomingSnapshot;
-pub use peers::{ConnectionKind, MESSAGE_BYTES_MAX, Peers};
+pub use peers::{ConnectionKind, MESSAGE_BYTES_MAX, PeerError, Peers};
 pub use raft_node::{Bootstrap, RaftNode};
 pub use single_member::NoNetwork;
 pub use status::RaftStatus;

@@ -166,7 +166,7 @@ impl Peers {
     ///
     /// # Errors
     /// The member has no usable address.
-    pub fn client(&self, to: u64, peer: &Peer, kind: ConnectionKind) -> Result<RaftClient<Channel>, String> {
+    pub fn client(&self, to: u64, peer: &Peer, kind: ConnectionKind) -> Result<RaftClient<Channel>, PeerError> {
         let moved = self.moved_urls(to, peer);
         Ok(RaftClient::new(self.channel(to, peer, moved.as_ref().unwrap_or(&peer.peer_urls), kind)?)
             // The request was carried out, so its response must be accepted at any size.
@@ -178,11 +178,11 @@ impl Peers {
     ///
     /// # Errors
     /// The URL is not usable.
-    pub fn channel_to_member_at(&self, url: &str) -> Result<Channel, String> {
+    pub fn channel_to_member_at(&self, url: &str) -> Result<Channel, PeerError> {
         connect(&[url.to_owned()], false, &self.inner)
     }
 
-    fn channel(&self, to: u64, peer: &Peer, urls: &[String], kind: ConnectionKind) -> Result<Channel, String> {
+    fn channel(&self, to: u64, peer: &Peer, urls: &[String], kind: ConnectionKind) -> Result<Channel, PeerError> {
         let mut connections = self.inner.connections.lock();
         if let Some(known) = connections.get(&(to, kind))
             && known.urls == urls
@@ -190,17 +190,21 @@ impl Peers {
             return Ok(known.channel.clone());
         }
         let channel = connect(urls, witness::is_witness(peer), &self.inner)
-            .map_err(|error| format!("cannot connect to member {to:x} ({}): {error}", peer.name))?;
+            .map_err(|error| PeerError::Connect(to, peer.name.clone(), Box::new(error)))?;
         connections.insert((to, kind), Connection { urls: urls.to_vec(), channel: channel.clone() });
         Ok(channel)
     }
 }
 
-fn connect(urls: &[String], is_witness: bool, Inner { tls, traffic, timeout, .. }: &Inner) -> Result<Channel, String> {
+fn connect(
+    urls: &[String],
+    is_witness: bool,
+    Inner { tls, traffic, timeout, .. }: &Inner,
+) -> Result<Channel, PeerError> {
     let (tls, timeout) = (tls.as_ref(), *timeout);
-    let first = urls.first().ok_or("the member has no peer URL")?;
+    let first = urls.first().ok_or(PeerError::NoUrl)?;
     let endpoint = Endpoint::from_shared(first.clone())
-        .map_err(|error| format!("cannot parse the peer URL {first:?}: {error}"))?
+        .map_err(|error| PeerError::InvalidUrl(first.clone(), error))?
         .connect_timeout(timeout)
         .http2_keep_alive_interval(timeout)
         .keep_alive_timeout(timeout)
@@ -212,12 +216,8 @@ fn connect(urls: &[String], is_witness: bool, Inner { tls, traffic, timeout, .. 
         connector.set_nodelay(true);
         return Ok(endpoint.connect_with_connector_lazy(traffic.by(connector)));
     }
-    let tls = tls.ok_or_else(|| {
-        format!(
-            "the peer URL {first:?} needs certificates: set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"
-        )
-    })?;
-    let connector = Connector::new(urls, tls).map_err(|error| error.to_string())?;
+    let tls = tls.ok_or_else(|| PeerError::NoCertificates(first.clone()))?;
+    let connector = Connector::new(urls, tls).map_err(|error| PeerError::Tls(error.to_string()))?;
     // A witness has certificates for the addresses at which it has been, and must not get the data as another member.
     let connector =
         connector.map_result(move |connected: std::io::Result<<Connector as tower::Service<Uri>>::Response>| {
@@ -229,6 +229,27 @@ fn connect(urls: &[String], is_witness: bool, Inner { tls, traffic, timeout, .. 
             Ok(connection)
         });
     Ok(endpoint.connect_with_connector_lazy(traffic.by(connector)))
+}
+
+/// Why a request to another member failed.
+#[derive(Debug, thiserror::Error)]
+pub enum PeerError {
+    #[error("cannot connect to member {0:x} ({1}): {2}")]
+    Connect(u64, String, Box<PeerError>),
+    #[error("the member has no peer URL")]
+    NoUrl,
+    #[error("cannot parse the peer URL {0:?}: {1}")]
+    InvalidUrl(String, tonic::transport::Error),
+    #[error("the peer URL {0:?} needs certificates: set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")]
+    NoCertificates(String),
+    #[error("{0}")]
+    Tls(String),
+    #[error("this member has no peer connections")]
+    NoNetwork,
+    #[error("{}", .0.message())]
+    Status(Status),
+    #[error("no response within {0:?}")]
+    Timeout(Duration),
 }
 
 /// A copy of a state, as a stream of chunks.
@@ -257,7 +278,7 @@ pub trait PeerClient: Send + Sync + 'static {
 
 fn reached(peers: &Peers, to: u64, peer: &Peer, kind: ConnectionKind) -> Result<RaftClient<Channel>, Status> {
     // Reported like "not the leader", since nothing was sent.
-    peers.client(to, peer, kind).map_err(Status::failed_precondition).inspect_err(|status| {
+    peers.client(to, peer, kind).map_err(|error| Status::failed_precondition(error.to_string())).inspect_err(|status| {
         tracing::warn!(error = status.message(), "cannot connect to a member");
     })
 }
@@ -297,7 +318,9 @@ impl PeerClient for Peers {
     async fn ask_witness(&self, to: u64, peer: &Peer, request: WitnessRequest) -> Result<VoteResponse, Status> {
         let current = self.current(to);
         let urls = Vec::from_iter(self.witness_url(to, current.as_ref().unwrap_or(peer)));
-        let channel = self.channel(to, peer, &urls, ConnectionKind::Urgent).map_err(Status::failed_precondition)?;
+        let channel = self
+            .channel(to, peer, &urls, ConnectionKind::Urgent)
+            .map_err(|error| Status::failed_precondition(error.to_string()))?;
         let answer = WitnessClient::new(channel).ask(WitnessRequest { route: Some(self.route(to)), ..request }).await;
         match &answer {
             Ok(_) => self.answered(to, peer, None),

@@ -87,7 +87,9 @@ impl PeerNetwork {
 
     fn client(&self, kind: ConnectionKind) -> Result<RaftClient<Channel>, Unreachable<TypeConfig>> {
         let peer = self.peers.current(self.to);
-        self.peers.client(self.to, peer.as_ref().unwrap_or(&self.peer), kind).map_err(Unreachable::from_string)
+        self.peers
+            .client(self.to, peer.as_ref().unwrap_or(&self.peer), kind)
+            .map_err(|error| Unreachable::from_string(error.to_string()))
     }
 
     fn route(&self) -> wire::Route {

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use super::{
     RaftNode, convert,
     forwarding::{Reply, WaitFor},
+    peers::PeerError,
     replication,
 };
 use state_machine::{self, EtcdError, layout};
@@ -63,8 +64,13 @@ impl RaftNode {
     ///
     /// # Errors
     /// It does not answer, or cannot compute the hash.
-    pub async fn fingerprint_of(&self, member: u64, peer: &Peer, revision: i64) -> Result<FingerprintResponse, String> {
-        let forwarder = self.forwarder().ok_or("this member has no peer connections")?;
+    pub async fn fingerprint_of(
+        &self,
+        member: u64,
+        peer: &Peer,
+        revision: i64,
+    ) -> Result<FingerprintResponse, PeerError> {
+        let forwarder = self.forwarder().ok_or(PeerError::NoNetwork)?;
         forwarder.fingerprint(member, peer, revision).await
     }
 

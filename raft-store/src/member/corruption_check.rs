@@ -139,7 +139,7 @@ impl Member {
             let found = if *id == self.member_id() {
                 raft_node.fingerprint(revision).await.map_err(|error| error.to_string())
             } else {
-                raft_node.fingerprint_of(*id, peer, revision).await
+                raft_node.fingerprint_of(*id, peer, revision).await.map_err(|error| error.to_string())
             };
             found
                 .inspect_err(|error| {

@@ -287,7 +287,7 @@ async fn joining_identity(cluster: &Cluster, options: &Options) -> anyhow::Resul
 /// Asks a member for the membership, by a linearizable read: a member that lags may not know that this one was there
 /// before.
 async fn members_from(peers: &Peers, id: u64, peer: &Peer) -> Result<MembersResponse, String> {
-    let mut client = peers.client(id, peer, ConnectionKind::Requests)?;
+    let mut client = peers.client(id, peer, ConnectionKind::Requests).map_err(|error| error.to_string())?;
     match tokio::time::timeout(READ_BARRIER_TIMEOUT, client.members(MembersRequest { caught_up: true })).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(format!("{}: {}", peer.name, status.message())),
@@ -305,7 +305,7 @@ async fn is_awaited_by(peers: &Peers, id: u64, peer: &Peer, urls: &[String]) -> 
 async fn ask_whether_known(peers: &Peers, id: u64, peer: &Peer) -> PeerAnswer {
     let mut client = match peers.client(id, peer, ConnectionKind::Requests) {
         Ok(client) => client,
-        Err(failure) => return PeerAnswer::NoAnswer(failure),
+        Err(failure) => return PeerAnswer::NoAnswer(failure.to_string()),
     };
     let question = client.recognize(RecognizeRequest { route: Some(peers.route(id)) });
     match tokio::time::timeout(RECOGNIZE_TIMEOUT, question).await {

@@ -82,7 +82,9 @@ pub(crate) async fn request_members(
 ) -> Result<MembersResponse, Status> {
     let tls = peering.and_then(Peering::client_tls);
     let peer = Peer { name: address.to_owned(), peer_urls: vec![address.to_owned()], ..Peer::default() };
-    let client = Peers::new(0, 0, tls).client(0, &peer, ConnectionKind::Requests).map_err(Status::invalid_argument)?;
+    let client = Peers::new(0, 0, tls)
+        .client(0, &peer, ConnectionKind::Requests)
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
     match tokio::time::timeout(REQUEST_TIMEOUT, send_request(client, change)).await {
         Ok(answer) => answer,
         Err(_) => Err(Status::deadline_exceeded(format!("no response within {REQUEST_TIMEOUT:?}"))),

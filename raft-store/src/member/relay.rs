@@ -69,7 +69,8 @@ impl Member {
         let unknown = || Status::failed_precondition(format!("{to:x} is not a peer of this member"));
         let peers = &self.inner.relay.as_ref().ok_or_else(unknown)?.peers;
         let (_, peer, _) = self.raft_node().members().into_iter().find(|(id, ..)| *id == to).ok_or_else(unknown)?;
-        let mut client = peers.client(to, &peer, ConnectionKind::Relay).map_err(Status::unavailable)?;
+        let mut client =
+            peers.client(to, &peer, ConnectionKind::Relay).map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(client.relay(RelayRequest { route: Some(peers.route(to)), body }).await?.into_inner().body)
     }
 }

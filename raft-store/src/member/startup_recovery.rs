@@ -118,7 +118,7 @@ fn status_error(status: Status) -> anyhow::Error {
 }
 
 async fn download_state(data_dir: &RocksDataDir, peers: &Peers, id: u64, peer: &Peer) -> anyhow::Result<Checkpoint> {
-    let mut client = peers.client(id, peer, ConnectionKind::Snapshot).map_err(anyhow::Error::msg)?;
+    let mut client = peers.client(id, peer, ConnectionKind::Snapshot)?;
     let answer = client.refill(RefillRequest { route: Some(peers.route(id)) }).await;
     let mut chunks = answer.map_err(status_error)?.into_inner();
     let Some(Part::Header(header)) = chunks.message().await?.and_then(|chunk| chunk.part) else {

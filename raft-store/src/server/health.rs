@@ -77,7 +77,7 @@ pub async fn report(member: &Member, checks: &[Check]) -> Report {
 ///
 /// # Errors
 /// The reason.
-pub async fn health(member: &Member, excluded: &[&str], serializable: bool) -> Result<(), String> {
+pub(crate) async fn health(member: &Member, excluded: &[&str], serializable: bool) -> Result<(), String> {
     if let Some(alarm) = alarms(member).iter().find(|alarm| !excluded.contains(&alarm.as_str_name())) {
         return Err(format!("ALARM {}", alarm.as_str_name()));
     }
@@ -88,7 +88,7 @@ pub async fn health(member: &Member, excluded: &[&str], serializable: bool) -> R
 }
 
 /// The response body of `/health`.
-pub fn json_body(health: &Result<(), String>) -> String {
+pub(crate) fn json_body(health: &Result<(), String>) -> String {
     let reason = health.as_ref().err().map_or("", String::as_str);
     json!({ "health": health.is_ok().to_string(), "reason": reason }).to_string()
 }

@@ -56,7 +56,7 @@ use endpoint::EndpointsOfServices;
 use garbage::Garbage;
 use job::{Jobs, OrphanedJobPods};
 use loadbalancer::LoadBalancers;
-pub use loadbalancer::{AddressRange, Family};
+pub use loadbalancer::{AddressRange, Family, RangeError};
 use namespace::Namespaces;
 use node::Nodes;
 use podcidr::PodCidrs;

@@ -54,7 +54,12 @@ enum Write {
 
 impl DeviceReserver {
     /// Reserves all claims, and waits until their devices are ready.
-    pub async fn reserve(&self, pod: &PodInfo, bindings: &mut [DeviceBinding], changed: &Notify) -> Result<(), String> {
+    pub(crate) async fn reserve(
+        &self,
+        pod: &PodInfo,
+        bindings: &mut [DeviceBinding],
+        changed: &Notify,
+    ) -> Result<(), String> {
         let mut is_ready = true;
         for binding in bindings.iter_mut() {
             if let Some(extended) = binding.extended.clone() {

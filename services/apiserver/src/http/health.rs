@@ -46,7 +46,9 @@ impl Check {
         match self {
             Self::Ping => Some(Ok(())),
             Self::Store => Some(check_store(api).await.map_err(|error| error.to_string())),
-            Self::KmsProviders => api.objects.store().plugin_health(),
+            Self::KmsProviders => {
+                api.objects.store().plugin_health().map(|health| health.map_err(|error| error.to_string()))
+            }
             Self::Shutdown if api.shutdown.is_triggered() => Some(Err("process is shutting down".to_owned())),
             Self::Shutdown => Some(Ok(())),
         }

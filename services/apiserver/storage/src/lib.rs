@@ -41,6 +41,21 @@ pub use self::{
     watch_index::{Interest, Marks, Subscription, WatchIndex},
 };
 
+/// Why a value cannot be encrypted or decrypted.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EncryptionError {
+    #[error("the value is encrypted, but --encryption-provider-config has no provider for its resource")]
+    NoProvider,
+    #[error("--encryption-provider-config lacks the key that it was encrypted with")]
+    MissingKey,
+    #[error("the value is not encrypted, but --encryption-provider-config has no `identity: {{}}` for its resource")]
+    NotEncrypted,
+    #[error("the value is corrupt, or was encrypted for another object or with another key of this name")]
+    Corrupt,
+    #[error("{0}")]
+    Kms(String),
+}
+
 /// Whether the store, or this member of it, is unavailable.
 fn is_outage(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::DataLoss)
@@ -77,7 +92,7 @@ pub trait Store: Send + Sync + 'static {
         String::new()
     }
     /// Whether the KMS plugins are healthy that encrypt what is stored; `None` without any.
-    fn plugin_health(&self) -> Option<Result<(), String>> {
+    fn plugin_health(&self) -> Option<Result<(), EncryptionError>> {
         None
     }
 }

@@ -90,7 +90,7 @@ impl Tolerance {
 ///
 /// # Errors
 /// Kubernetes' message about the missing metrics.
-pub fn recommend(usage: &PodUsage<'_>, measure: Measure<'_>, target: Target) -> Result<Recommendation, String> {
+pub(crate) fn recommend(usage: &PodUsage<'_>, measure: Measure<'_>, target: Target) -> Result<Recommendation, String> {
     let mut samples = samples(usage, measure)?;
     // Load that has just moved to a new pod is still in the longer means of the others, and would count twice.
     if measure.resource == "cpu" && samples.values().any(|sample| sample.window >= FULL_WINDOW_MIN) {
@@ -103,7 +103,7 @@ pub fn recommend(usage: &PodUsage<'_>, measure: Measure<'_>, target: Target) -> 
 ///
 /// # Errors
 /// As [`recommend`].
-pub fn recommend_by_values(
+pub(crate) fn recommend_by_values(
     usage: &PodUsage<'_>,
     values: &[MetricValue],
     average_milli: i64,
@@ -119,7 +119,7 @@ pub fn recommend_by_values(
 ///
 /// # Errors
 /// There are no pods.
-pub fn recommend_by_total(usage: &PodUsage<'_>, milli: i64, target_milli: i64) -> Result<i32, String> {
+pub(crate) fn recommend_by_total(usage: &PodUsage<'_>, milli: i64, target_milli: i64) -> Result<i32, String> {
     let ratio = milli as f64 / target_milli as f64;
     // Follows `getUsageRatioReplicaCount`: without replicas, the target is what one can do.
     if usage.replicas == 0 {

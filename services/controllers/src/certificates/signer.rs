@@ -86,7 +86,7 @@ impl Signer {
 
     /// # Errors
     /// Why this signer does not sign such a request.
-    pub fn check(self, subject: &Subject, usages: &[String]) -> Result<(), String> {
+    pub(crate) fn check(self, subject: &Subject, usages: &[String]) -> Result<(), String> {
         match self {
             Self::LegacyUnknown => Ok(()),
             // kubectl shows the approver the last common name, and the API would take the first.

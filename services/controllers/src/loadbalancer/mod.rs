@@ -19,7 +19,7 @@ use proto::{
     k8s::core::v1::{Node, Service},
 };
 
-pub use self::pool::{AddressRange, Family};
+pub use self::pool::{AddressRange, Family, RangeError};
 
 pub struct LoadBalancers {
     pub pool: Arc<[AddressRange]>,

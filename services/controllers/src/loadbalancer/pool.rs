@@ -27,6 +27,19 @@ pub struct AddressRange {
     last: IpAddr,
 }
 
+/// Why an address range is rejected.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RangeError {
+    #[error("use a range such as 192.168.1.240-192.168.1.250, or a CIDR such as 10.0.0.0/28")]
+    Syntax,
+    #[error("{0} and {1} belong to different IP families")]
+    MixedFamilies(IpAddr, IpAddr),
+    #[error("{0} comes after {1}")]
+    Reversed(IpAddr, IpAddr),
+    #[error("addresses in {0} cannot be used for load balancers")]
+    Unusable(IpNet),
+}
+
 impl AddressRange {
     pub fn family(&self) -> Family {
         Family::of(self.first)
@@ -53,9 +66,9 @@ impl AddressRange {
 /// Reads a single address, a range, or a CIDR. What other machines may take for the address of a network is left out
 /// of a CIDR: the first and last one of IPv4, the first one of IPv6.
 impl FromStr for AddressRange {
-    type Err = String;
+    type Err = RangeError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, RangeError> {
         let address = |text: &str| text.trim().parse::<IpAddr>().ok();
         let found = match text.split_once('-') {
             Some((first, last)) => address(first).zip(address(last)),
@@ -65,17 +78,17 @@ impl FromStr for AddressRange {
             },
         };
         let Some((first, last)) = found else {
-            return Err("use a range such as 192.168.1.240-192.168.1.250, or a CIDR such as 10.0.0.0/28".to_owned());
+            return Err(RangeError::Syntax);
         };
         if Family::of(first) != Family::of(last) {
-            return Err(format!("{first} and {last} belong to different IP families"));
+            return Err(RangeError::MixedFamilies(first, last));
         }
         if first > last {
-            return Err(format!("{first} comes after {last}"));
+            return Err(RangeError::Reversed(first, last));
         }
         let range = Self { first, last };
         match UNUSABLE.into_iter().find(|network| range.overlaps(*network)) {
-            Some(network) => Err(format!("addresses in {network} cannot be used for load balancers")),
+            Some(network) => Err(RangeError::Unusable(network)),
             None => Ok(range),
         }
     }
@@ -125,7 +138,7 @@ mod tests {
             ("127.0.0.1-127.0.0.9", "addresses in 127.0.0.0/8 cannot be used for load balancers"),
             ("fe80::/64", "addresses in fe80::/10 cannot be used for load balancers"),
         ] {
-            let shown = text.parse::<AddressRange>().map_or_else(|error| error, |range| range.to_string());
+            let shown = text.parse::<AddressRange>().map_or_else(|error| error.to_string(), |range| range.to_string());
             assert_eq!(shown, expected, "{text}");
         }
     }

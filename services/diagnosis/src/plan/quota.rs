@@ -51,7 +51,7 @@ impl Quotas {
     ///
     /// # Errors
     /// The quota that it would exceed, in a sentence.
-    pub fn take(&mut self, pod: &Pod) -> Result<(), String> {
+    pub(crate) fn take(&mut self, pod: &Pod) -> Result<(), String> {
         let usage = of_pod(pod, self.now);
         let quotas = self.quotas.get_mut(&pod.meta().namespace).into_iter().flatten();
         let mut covering: Vec<&mut Used> = quotas.filter(|used| covers(&used.quota, pod)).collect();

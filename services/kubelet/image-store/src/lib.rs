@@ -33,7 +33,7 @@ pub use digest::Digest;
 pub use documents::RunSettings;
 pub use folder::open_in_root;
 pub use pull::{Name, Progress};
-pub use sources::{Mirror, Sources};
+pub use sources::{Mirror, MirrorError, Sources};
 pub use store::Store;
 
 /// What has failed, and why.

@@ -21,19 +21,28 @@ pub struct Mirror {
     url: Url,
 }
 
-impl FromStr for Mirror {
-    type Err = String;
+/// Why a mirror is rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum MirrorError {
+    #[error("other users can read flags: put USER:PASSWORD in /etc/forestay/certs.d/HOST[:PORT]/mirror-login")]
+    Credentials,
+    #[error(
+        "specify a registry and a URL, as in docker.io=https://mirror.example or docker.io=https://harbor.example/v2/PROJECT"
+    )]
+    Syntax,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for Mirror {
+    type Err = MirrorError;
+
+    fn from_str(text: &str) -> Result<Self, MirrorError> {
         let is_plain =
             |url: &Url| matches!(url.scheme(), "http" | "https") && url.query().is_none() && url.fragment().is_none();
         let (registry, url) = text.split_once('=').unwrap_or_default();
         match Url::parse(url).ok().filter(|url| is_plain(url) && !registry.is_empty() && !registry.contains('/')) {
-            Some(url) if url.authority().contains('@') => {
-                Err("other users can read flags: put USER:PASSWORD in /etc/forestay/certs.d/HOST[:PORT]/mirror-login".into())
-            }
+            Some(url) if url.authority().contains('@') => Err(MirrorError::Credentials),
             Some(url) => Ok(Self { registry: registry.to_owned(), url }),
-            None => Err("specify a registry and a URL, as in docker.io=https://mirror.example or docker.io=https://harbor.example/v2/PROJECT".into()),
+            None => Err(MirrorError::Syntax),
         }
     }
 }

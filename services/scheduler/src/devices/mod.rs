@@ -43,7 +43,7 @@ impl Default for CostBudget {
 impl CostBudget {
     /// # Errors
     /// If it is used up.
-    pub fn charge(&self, cost: u64) -> Result<(), String> {
+    pub(crate) fn charge(&self, cost: u64) -> Result<(), String> {
         let left = self.0.load(Ordering::Relaxed);
         self.0.store(left.saturating_sub(cost), Ordering::Relaxed);
         if left > 0 {

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use expressions::devices::Device as DeviceValue;
+use expressions::devices::{AttributeError, Device as DeviceValue};
 use objects::{resource_claim::tolerates, taint};
 use proto::{
     Kind,
@@ -63,7 +63,7 @@ pub struct PoolDevice {
     pub spec: Device,
     pub reach: Reach,
     /// As selectors read it, or why they cannot.
-    pub value: Result<DeviceValue, String>,
+    pub value: Result<DeviceValue, AttributeError>,
     /// What it takes of its pool's shared amounts.
     pub consumes: Counters,
 }

@@ -77,7 +77,7 @@ impl Alternative {
     ///
     /// # Errors
     /// If one has no result: the user has to correct it, or the device.
-    pub fn selects(&self, device: &PoolDevice, budget: &CostBudget) -> Result<bool, String> {
+    pub(crate) fn selects(&self, device: &PoolDevice, budget: &CostBudget) -> Result<bool, String> {
         for (whose, selector) in &self.selectors {
             let fault = |why: &dyn std::fmt::Display| format!("{whose}: CEL runtime error: {why}");
             let value = device.value.as_ref().map_err(|why| fault(why))?;
@@ -114,7 +114,7 @@ impl ClaimRequests {
     ///
     /// # Errors
     /// If a class is missing, a selector is no expression, or it asks for more devices than a claim can have.
-    pub fn of(
+    pub(crate) fn of(
         claim: &Arc<ResourceClaim>,
         selectors: &Selectors,
         class_named: impl Fn(&str) -> Option<Arc<DeviceClass>>,

@@ -39,7 +39,7 @@ impl ExecPlugin {
     ///
     /// # Errors
     /// Names the field that is missing or wrong.
-    pub fn read(exec: &Value, cluster: &Value, folder: &Path) -> Result<Self, String> {
+    pub(crate) fn read(exec: &Value, cluster: &Value, folder: &Path) -> Result<Self, String> {
         let text = |value: &Value, field: &str| value[field].as_str().unwrap_or_default().to_owned();
         let (command, api_version) = (text(exec, "command"), text(exec, "apiVersion"));
         if command.is_empty() {
@@ -71,7 +71,7 @@ impl ExecPlugin {
     ///
     /// # Errors
     /// If it is missing, fails, or prints no credentials.
-    pub fn run(&self) -> Result<ExecCredential, String> {
+    pub(crate) fn run(&self) -> Result<ExecCredential, String> {
         let is_terminal = std::io::stdin().is_terminal();
         if self.interactive_mode == "Always" && !is_terminal {
             return Err(format!("{} needs a terminal to log in, but standard input is not a terminal", self.command));

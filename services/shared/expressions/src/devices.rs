@@ -68,15 +68,24 @@ pub struct Device {
     capacity: Value<'static>,
 }
 
+/// Why selectors cannot read the named attribute.
+#[derive(Debug, thiserror::Error)]
+pub enum AttributeError {
+    #[error("attribute {0}: parse semantic version: {1}")]
+    Version(String, semver::Error),
+    #[error("attribute {0}: unsupported attribute value")]
+    Unsupported(String),
+}
+
 type Domains = BTreeMap<Key<'static>, BTreeMap<Key<'static>, Value<'static>>>;
 
 impl Device {
     /// # Errors
     /// If an attribute has no value, or one that is not supported.
-    pub fn of(driver: &str, device: &DeviceSpec) -> Result<Self, String> {
+    pub fn of(driver: &str, device: &DeviceSpec) -> Result<Self, AttributeError> {
         let (mut attributes, mut capacity) = (Domains::new(), Domains::new());
         for (name, attribute) in &device.attributes {
-            let value = value_of(attribute).map_err(|why| format!("attribute {name}: {why}"))?;
+            let value = value_of(name, attribute)?;
             insert(&mut attributes, name, driver, value);
         }
         for (name, found) in &device.capacity {
@@ -106,17 +115,17 @@ fn by_domain(domains: Domains) -> Value<'static> {
     Value::Map(Map::Domains(Arc::new(domains.collect())))
 }
 
-fn value_of(attribute: &DeviceAttribute) -> Result<Value<'static>, String> {
+fn value_of(name: &str, attribute: &DeviceAttribute) -> Result<Value<'static>, AttributeError> {
     match attribute {
         DeviceAttribute { int: Some(int), .. } => Ok(Value::Int(*int)),
         DeviceAttribute { bool: Some(bool), .. } => Ok(Value::Bool(*bool)),
         DeviceAttribute { string: Some(text), .. } => Ok(Value::text(text.as_str())),
         DeviceAttribute { version: Some(version), .. } => {
             let version =
-                semver::Version::parse(version).map_err(|error| format!("parse semantic version: {error}"))?;
+                semver::Version::parse(version).map_err(|error| AttributeError::Version(name.to_owned(), error))?;
             Ok(Value::Semver(Arc::new(version)))
         }
-        _ => Err("unsupported attribute value".to_owned()),
+        _ => Err(AttributeError::Unsupported(name.to_owned())),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::lookalike;
+use crate::lookalike::{self, SettingError};
 
 pub const MANIFEST_EXTENSIONS: &[&str] = &["yaml", "yml", "json"];
 
@@ -32,9 +32,9 @@ pub fn skipped_message(extensions: &[&str]) -> String {
 }
 
 /// Parses the value of a flag. See [`resolve`].
-pub fn parse(text: &str) -> Result<PathBuf, String> {
+pub fn parse(text: &str) -> Result<PathBuf, SettingError> {
     if text.is_empty() {
-        return Err("the path is empty".to_owned());
+        return Err(SettingError::EmptyPath);
     }
     resolve(Path::new(""), text)
 }
@@ -44,10 +44,10 @@ pub fn parse(text: &str) -> Result<PathBuf, String> {
 /// # Errors
 /// Returns an error if the path needs a shell to expand it, or has stray characters. A path that exists as written is
 /// accepted, because earlier versions may have stored data there.
-pub fn resolve(base: &Path, text: &str) -> Result<PathBuf, String> {
+pub fn resolve(base: &Path, text: &str) -> Result<PathBuf, SettingError> {
     let literal = base.join(text);
     let checked = if text.starts_with(['~', '$']) || text.contains("${") {
-        Err("~ and environment variables are not expanded here: use an absolute path".to_owned())
+        Err(SettingError::UnexpandedPath)
     } else {
         lookalike::check_setting(text)
     };

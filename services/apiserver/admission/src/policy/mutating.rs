@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apiserver_kinds::policy::evaluation::Inputs;
+use apiserver_kinds::policy::{evaluation::Inputs, mutation::MutationError};
 use apiserver_request::status_error::{DeniedBy, Result, StatusError};
 use model::schema::Protobuf;
 use proto::k8s::meta::v1::StatusCause;
@@ -53,7 +53,7 @@ impl MutatingPolicy {
                         is_applied = true;
                         changed = result.or(changed);
                     }
-                    Err(why) => self.fail(request, Some(binding), &why)?,
+                    Err(why) => self.fail(request, Some(binding), &why.to_string())?,
                 }
             }
         }
@@ -66,7 +66,7 @@ impl MutatingPolicy {
         request: &AdmissionRequest<'_>,
         view: &View,
         inputs: Inputs<'_>,
-    ) -> Result<Option<Option<Value>>, String> {
+    ) -> Result<Option<Option<Value>>, MutationError> {
         if !self.expressions.apply_to(inputs)? {
             return Ok(None);
         }

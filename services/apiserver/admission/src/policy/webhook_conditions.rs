@@ -26,12 +26,12 @@ pub(crate) async fn allow_call(
     match conditions.hold(prepared.inputs(None)?) {
         Ok(is_called) => Ok(is_called),
         Err(why) if fails_open => {
-            warn!(why, "cannot evaluate a webhook's match conditions, continuing without it");
+            warn!(why = why.to_string(), "cannot evaluate a webhook's match conditions, continuing without it");
             Ok(false)
         }
         Err(why) => {
             let target = &request.caller.target;
-            Err(StatusError::forbidden(target.resource, target.name, &why))
+            Err(StatusError::forbidden(target.resource, target.name, &why.to_string()))
         }
     }
 }

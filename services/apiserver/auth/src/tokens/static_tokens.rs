@@ -7,6 +7,19 @@ use sha2::{Digest, Sha256};
 
 use super::verified::TokenHash;
 
+/// Why a token file is rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum TokenFileError {
+    #[error("the file is not valid CSV")]
+    Csv,
+    #[error("line {0} needs at least three fields: token,user,uid")]
+    MissingFields(u64),
+    #[error("line {0} has an empty token or user")]
+    EmptyField(u64),
+    #[error("line {0} has the same token as an earlier one")]
+    Duplicate(u64),
+}
+
 /// Users by the hash of their token.
 #[derive(Clone, Default)]
 pub struct StaticTokens(Arc<HashMap<TokenHash, Arc<RequestContext>>>);
@@ -23,7 +36,7 @@ impl StaticTokens {
     ///
     /// # Errors
     /// Names the line, and not what stands there.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, TokenFileError> {
         let mut users = HashMap::new();
         let mut lines = csv::ReaderBuilder::new()
             .has_headers(false)
@@ -31,14 +44,14 @@ impl StaticTokens {
             .trim(csv::Trim::All)
             .from_reader(text.as_bytes());
         for line in lines.records() {
-            let line = line.map_err(|_| "the file is not valid CSV".to_owned())?;
+            let line = line.map_err(|_| TokenFileError::Csv)?;
             let number = line.position().map_or(0, csv::Position::line);
             let fields: Vec<&str> = line.iter().collect();
             let [token, user, uid, groups @ ..] = &fields[..] else {
-                return Err(format!("line {number} needs at least three fields: token,user,uid"));
+                return Err(TokenFileError::MissingFields(number));
             };
             if token.is_empty() || user.is_empty() {
-                return Err(format!("line {number} has an empty token or user"));
+                return Err(TokenFileError::EmptyField(number));
             }
             let groups = groups.first().into_iter().flat_map(|groups| groups.split(','));
             let groups = groups.map(str::trim).filter(|group| !group.is_empty()).chain([AUTHENTICATED]);
@@ -49,7 +62,7 @@ impl StaticTokens {
                 ..RequestContext::default()
             };
             if users.insert(Sha256::digest(token).into(), Arc::new(context)).is_some() {
-                return Err(format!("line {number} has the same token as an earlier one"));
+                return Err(TokenFileError::Duplicate(number));
             }
         }
         Ok(Self(Arc::new(users)))
@@ -76,7 +89,7 @@ mod tests {
 
     #[test]
     fn a_wrong_line_is_named_without_its_token() {
-        let problem = |text: &str| StaticTokens::parse(text).unwrap_err();
+        let problem = |text: &str| StaticTokens::parse(text).unwrap_err().to_string();
         assert_eq!(problem("t1,jane,1\nsecret,joe"), "line 2 needs at least three fields: token,user,uid");
         assert_eq!(problem("secret,,1"), "line 1 has an empty token or user");
         assert_eq!(problem("t1,jane,1\nt1,joe,2"), "line 2 has the same token as an earlier one");

@@ -37,11 +37,11 @@ impl Conditions {
     ///
     /// # Errors
     /// If a condition cannot be evaluated, and no other one is false. The failure policy decides then.
-    pub fn hold(&self, inputs: Inputs<'_>) -> Result<bool, String> {
+    pub fn hold(&self, inputs: Inputs<'_>) -> Result<bool, Failure> {
         self.hold_with(inputs, &NO_VARIABLES)
     }
 
-    pub(crate) fn hold_with(&self, inputs: Inputs<'_>, composition: &Composition) -> Result<bool, String> {
+    pub(crate) fn hold_with(&self, inputs: Inputs<'_>, composition: &Composition) -> Result<bool, Failure> {
         if self.is_empty() {
             return Ok(true);
         }
@@ -51,14 +51,14 @@ impl Conditions {
             match evaluation.run(condition) {
                 Ok(CelValue::Bool(true)) => {}
                 Ok(_) => return Ok(false),
-                Err(Failure::Budget(why)) => return Err(why),
+                Err(failure @ Failure::Budget(_)) => return Err(failure),
                 Err(Failure::Expression(why)) => failures.push(why),
             }
         }
         match failures.as_slice() {
             [] => Ok(true),
-            [only] => Err(only.clone()),
-            all => Err(format!("[{}]", all.join(", "))),
+            [only] => Err(Failure::Expression(only.clone())),
+            all => Err(Failure::Expression(format!("[{}]", all.join(", ")))),
         }
     }
 }

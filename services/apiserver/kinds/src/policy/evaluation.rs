@@ -206,20 +206,14 @@ pub(crate) struct Evaluation<'a> {
 }
 
 /// No expression has a result.
-#[derive(Debug, PartialEq)]
-pub(crate) enum Failure {
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum Failure {
     /// This one alone.
+    #[error("{0}")]
     Expression(String),
     /// The budget is spent: neither has a later one.
+    #[error("{0}")]
     Budget(String),
-}
-
-impl Failure {
-    pub fn message(self) -> String {
-        match self {
-            Self::Expression(message) | Self::Budget(message) => message,
-        }
-    }
 }
 
 impl<'a> Variables<'a> for Evaluation<'a> {
@@ -331,7 +325,7 @@ mod tests {
         for expression in &expressions {
             let result = match evaluation.run(expression) {
                 Ok(value) => value.to_json().unwrap_or_default().to_string(),
-                Err(failure) => format!("! {}", failure.message()),
+                Err(failure) => format!("! {failure}"),
             };
             shown += &format!("{} -> {result}\n", expression.text);
         }

@@ -25,6 +25,21 @@ enum Compiled {
     Patch(Expression),
 }
 
+/// Why a mutation cannot be applied.
+#[derive(Debug, thiserror::Error)]
+pub enum MutationError {
+    #[error(transparent)]
+    Evaluation(#[from] Failure),
+    #[error("the expression evaluated to a type that could not marshal to JSON")]
+    NotJson,
+    #[error("type mismatch: JSONPatchType.expression should evaluate to array")]
+    NotAList,
+    #[error("{0}")]
+    Merge(String),
+    #[error("JSON Patch: {0}")]
+    Patch(String),
+}
+
 impl Mutations {
     pub fn compile(spec: &MutatingAdmissionPolicySpec) -> Self {
         let scope = Scope { has_params: spec.param_kind.is_some(), has_authorizer: true, writes_objects: false };
@@ -74,7 +89,7 @@ impl Mutations {
     ///
     /// # Errors
     /// If one cannot be evaluated.
-    pub fn apply_to(&self, inputs: Inputs<'_>) -> Result<bool, String> {
+    pub fn apply_to(&self, inputs: Inputs<'_>) -> Result<bool, Failure> {
         self.conditions.hold_with(inputs, &self.composition)
     }
 
@@ -82,7 +97,7 @@ impl Mutations {
     ///
     /// # Errors
     /// Why one cannot be carried out.
-    pub fn changed<'s, S: Schema<'s>>(&self, inputs: Inputs<'_>, schema: S) -> Result<Option<Value>, String> {
+    pub fn changed<'s, S: Schema<'s>>(&self, inputs: Inputs<'_>, schema: S) -> Result<Option<Value>, MutationError> {
         let Some(original) = inputs.object else { return Ok(None) };
         let mut object = original.clone();
         for mutation in &self.mutations {
@@ -96,25 +111,25 @@ impl Mutations {
         mutation: &Compiled,
         inputs: Inputs<'_>,
         schema: S,
-    ) -> Result<Value, String> {
+    ) -> Result<Value, MutationError> {
         let object = inputs.object.cloned().unwrap_or_default();
         let (Compiled::Apply(expression) | Compiled::Patch(expression)) = mutation;
         let mut evaluation = Evaluation::new(inputs, &self.composition, REQUEST_COST_MAX);
-        let result = evaluation.run(expression).map_err(Failure::message)?;
-        let json = result.to_json().ok_or("the expression evaluated to a type that could not marshal to JSON")?;
+        let result = evaluation.run(expression)?;
+        let json = result.to_json().ok_or(MutationError::NotJson)?;
         match mutation {
             Compiled::Apply(_) => {
                 let mut merged = object;
-                merge(schema, &mut merged, json)?;
+                merge(schema, &mut merged, json).map_err(MutationError::Merge)?;
                 Ok(merged)
             }
             Compiled::Patch(_) if matches!(result, CelValue::List(_)) => {
                 match model::patch::json_if_tests_pass(&object, json.to_string().as_bytes()) {
                     Ok(patched) => Ok(patched.unwrap_or(object)),
-                    Err(error) => Err(format!("JSON Patch: {error}")),
+                    Err(error) => Err(MutationError::Patch(error.to_string())),
                 }
             }
-            Compiled::Patch(_) => Err("type mismatch: JSONPatchType.expression should evaluate to array".to_owned()),
+            Compiled::Patch(_) => Err(MutationError::NotAList),
         }
     }
 }

@@ -101,7 +101,7 @@ impl Validations {
             Ok(true) => {}
             Ok(false) => return verdict,
             Err(why) => {
-                self.fail(0, why, &mut verdict);
+                self.fail(0, why.to_string(), &mut verdict);
                 return verdict;
             }
         }
@@ -140,7 +140,7 @@ impl Validations {
                     verdict.annotations.push((key.clone(), text.to_owned()));
                 }
                 Ok(_) => {}
-                Err(failure) if !self.fails_open => verdict.faults.push(failure.message()),
+                Err(failure) if !self.fails_open => verdict.faults.push(failure.to_string()),
                 Err(_) => {}
             }
         }

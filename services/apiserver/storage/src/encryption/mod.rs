@@ -8,7 +8,7 @@ mod kms;
 mod metrics;
 mod store;
 
-use std::{borrow::Cow, collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use tracing::{info, warn};
 pub use self::kms::testing as kms_testing;
 pub use self::store::EncryptedStore;
 use self::{cipher::Cipher, kms::KmsPlugin, metrics::EncryptionMetrics};
+use crate::EncryptionError;
 
 /// The beginning of all encrypted values.
 const ENCRYPTED: &[u8] = b"k8s:enc:";
@@ -90,10 +91,11 @@ impl Providers {
     }
 
     /// `None` without KMS plugins.
-    fn plugin_health(&self) -> Option<Result<(), String>> {
+    fn plugin_health(&self) -> Option<Result<(), EncryptionError>> {
         let failure = |plugin: &Arc<KmsPlugin>| Some(format!("{}: {}", plugin.options.name, plugin.health().err()?));
         let failures: Vec<String> = self.plugins.iter().filter_map(failure).collect();
-        (!self.plugins.is_empty()).then(|| if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) })
+        (!self.plugins.is_empty())
+            .then(|| if failures.is_empty() { Ok(()) } else { Err(EncryptionError::Kms(failures.join("; "))) })
     }
 }
 
@@ -101,11 +103,13 @@ impl Providers {
 ///
 /// # Errors
 /// Why its KMS plugin cannot.
-async fn encrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Result<Bytes, String> {
+async fn encrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Result<Bytes, EncryptionError> {
     let (prefix, encrypted) = match providers.and_then(<[Provider]>::first) {
         None | Some(Provider::Identity) => return Ok(value),
         Some(Provider::Cipher(prefix, cipher)) => (prefix, cipher.encrypt(&value, key)),
-        Some(Provider::Kms(plugin)) => (&plugin.prefix, plugin.encrypt(&value, key).await?),
+        Some(Provider::Kms(plugin)) => {
+            (&plugin.prefix, plugin.encrypt(&value, key).await.map_err(EncryptionError::Kms)?)
+        }
     };
     Ok([prefix.as_bytes(), &encrypted].concat().into())
 }
@@ -114,20 +118,15 @@ async fn encrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Re
 ///
 /// # Errors
 /// Says why no provider can read it.
-async fn decrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Result<Decrypted, Cow<'static, str>> {
+async fn decrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Result<Decrypted, EncryptionError> {
     let is_encrypted = value.starts_with(ENCRYPTED);
     let Some(providers) = providers else {
         return match is_encrypted {
-            true => {
-                Err("the value is encrypted, but --encryption-provider-config has no provider for its resource".into())
-            }
+            true => Err(EncryptionError::NoProvider),
             false => Ok(Decrypted { value, is_stale: false }),
         };
     };
-    let mut failure = Cow::Borrowed(match is_encrypted {
-        true => "--encryption-provider-config lacks the key that it was encrypted with",
-        false => "the value is not encrypted, but --encryption-provider-config has no `identity: {}` for its resource",
-    });
+    let mut failure = if is_encrypted { EncryptionError::MissingKey } else { EncryptionError::NotEncrypted };
     for (index, provider) in providers.iter().enumerate() {
         let is_first = index == 0;
         match provider {
@@ -138,14 +137,13 @@ async fn decrypt(providers: Option<&[Provider]>, key: &[u8], value: Bytes) -> Re
                 if let Some(decrypted) = cipher.decrypt(encrypted, key) {
                     return Ok(Decrypted { value: decrypted.into(), is_stale: !is_first });
                 }
-                failure =
-                    "the value is corrupt, or was encrypted for another object or with another key of this name".into();
+                failure = EncryptionError::Corrupt;
             }
             Provider::Kms(plugin) => {
                 let Some(encrypted) = value.strip_prefix(plugin.prefix.as_bytes()) else { continue };
                 match plugin.decrypt(encrypted, key).await {
                     Ok((value, is_old)) => return Ok(Decrypted { value: value.into(), is_stale: is_old || !is_first }),
-                    Err(why) => failure = why.into(),
+                    Err(why) => failure = EncryptionError::Kms(why),
                 }
             }
         }

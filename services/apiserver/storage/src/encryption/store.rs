@@ -18,7 +18,7 @@ use tonic::Status;
 use tracing::error;
 
 use super::{Configuration, Provider, Providers, SecretsKeys, decrypt, encrypt};
-use crate::{Store, history, keys};
+use crate::{EncryptionError, Store, history, keys};
 
 /// A store whose values are encrypted as a configuration file says, and with the cluster's own keys.
 pub struct EncryptedStore {
@@ -50,7 +50,7 @@ impl EncryptedStore {
     ///
     /// # Errors
     /// Why no provider can read it.
-    pub async fn decrypt_foreign(&self, group: &str, plural: &str, pair: &KeyValue) -> Result<Bytes, String> {
+    pub async fn decrypt_foreign(&self, group: &str, plural: &str, pair: &KeyValue) -> Result<Bytes, EncryptionError> {
         let providers = self.configuration.providers();
         Ok(decrypt(providers.of(group, plural), &pair.key, pair.value.clone()).await?.value)
     }
@@ -59,7 +59,13 @@ impl EncryptedStore {
     ///
     /// # Errors
     /// Why the KMS plugin cannot.
-    pub async fn encrypt_foreign(&self, group: &str, plural: &str, key: &[u8], value: Bytes) -> Result<Bytes, String> {
+    pub async fn encrypt_foreign(
+        &self,
+        group: &str,
+        plural: &str,
+        key: &[u8],
+        value: Bytes,
+    ) -> Result<Bytes, EncryptionError> {
         encrypt(self.configuration.providers().of(group, plural), key, value).await
     }
 }
@@ -174,7 +180,7 @@ impl Store for EncryptedStore {
                     let resource = resource_of(&put.key);
                     let found = resource.and_then(|(group, plural, _)| providers.of(group, plural));
                     let encrypted = encrypt(found, &put.key, std::mem::take(&mut put.value)).await;
-                    put.value = encrypted.map_err(Status::internal)?;
+                    put.value = encrypted.map_err(|error| Status::internal(error.to_string()))?;
                 }
                 Some(Request::RequestTxn(_)) => return Err(Status::unimplemented("nested transactions")),
                 Some(Request::RequestRange(_) | Request::RequestDeleteRange(_)) | None => {}
@@ -250,7 +256,7 @@ impl Store for EncryptedStore {
             .is_some_and(|first| !matches!(first, Provider::Identity))
     }
 
-    fn plugin_health(&self) -> Option<Result<(), String>> {
+    fn plugin_health(&self) -> Option<Result<(), EncryptionError>> {
         self.configuration.providers().plugin_health()
     }
 }

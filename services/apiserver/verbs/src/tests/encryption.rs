@@ -189,7 +189,7 @@ async fn a_kms_plugin_keeps_the_key_and_may_change_it() {
     assert!(error.message().contains("the KMS plugin \"vault\" cannot encrypt: the plugin reports: sealed"), "{error}");
     assert_eq!(cluster.get::<Secret>("default", "s").await.unwrap().data, secret.data, "reads go on");
     let health = cluster.api().objects.store().plugin_health();
-    assert_eq!(health, Some(Err("vault: the plugin reports: sealed".into())));
+    assert_eq!(health.unwrap().unwrap_err().to_string(), "vault: the plugin reports: sealed");
     let metrics = cluster.api().objects.store().metrics_text().await;
     assert!(metrics.contains("method_name=\"/v2.KeyManagementService/Status\""), "{metrics}");
 }

@@ -74,7 +74,7 @@ async fn mirror_has_a_path_and_a_login_of_its_own() {
         assert_eq!(mirror.requests_for(&format!(" {expected}/manifests/1?")), 2, "{path}");
     }
     assert_eq!(mirror.requests_for("scope=repository%3Ahub%2Fweb%3Apull"), 1);
-    assert!("a=https://ann:secret@mirror".parse::<Mirror>().unwrap_err().contains("mirror-login"));
+    assert!("a=https://ann:secret@mirror".parse::<Mirror>().unwrap_err().to_string().contains("mirror-login"));
 }
 
 /// The same registry behind a TLS terminator.

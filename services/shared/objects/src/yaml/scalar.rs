@@ -7,7 +7,7 @@ use serde_json::{Number, Value};
 ///
 /// # Errors
 /// For infinities and NaN, which JSON lacks.
-pub fn plain(text: &str) -> Result<Value, String> {
+pub(crate) fn plain(text: &str) -> Result<Value, String> {
     Ok(match text {
         "" | "~" | "null" | "Null" | "NULL" => Value::Null,
         // literal: YAML's booleans
@@ -26,7 +26,7 @@ pub fn plain(text: &str) -> Result<Value, String> {
 ///
 /// # Errors
 /// If the text does not have the tag's type.
-pub fn tagged(tag: &str, text: &str) -> Result<Value, String> {
+pub(crate) fn tagged(tag: &str, text: &str) -> Result<Value, String> {
     let value = match tag {
         "str" => return Ok(Value::String(text.to_owned())),
         "binary" => {

@@ -20,7 +20,7 @@ pub(super) enum KeySource {
 impl KeySource {
     /// # Errors
     /// The plugin has decrypted something else.
-    pub fn new(source_type: SourceType, secret: &[u8]) -> Result<Self, String> {
+    pub(crate) fn new(source_type: SourceType, secret: &[u8]) -> Result<Self, String> {
         match source_type {
             SourceType::HkdfSha256XnonceAesGcmSeed if secret.len() >= SEED_BYTES => {
                 Ok(Self::Seed(Prk::new_less_safe(HKDF_SHA256, secret)))

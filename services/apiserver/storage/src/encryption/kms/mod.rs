@@ -170,7 +170,7 @@ impl KmsPlugin {
 
     /// # Errors
     /// Why the plugin cannot be used.
-    pub fn health(&self) -> Result<(), String> {
+    pub(crate) fn health(&self) -> Result<(), String> {
         let state = self.running.get().map(|running| running.connection.state.borrow().clone()).unwrap_or_default();
         state.health.unwrap_or_else(|| Err("the plugin has not been checked yet".to_owned()))
     }
@@ -179,7 +179,7 @@ impl KmsPlugin {
     ///
     /// # Errors
     /// The plugin has not been healthy for some minutes.
-    pub async fn encrypt(&self, value: &[u8], place: &[u8]) -> Result<Vec<u8>, String> {
+    pub(crate) async fn encrypt(&self, value: &[u8], place: &[u8]) -> Result<Vec<u8>, String> {
         let connection = self.connection()?;
         // The first check begins with the server, and ends after two calls.
         let mut states = connection.state.subscribe();
@@ -196,7 +196,7 @@ impl KmsPlugin {
     ///
     /// # Errors
     /// The plugin cannot decrypt the value's key, or the value is damaged.
-    pub async fn decrypt(&self, stored: &[u8], place: &[u8]) -> Result<(Vec<u8>, bool), String> {
+    pub(crate) async fn decrypt(&self, stored: &[u8], place: &[u8]) -> Result<(Vec<u8>, bool), String> {
         let connection = self.connection()?;
         let stored = EncryptedObject::decode(stored).map_err(|error| format!("the value is corrupt: {error}"))?;
         let EncryptedObject { encrypted_data, key_id, encrypted_dek_source, annotations, encrypted_dek_source_type } =

@@ -276,14 +276,7 @@ fn is_custom(resource: &Resource) -> bool {
 
 /// Names one object; a cluster-scoped one has no namespace.
 pub fn target(info: &ResourceInfo, namespace: &str, name: &str) -> Target {
-    Target {
-        group: info.resource.group.clone(),
-        resource: info.resource.plural.clone(),
-        namespace: if info.resource.namespaced { namespace.to_owned() } else { String::new() },
-        name: name.to_owned(),
-        subresource: String::new(),
-        version: info.resource.version.clone(),
-    }
+    api_client::target_of(&info.resource, namespace, name)
 }
 
 pub fn write_options(dry_run: DryRun, field_manager: &str) -> api::WriteOptions {

@@ -2,6 +2,7 @@
 
 use anyhow::bail;
 use api_client::Selection;
+use diagnosis::last_seen;
 use model::table::span;
 use proto::k8s::{
     core::v1::Event,
@@ -164,14 +165,6 @@ async fn events(session: &Session, found: &ResourceObject, description: &mut Des
         description.line(1, [event.r#type, event.reason, age, from, event.message.trim().replace('\n', " ")]);
     }
     Ok(())
-}
-
-fn last_seen(event: &Event) -> i64 {
-    let series = event.series.as_ref().and_then(|series| series.last_observed_time.as_ref()).map(|time| time.seconds);
-    let times =
-        [series, event.last_timestamp.map(|time| time.seconds), event.event_time.as_ref().map(|time| time.seconds)];
-    let created = event.metadata.as_ref().and_then(|meta| meta.creation_timestamp).map(|time| time.seconds);
-    times.into_iter().chain([created]).flatten().find(|seconds| *seconds > 0).unwrap_or(0)
 }
 
 fn now() -> i64 {

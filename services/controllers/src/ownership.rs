@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use controller_runtime::{Action, Watches};
+use api_client::Reflector;
+use controller_runtime::{Action, Key, Watches};
 use objects::meta::{controlled_by, controller_of, is_controlled_by, is_deleting};
-use proto::{Kind, Resource};
+use proto::{Kind, Resource, k8s::meta::v1::ObjectMeta};
 
 /// The index of objects by the uid of the owner that controls them.
 pub const BY_CONTROLLER: &str = "controller";
@@ -20,6 +21,18 @@ pub fn by_owner<K: Resource>(watches: Watches) -> Watches {
         .index::<K>(ORPHANS, |object| {
             controller_of(object.meta()).is_none().then(|| object.meta().namespace.clone()).into_iter().collect()
         })
+}
+
+/// The owner that controls an object. For an orphan, the owners in its namespace for which `adopts` is true.
+pub fn owners<O: Resource>(caches: &Reflector, meta: &ObjectMeta, adopts: impl Fn(&O) -> bool) -> Vec<Key> {
+    match controller_of(meta) {
+        Some(owner) if owner.kind == O::KIND => vec![Key::new(&meta.namespace, &owner.name)],
+        Some(_) => Vec::new(),
+        None => {
+            let owners = caches.cache::<O>().list_in(&meta.namespace);
+            owners.iter().filter(|owner| adopts(owner)).map(|owner| Key::of(owner.as_ref())).collect()
+        }
+    }
 }
 
 /// Objects by their relation to an owner.

@@ -7,7 +7,7 @@ use api_client::Reflector;
 use controller_runtime::{Action, Key, Watches};
 use objects::{
     label,
-    meta::{LABEL_VALUE_BYTES_MAX, NAME_BYTES_MAX, controlled_by, controller_of, derived_name, is_deleting},
+    meta::{LABEL_VALUE_BYTES_MAX, NAME_BYTES_MAX, controlled_by, derived_name, is_deleting},
     pod::defaults::legacy::make_same_pods,
     selector::Labels,
 };
@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use crate::{
     content_hash::content_hash,
-    ownership::{BY_CONTROLLER, ClaimedObjects, ORPHANS, adopt, by_owner, claim, release},
+    ownership::{BY_CONTROLLER, ClaimedObjects, ORPHANS, adopt, by_owner, claim, owners, release},
 };
 
 /// Bytes of the owner's name in that of a revision: there has to be room for the hash.
@@ -113,16 +113,7 @@ pub fn watch<O: HasRevisions>(watches: Watches) -> Watches {
 
 /// The owner that controls an object, or those that would adopt it.
 pub fn owner_keys<O: HasRevisions, K: Kind>(caches: &Reflector, object: &K) -> Vec<Key> {
-    let namespace = &object.meta().namespace;
-    match controller_of(object.meta()) {
-        Some(owner) if owner.kind == O::KIND => vec![Key::new(namespace, &owner.name)],
-        Some(_) => Vec::new(),
-        None => {
-            let owners = caches.cache::<O>().list_in(namespace);
-            let is_matched = |owner: &&Arc<O>| owner.selector().matches(&object.meta().labels);
-            owners.iter().filter(is_matched).map(|owner| Key::of(owner.as_ref())).collect()
-        }
-    }
+    owners(caches, object.meta(), |owner: &O| owner.selector().matches(&object.meta().labels))
 }
 
 pub fn observe<O: HasRevisions>(caches: &Reflector, owner: &O) -> Revisions {

@@ -60,6 +60,6 @@ pub use history::ShownChange;
 pub use query::{Destination, Query, QueryResult};
 pub use read::{Source, diagnose, diagnose_from, diagnose_namespace};
 pub use report::{Diagnosis, ObjectRef, Remedy, Step};
-pub use snapshot::Snapshot;
+pub use snapshot::{Snapshot, last_seen};
 pub use survey::{Survey, survey};
 pub use suspects::add_changes;

@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use apiserver_request::{
-    Target,
-    state::RequestState,
-    status_error::{Result, StatusError},
-    verbs::Verb,
-};
+use apiserver_request::{state::RequestState, status_error::Result, verbs::Verb};
 use apiserver_verbs::Api;
 use futures::StreamExt;
 use proto::forestay::node::{v1 as wire, v1::images_client::ImagesClient};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
-use super::{node::until_end, response::status};
+use super::{
+    node::{authorize_node, until_end},
+    response::status,
+};
 
 pub struct ImagesService {
     api: Arc<Api>,
@@ -28,11 +26,7 @@ impl ImagesService {
 
     /// Connects to the kubelet of a node. As for other requests to kubelets, this needs the right to `nodes/proxy`.
     async fn kubelet(&self, state: &RequestState, node: &str, verb: Verb) -> Result<ImagesClient<Channel>> {
-        if node.is_empty() {
-            return Err(StatusError::bad_request("node is required: specify a node name"));
-        }
-        let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
-        self.api.authorize(state, verb, &Target { resource, namespace: "", name: node, subresource: "proxy" }).await?;
+        authorize_node(&self.api, state, verb, node, "proxy").await?;
         self.api.kubelet_channel(node).await.map(ImagesClient::new)
     }
 }

@@ -55,17 +55,22 @@ impl NodeService {
 
     /// Connects to the kubelet of a node.
     async fn kubelet(&self, state: &RequestState, name: &str, subresource: &str) -> Result<NodeClient<Channel>> {
-        if name.is_empty() {
-            return Err(StatusError::bad_request("node is required: specify a node name"));
-        }
-        let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
-        self.api.authorize(state, Verb::Get, &Target { resource, namespace: "", name, subresource }).await?;
+        authorize_node(&self.api, state, Verb::Get, name, subresource).await?;
         self.api.kubelet(name).await
     }
 }
 
 type RpcResult<T> = std::result::Result<Response<T>, Status>;
 type RpcStream<T> = BoxStream<'static, std::result::Result<T, Status>>;
+
+/// Authorizes a request for a subresource of a node.
+pub async fn authorize_node(api: &Api, state: &RequestState, verb: Verb, name: &str, subresource: &str) -> Result<()> {
+    if name.is_empty() {
+        return Err(StatusError::bad_request("node is required: specify a node name"));
+    }
+    let resource = api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
+    api.authorize(state, verb, &Target { resource, namespace: "", name, subresource }).await.map(drop)
+}
 
 #[tonic::async_trait]
 impl wire::node_server::Node for NodeService {

@@ -2,12 +2,7 @@
 
 use std::sync::Arc;
 
-use apiserver_request::{
-    Target,
-    state::RequestState,
-    status_error::{Result, StatusError},
-    verbs::Verb,
-};
+use apiserver_request::{state::RequestState, status_error::Result, verbs::Verb};
 use apiserver_verbs::Api;
 use futures::StreamExt;
 use proto::forestay::node::{
@@ -16,7 +11,10 @@ use proto::forestay::node::{
 };
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
-use super::{node::until_end, response::status};
+use super::{
+    node::{authorize_node, until_end},
+    response::status,
+};
 
 pub struct VolumesService(pub Arc<Api>);
 
@@ -29,12 +27,7 @@ impl VolumesService {
     }
 
     async fn channel(&self, state: &RequestState, verb: Verb, node: &str) -> Result<Channel> {
-        if node.is_empty() {
-            return Err(StatusError::bad_request("node is required: specify a node name"));
-        }
-        let resource = self.0.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
-        let target = Target { resource, namespace: "", name: node, subresource: "proxy" };
-        self.0.authorize(state, verb, &target).await?;
+        authorize_node(&self.0, state, verb, node, "proxy").await?;
         self.0.kubelet_channel(node).await
     }
 }

@@ -21,7 +21,7 @@ use proto::{
     },
 };
 
-use crate::ownership::{BY_CONTROLLER, ORPHANS, by_owner};
+use crate::ownership::{BY_CONTROLLER, ORPHANS, by_owner, owners};
 pub use plan::{Snapshot, plan};
 
 #[derive(Default)]
@@ -36,14 +36,7 @@ impl Controller for Deployments {
 
     fn watches(&self, watches: Watches) -> Watches {
         by_owner::<Pod>(by_owner::<ReplicaSet>(watches.each::<Deployment>()))
-            .map::<ReplicaSet>(|caches, set| match controller_of(set.meta()) {
-                Some(owner) if owner.kind == Deployment::KIND => vec![Key::new(&set.meta().namespace, &owner.name)],
-                Some(_) => Vec::new(),
-                None => {
-                    let deployments = caches.cache::<Deployment>().list_in(&set.meta().namespace);
-                    deployments.iter().map(|deployment| Key::of(deployment.as_ref())).collect()
-                }
-            })
+            .map::<ReplicaSet>(|caches, set| owners(caches, set.meta(), |_: &Deployment| true))
             // The last pod of an old template is what `Recreate` waits for.
             .map::<Pod>(|caches, pod| {
                 let Some(owner) = controller_of(pod.meta()).filter(|owner| owner.kind == ReplicaSet::KIND) else {

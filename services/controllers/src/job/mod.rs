@@ -17,14 +17,14 @@ use std::collections::HashMap;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use objects::{meta::controller_of, selector::Labels};
+use objects::selector::Labels;
 use parking_lot::Mutex;
 use proto::{
     Kind,
     k8s::{batch::v1::Job, core::v1::Pod},
 };
 
-use crate::ownership::{BY_CONTROLLER, ORPHANS, by_owner};
+use crate::ownership::{BY_CONTROLLER, ORPHANS, by_owner, owners};
 use backoff::Failures;
 pub use orphans::OrphanedJobPods;
 pub use plan::{Snapshot, plan};
@@ -78,16 +78,9 @@ fn selector(job: &Job) -> Labels {
 
 /// The Job of a pod, or those that would adopt it.
 fn owner_keys(caches: &Reflector, pod: &Pod) -> Vec<Key> {
-    let namespace = &pod.meta().namespace;
-    match controller_of(pod.meta()) {
-        Some(owner) if owner.kind == Job::KIND => vec![Key::new(namespace, &owner.name)],
-        Some(_) => Vec::new(),
-        None => {
-            let jobs = caches.cache::<Job>().list_in(namespace);
-            let adopts = |job: &Job| objects::job::end(job).is_none() && selector(job).matches(&pod.meta().labels);
-            jobs.iter().filter(|job| adopts(job)).map(|job| Key::of(job.as_ref())).collect()
-        }
-    }
+    owners(caches, pod.meta(), |job: &Job| {
+        objects::job::end(job).is_none() && selector(job).matches(&pod.meta().labels)
+    })
 }
 
 #[cfg(test)]

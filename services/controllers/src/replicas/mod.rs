@@ -11,14 +11,13 @@ use std::{
 use api_client::{Error, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use objects::meta::controller_of;
 use parking_lot::Mutex;
 use proto::{
     Kind,
     k8s::core::v1::{Pod, ResourceQuota},
 };
 
-use crate::ownership::{BY_CONTROLLER, ORPHANS, by_owner};
+use crate::ownership::{BY_CONTROLLER, ORPHANS, by_owner, owners};
 pub use owner::ReplicaOwner;
 pub use plan::{Snapshot, plan};
 
@@ -91,16 +90,7 @@ impl<O: ReplicaOwner> Controller for Replicas<O> {
 
 /// The controller of a pod, or those that would adopt it.
 fn owner_keys<O: ReplicaOwner>(caches: &Reflector, pod: &Pod) -> Vec<Key> {
-    let namespace = &pod.meta().namespace;
-    match controller_of(pod.meta()) {
-        Some(owner) if owner.kind == O::KIND => vec![Key::new(namespace, &owner.name)],
-        Some(_) => Vec::new(),
-        None => {
-            let owners = caches.cache::<O>().list_in(namespace);
-            let matches = |owner: &O| owner.selector().matches(&pod.meta().labels);
-            owners.iter().filter(|owner| matches(owner)).map(|owner| Key::of(owner.as_ref())).collect()
-        }
-    }
+    owners(caches, pod.meta(), |owner: &O| owner.selector().matches(&pod.meta().labels))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use objects::ip_family::Family;
 
 use crate::{
     dataplane::ConnectionCounts,
-    nftables::{MASQUERADE_MARK, Ranges},
+    nftables::{MASQUERADE_MARK, Ranges, nft_protocol},
     rules::{Backend, Frontend, Origin, Protocol, Rule, RuleSet, ServiceKey},
 };
 
@@ -132,7 +132,7 @@ fn choice(
     affinity_seconds: Option<u32>,
     masquerade: Option<&str>,
 ) -> Vec<String> {
-    let protocol = name(protocol);
+    let protocol = nft_protocol(protocol);
     let mut rules = Vec::new();
     if let Some(from) = masquerade {
         rules.push(format!("{from}-j MARK --set-xmark {MASQUERADE_MARK}/{MASQUERADE_MARK}"));
@@ -165,7 +165,7 @@ fn choice(
 
 fn matches(key: &Frontend) -> String {
     let to = key.address.map(|address| format!("-d {} ", IpNet::from(address))).unwrap_or_default();
-    format!("{to}-p {} --dport {}", name(key.protocol), key.port)
+    format!("{to}-p {} --dport {}", nft_protocol(key.protocol), key.port)
 }
 
 /// As in FSVC-10.96.0.10-80-T. The kernel allows 28 characters, and the longest name has that many.
@@ -241,14 +241,6 @@ pub fn probe_rules(family: Family) -> RuleSet {
         masquerade: true,
     };
     Protocol::ALL.map(|protocol| (Frontend { address: None, protocol, port: 80 }, rule.clone())).into()
-}
-
-fn name(protocol: Protocol) -> &'static str {
-    match protocol {
-        Protocol::Tcp => "tcp",
-        Protocol::Udp => "udp",
-        Protocol::Sctp => "sctp",
-    }
 }
 
 #[cfg(test)]

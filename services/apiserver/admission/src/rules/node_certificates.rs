@@ -2,11 +2,11 @@
 //! Follows `admitPodCertificateRequest`.
 
 use apiserver_request::status_error::{Result, StatusError};
-use apiserver_storage::{Objects, keys};
+use apiserver_storage::Objects;
 use objects::annotation::CONFIG_MIRROR;
 use proto::{
     Kind, Resource,
-    codec::{ResourceInfo, schema},
+    codec::ResourceInfo,
     k8s::{
         certificates::v1::PodCertificateRequest,
         core::v1::{Node, Pod, ServiceAccount},
@@ -50,9 +50,7 @@ pub(super) async fn validate(
 
 /// The object, if it has this uid. Its real uid is not told: it may be the pod of another node.
 async fn read<K: Resource>(objects: &Objects, namespace: &str, name: &str, uid: &str) -> Result<K> {
-    let info = schema().resource(K::GROUP, K::PLURAL).ok_or_else(StatusError::unknown_resource)?;
-    let entry = objects.get(&keys::object(info, namespace, name)).await?;
-    let object = entry.map(|entry| K::decode(entry.raw)).transpose().map_err(StatusError::internal)?;
+    let object = objects.read::<K>(namespace, name).await?;
     object.filter(|object| object.meta().uid == uid).ok_or_else(|| {
         let message =
             format!("the PodCertificateRequest names the {} {name:?} with UID {uid:?}, which does not exist", K::KIND);

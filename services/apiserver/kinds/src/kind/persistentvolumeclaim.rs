@@ -3,7 +3,7 @@
 use apiserver_request::Causes;
 use objects::{
     phase,
-    pod::defaults::round_up,
+    pod::defaults::{round_up, set_in_claim_template},
     resources::{Amount, Quantities},
     validate,
     volume::{CLASS_ANNOTATION, FILESYSTEM, READ_WRITE_ONCE_POD, STORAGE, requested},
@@ -38,7 +38,7 @@ impl Strategy for PersistentVolumeClaims {
     type Object = PersistentVolumeClaim;
 
     fn set_defaults(&self, claim: &mut PersistentVolumeClaim) {
-        default_claim_spec(claim.spec.get_or_insert_default());
+        set_in_claim_template(claim.spec.get_or_insert_default());
         default_status(claim);
     }
 
@@ -178,15 +178,6 @@ fn default_status(claim: &mut PersistentVolumeClaim) {
     }
     round_up(&mut status.capacity);
     round_up(&mut status.allocated_resources);
-}
-
-/// Sets the defaults of a claim's spec, or of that of a claim template.
-pub(super) fn default_claim_spec(spec: &mut PersistentVolumeClaimSpec) {
-    spec.volume_mode.get_or_insert_with(|| FILESYSTEM.to_owned());
-    if let Some(resources) = &mut spec.resources {
-        round_up(&mut resources.requests);
-        round_up(&mut resources.limits);
-    }
 }
 
 /// Drops the sources that Kubernetes drops, unless the stored claim has one: those in other namespaces, and a `dataSource`

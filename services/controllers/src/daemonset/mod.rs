@@ -1,7 +1,6 @@
 //! DaemonSet: one pod on each node that fits.
 
 mod failures;
-mod placement;
 mod plan;
 mod rollout;
 
@@ -10,7 +9,10 @@ use std::collections::HashMap;
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
-use objects::pod::{phase, phase::FAILED};
+use objects::{
+    daemon_placement::node_of,
+    pod::{phase, phase::FAILED},
+};
 use parking_lot::Mutex;
 use proto::{
     Kind,
@@ -67,7 +69,7 @@ impl Controller for DaemonSets {
         let failed = pods.iter().filter(|pod| phase(pod) == FAILED && !objects::pod::is_deleting(pod));
         let retries = failed
             .filter_map(|pod| {
-                let due = failures.due(placement::node_of(pod)?, &pod.meta().uid, set.meta().generation, now);
+                let due = failures.due(node_of(pod)?, &pod.meta().uid, set.meta().generation, now);
                 Some((pod.meta().uid.clone(), due))
             })
             .collect();

@@ -9,6 +9,7 @@ use std::{
 use controller_runtime::Action;
 use jiff::Timestamp;
 use objects::{
+    daemon_placement::{Fit, fit, node_of, pin, tolerate},
     label,
     meta::{controlled_by, is_deleting},
     pod::{is_ready, is_scheduled, is_terminal},
@@ -22,10 +23,7 @@ use proto::{
     },
 };
 
-use super::{
-    placement::{Fit, fit, node_of, pin, tolerate},
-    rollout::{GENERATION, NodePods, Rollout},
-};
+use super::rollout::{GENERATION, NodePods, Rollout};
 use crate::{
     availability::next_available,
     ownership::{ClaimedObjects, adopt, claim, release},

@@ -7,6 +7,7 @@ use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::Timestamp;
 use objects::{
+    daemon_placement::Fit,
     int_or_percent::{Rounding, scaled_value},
     label,
     meta::is_deleting,
@@ -21,7 +22,6 @@ use proto::{
     },
 };
 
-use super::placement::Fit;
 use crate::availability::is_available;
 
 pub const GENERATION: &str = "deprecated.daemonset.template.generation";

@@ -78,7 +78,7 @@ fn edit<K: proto::Resource>(fake_objects: &mut FakeObjects, name: &str, edit: im
 
 /// Binds each pod to the node it was made for, as the scheduler does, and lets it run there.
 fn run(fake_objects: &mut FakeObjects, pod: &Pod) {
-    let node = placement::node_of(pod).unwrap().to_owned();
+    let node = node_of(pod).unwrap().to_owned();
     fake_objects.put(&ready(running(pod.clone(), &node, "10.0.0.1"), 60));
 }
 
@@ -127,7 +127,7 @@ fn a_pod_is_made_for_one_node_of_the_present_revision() {
     let [pod] = &fake_objects.list::<Pod>()[..] else { panic!("one pod") };
     let mut unbound = Pod::clone(pod);
     unbound.spec.as_mut().unwrap().node_name.clear();
-    assert_eq!(placement::node_of(&unbound), Some("n1"));
+    assert_eq!(node_of(&unbound), Some("n1"));
     let revision = &fake_objects.list::<ControllerRevision>()[0];
     assert_eq!(pod.meta().labels["controller-revision-hash"], revision.meta().labels["controller-revision-hash"]);
     assert_eq!(objects::pod::spec(pod).tolerations.len(), 6);

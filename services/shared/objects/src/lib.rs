@@ -13,6 +13,7 @@ pub mod certificates;
 pub mod condition;
 pub mod cron;
 pub mod custom_resource;
+pub mod daemon_placement;
 pub mod disruption;
 pub mod fencing;
 pub mod finalizer;

@@ -1,12 +1,13 @@
 //! Which nodes run a pod of a DaemonSet, and how a pod is bound to its node.
 
-use objects::{
-    node::{NAME_FIELD, effect, is_selected, untolerated},
-    taint,
-};
 use proto::{
     Kind,
     k8s::core::v1::{Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSpec, Toleration},
+};
+
+use crate::{
+    node::{NAME_FIELD, effect, is_selected, untolerated},
+    taint,
 };
 
 /// Taints that all pods of DaemonSets tolerate, so that they stay on unhealthy nodes.
@@ -85,7 +86,7 @@ pub fn pin(spec: &mut PodSpec, node: &str) {
 
 /// The node that a pod runs on, or was made for.
 pub fn node_of(pod: &Pod) -> Option<&str> {
-    let spec = objects::pod::spec(pod);
+    let spec = crate::pod::spec(pod);
     if !spec.node_name.is_empty() {
         return Some(&spec.node_name);
     }

@@ -3,12 +3,11 @@
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use objects::{
+    daemon_placement::{Fit, fit, pin, tolerate},
     int_or_percent::{Rounding, scaled_value},
     job::spec as job_spec,
     meta::{controlled_by, is_controlled_by},
-    node::{NAME_FIELD, effect, is_selected, untolerated},
     pod::is_live,
-    taint,
 };
 use proto::{
     Kind, Object,
@@ -16,9 +15,8 @@ use proto::{
         apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
         batch::v1::{CronJob, Job, JobSpec},
         core::v1::{
-            Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolumeClaim,
-            PersistentVolumeClaimVolumeSource, Pod, PodSpec, PodTemplateSpec, ReplicationController, Toleration,
-            Volume, VolumeSource,
+            Node, PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod, PodTemplateSpec,
+            ReplicationController, Volume, VolumeSource,
         },
         intstr::IntOrString,
         meta::v1::{ObjectMeta, OwnerReference},
@@ -27,16 +25,6 @@ use proto::{
 
 use super::{Change, Declared};
 use crate::snapshot::{Snapshot, Stored};
-
-/// Taints that all pods of DaemonSets tolerate.
-const TOLERATED_BY_DAEMONS: [(&str, &str); 6] = [
-    (taint::NOT_READY, effect::NO_EXECUTE),
-    (taint::UNREACHABLE, effect::NO_EXECUTE),
-    (taint::DISK_PRESSURE, effect::NO_SCHEDULE),
-    (taint::MEMORY_PRESSURE, effect::NO_SCHEDULE),
-    (taint::PID_PRESSURE, effect::NO_SCHEDULE),
-    (taint::UNSCHEDULABLE, effect::NO_SCHEDULE),
-];
 
 /// The new pods of an object: copies of one pod.
 #[derive(Clone, Debug)]
@@ -342,17 +330,8 @@ fn daemon_set(snapshot: &Snapshot, object: &Object) -> Option<Workload> {
         old.is_some_and(|old| old.spec.as_ref().and_then(|spec| spec.template.as_ref()) != spec.template.as_ref());
     let mut template = pod(&new, spec.template?);
     let pod_spec = template.spec.get_or_insert_default();
-    pod_spec.tolerations.extend(TOLERATED_BY_DAEMONS.map(|(key, effect)| Toleration {
-        key: key.to_owned(),
-        operator: "Exists".to_owned(),
-        effect: effect.to_owned(),
-        ..Toleration::default()
-    }));
-    let is_meant = |node: &&Arc<Node>| {
-        let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
-        is_selected(pod_spec, &node.meta().name, &node.meta().labels)
-            && untolerated(taints, &pod_spec.tolerations, &[effect::NO_SCHEDULE, effect::NO_EXECUTE]).is_none()
-    };
+    tolerate(pod_spec);
+    let is_meant = |node: &&Arc<Node>| fit(pod_spec, node) == Fit::Runs;
     let nodes = snapshot.list::<Node>("").unwrap_or_default().into_iter().filter(is_meant);
     let with_pod: BTreeSet<&String> = present.iter().map(|pod| &objects::pod::spec(pod).node_name).collect();
     let nodes = nodes.filter(|node| is_changed || !with_pod.contains(&node.meta().name)).cloned().collect();
@@ -361,17 +340,4 @@ fn daemon_set(snapshot: &Snapshot, object: &Object) -> Option<Workload> {
         workload.replaced = present;
     }
     Some(workload)
-}
-
-/// Lets a pod be scheduled to one node only.
-fn pin(spec: &mut PodSpec, node: &str) {
-    let by_name = NodeSelectorRequirement {
-        key: NAME_FIELD.to_owned(),
-        operator: "In".to_owned(),
-        values: vec![node.to_owned()],
-    };
-    let term = NodeSelectorTerm { match_fields: vec![by_name], ..NodeSelectorTerm::default() };
-    let affinity = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
-    affinity.required_during_scheduling_ignored_during_execution =
-        Some(NodeSelector { node_selector_terms: vec![term] });
 }

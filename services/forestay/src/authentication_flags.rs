@@ -194,8 +194,8 @@ impl AuthenticationFlags {
         ensure!(issuers.iter().all(|issuer| !issuer.is_empty()), "--service-account-issuer contains an empty issuer");
         let static_tokens = match &self.token_auth_file {
             Some(path) => {
-                let text = user_files::text::read(path).map_err(|error| error.to_string());
-                let tokens = text.and_then(|text| StaticTokens::parse(&text)).map_err(anyhow::Error::msg);
+                let text = user_files::text::read(path).map_err(anyhow::Error::msg);
+                let tokens = text.and_then(|text| Ok(StaticTokens::parse(&text)?));
                 tokens.with_context(|| {
                     format!("cannot read --token-auth-file {}, which every master needs", path.display())
                 })?

@@ -267,7 +267,8 @@ impl FromStr for Location {
         if text.contains("://") {
             return text.parse().map(Self::S3);
         }
-        std::path::absolute(user_files::path::parse(text)?).map(Self::Folder).map_err(|error| error.to_string())
+        let path = user_files::path::parse(text).map_err(|error| error.to_string())?;
+        std::path::absolute(path).map(Self::Folder).map_err(|error| error.to_string())
     }
 }
 

@@ -172,7 +172,12 @@ fn is_comma_separated(flag: &Arg) -> bool {
 }
 
 /// Converts a value, or each element of a list such as `a, b`.
-fn map_elements(flag: &Arg, text: &str, convert: impl Fn(&str) -> Result<String, String>) -> Result<String, String> {
+fn map_elements(
+    flag: &Arg,
+    text: &str,
+    convert: impl Fn(&str) -> Result<String, lookalike::SettingError>,
+) -> Result<String, String> {
+    let convert = |text: &str| convert(text).map_err(|error| error.to_string());
     if !is_comma_separated(flag) {
         return convert(text);
     }

@@ -88,7 +88,7 @@ impl Server {
     }
 
     pub fn with_clock(options: Options, store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
-        let api = Api::new(options.clone().into(), store, clock);
+        let api = Api::new(options.api.clone(), store, clock);
         let middleware = Middleware::new(&api, &options);
         let tasks = Tasks::of(&api.shutdown);
         let (other_services, other_routes) = (Routes::default(), Router::new());

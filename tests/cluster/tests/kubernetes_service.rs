@@ -101,13 +101,12 @@ async fn the_kubernetes_service_has_exactly_the_running_apiservers() {
         .iter()
         .map(|place| {
             let place: SocketAddr = place.parse().unwrap();
-            let options =
-                apiserver::Options { advertise: Some((place.ip(), place.port())), ..apiserver::Options::default() };
+            let options = apiserver::ApiOptions { advertise: Some((place.ip(), place.port())), ..Default::default() };
             let is_cut = Arc::<AtomicBool>::default();
             // The first word of each is lost, with the leader of the store perhaps.
             let store = running_store.store.clone();
             let store = DisconnectableStore { store, is_cut: is_cut.clone(), forgets: AtomicBool::new(true) };
-            (apiserver::Server::new(options, Arc::new(store)), is_cut)
+            (apiserver::Server::new(options.into(), Arc::new(store)), is_cut)
         })
         .collect();
     for (apiserver, _) in &apiservers {

@@ -321,10 +321,10 @@ mod tests {
     use proto::{Object, k8s::core::v1::Pod};
 
     use super::*;
-    use crate::Options;
+    use crate::ApiOptions;
 
     fn api() -> Api {
-        Api::new(Options::default().into(), Arc::new(MemoryStore::new()), process_runtime::clock::system())
+        Api::new(ApiOptions::default(), Arc::new(MemoryStore::new()), process_runtime::clock::system())
     }
 
     fn target(resource: &str, name: &str) -> Option<wire::Target> {

@@ -34,7 +34,7 @@ async fn a_webhook_knows_the_users_of_other_tokens() {
     };
     let webhook_of_tokens = Some(Arc::new(TokenWebhook::new(options).unwrap()));
     let authentication = AuthenticationOptions { webhook: webhook_of_tokens, ..Default::default() };
-    let cluster = cluster_with(Options { authentication, ..Options::default() }).await;
+    let cluster = cluster_with(crate::ApiOptions { authentication, ..Default::default() }.into()).await;
     let verify = async |token: &str| {
         // As after some seconds.
         cluster.api().authentication.verified.clear();
@@ -83,7 +83,7 @@ async fn a_webhook_allows_and_forbids_what_roles_do_not() {
     };
     let webhook_of_access = Mode::Webhook(Arc::new(AccessWebhook::new(options).unwrap()));
     let authorization_modes = vec![webhook_of_access, Mode::Node, Mode::Rbac];
-    let cluster = cluster_with(Options { authorization_modes, ..Options::default() }).await;
+    let cluster = cluster_with(crate::ApiOptions { authorization_modes, ..Default::default() }.into()).await;
     let jane = RequestContext {
         user: "jane".into(),
         groups: vec!["system:authenticated".into()],

@@ -70,7 +70,7 @@ async fn a_user_of_the_issuer_logs_in_with_the_groups_of_the_token() {
     };
     oidc.check().unwrap();
     let authentication = AuthenticationOptions { oidc: Some(oidc), ..Default::default() };
-    let cluster = cluster_with(Options { authentication, ..Options::default() }).await;
+    let cluster = cluster_with(crate::ApiOptions { authentication, ..Default::default() }.into()).await;
     let expires = cluster.api().now_seconds() + 600;
     let claims = |audience: &str| json!({ "iss": issuer_url, "aud": audience, "exp": expires, "email": "jane@example.com", "groups": ["devs"] });
     let key = keys.current();

@@ -152,7 +152,7 @@ pub async fn cluster_with_pod(ca: &Ca, [plain, secure]: [u16; 2]) -> Cluster {
 
     let client = ca.issue(&Subject::client("apiserver", &["system:masters"]), hour).unwrap();
     let tls = ClientTls { ca_pem: ca.cert_pem().to_owned(), identity: Some(client) };
-    let cluster = cluster_with(Options { kubelets: Some(tls), ..Options::default() }).await;
+    let cluster = cluster_with(crate::ApiOptions { kubelets: Some(tls), ..Default::default() }.into()).await;
     let status = NodeStatus {
         addresses: vec![NodeAddress { r#type: "InternalIP".into(), address: "127.0.0.1".into() }],
         daemon_endpoints: Some(NodeDaemonEndpoints { kubelet_endpoint: Some(DaemonEndpoint { port }) }),

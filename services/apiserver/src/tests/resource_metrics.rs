@@ -95,7 +95,7 @@ async fn measured_cluster() -> (Cluster, Kubelet) {
     let server = ca.issue(&Subject::server("system:node:n1", ["127.0.0.1"]), hour).unwrap();
     let client = ca.issue(&Subject::client("apiserver", &["system:masters"]), hour).unwrap();
     let tls = ClientTls { ca_pem: ca.cert_pem().to_owned(), identity: Some(client) };
-    let cluster = cluster_with(Options { kubelets: Some(tls), ..Options::default() }).await;
+    let cluster = cluster_with(crate::ApiOptions { kubelets: Some(tls), ..Default::default() }.into()).await;
 
     let (kubelet, listener) = (Kubelet::default(), tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap());
     let closed = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();

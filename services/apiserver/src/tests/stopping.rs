@@ -91,7 +91,7 @@ pub async fn with_kubelet(kubelet: impl node_server::Node) -> Cluster {
 
     let own = ca.issue(&Subject::client("apiserver", &["system:masters"]), hour).unwrap();
     let kubelets = Some(ClientTls { ca_pem: ca.cert_pem().to_owned(), identity: Some(own) });
-    let cluster = cluster_with(Options { kubelets, ..Options::default() }).await;
+    let cluster = cluster_with(crate::ApiOptions { kubelets, ..Default::default() }.into()).await;
     let mut node = cluster.create(&named("", "n1", Node::default())).await.unwrap();
     node.status = Some(NodeStatus {
         addresses: vec![NodeAddress { r#type: "InternalIP".into(), address: "127.0.0.1".into() }],

@@ -13,25 +13,42 @@ use process_runtime::tls::ClientTls;
 
 use crate::heartbeats::Heartbeats;
 
-/// Configuration of an `Api`. `Options` of the server describes each field.
+/// Configuration of an `Api`.
 #[derive(Clone, Debug)]
 pub struct ApiOptions {
+    /// The range of cluster IPs, with a network of each IP family that Services can have. The `kubernetes` Service has the
+    /// first address of the first.
     pub service_cidr: Cidrs,
+    /// The cluster IP of the `kube-dns` Service; without it the Service is not created. Every node serves DNS there.
     pub cluster_dns: Option<IpAddr>,
+    /// The range of node ports.
     pub node_ports: RangeInclusive<u16>,
+    /// This apiserver's endpoint in the `kubernetes` Service. A loopback address is not added to it.
     pub advertise: Option<(IpAddr, u16)>,
+    /// How often the store is compacted. The history of one interval is kept.
     pub compaction_interval: Duration,
+    /// Heartbeats that are kept in memory; by default none are.
     pub heartbeats: Arc<Heartbeats>,
     pub history: HistoryOptions,
+    /// Whether a garbage collector runs. It removes the finalizers of foreground and orphan deletion; without one, all
+    /// deletions are background deletions.
     pub garbage_collection: bool,
+    /// Default toleration of the taints not-ready and unreachable, in seconds.
     pub lost_node_seconds: i64,
+    /// The client certificate for kubelets; without it logs, exec and port-forward fail.
     pub kubelets: Option<ClientTls>,
+    /// The authority of clients' certificates, in PEM. Aggregated API servers find it in a ConfigMap.
     pub client_ca_pem: Option<String>,
     pub authentication: AuthenticationOptions,
+    /// Who decides what users may do, in this order.
     pub authorization_modes: Vec<Mode>,
+    /// Whether a new cluster gets the StorageClass `standard`.
     pub default_storage_class: bool,
+    /// The admission rule DenyServiceExternalIPs: Services get no new `externalIPs`.
     pub denies_external_ips: bool,
+    /// Some of [`apiserver_admission::rules::OPTIONAL`].
     pub disabled_admission_plugins: Vec<String>,
+    /// Metrics of other parts of this process, in Prometheus' text format.
     pub other_metrics: fn() -> String,
 }
 

@@ -100,16 +100,16 @@ impl Cluster {
     }
 
     async fn apiserver(self: Arc<Self>, process: Process) -> anyhow::Result<()> {
-        let options = apiserver::Options {
+        let options = apiserver::ApiOptions {
             garbage_collection: true,
             lost_node_seconds: LOST_NODE_SECONDS.into(),
             // Small ranges, in which random choices collide.
             service_cidr: ipnet::Ipv4Net::new_assert([10, 96, 0, 0].into(), 27).into(),
             node_ports: 30000..=30031,
-            ..apiserver::Options::default()
+            ..Default::default()
         };
         let store = StoreConnection { store: self.store.clone(), process: process.clone() };
-        let server = Server::with_clock(options, Arc::new(store), process.host.clone());
+        let server = Server::with_clock(options.into(), Arc::new(store), process.host.clone());
         let (crashed, stopped) = (process.crashed.clone(), server.api().shutdown.clone());
         tokio::spawn(async move {
             crashed.triggered().await;

@@ -268,25 +268,27 @@ impl ProcessContext {
             self.heartbeats.enable(Arc::new(InProcessStore(member)), Duration::from_secs(settings.node_grace_seconds));
         }
         let options = apiserver::Options {
-            service_cidr: settings.service_cidr,
-            node_ports: settings.service_node_port_range.ports(),
-            cluster_dns: settings.own_dns(),
-            advertise: Some((settings.advertise_address(), settings.ports.api_port)),
-            compaction_interval: settings.compaction_interval(),
-            heartbeats: self.heartbeats.clone(),
-            history: settings.history()?,
-            garbage_collection: true,
-            lost_node_seconds: i64::try_from(settings.eviction_seconds).unwrap_or(i64::MAX),
-            kubelets: Some(ClientTls { ca_pem: cluster_ca.clone(), identity: Some(kubelets) }),
-            client_ca_pem: Some(cluster_ca.clone()),
-            authentication: settings.authentication.options(&settings.cluster_domain, &cluster_ca)?,
-            authorization_modes: settings.authentication.authorization_modes()?,
+            api: apiserver::ApiOptions {
+                service_cidr: settings.service_cidr,
+                node_ports: settings.service_node_port_range.ports(),
+                cluster_dns: settings.own_dns(),
+                advertise: Some((settings.advertise_address(), settings.ports.api_port)),
+                compaction_interval: settings.compaction_interval(),
+                heartbeats: self.heartbeats.clone(),
+                history: settings.history()?,
+                garbage_collection: true,
+                lost_node_seconds: i64::try_from(settings.eviction_seconds).unwrap_or(i64::MAX),
+                kubelets: Some(ClientTls { ca_pem: cluster_ca.clone(), identity: Some(kubelets) }),
+                client_ca_pem: Some(cluster_ca.clone()),
+                authentication: settings.authentication.options(&settings.cluster_domain, &cluster_ca)?,
+                authorization_modes: settings.authentication.authorization_modes()?,
+                denies_external_ips: settings.requests.denies_external_ips(),
+                other_metrics: || controllers::metrics_text() + &crate::backup::metrics_text(),
+                ..Default::default()
+            },
             requests_max: settings.requests.max_requests_inflight,
             mutating_requests_max: settings.requests.max_mutating_requests_inflight,
-            denies_external_ips: settings.requests.denies_external_ips(),
             audit: settings.requests.audit_log()?,
-            other_metrics: || controllers::metrics_text() + &crate::backup::metrics_text(),
-            ..apiserver::Options::default()
         };
         let identity = certificates.identity(&Holder::ApiServer)?;
         let tls = without_resumption(tls::server_config_for_renewals(&identity, &cluster_ca, &["h2", "http/1.1"])?);

@@ -114,7 +114,7 @@ async fn until_ready(admin: &Client, nodes: Option<usize>) {
 
 impl Cluster {
     pub fn new(mut parts: Parts) -> Result<Self> {
-        let (ca_pem, options) = (parts.authority.cert_pem().to_owned(), &mut parts.options);
+        let (ca_pem, options) = (parts.authority.cert_pem().to_owned(), &mut parts.options.api);
         let clients = options.client_ca_pem.iter().fold(ca_pem.clone(), |own, given| format!("{given}\n{own}"));
         let tls = tls::server_config(&parts.serving, &clients, ClientAuth::Optional, &["h2", "http/1.1"])?;
         options.client_ca_pem = Some(clients);
@@ -124,7 +124,7 @@ impl Cluster {
         options.garbage_collection = true;
         // Fake nodes have no folders for volumes.
         options.default_storage_class = false;
-        Ok(Self { server: Server::new(options.clone(), parts.store.clone()), tls, parts })
+        Ok(Self { server: Server::new(parts.options.clone(), parts.store.clone()), tls, parts })
     }
 
     /// Runs until `shutdown`, or until a role fails. Clients are answered once it is `ready`.
@@ -170,7 +170,7 @@ impl Cluster {
         let options = controllers::Options {
             pod_cidr,
             node_prefix: nodes.and_then(|nodes| nodes.prefix).unwrap_or(defaults.node_prefix),
-            root_ca_pem: self.parts.options.authentication.root_ca_pem.clone(),
+            root_ca_pem: self.parts.options.api.authentication.root_ca_pem.clone(),
             authority: Some(self.parts.authority.clone()),
             namespace_deletion_grace: Duration::ZERO,
             definitions_only: nodes.is_none(),

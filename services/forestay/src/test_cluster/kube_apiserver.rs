@@ -167,18 +167,20 @@ impl Flags {
             fs::read_to_string(path).with_context(|| format!("cannot read --client-ca-file {}", path.display()))
         };
         Ok(apiserver::Options {
-            service_cidr: self.service_cluster_ip_range,
-            advertise: self.advertise_address.map(|address| (address, self.secure_port)),
-            client_ca_pem: self.client_ca_file.as_deref().map(read).transpose()?,
-            // Envtest keeps the authority of this certificate to itself.
-            authentication: self.authentication.options(CLUSTER_DOMAIN, &serving.cert_pem)?,
-            authorization_modes: self.authorization_modes()?,
-            disabled_admission_plugins: self.disabled_plugins()?,
-            denies_external_ips: self.requests.denies_external_ips(),
+            api: apiserver::ApiOptions {
+                service_cidr: self.service_cluster_ip_range,
+                advertise: self.advertise_address.map(|address| (address, self.secure_port)),
+                client_ca_pem: self.client_ca_file.as_deref().map(read).transpose()?,
+                // Envtest keeps the authority of this certificate to itself.
+                authentication: self.authentication.options(CLUSTER_DOMAIN, &serving.cert_pem)?,
+                authorization_modes: self.authorization_modes()?,
+                disabled_admission_plugins: self.disabled_plugins()?,
+                denies_external_ips: self.requests.denies_external_ips(),
+                ..Default::default()
+            },
             requests_max: self.requests.max_requests_inflight,
             mutating_requests_max: self.requests.max_mutating_requests_inflight,
             audit: self.requests.audit_log()?,
-            ..Default::default()
         })
     }
 }

@@ -143,7 +143,7 @@ async fn create(flags: &SandboxFlags, folder: &Path, kubeconfig: &Path) -> Resul
     let authentication = AuthenticationFlags::default().options(CLUSTER_DOMAIN, authority.cert_pem())?;
     let member = Member::start(etcd::in_memory()).await.context("cannot open the store")?;
     member.until_leader_elected().await;
-    let mut options = apiserver::Options { authentication, ..Default::default() };
+    let mut options = apiserver::ApiOptions { authentication, ..Default::default() };
     let nodes = match &flags.from {
         None => Nodes::numbered(flags.nodes),
         Some(backup) => {
@@ -154,7 +154,7 @@ async fn create(flags: &SandboxFlags, folder: &Path, kubeconfig: &Path) -> Resul
         }
     };
     Cluster::new(Parts {
-        options,
+        options: options.into(),
         store: Arc::new(InProcessStore(member)),
         listener,
         serving: issue(&authority, &Holder::ApiServer)?,

@@ -44,7 +44,7 @@ use process_runtime::tls::Validity;
 use prost::Message as _;
 use proto::{
     Kind as _,
-    forestay::cluster::v1::{Member, StatusRequest, StatusResponse, Store, cluster_client::ClusterClient},
+    forestay::cluster::v1::{Member, Operation, StatusRequest, StatusResponse, Store, cluster_client::ClusterClient},
     k8s::core::v1::{ConfigMap, Endpoints, Node},
 };
 use serde_json::{Value, json};
@@ -214,6 +214,19 @@ impl Cluster {
         newest.saturating_sub(store.applied_index)
     }
 
+    /// The running operation. Masters that are cut off may report one that has ended, and those before 0.4 report none.
+    pub fn operation(&self) -> Option<&Operation> {
+        let position = |master: &StatusResponse| {
+            let store = master.store.as_ref()?;
+            Some((store.members.iter().any(|member| member.leads), store.applied_index))
+        };
+        let has_leader = |master: &StatusResponse| position(master).is_some_and(|(has_leader, _)| has_leader);
+        let has_quorum = self.answering().any(has_leader);
+        let reporting =
+            self.answering().filter(|master| master.operation.is_some() && has_leader(master) == has_quorum);
+        reporting.max_by_key(|master| position(master))?.operation.as_ref()
+    }
+
     pub fn to_value(&self, now: Timestamp) -> Value {
         let masters = self.masters.iter().map(|(name, master)| match master {
             Err(silence) => json!({"name": name, "part": self.part_of(name), "silence": silence}),
@@ -258,6 +271,7 @@ impl Cluster {
             "witness": self.witness().map(witness::to_value),
             "oldMasters": self.old_masters().keys().map(|(name, _)| name).collect::<Vec<_>>(),
             "nodes": nodes.collect::<Vec<_>>(),
+            "operation": self.operation().map(|it| json!({"name": it.name, "step": it.step, "waitingFor": it.waiting_for})),
             "lastBackup": self.last_backup.map(|time| time.to_string()),
             "troubles": problems.collect::<Vec<_>>(),
         })

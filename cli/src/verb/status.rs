@@ -80,6 +80,12 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
         vec![proto::Kind::meta(node).name.clone(), status.to_owned(), roles]
     }));
     columns::print(streams.out, &rows)?;
+    if let Some(operation) = cluster.operation() {
+        writeln!(streams.out, "\nOperation: {}\nStep: {}", operation.name, operation.step)?;
+        for reason in &operation.waiting_for {
+            writeln!(streams.out, "Waiting: {reason}")?;
+        }
+    }
     let backup = cluster.last_backup.map_or_else(|| "none".to_owned(), |time| time.to_string());
     writeln!(streams.out, "\nLast backup: {backup}")?;
     let problems = cluster.problems(now).len();
@@ -92,9 +98,25 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
+    use proto::forestay::cluster::v1::Operation;
 
     use super::*;
     use crate::health::tests::{now, sound};
+
+    #[test]
+    fn running_operation_is_shown_if_any_master_reports_it() {
+        let mut cluster = sound();
+        cluster.masters.get_mut("m2").unwrap().as_mut().unwrap().operation = Some(Operation {
+            name: "upgrade".into(),
+            step: "restarting master/m3".into(),
+            waiting_for: vec!["node/w1 is not ready".into()],
+        });
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        print(&cluster, now(), &mut Streams { out: &mut out, err: &mut err }).unwrap();
+        let expected = "\nOperation: upgrade\nStep: restarting master/m3\nWaiting: node/w1 is not ready\n";
+        assert!(String::from_utf8(out).unwrap().contains(expected));
+        assert_eq!(cluster.to_value(now())["operation"]["waitingFor"][0], "node/w1 is not ready");
+    }
 
     #[test]
     fn masters_and_nodes_stand_in_two_tables() {

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use eventually::eventually;
 use process_runtime::tls::{Ca, Subject};
 use serde_json::json;
 use tonic::Code;
@@ -13,7 +14,7 @@ use tonic::Code;
 use crate::test_cluster::{
     TestCluster,
     calls::{Client, b, methods},
-    eventually, free_ports,
+    free_ports,
 };
 
 async fn with_users() -> TestCluster {

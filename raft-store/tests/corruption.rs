@@ -2,7 +2,8 @@
 
 use std::{fs, path::PathBuf};
 
-use crate::test_cluster::{TestCluster, bytes, eventually};
+use crate::test_cluster::{TestCluster, bytes};
+use eventually::eventually;
 use prost::Message;
 use proto::{
     etcdserverpb::{

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use eventually::eventually;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{
@@ -12,7 +13,7 @@ use tokio::{
     time::Instant,
 };
 
-use crate::test_cluster::{TestCluster, eventually, free_ports};
+use crate::test_cluster::{TestCluster, free_ports};
 
 /// In each direction. The tests' heartbeat interval is 100 ms.
 const DELAY: Duration = Duration::from_millis(60);

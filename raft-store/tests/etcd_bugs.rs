@@ -2,7 +2,8 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use crate::test_cluster::{POLL_INTERVAL, TestCluster, bytes, eventually, free_ports, gateway::Gateway};
+use crate::test_cluster::{POLL_INTERVAL, TestCluster, bytes, free_ports, gateway::Gateway};
+use eventually::eventually;
 use futures::{StreamExt, stream::BoxStream};
 use proto::{
     etcdserverpb::{

@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use crate::test_cluster::{TestCluster, eventually};
+use crate::test_cluster::TestCluster;
+use eventually::eventually;
 use process_runtime::tls::{Ca, Subject, Usage};
 use proto::{
     etcdserverpb::{AlarmRequest, AlarmType, PutRequest, alarm_request::AlarmAction},

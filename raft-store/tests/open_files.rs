@@ -2,7 +2,9 @@
 
 use std::{fs, io::Read, net::TcpStream};
 
-use crate::test_cluster::{TIMEOUT, TestCluster, eventually};
+use eventually::eventually;
+
+use crate::test_cluster::{TIMEOUT, TestCluster};
 
 /// Segment files of the log that a process has open.
 fn open_segments(process_id: u32) -> usize {

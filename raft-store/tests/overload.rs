@@ -6,6 +6,7 @@ use std::{
 };
 
 use crate::test_cluster::{TestCluster, bytes, everything};
+use eventually::eventually;
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
     WatchProgressRequest, WatchRequest, WatchResponse,
@@ -68,7 +69,7 @@ async fn a_flood_of_writes_that_nobody_agrees_on_waits_with_the_clients() {
     for other in others {
         cluster.signal(other, "CONT");
     }
-    crate::test_cluster::eventually("writes go on", async || cluster.put(leader, "after", "1").await.is_ok()).await;
+    eventually("writes go on", async || cluster.put(leader, "after", "1").await.is_ok()).await;
     cluster.wait_until_consistent().await;
 }
 
@@ -90,7 +91,7 @@ async fn a_flood_of_reads_that_no_quorum_confirms_waits_with_the_clients() {
     for other in others {
         cluster.signal(other, "CONT");
     }
-    crate::test_cluster::eventually("reads go on", async || cluster.get(leader, "before").await.is_ok()).await;
+    eventually("reads go on", async || cluster.get(leader, "before").await.is_ok()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,8 @@
 
 use std::{process::Command, sync::Arc};
 
-use crate::test_cluster::{TestCluster, bytes, eventually};
+use crate::test_cluster::{TestCluster, bytes};
+use eventually::eventually;
 use proto::{
     etcdserverpb::{
         AlarmMember, AlarmRequest, AlarmType, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,

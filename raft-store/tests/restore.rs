@@ -7,6 +7,7 @@ use std::{
 };
 
 use crate::test_cluster::{ExitedProcess, TestCluster, bytes, everything};
+use eventually::eventually;
 use proto::{
     etcdserverpb::{
         CompactionRequest, HashKvRequest, RangeRequest, SnapshotRequest, WatchCreateRequest, WatchRequest,
@@ -132,7 +133,7 @@ async fn who_joins_a_restored_store_is_filled_with_what_was_restored() {
     assert!(added.status.success(), "{}", String::from_utf8_lossy(&added.stderr));
     let both = format!("--initial-cluster={alone},n2={}", other.peer_url(2));
     other.start_as(2, &[both, "--initial-cluster-state=existing".to_owned()]);
-    crate::test_cluster::eventually("n2 holds what was restored", async || {
+    eventually("n2 holds what was restored", async || {
         other.status(2).await.is_ok_and(|status| status.header.unwrap().revision >= before.0)
             && other.range(2, everything()).await.is_ok_and(|found| found.kvs == before.1)
     })

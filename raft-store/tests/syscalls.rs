@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, fs, os::unix::process::ExitStatusExt, path::PathBuf};
 
-use crate::test_cluster::{TestCluster, eventually};
+use crate::test_cluster::TestCluster;
+use eventually::eventually;
 use proto::etcdserverpb::{PutRequest, kv_client::KvClient};
 
 /// A child of the tracer would not get its signals, so the member is a child of this test.

@@ -10,7 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::test_cluster::{MemberNetwork, TestCluster, bytes, eventually, everything, free_ports, gateway::Gateway};
+use crate::test_cluster::{MemberNetwork, TestCluster, bytes, everything, free_ports, gateway::Gateway};
+use eventually::eventually;
 use process_runtime::tls::{Ca, ClientTls, Subject, Usage};
 use proto::{
     etcdserverpb::{

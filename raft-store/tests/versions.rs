@@ -7,7 +7,8 @@ use std::{
     sync::Arc,
 };
 
-use crate::test_cluster::{TestCluster, eventually};
+use crate::test_cluster::TestCluster;
+use eventually::eventually;
 use prost::Message;
 use proto::{
     etcdserverpb::{MoveLeaderRequest, PutRequest, RangeRequest, maintenance_client::MaintenanceClient},

@@ -1,14 +1,12 @@
 //! The Lock and Election services.
 
+use eventually::eventually;
 use raft_store::Engine;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 use super::servers::{etcd, etcds, ours};
-use crate::test_cluster::{
-    calls::{Client, b, show},
-    eventually,
-};
+use crate::test_cluster::calls::{Client, b, show};
 
 async fn until_candidates(client: &Client, name: &str, count: usize) {
     let all = json!({"key": b(&format!("{name}/")), "range_end": b(&format!("{name}0"))});

@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use eventually::eventually;
 use raft_store::{Engine, Member, Options};
 use serde_json::json;
 use tonic::{Code, transport::Channel};
@@ -202,7 +203,7 @@ async fn a_configuration_file_sets_the_same_in_both() {
         let is_named = async || {
             client.call("MemberList", json!({})).await.is_ok_and(|list| list["members"][0]["name"] == "from-file")
         };
-        crate::test_cluster::eventually("it has the file's name", is_named).await;
+        eventually("it has the file's name", is_named).await;
         let three = json!({"success": vec![json!({"request_range": {"key": b("k")}}); 3]});
         assert_eq!(client.show("Txn", three).await, "InvalidArgument etcdserver: too many operations in txn request");
         assert!(data.is_dir(), "{program}");

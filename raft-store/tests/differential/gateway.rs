@@ -5,6 +5,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
+use eventually::eventually;
 use raft_store::{Engine, Member, Options};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -169,9 +170,7 @@ async fn a_watch_in_json_goes_on_until_its_client_or_the_member_ends() {
     };
     let gone = Watching::start(&url, r#"{"create_request":{"key":"Zm9v"}}"#).lines(1);
     assert_eq!(gone.len(), 1);
-    while watchers() != "1" {
-        tokio::task::yield_now().await;
-    }
+    eventually("one watcher is left", async || watchers() == "1").await;
 
     member.shutdown().await.unwrap();
     let error = json!({ "error": {

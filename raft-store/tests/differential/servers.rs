@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use eventually::eventually;
 use proto::etcdserverpb::{RangeRequest, kv_client::KvClient};
 use raft_store::{Engine, Member, Options, Peering};
 use tokio::net::TcpListener;
@@ -93,9 +94,11 @@ pub async fn etcd_in(program: &str, dir: Arc<tempfile::TempDir>, flags: &[&str])
     let mut kv = KvClient::new(channel.clone());
     let any = RangeRequest { key: "a".into(), ..RangeRequest::default() };
     // With authentication, the answer is a refusal.
-    while kv.range(any.clone()).await.is_err_and(|status| status.code() != Code::InvalidArgument) {
-        tokio::task::yield_now().await;
-    }
+    eventually("etcd responds", async || match kv.range(any.clone()).await {
+        Err(status) if status.code() != Code::InvalidArgument => Err(status),
+        _ => Ok(()),
+    })
+    .await;
     (etcd, channel)
 }
 

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use eventually::eventually;
 use linearizability::{
     EtcdRequest, History, Kv, Message, Precondition, Range, Recorder, Request, Response, WatchOptions, WriteOp,
 };
@@ -20,7 +21,7 @@ use tokio::{sync::mpsc, task::JoinHandle, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, transport::Channel};
 
-use crate::test_cluster::{POLL_INTERVAL, TIMEOUT, TestCluster};
+use crate::test_cluster::{POLL_INTERVAL, TestCluster};
 
 /// How soon after a fault writes must succeed again, on an idle machine.
 const WRITING_AGAIN: Duration = Duration::from_secs(3);
@@ -111,12 +112,7 @@ impl Load {
     /// Waits until `count` more writes were acknowledged.
     pub async fn more(&self, count: usize) {
         let goal = self.acknowledged() + count;
-        let reached = async {
-            while self.acknowledged() < goal {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        assert!(timeout(TIMEOUT, reached).await.is_ok(), "no {count} writes were acknowledged in {TIMEOUT:?}");
+        eventually(&format!("{count} more writes are acknowledged"), async || self.acknowledged() >= goal).await;
     }
 
     /// Waits until a write that starts now is acknowledged, at most as long as recovery from a fault may take.
@@ -158,12 +154,7 @@ impl Load {
         }
         let newest = self.store.newest.load(Ordering::SeqCst);
         for (follower, heard) in self.followers {
-            let caught_up = async {
-                while heard.load(Ordering::SeqCst) < newest {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
-            };
-            assert!(timeout(TIMEOUT, caught_up).await.is_ok(), "a watcher never heard of revision {newest}");
+            eventually("each watcher has the newest revision", async || heard.load(Ordering::SeqCst) >= newest).await;
             follower.abort();
         }
         self.store.recorder.history()

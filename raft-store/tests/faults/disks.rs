@@ -7,6 +7,7 @@ use std::{
     process::Command,
 };
 
+use eventually::eventually;
 use proto::etcdserverpb::PutRequest;
 use raft_store::{Member, Options};
 
@@ -14,7 +15,7 @@ use super::{
     clients::Load,
     processes::{cluster, judge, seed, stopped},
 };
-use crate::test_cluster::{TestCluster, bytes, eventually, everything};
+use crate::test_cluster::{TestCluster, bytes, everything};
 
 /// A separate file system for a member's data.
 struct SmallDisk(PathBuf);

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use eventually::eventually;
 use proto::etcdserverpb::{
     HashKvRequest, MemberListRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, StatusRequest,
     StatusResponse, cluster_client::ClusterClient, kv_client::KvClient, maintenance_client::MaintenanceClient,
@@ -194,13 +195,8 @@ impl TestCluster {
     /// Waits until a member exits by itself.
     pub async fn ended(&mut self, number: usize) -> ExitedProcess {
         let mut member = self.members.remove(&number).unwrap();
-        let mut status = None;
-        eventually("the member ends by itself", async || {
-            status = member.process.try_wait().unwrap();
-            status.is_some()
-        })
-        .await;
-        ExitedProcess { status: status.unwrap(), log: self.log(number) }
+        let status = eventually("the member ends by itself", async || member.process.try_wait().unwrap()).await;
+        ExitedProcess { status, log: self.log(number) }
     }
 
     /// Runs a command that exits by itself.
@@ -363,16 +359,6 @@ impl Drop for TestCluster {
 /// Ports of this test alone, also while a member is stopped.
 pub fn free_ports(count: usize) -> Vec<u16> {
     test_ports::claim()[..count].to_vec()
-}
-
-/// Waits for a condition.
-pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let waited = async {
-        while !holds().await {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, waited).await.unwrap_or_else(|_| panic!("waited in vain: {what}"));
 }
 
 pub fn bytes(text: &str) -> bytes::Bytes {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use api_client::{Client, DynamicObject, Partial, Target, target_of};
 use client_testing::fake::FakeApi;
 use controllers::Options;
+use eventually::eventually;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind, codec,
@@ -90,15 +91,6 @@ fn owned_by(owner: &Partial) -> Vec<OwnerReference> {
     }]
 }
 
-async fn eventually(what: &str, is_so: impl Fn() -> bool) {
-    let wait = async {
-        while !is_so() {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), wait).await.unwrap_or_else(|_| panic!("timed out until {what}"));
-}
-
 #[tokio::test]
 async fn what_belongs_to_a_deleted_custom_object_is_deleted() {
     let cluster = Cluster::start().await;
@@ -159,7 +151,7 @@ async fn a_deleted_definition_leaves_neither_objects_nor_watches() {
         let is_it = |target: &Target| target.resource == "widgets";
         fake.watched_sets().iter().any(|set| set.target.as_ref().is_some_and(is_it))
     };
-    eventually("widgets are watched", || is_watched(&cluster.fake)).await;
+    eventually("widgets are watched", async || is_watched(&cluster.fake)).await;
     cluster.client.delete::<CustomResourceDefinition>("", WIDGETS, DeleteOptions::default()).await.unwrap();
     let (held, other) = (target_of(&widgets, "default", "w"), target_of(&widgets, "kube-system", "w"));
     cluster.fake.until("the other object is gone", |fake| fake.object(&other).is_none()).await;
@@ -169,7 +161,7 @@ async fn a_deleted_definition_leaves_neither_objects_nor_watches() {
     let is_gone = |fake: &FakeApi| fake.get::<CustomResourceDefinition>("", WIDGETS).is_none();
     cluster.fake.until("the definition is gone", is_gone).await;
     assert!(cluster.fake.object(&held).is_none());
-    eventually("widgets are no longer watched", || !is_watched(&cluster.fake)).await;
+    eventually("widgets are no longer watched", async || !is_watched(&cluster.fake)).await;
     cluster.stop().await;
 }
 

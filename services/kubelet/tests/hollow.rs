@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use client_testing::fake::FakeApi;
+use eventually::eventually;
 use kubelet::{
     Options, RuntimeChoice,
     node_registration::{Registration, parse_taint},
@@ -101,16 +102,6 @@ fn pod(name: &str, containers: &[&str]) -> Pod {
 fn condition(pod: &Pod, kind: &str) -> String {
     let status = pod.status.clone().unwrap_or_default();
     status.conditions.into_iter().find(|condition| condition.r#type == kind).map(|c| c.status).unwrap_or_default()
-}
-
-/// Waits for a condition that does not depend on the API.
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let wait = async {
-        while !is_so() {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), wait).await.unwrap_or_else(|_| panic!("{what}"));
 }
 
 impl HollowNode {
@@ -350,7 +341,7 @@ async fn pods_with_names_that_are_paths_are_rejected_even_if_they_already_run() 
         assert_eq!(objects::pod::status(&failed).reason, "InvalidName");
         let is_stopped =
             || !hollow.fake.state(&failed.meta().uid).containers.iter().any(|container| container.is_running());
-        until("no container runs", is_stopped).await;
+        eventually("no container runs", async || is_stopped()).await;
     }
     hollow.stop().await;
 }
@@ -423,7 +414,7 @@ async fn a_worker_that_panics_is_replaced() {
     // Also if no further change of the pod wakes a worker.
     hollow.fake.panic_once();
     assert!(hollow.api.remove::<Pod>("default", "web"));
-    until("nothing of it is left", || hollow.fake.state(&uid).is_empty()).await;
+    eventually("nothing of it is left", async || hollow.fake.state(&uid).is_empty()).await;
     assert!(api_client::panics::counts()["pod-worker"] >= 1);
     hollow.stop().await;
 }
@@ -434,7 +425,7 @@ async fn an_action_that_panics_is_counted_and_retried_while_other_pods_start() {
     hollow.fake.panic_at_creation("unlucky", true);
     hollow.client.create(&pod("first", &["unlucky"])).await.unwrap();
     let panics = || api_client::panics::counts().get("pod-action").copied().unwrap_or(0);
-    until("it has panicked twice", || panics() >= 2).await;
+    eventually("it has panicked twice", async || panics() >= 2).await;
     hollow.client.create(&pod("second", &["a"])).await.unwrap();
     hollow.until_ready("second").await;
     hollow.fake.panic_at_creation("unlucky", false);
@@ -472,7 +463,7 @@ async fn a_restarted_kubelet_touches_no_container_and_removes_orphans() {
 
     let hollow = run(client, api, fake, |_| ());
     let gone = goes.meta().uid.clone();
-    until("the orphan is removed", || hollow.fake.state(&gone).is_empty()).await;
+    eventually("the orphan is removed", async || hollow.fake.state(&gone).is_empty()).await;
     assert_eq!(hollow.fake.state(&stays.meta().uid), before);
     // The running pod's address is still allocated.
     hollow.client.create(&pod("later", &["a"])).await.unwrap();
@@ -500,7 +491,7 @@ async fn a_hanging_container_blocks_neither_other_pods_nor_the_node() {
     let uid = hollow.api.get::<Pod>("default", "slow").unwrap().meta().uid.clone();
     hollow.client.delete::<Pod>("default", "slow", now).await.unwrap();
     let runs = || hollow.fake.state(&uid).containers.iter().any(|container| container.is_running());
-    until("the deaf container is killed", || !runs()).await;
+    eventually("the deaf container is killed", async || !runs()).await;
     hollow.stop().await;
 }
 
@@ -513,7 +504,7 @@ async fn no_status_or_action_while_the_runtime_is_down() {
     let inspect_count = hollow.fake.inspect_count();
     hollow.fake.set_down(true);
     assert!(hollow.fake.exit(&uid, "a", 0));
-    until("the runtime was asked in vain", || hollow.fake.inspect_count() > inspect_count).await;
+    eventually("the runtime was asked in vain", async || hollow.fake.inspect_count() > inspect_count).await;
     hollow.api.edit::<Pod>("default", "web", |pod| {
         let conditions = &mut pod.status.as_mut().unwrap().conditions;
         conditions
@@ -525,7 +516,7 @@ async fn no_status_or_action_while_the_runtime_is_down() {
     hollow.client.delete::<Pod>("default", "web", DeleteOptions::default()).await.unwrap();
     let deleted = hollow.api.get::<Pod>("default", "web").unwrap();
     let inspect_count = hollow.fake.inspect_count();
-    until("the runtime is asked again", || hollow.fake.inspect_count() >= inspect_count + 2).await;
+    eventually("the runtime is asked again", async || hollow.fake.inspect_count() >= inspect_count + 2).await;
     let now = hollow.api.get::<Pod>("default", "web").unwrap();
     assert_eq!(condition(&edited, "Ready"), "False");
     assert_eq!(now.meta().resource_version, deleted.meta().resource_version);
@@ -560,7 +551,7 @@ async fn log_lines_of_a_worker_and_of_its_tasks_name_their_pod() {
         hollow.client.delete::<Pod>("default", name, DeleteOptions::default()).await.unwrap();
         let names_pod_once = |line: &str| line.contains(&span) && line.matches("default/").count() == 1;
         let is_wanted = |line: &str| line.contains(message) && names_pod_once(line);
-        until(message, || std::fs::read_to_string(log.path()).unwrap().lines().any(is_wanted)).await;
+        eventually(message, async || std::fs::read_to_string(log.path()).unwrap().lines().any(is_wanted)).await;
     }
     hollow.stop().await;
 }
@@ -574,7 +565,7 @@ async fn stopping_a_container_is_retried_with_back_off() {
     hollow.until_ready("web").await;
     let start = std::time::Instant::now();
     hollow.client.delete::<Pod>("default", "web", DeleteOptions::default()).await.unwrap();
-    until("it is asked four times", || hollow.fake.stop_count() >= 4).await;
+    eventually("it is asked four times", async || hollow.fake.stop_count() >= 4).await;
     // The back-off between the attempts is 20, 40 and 40 ms.
     assert!(start.elapsed() >= Duration::from_millis(100), "{:?}", start.elapsed());
     hollow.stop().await;
@@ -596,9 +587,9 @@ async fn objects_of_a_deleted_pod_are_not_watched_while_its_containers_remain() 
     hollow.client.create(&web).await.unwrap();
     let uid = hollow.until_ready("web").await.meta().uid.clone();
     let is_watched = || hollow.api.is_watched::<ConfigMap>("default", "settings");
-    until("the ConfigMap is watched", is_watched).await;
+    eventually("the ConfigMap is watched", async || is_watched()).await;
     hollow.api.remove::<Pod>("default", "web");
-    until("it is no longer watched", || !is_watched()).await;
+    eventually("it is no longer watched", async || !is_watched()).await;
     assert!(hollow.fake.state(&uid).containers.iter().any(|container| container.is_running()));
     hollow.stop().await;
 }
@@ -613,7 +604,10 @@ async fn a_finished_pod_is_left_in_peace() {
     let uid = hollow.client.create(&job).await.unwrap().meta().uid.clone();
     let is_done = |pod: &Pod| pod.status.as_ref().is_some_and(|status| status.phase == "Succeeded");
     hollow.until_pod("job", "it succeeds", is_done).await;
-    until("its sandbox is stopped", || hollow.fake.state(&uid).sandboxes.iter().all(|sandbox| !sandbox.running)).await;
+    eventually("its sandbox is stopped", async || {
+        hollow.fake.state(&uid).sandboxes.iter().all(|sandbox| !sandbox.running)
+    })
+    .await;
     hollow.client.create(&pod("web", &["a"])).await.unwrap();
     hollow.until_ready("web").await;
     assert_eq!(hollow.fake.stop_count(), 1);
@@ -714,7 +708,7 @@ async fn a_restarted_old_attempt_is_stopped() {
     hollow.until_pod("web", "the container is restarted", is_restarted).await;
     hollow.fake.restart_container(&uid, &first);
     let running = || hollow.fake.state(&uid).containers.into_iter().filter(|container| container.is_running());
-    until("only the newest runs", || running().map(|container| container.attempt).eq([1])).await;
+    eventually("only the newest runs", async || running().map(|container| container.attempt).eq([1])).await;
     hollow.stop().await;
 }
 
@@ -774,7 +768,7 @@ async fn a_static_pod_runs_without_the_api_and_is_shown_there() {
     write_manifest(&manifests, "web:2");
     let nobody = connect(&folder.path().join("no-server"));
     let (task, shutdown) = start(&api_client::Client::from_channel(nobody), &fake);
-    until("the earlier pod has ended", || fake.state(&uid).is_empty()).await;
+    eventually("the earlier pod has ended", async || fake.state(&uid).is_empty()).await;
     assert!(before.containers[0].is_running());
     shutdown.trigger();
     task.await.unwrap().unwrap();

@@ -1,10 +1,8 @@
 //! Network namespaces that stand for nodes, pods and routers.
 
-use std::{
-    fs,
-    time::{Duration, Instant},
-};
+use std::{fs, time::Duration};
 
+use eventually::blocking::eventually_within;
 use nix::sched::{CloneFlags, unshare};
 use tokio::runtime::{Builder, Handle};
 
@@ -47,10 +45,7 @@ impl Namespace {
     }
 
     pub fn until(&self, script: &str) {
-        let began = Instant::now();
-        while let Err(error) = self.try_shell(script) {
-            assert!(began.elapsed() < TIMEOUT, "{error}");
-        }
+        eventually_within(TIMEOUT, "the script succeeds", || self.try_shell(script));
     }
 
     /// A new namespace with the address NETWORK.2, and this one as its gateway.

@@ -11,6 +11,7 @@ use std::{
 
 use api_client::{Reflector, Selection};
 use client_testing::fake::FakeApi;
+use eventually::eventually;
 use expect_test::expect;
 use hickory_proto::{
     op::{Message, MessageType, OpCode, Query, ResponseCode},
@@ -117,8 +118,8 @@ impl DnsFixture {
 
     /// Queries until there is an answer: the server gets objects slightly later than the API.
     async fn until(&self, question: &str) {
-        let known = async { while self.dig(&format!("+short {question}")).await.is_empty() {} };
-        tokio::time::timeout(TIMEOUT, known).await.unwrap_or_else(|_| panic!("{question} stays unknown"));
+        eventually(&format!("{question} resolves"), async || !self.dig(&format!("+short {question}")).await.is_empty())
+            .await;
     }
 
     /// The response code for one UDP query.
@@ -424,7 +425,8 @@ async fn silent_resolvers_hold_up_neither_the_clusters_names_nor_each_other() {
     };
     flood(0).await;
     // These are answered while the others wait.
-    while fixture.ask("web.shop.svc.cluster.local.").await != ResponseCode::NoError {}
+    eventually("the name resolves", async || fixture.ask("web.shop.svc.cluster.local.").await == ResponseCode::NoError)
+        .await;
     assert_eq!(fixture.ask("none.shop.svc.cluster.local.").await, ResponseCode::NXDomain);
     for _ in 0..FLOOD {
         assert_eq!(answer_to(&socket).await, ResponseCode::ServFail);

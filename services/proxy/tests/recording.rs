@@ -1,8 +1,9 @@
 //! The whole proxy without a kernel: rules follow the API, and the gRPC service lists them.
 
-use std::{net::SocketAddr, time::Duration};
+use std::net::SocketAddr;
 
 use client_testing::fake::FakeApi;
+use eventually::{eventually, satisfies};
 use process_runtime::{
     shutdown::Shutdown,
     tls::{self, Ca, ClientAuth, ClientTls, Subject},
@@ -135,17 +136,9 @@ async fn get(address: SocketAddr, path: &str) -> Option<(u16, Value)> {
 }
 
 async fn until_code(address: SocketAddr, path: &str, code: Option<u16>) -> Option<Value> {
-    let answered = async {
-        loop {
-            let answer = get(address, path).await;
-            if answer.as_ref().map(|(code, _)| *code) == code {
-                return answer.map(|(_, body)| body);
-            }
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), answered)
-        .await
-        .unwrap_or_else(|_| panic!("{path} never says {code:?}"))
+    let has_code =
+        async || satisfies(get(address, path).await, |answer| answer.as_ref().map(|(code, _)| *code) == code);
+    eventually(&format!("{path} returns {code:?}"), has_code).await.map(|(_, body)| body)
 }
 
 #[tokio::test(flavor = "multi_thread")]

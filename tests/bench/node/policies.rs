@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
+use eventually::blocking::eventually;
 use proto::{
     Kind,
     k8s::{
@@ -24,7 +25,7 @@ use proxy::{
 
 use crate::{
     Scale, percentile_ms,
-    testbed::{has_policies, in_namespace, until},
+    testbed::{has_policies, in_namespace},
     traffic::path,
 };
 
@@ -59,7 +60,7 @@ fn connections(scale: Scale) {
         testbed.start_as(Mode::Nftables).await;
         path(testbed.pod("client"), "without policies", "10.244.0.1:8080", scale);
         testbed.apply::<NetworkPolicy>(BOTH_ENDS);
-        until("policies are in force", has_policies);
+        eventually("policies are in force", has_policies);
         path(testbed.pod("client"), "with policies for both ends", "10.244.0.1:8080", scale);
     });
 }

@@ -7,9 +7,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use eventually::blocking::eventually;
+
 use crate::{
     ProxyMode, Scale, percentile_ms,
-    testbed::{Pod, Testbed, ask, in_namespace, until},
+    testbed::{Pod, Testbed, ask, in_namespace},
 };
 
 const SERVICE: &str = "10.96.0.10:80";
@@ -23,7 +25,7 @@ async fn set_up(testbed: &mut Testbed, mode: ProxyMode, scale: Scale) {
     }
     testbed.service("web", "10.96.0.10", &["a"], |_| ());
     testbed.start_as(mode.to_mode()).await;
-    until("the service answers", || ask(SERVICE).is_ok());
+    eventually("the service answers", || ask(SERVICE).is_ok());
 }
 
 /// Replaces the service's endpoint repeatedly.

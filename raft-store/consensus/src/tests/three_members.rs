@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use eventually::eventually_within;
 use openraft::{EntryPayload, Membership};
 use proto::{
     etcdserverpb::{PutRequest, RangeRequest},
@@ -64,17 +65,15 @@ impl TestCluster {
 
     /// The leader, if it is one of `ids`.
     pub async fn leader_among(&self, ids: &[u64]) -> u64 {
-        let found = async {
-            loop {
-                for id in ids {
-                    if self.raft_nodes[id].is_leader() && self.raft_nodes[id].read_barrier().await.is_ok() {
-                        return *id;
-                    }
+        eventually_within(PATIENCE, "a leader is elected", async || {
+            for id in ids {
+                if self.raft_nodes[id].is_leader() && self.raft_nodes[id].read_barrier().await.is_ok() {
+                    return Some(*id);
                 }
-                tokio::time::sleep(Duration::from_millis(10)).await;
             }
-        };
-        tokio::time::timeout(PATIENCE, found).await.expect("a leader is elected")
+            None
+        })
+        .await
     }
 
     /// Writes until `count` writes are acknowledged. The others may or may not have been applied.

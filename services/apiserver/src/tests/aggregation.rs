@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use axum::{Router, body::Body, extract::Request as HttpRequest, response::IntoResponse};
+use eventually::eventually;
 use expect_test::expect;
 use futures::{StreamExt, stream};
 use http::StatusCode;
@@ -87,26 +88,12 @@ async fn answer(mut request: HttpRequest) -> axum::response::Response {
     }
 }
 
-/// Waits until `found` returns something, looking again at each change of the store.
-async fn eventually<T>(cluster: &Cluster, what: &str, found: impl AsyncFn() -> Option<T>) -> T {
-    let mut heads = cluster.api().watch_cache.subscribe();
-    let search = async {
-        loop {
-            if let Some(found) = found().await {
-                return found;
-            }
-            heads.changed().await.unwrap();
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), search).await.unwrap_or_else(|_| panic!("never: {what}"))
-}
-
 /// A cluster, and an API server behind the service "web" that trusts what the cluster publishes.
 async fn aggregating_cluster() -> (Cluster, Ca) {
     let ca = Ca::create("test").unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let cluster = cluster_with_pod(&ca, [0, listener.local_addr().unwrap().port()]).await;
-    let published = eventually(&cluster, "the front proxy's authority is published", async || {
+    let published = eventually("the front proxy's authority is published", async || {
         cluster.get::<ConfigMap>("kube-system", "extension-apiserver-authentication").await.ok()
     });
     let authority = published.await.data["requestheader-client-ca-file"].clone();
@@ -132,7 +119,7 @@ fn api_service(ca: &Ca, group: &str, version: &str) -> ApiService {
 
 /// Waits until an APIService is available or not, and returns the reason.
 async fn availability(cluster: &Cluster, name: &str, status: &str) -> String {
-    eventually(cluster, status, async || {
+    eventually(status, async || {
         let service: ApiService = cluster.get("", name).await.ok()?;
         let conditions = service.status.unwrap_or_default().conditions;
         let found = condition::find(&conditions, "Available").filter(|found| found.status == status)?;
@@ -326,7 +313,7 @@ async fn a_metrics_server_takes_the_place_of_the_built_in_metrics_until_its_api_
     assert!(stable.contains(r#""apiVersion":"metrics.k8s.io/v1""#) && stable.contains(r#""cpu":"7m""#), "{stable}");
 
     cluster.delete::<ApiService>("", "v1beta1.metrics.k8s.io", DeleteOptions::default()).await.unwrap();
-    eventually(&cluster, "the built-in metrics come back", async || {
+    eventually("the built-in metrics come back", async || {
         nodes().await.contains(r#""kind":"NodeMetricsList""#).then_some(())
     })
     .await;

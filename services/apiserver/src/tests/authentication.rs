@@ -2,6 +2,7 @@
 
 use apiserver_auth::tokens::jose;
 use bytes::Bytes;
+use eventually::eventually_within;
 use expect_test::expect;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full};
@@ -163,12 +164,8 @@ async fn tokens_end_with_the_key_that_signed_them() {
     nobody.bearer(&token).await.unwrap();
     keys.remove(&old).await.unwrap();
     // The API server follows the keys by a watch.
-    let rejected = async {
-        while nobody.bearer(&token).await.is_ok() {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(std::time::Duration::from_secs(5), rejected).await.expect("it is rejected at once");
+    let is_rejected = async || nobody.bearer(&token).await.is_err();
+    eventually_within(std::time::Duration::from_secs(5), "the token is rejected", is_rejected).await;
 }
 
 #[tokio::test]

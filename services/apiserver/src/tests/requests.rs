@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use eventually::{eventually, satisfies};
 use expect_test::expect;
 use http::{HeaderMap, Request, header};
 use http_body_util::{BodyExt, Full};
@@ -78,11 +79,10 @@ async fn requests_are_recorded_as_the_policy_says() {
     grpc.create(wire::CreateRequest { object: Some(object.clone()), ..Default::default() }).await.unwrap();
     grpc.create(wire::CreateRequest { object: Some(object), ..Default::default() }).await.unwrap_err();
 
-    let mut log = String::new();
-    while log.lines().count() < 5 {
-        tokio::task::yield_now().await;
-        log = std::fs::read_to_string(&path).unwrap();
-    }
+    let log = eventually("all requests are audited", async || {
+        satisfies(std::fs::read_to_string(&path).unwrap(), |log| log.matches('\n').count() >= 5)
+    })
+    .await;
     let events: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let shown = events.iter().map(|event| {
         let text =
@@ -122,12 +122,10 @@ async fn streams_that_are_no_resources_are_not_held_back_for_the_audit_log() {
 #[tokio::test]
 async fn answers_name_the_flow_schema_and_metrics_count_them() {
     let cluster = cluster().await;
-    let mut schema = cluster.get::<FlowSchema>("", "global-default").await;
-    while schema.as_ref().is_ok_and(|schema| schema.status.is_none()) || schema.is_err() {
-        tokio::task::yield_now().await;
-        schema = cluster.get::<FlowSchema>("", "global-default").await;
-    }
-    let schema = schema.unwrap();
+    let schema = eventually("the schema has a status", async || {
+        cluster.get::<FlowSchema>("", "global-default").await.ok().filter(|schema| schema.status.is_some())
+    })
+    .await;
     let condition = &schema.status.as_ref().unwrap().conditions[0];
     assert_eq!((condition.r#type.as_str(), condition.status.as_str()), ("Dangling", "False"));
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use apiserver_auth::revocation::{Certificate, Name, Revocation};
+use eventually::eventually;
 use process_runtime::tls::{Identity, KUBELET_CLIENT};
 use proto::{
     Kind,
@@ -26,14 +27,7 @@ async fn ask(channel: &Channel) -> std::result::Result<(), (Code, String)> {
 
 /// Waits until the API server knows that a certificate is revoked, and returns why.
 async fn until_revoked(cluster: &Cluster, identity: &Identity) -> String {
-    let revocations = cluster.api().revocations();
-    let mut changes = revocations.changes();
-    loop {
-        match revocations.refusal(&facts(identity)) {
-            Some(why) => return why,
-            None => changes.changed().await.unwrap(),
-        }
-    }
+    eventually("the certificate is revoked", async || cluster.api().revocations().refusal(&facts(identity))).await
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use apiserver_request::{
     status_error::StatusError,
     verbs::{CONNECTIONS, Verb},
 };
+use eventually::eventually;
 use expect_test::expect_file;
 use prost_types::FileDescriptorSet;
 use proto::{
@@ -250,14 +251,7 @@ pub(super) async fn define_bindings(cluster: &Cluster) {
     status.conditions = established.status.unwrap().conditions;
     status.accepted_names = created.spec.as_ref().unwrap().names.clone();
     cluster.update_status(&created).await.unwrap();
-    until(cluster, async || cluster.api().find("example.com", "bindings").is_some()).await;
-}
-
-pub(super) async fn until(cluster: &Cluster, holds: impl AsyncFn() -> bool) {
-    let mut heads = cluster.api().watch_cache.subscribe();
-    while !holds().await {
-        heads.changed().await.unwrap();
-    }
+    eventually("the resource is served", async || cluster.api().find("example.com", "bindings").is_some()).await;
 }
 
 /// Gives a user one rule everywhere, and waits until it holds.
@@ -276,7 +270,7 @@ pub(super) async fn grant(cluster: &Cluster, user: &str, verb: &str, resource: &
         "
     ));
     let revision = proto::Kind::meta(&cluster.create(&binding).await.unwrap()).resource_version.parse().unwrap();
-    until(cluster, async || cluster.api().watch_cache.head() >= revision).await;
+    eventually("the binding is cached", async || cluster.api().watch_cache.head() >= revision).await;
 }
 
 fn subresources(info: &ResourceInfo) -> impl Iterator<Item = &str> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use apiserver_request::{Patch, PatchKind};
 use axum::{Router, extract::Request as HttpRequest, response::IntoResponse};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use eventually::{eventually, satisfies};
 use expect_test::expect;
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
@@ -321,15 +322,10 @@ async fn the_audit_log_has_the_annotations_of_webhooks_and_patches_only_at_the_l
     map.data.insert("c".into(), "d".into());
     client.update(wire::UpdateRequest { object: Some(Object::of(&map)), ..Default::default() }).await.unwrap();
 
-    let written = async {
-        let mut log = String::new();
-        while log.matches('\n').count() < 2 {
-            tokio::task::yield_now().await;
-            log = std::fs::read_to_string(&path).unwrap();
-        }
-        log
-    };
-    let log = tokio::time::timeout(Duration::from_secs(20), written).await.expect("both requests are recorded");
+    let log = eventually("all requests are audited", async || {
+        satisfies(std::fs::read_to_string(&path).unwrap(), |log| log.matches('\n').count() >= 2)
+    })
+    .await;
     let mut lines = Vec::new();
     for event in log.lines() {
         let event: Value = serde_json::from_str(event).unwrap();

@@ -6,6 +6,7 @@ use std::{
     io::{BufRead, BufReader},
 };
 
+use eventually::eventually;
 use http::{Request, header, request::Builder};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2::{SendRequest, handshake};
@@ -62,15 +63,13 @@ impl Audited {
     }
 
     async fn next_event(&mut self, awaited_id: &str) -> Value {
-        let (mut line, began) = (String::new(), std::time::Instant::now());
-        loop {
-            assert!(began.elapsed().as_secs() < 60, "the audit log has no event {awaited_id}");
+        let mut line = String::new();
+        eventually(&format!("the audit log has the event {awaited_id}"), async || {
             self.log.read_line(&mut line).unwrap();
-            if line.ends_with('\n') {
-                return serde_json::from_str(&line).unwrap();
-            }
-            tokio::task::yield_now().await;
-        }
+            line.ends_with('\n')
+        })
+        .await;
+        serde_json::from_str(&line).unwrap()
     }
 
     /// Waits for the event with this id, and shows it: user, verb, group, resource, subresource, namespace, name, code.

@@ -1,7 +1,8 @@
 //! A device plugin over a real socket, for tests: it offers devices that lead to /dev/null.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
+use eventually::eventually;
 use tokio::{
     net::UnixListener,
     runtime::{Builder, Runtime},
@@ -48,9 +49,7 @@ impl NullPlugin {
     /// Serves the plugin next to a kubelet's socket, and registers it.
     pub async fn start(self, folder: &Path) -> RunningPlugin {
         let kubelet = folder.join("kubelet.sock");
-        while !kubelet.exists() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        eventually("the kubelet listens", async || kubelet.exists()).await;
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let socket = folder.join("gpu.sock");
         let server = Server::builder().add_service(DevicePluginServer::new(self));

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt, path::PathBuf};
 
+use eventually::eventually;
 use futures::StreamExt;
 use kubelet::{
     RuntimeChoice,
@@ -57,7 +58,7 @@ async fn leaves_nothing(testbed: &Testbed) {
     }
     let left =
         format!("cd {}; find containers sandboxes -mindepth 1; grep $PWD /proc/mounts", folder(testbed).display());
-    testbed.until("no folder and no mount is left", || sh(&left).is_empty()).await;
+    eventually("no folder and no mount is left", async || sh(&left).is_empty()).await;
 }
 
 #[test]
@@ -69,10 +70,10 @@ fn lines_and_exit_codes_are_kept_while_no_kubelet_runs() {
         let (job, web) =
             (container_id(&testbed.until_ready("job").await), container_id(&testbed.until_ready("web").await));
         let lines = async || log(testbed, LogsRequest { target: target("job"), ..Default::default() }).await;
-        while lines().await.is_empty() {}
+        eventually("the log has a line", async || !lines().await.is_empty()).await;
         testbed.stop_kubelet().await;
         testbed.signal(&job, Signal::SIGUSR1);
-        testbed.until("it has ended", || folder(testbed).join("containers").join(&job).join(&job).exists()).await;
+        eventually("it has ended", async || folder(testbed).join("containers").join(&job).join(&job).exists()).await;
 
         testbed.start_kubelet();
         assert_eq!(end_of(testbed, "job").await.exit_code, 42);
@@ -183,7 +184,7 @@ fn a_log_is_rotated_without_losing_a_line() {
         testbed.client.create(&once("job", script)).await.unwrap();
         testbed.until_ready("job").await;
         let files = format!("ls {}/log/pods/*/a", testbed.dir().display());
-        testbed.until("the log is rotated", || sh(&files) == "0.log\n0.log.1\n").await;
+        eventually("the log is rotated", async || sh(&files) == "0.log\n0.log.1\n").await;
         testbed.shell("job", "a", "touch /tmp/go").await;
         end_of(testbed, "job").await;
         let expected: String = (1..=250_000).map(|number| format!("{number}\n")).collect();
@@ -203,7 +204,7 @@ fn a_container_outlives_its_log_folder_and_a_client_that_does_not_read() {
         let id = container_id(&testbed.until_ready("job").await);
         let logs = testbed.dir().join("log/pods");
         fs::rename(&logs, logs.with_extension("gone")).unwrap();
-        testbed.until("the log is back", || sh(&format!("ls {}/*/a", logs.display())) == "0.log\n").await;
+        eventually("the log is back", async || sh(&format!("ls {}/*/a", logs.display())) == "0.log\n").await;
         let streams = kubelet::runtime::Streams { stdout: true, ..Default::default() };
         let _unread = testbed.runtime().await.attach(&id, &streams).await.unwrap();
         testbed.shell("job", "a", "touch /tmp/go").await;
@@ -501,6 +502,6 @@ fn images_are_found_in_docker_but_for_those_that_the_kubelet_has_pulled_there() 
 
         testbed.start_kubelet();
         let is_back = || sh(&format!("cat {}/images/pulled.json", options.root_dir.display())).contains("sha256:");
-        testbed.until("Docker has its records again", is_back).await;
+        eventually("Docker has its records again", async || is_back()).await;
     });
 }

@@ -2,6 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
+use eventually::eventually;
 use kubelet::{Options, PodNetwork, UnreachableRuntime};
 use proto::{Kind, k8s::core::v1::Pod};
 use serde_json::json;
@@ -110,7 +111,7 @@ fn no_address_leaks_when_the_kubelet_ends_among_the_plugins_or_a_sandbox_is_remo
         put_plugin(testbed, VERSIONS, &format!("[ -e {0} ] || {{ touch {0}; sleep 1000; }}", reached.display()));
         testbed.put_network(&[json!({"type": "last"})]);
         testbed.client.create(&pod("web", &[("a", "sleep 1000")])).await.unwrap();
-        testbed.until("the last plugin runs", || reached.exists()).await;
+        eventually("the last plugin runs", async || reached.exists()).await;
         testbed.stop_kubelet().await;
         let given = testbed.leases();
         assert_eq!(given.len(), 1);
@@ -124,7 +125,7 @@ fn no_address_leaks_when_the_kubelet_ends_among_the_plugins_or_a_sandbox_is_remo
         testbed.docker(&[&["rm", "-f"][..], &ids.split_whitespace().collect::<Vec<_>>()].concat());
         assert!(testbed.api.remove::<Pod>("default", "web"));
         testbed.start_kubelet_with(options);
-        testbed.until("the address is released", || testbed.leases().is_empty()).await;
+        eventually("the address is released", async || testbed.leases().is_empty()).await;
     });
 }
 
@@ -164,6 +165,6 @@ fn the_network_changes_only_once_no_pod_runs() {
         assert_eq!(fs::read_dir(testbed.dir().join("cni/net.d")).unwrap().count(), 0);
         testbed.put_network(&[]);
         testbed.start_kubelet_with(changed);
-        testbed.until("the plugins have connected the pod", || testbed.leases().len() == 1).await;
+        eventually("the plugins have connected the pod", async || testbed.leases().len() == 1).await;
     });
 }

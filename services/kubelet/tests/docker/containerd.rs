@@ -2,6 +2,7 @@
 
 use std::{fs, time::Duration};
 
+use eventually::eventually;
 use kubelet::Options;
 use nix::sys::signal::{Signal, kill};
 use proto::{
@@ -39,7 +40,7 @@ fn a_followed_log_is_complete_across_rotations_and_goes_with_its_pod() {
         assert_eq!(fs::read_link(&link).unwrap(), file);
         let writes = async {
             testbed.shell("web", "main", &write(0)).await;
-            testbed.until("the log is rotated", || file.with_extension("log.1").exists()).await;
+            eventually("the log is rotated", async || file.with_extension("log.1").exists()).await;
             testbed.shell("web", "main", &write(LINES)).await;
         };
         let expected: String = (1..=2 * LINES).map(|number| format!("line {number:020}\n")).collect();
@@ -55,7 +56,7 @@ fn a_followed_log_is_complete_across_rotations_and_goes_with_its_pod() {
 
         testbed.client.delete::<Pod>("default", "web", DeleteOptions::default()).await.unwrap();
         let is_empty = |name: &&str| fs::read_dir(testbed.dir().join(name)).unwrap().next().is_none();
-        testbed.until("the files are gone", || ["log/pods", "log/containers"].iter().all(is_empty)).await;
+        eventually("the files are gone", async || ["log/pods", "log/containers"].iter().all(is_empty)).await;
     });
 }
 
@@ -146,6 +147,6 @@ fn a_pod_that_ends_with_its_sandbox_releases_its_address() {
         let uid = testbed.until_ready("job").await.meta().uid.clone();
         testbed.kill(&testbed.runtime().await.pod(&uid).await.unwrap().sandboxes[0].id);
         testbed.until_pod("job", "it has failed", |pod| phase(pod) == "Failed").await;
-        testbed.until("the address is released", || testbed.leases().is_empty()).await;
+        eventually("the address is released", async || testbed.leases().is_empty()).await;
     });
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use eventually::eventually;
 use futures::{StreamExt, stream};
 use kubelet::runtime::{Error, Output, Session, Streams};
 use proto::{
@@ -118,7 +119,7 @@ async fn a_pod_has_its_network_through_restarts_and_leaves_nothing(testbed: &Tes
     let job = testbed.until_pod("job", "it has ended", |pod| phase(pod) == "Succeeded").await;
     assert!(job.status.unwrap().pod_ip.starts_with("10.244.9."));
     if testbed.variant.has_plugins {
-        testbed.until("only the running sandboxes have an address", || testbed.leases().len() == 2).await;
+        eventually("only the running sandboxes have an address", async || testbed.leases().len() == 2).await;
     }
     for name in ["web", "job", "client"] {
         testbed.client.delete::<Pod>("default", name, DeleteOptions::default()).await.unwrap();
@@ -127,7 +128,7 @@ async fn a_pod_has_its_network_through_restarts_and_leaves_nothing(testbed: &Tes
     assert_eq!((testbed.runtime().await.pods().await.unwrap(), testbed.leases()), (vec![], vec![]));
     assert_eq!(sh("nft list ruleset | grep 8099; iptables-save | grep 8099"), "");
     // The kernel removes the interface of a killed sandbox a moment after its namespace.
-    testbed.until("no interface is left", || sh("ip -o link show type veth").is_empty()).await;
+    eventually("no interface is left", async || sh("ip -o link show type veth").is_empty()).await;
 }
 
 /// The output, the errors and the exit code.

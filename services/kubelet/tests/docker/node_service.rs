@@ -1,5 +1,6 @@
 //! The gRPC service `forestay.node.v1`, and logs.
 
+use eventually::eventually;
 use kubelet::{Options, runtime::docker::LogDriver};
 use proto::forestay::node::v1::{
     Container as Target, ImportImageRequest, LogsRequest, PodStats, PortForwardRequest, StatsRequest,
@@ -71,7 +72,7 @@ fn a_log_has_the_bytes_that_were_written_and_older_containers_keep_theirs() {
         let expected = [b"x", "ä".repeat(10_000).as_bytes(), b"\ncaf\xe9\0\r\nno end"].concat();
         assert!(log_of(testbed, "new").await == expected);
 
-        while log_of(testbed, "old").await.is_empty() {}
+        eventually("the log has a line", async || !log_of(testbed, "old").await.is_empty()).await;
         assert_eq!(log_of(testbed, "old").await, b"before\n");
         let after = testbed.until_ready("old").await.status.unwrap().container_statuses;
         assert_eq!(after[0].container_id, before[0].container_id);

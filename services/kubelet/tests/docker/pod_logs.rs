@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
+use eventually::eventually;
 use kubelet::{Options, runtime::docker::LogDriver};
 use proto::{Kind, k8s::meta::v1::DeleteOptions};
 
@@ -33,15 +34,15 @@ fn each_line_is_below_var_log_once_through_a_restart_and_goes_with_its_pod() {
             let id = web.status.as_ref().unwrap().container_statuses[0].container_id.trim_start_matches("docker://");
             let file = folder.join(format!("pods/default_web_{}/main/0.log", web.meta().uid));
             let link = folder.join(format!("containers/web_default_main-{id}.log"));
-            testbed.until("the first line is copied", || lines(&link) == [first]).await;
+            eventually("the first line is copied", async || lines(&link) == [first]).await;
             assert_eq!(fs::read_link(&link).unwrap(), file);
 
             testbed.stop_kubelet().await;
             testbed.shell("web", "main", "echo meanwhile >/proc/1/fd/2").await;
             restart(driver).await;
-            testbed.until("the copy goes on", || lines(&file).len() > 1).await;
+            eventually("the copy goes on", async || lines(&file).len() > 1).await;
             testbed.shell("web", "main", "echo later >/proc/1/fd/1").await;
-            testbed.until("the copy follows", || lines(&file).len() > 2).await;
+            eventually("the copy follows", async || lines(&file).len() > 2).await;
             assert_eq!(lines(&file), [first, "stderr F meanwhile", "stdout F later"]);
 
             testbed
@@ -51,7 +52,7 @@ fn each_line_is_below_var_log_once_through_a_restart_and_goes_with_its_pod() {
                 .unwrap();
             testbed.until_gone("web").await;
             let is_empty = |name: &&str| fs::read_dir(folder.join(name)).unwrap().next().is_none();
-            testbed.until("the files are gone", || ["pods", "containers"].iter().all(is_empty)).await;
+            eventually("the files are gone", async || ["pods", "containers"].iter().all(is_empty)).await;
         }
     });
 }

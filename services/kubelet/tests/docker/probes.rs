@@ -1,5 +1,6 @@
 //! Probes and lifecycle hooks.
 
+use eventually::eventually;
 use proto::k8s::{
     core::v1::{ContainerPort, Event, HttpGetAction, Lifecycle, Pod, Probe, ProbeHandler, TcpSocketAction},
     intstr::IntOrString,
@@ -88,9 +89,7 @@ fn hooks_run_after_the_start_and_before_the_stop() {
         let log = || std::fs::read_to_string(kept.join("log")).unwrap_or_default();
         testbed.until_event("Started", "Container started").await;
         testbed.until_pod("web", "the container waits for its hook", |pod| waits_for(pod) == "ContainerCreating").await;
-        while log() != "main\n" {
-            tokio::task::yield_now().await;
-        }
+        eventually("the main container has started", async || log() == "main\n").await;
         assert_eq!(waits_for(&testbed.api.get("default", "web").unwrap()), "ContainerCreating");
         std::fs::write(kept.join("go"), "").unwrap();
         testbed.until_ready("web").await;

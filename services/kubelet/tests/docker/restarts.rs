@@ -1,5 +1,6 @@
 //! Restarts and outages of the kubelet and of Docker.
 
+use eventually::{TIMEOUT, eventually, poll};
 use kubelet::{Options, RuntimeChoice};
 use process_runtime::shutdown::Shutdown;
 use proto::{
@@ -63,12 +64,7 @@ fn a_restarted_kubelet_removes_pods_deleted_in_its_absence() {
             let files = std::fs::read_dir(&pods).unwrap().count();
             files == 0 && testbed.docker(&["ps", "-aq"]).is_empty() && !sh("ip -o link").contains("fsp")
         };
-        let wait = async {
-            while !is_clean() {
-                tokio::task::yield_now().await
-            }
-        };
-        tokio::time::timeout(std::time::Duration::from_secs(30), wait).await.unwrap_or_else(|_| {
+        poll(TIMEOUT, async || is_clean()).await.unwrap_or_else(|_| {
             panic!("{:?} {} {}", std::fs::read_dir(&pods), testbed.docker(&["ps", "-a"]), sh("ip -o link"))
         });
         let root = testbed.options().cgroup_root.replace('-', "?");
@@ -106,12 +102,7 @@ fn a_pod_recovers_from_containers_that_docker_restarted() {
                 let is_replaced = kind == "container" || running() != before;
                 status.container_statuses[0].ready && only.trim() == newest && is_replaced
             };
-            let wait = async {
-                while !is_healed(&testbed.api.get("default", "web").unwrap()) {
-                    tokio::task::yield_now().await
-                }
-            };
-            let healed = tokio::time::timeout(std::time::Duration::from_secs(40), wait).await;
+            let healed = poll(TIMEOUT, async || is_healed(&testbed.api.get("default", "web").unwrap())).await;
             assert!(healed.is_ok(), "{kind}: {}", testbed.docker(&["ps", "-a"]));
             let ip = testbed.api.get::<Pod>("default", "web").unwrap().status.unwrap().pod_ip;
             assert!(testbed.get(&format!("{ip}:8080")).await.contains("here"));
@@ -162,12 +153,7 @@ fn files_stay_while_a_container_runs_under_another_node_name() {
         // The second is removed by a later round than the first, which has looked at all folders by then.
         for unused in ["first", "second"] {
             std::fs::create_dir(pods.join(unused)).unwrap();
-            let wait = async {
-                while pods.join(unused).exists() {
-                    tokio::task::yield_now().await
-                }
-            };
-            tokio::time::timeout(std::time::Duration::from_secs(60), wait).await.unwrap();
+            eventually("the unused directory is removed", async || !pods.join(unused).exists()).await;
         }
         shutdown.trigger();
         running.await.unwrap().unwrap();

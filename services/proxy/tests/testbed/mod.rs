@@ -12,7 +12,7 @@ use std::{
     process::{Command, Stdio},
     sync::mpsc,
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use api_client::Client;
@@ -34,7 +34,6 @@ const NODE_NAME: &str = "n1";
 pub const PORT: u16 = 8080;
 pub const IPV6_PORT: u16 = 8081;
 /// Emulated machines are slow.
-const TIMEOUT: Duration = Duration::from_secs(60);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 pub const MODE: &str = "FORESTAY_PROXY_MODE";
 /// The mode that `auto` must detect in this guest.
@@ -294,15 +293,6 @@ pub fn read<K: Kind>(manifest: &str) -> Vec<K> {
         K::decode(decoded.bytes.as_slice()).unwrap()
     };
     objects::yaml::parse(manifest, "manifest").unwrap().into_iter().map(object).collect()
-}
-
-/// Retries until the condition holds.
-pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < TIMEOUT, "timeout waiting until {what}");
-        thread::sleep(Duration::from_millis(5));
-    }
 }
 
 /// The pod that answered, and the client address it saw.

@@ -6,12 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use eventually::blocking::eventually;
 use proxy::Mode;
 
 use crate::testbed::{
     self, Testbed, ask, in_namespace,
     lan::{ADDRESS, IPV6_ADDRESS, Lan, known_holder, who_has},
-    until,
 };
 
 const WEB: &str = "192.168.50.200:80";
@@ -20,12 +20,7 @@ const TAKEOVER_MAX: Duration = Duration::from_secs(3);
 
 /// The node that answers a client, once one does: it has the address, since only its own endpoints are used.
 fn answering(lan: &Lan) -> String {
-    let mut answer = None;
-    until("the address answers", || {
-        answer = lan.on_client(|| ask(WEB).ok());
-        answer.is_some()
-    });
-    answer.unwrap().pod
+    eventually("the address answers", || lan.on_client(|| ask(WEB))).pod
 }
 
 #[test]
@@ -44,7 +39,7 @@ fn an_address_moves_to_another_node_within_three_seconds_of_a_power_cut() {
         let address: SocketAddr = WEB.parse().unwrap();
         // A connection attempt that lasts would measure the client's retransmissions.
         let is_reached = move || TcpStream::connect_timeout(&address, Duration::from_millis(100)).is_ok();
-        until("another node answers", || lan.on_client(is_reached));
+        eventually("another node answers", || lan.on_client(is_reached));
         let took = began.elapsed();
         println!("the address moved within {took:?}");
         assert!(took < TAKEOVER_MAX, "it took {took:?}");
@@ -53,8 +48,8 @@ fn an_address_moves_to_another_node_within_three_seconds_of_a_power_cut() {
 
         // It goes back to the first one. Nobody is left without an answer meanwhile.
         lan.set_link(&first, true);
-        until("the first node has it again", || answering(&lan) == first);
-        until("the other one has given it up", || {
+        eventually("the first node has it again", || answering(&lan) == first);
+        eventually("the other one has given it up", || {
             lan.on_client(|| who_has([192, 168, 50, 200], Duration::from_millis(100))) == [first.clone()].into()
         });
     });
@@ -69,7 +64,7 @@ fn ports_that_no_service_has_are_refused_at_once() {
         let lan = Lan::start(testbed, 1);
         answering(&lan);
         let refusal = |address: &'static str| lan.on_client(move || ask(address).unwrap_err().kind());
-        until("it is refused", || refusal("192.168.50.200:8080") == ErrorKind::ConnectionRefused);
+        eventually("it is refused", || refusal("192.168.50.200:8080") == ErrorKind::ConnectionRefused);
     });
 }
 
@@ -87,12 +82,14 @@ fn neighbors_find_an_ipv6_address_and_follow_it_to_another_node() {
                 known_holder(IPV6_ADDRESS)
             })
         };
-        until("a node answers", || holder(&lan).is_some());
+        eventually("a node answers", || holder(&lan).is_some());
         let first = holder(&lan).unwrap();
         lan.set_link(&first, false);
         let began = Instant::now();
         // No further packet: the new holder announces itself.
-        until("another node has it", || lan.on_client(|| known_holder(IPV6_ADDRESS)).is_some_and(|node| node != first));
+        eventually("another node has it", || {
+            lan.on_client(|| known_holder(IPV6_ADDRESS)).is_some_and(|node| node != first)
+        });
         assert!(began.elapsed() < TAKEOVER_MAX, "it took {:?}", began.elapsed());
     });
 }
@@ -106,9 +103,9 @@ fn an_address_is_given_up_with_its_service() {
         let lan = Lan::start(testbed, 2);
         answering(&lan);
         let events = || testbed.api().list::<proto::k8s::core::v1::Event>();
-        until("an event names the node", || events().iter().any(|event| event.message.contains(ADDRESS)));
+        eventually("an event names the node", || events().iter().any(|event| event.message.contains(ADDRESS)));
         testbed.api().remove::<proto::k8s::core::v1::Service>("default", "web");
-        until("nobody answers", || {
+        eventually("nobody answers", || {
             lan.on_client(|| who_has([192, 168, 50, 200], Duration::from_millis(100))).is_empty()
         });
     });

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use eventually::blocking::eventually;
 use hickory_proto::{
     op::{Message, Query},
     rr::{Name, RecordType},
@@ -30,7 +31,7 @@ use proxy::{
 
 use crate::{
     VIP, sticky,
-    testbed::{self, NODE, OUTSIDE, Testbed, ask, ask_udp, in_namespace, until},
+    testbed::{self, NODE, OUTSIDE, Testbed, ask, ask_udp, in_namespace},
 };
 
 #[test]
@@ -43,7 +44,9 @@ fn names_are_answered_where_pods_ask_beside_a_resolver_on_port_53() {
         testbed.start().await;
         let name = "web.default.svc.cluster.local.";
         for is_tcp in [false, true] {
-            until("the node is answered", || look_up(name, is_tcp).is_ok_and(|answer| answer.ends_with("10.96.0.20")));
+            eventually("the node is answered", || {
+                look_up(name, is_tcp).is_ok_and(|answer| answer.ends_with("10.96.0.20"))
+            });
             let answer = testbed.pod("a").run(move || look_up(name, is_tcp).unwrap());
             assert!(answer.ends_with("10.96.0.20"), "{answer}");
         }
@@ -85,7 +88,7 @@ fn cleaning_up_leaves_the_machine_as_it_was() {
         let with_pods = testbed::state();
         testbed.service("web", VIP, &["a"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         testbed.stop().await;
         // Services keep working while the proxy is stopped.
         assert!(ask("10.96.0.10:80").is_ok());
@@ -120,7 +123,7 @@ fn quiet_connections_are_remembered_for_a_day() {
         testbed.pods(&["a"]);
         testbed.service("web", VIP, &["a"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         assert!(remembered().await.iter().all(|seconds| *seconds >= DAY));
         testbed.stop().await;
         proxy::cleanup(testbed.state_dir()).await.unwrap();
@@ -135,13 +138,13 @@ fn rules_that_somebody_flushes_come_back() {
         testbed.pods(&["a"]);
         testbed.service("web", VIP, &["a"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         let before = testbed::state();
         testbed::flush_packet_filter();
         assert!(Command::new("ip").args("route flush table local proto 245".split(' ')).status().unwrap().success());
         fs::write("/proc/sys/net/ipv4/ip_forward", "0").unwrap();
         assert_ne!(testbed::state(), before);
-        until("all is as before", || testbed::state() == before && ask("10.96.0.10:80").is_ok());
+        eventually("all is as before", || testbed::state() == before && ask("10.96.0.10:80").is_ok());
     });
 }
 
@@ -151,11 +154,11 @@ fn a_restart_takes_over_what_is_there() {
         testbed.pods(&["a", "b"]);
         testbed.service("web", VIP, &["a"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         testbed.stop().await;
         testbed.endpoints("web", &["b"]);
         testbed.start().await;
-        until("the new pod answers", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "b"));
+        eventually("the new pod answers", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "b"));
     });
 }
 
@@ -167,14 +170,14 @@ fn clients_keep_their_pods_when_the_proxy_starts_again() {
         testbed.pods(&clients);
         testbed.service("web", "10.96.0.20", &clients, sticky);
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.20:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.20:80").is_ok());
         let chosen =
             |testbed: &Testbed| clients.map(|client| testbed.pod(client).run(|| ask("10.96.0.20:80").unwrap().pod));
         let before = chosen(testbed);
         testbed.stop().await;
         testbed.service("marker", "10.96.0.12", &["a"], |_| ());
         testbed.start().await;
-        until("the proxy is at work again", || ask("10.96.0.12:80").is_ok());
+        eventually("the proxy is at work again", || ask("10.96.0.12:80").is_ok());
         assert_eq!(chosen(testbed), before);
     });
 }
@@ -204,7 +207,7 @@ fn services_work_beside_wider_routes() {
         testbed::add_route("0.0.0.0/1");
         testbed.service("web", VIP, &["a"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
     });
 }
 
@@ -214,9 +217,9 @@ fn a_node_port_follows_the_nodes_addresses() {
         testbed.pods(&["a"]);
         testbed.service("web", VIP, &["a"], |spec| spec.ports[0].node_port = 30080);
         testbed.start().await;
-        until("the node port answers", || ask("192.168.77.1:30080").is_ok());
+        eventually("the node port answers", || ask("192.168.77.1:30080").is_ok());
         testbed::add_address("192.168.79.1");
-        until("the new address answers", || ask("192.168.79.1:30080").is_ok());
+        eventually("the new address answers", || ask("192.168.79.1:30080").is_ok());
     });
 }
 
@@ -240,7 +243,7 @@ fn host_ports_lead_to_their_pod_and_pods_leave_as_their_node() {
         testbed.service("more", "10.97.0.10", &["b"], |spec| spec.ports[0].port = 8081);
         testbed.start().await;
         let more = || testbed.pod("a").run(|| ask("10.97.0.10:8081"));
-        until("the services answer", || ask("10.96.0.10:80").is_ok() && more().is_ok());
+        eventually("the services answer", || ask("10.96.0.10:80").is_ok() && more().is_ok());
         let before = testbed::packet_filter();
 
         let filter = packet_filter(Family::IPv4).await;
@@ -297,7 +300,7 @@ fn pods_find_names_on_a_machine_that_lets_nothing_in() {
         testbed.service("web", "10.96.0.20", &["a"], |_| ());
         testbed.start().await;
         let name = "web.default.svc.cluster.local.";
-        until("names are answered", || look_up(name, false).is_ok_and(|answer| answer.ends_with("10.96.0.20")));
+        eventually("names are answered", || look_up(name, false).is_ok_and(|answer| answer.ends_with("10.96.0.20")));
         testbed::let_nothing_in();
         let found = || testbed.pod("a").run(move || look_up(name, false));
         assert!(found().is_err());
@@ -339,7 +342,7 @@ fn pods_reach_endpoints_on_their_node_through_a_closed_firewall() {
             let address = address.parse().unwrap();
             testbed.pod("a").run(move || TcpStream::connect_timeout(&address, Duration::from_millis(300)).is_ok())
         };
-        until("the service answers", || connects("10.96.0.20:80"));
+        eventually("the service answers", || connects("10.96.0.20:80"));
         testbed::let_nothing_in();
         let rules = NatRules {
             pod_cidr: "10.244.0.0/16".parse().unwrap(),
@@ -348,7 +351,7 @@ fn pods_reach_endpoints_on_their_node_through_a_closed_firewall() {
             is_encrypted: false,
         };
         firewall::add_accept_rules(&rules).await.unwrap();
-        until("the service answers through the firewall", || connects("10.96.0.20:80"));
+        eventually("the service answers through the firewall", || connects("10.96.0.20:80"));
         assert!(!connects("192.168.77.1:6443"), "the node's own address stays closed");
     });
 }
@@ -366,7 +369,7 @@ fn services_lead_from_outside_to_an_endpoint_that_is_no_pod() {
         testbed.endpoints_on("n2", "web", &[OUTSIDE]);
         testbed.start().await;
         let from_outside = |address: &'static str| testbed.pod(OUTSIDE).run(move || ask(address));
-        until("the node port answers", || from_outside("192.168.77.1:30080").is_ok());
+        eventually("the node port answers", || from_outside("192.168.77.1:30080").is_ok());
         assert!(Command::new("iptables").args(["-w", "-P", "FORWARD", "DROP"]).status().unwrap().success());
         let before = testbed::packet_filter();
 

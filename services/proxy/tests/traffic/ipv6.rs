@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use eventually::blocking::eventually;
 use ipnet::IpNet;
 use kubelet::network::{
     Config,
@@ -17,7 +18,7 @@ use proxy::Options;
 use crate::{
     answers,
     host::packet_filter,
-    testbed::{self, IPV6_PORT, Testbed, ask, in_namespace, until},
+    testbed::{self, IPV6_PORT, Testbed, ask, in_namespace},
 };
 
 const NODE: &str = "fd00:77::1";
@@ -81,9 +82,9 @@ fn start_proxy(testbed: &mut Testbed) {
 fn a_service_of_both_families_answers_at_both_addresses() {
     in_namespace(async |testbed: &mut Testbed| {
         start(testbed, &["a", "b"], "None");
-        until("both addresses answer", || ask("10.96.0.10:80").is_ok() && ask(SERVICE).is_ok());
+        eventually("both addresses answer", || ask("10.96.0.10:80").is_ok() && ask(SERVICE).is_ok());
         for address in ["10.96.0.10:80", SERVICE, NODE_PORT] {
-            until("the address answers", || ask(address).is_ok());
+            eventually("the address answers", || ask(address).is_ok());
             assert_eq!(answers(60, address).len(), 2, "{address} from the node");
             let from_pod = testbed.pod("a").run(move || answers(60, address));
             assert_eq!(from_pod.len(), 2, "{address} from a pod");
@@ -109,7 +110,7 @@ fn a_client_keeps_its_pod_at_ipv6_addresses_until_the_pod_goes() {
         let pods = ["a", "b", "c", "d"];
         start(testbed, &pods, "ClientIP");
         for address in [SERVICE, NODE_PORT] {
-            until("the service answers", || ask(address).is_ok());
+            eventually("the service answers", || ask(address).is_ok());
             let first = answers(30, address);
             assert_eq!(first.len(), 1, "{address} {first:?}");
         }
@@ -118,17 +119,17 @@ fn a_client_keeps_its_pod_at_ipv6_addresses_until_the_pod_goes() {
         testbed.stop().await;
         testbed.service("marker", "10.96.0.12", &["a"], |_| ());
         start_proxy(testbed);
-        until("the proxy is at work again", || ask("10.96.0.12:80").is_ok());
+        eventually("the proxy is at work again", || ask("10.96.0.12:80").is_ok());
         assert_eq!(chosen(testbed), before);
 
         let others: Vec<&str> = pods.into_iter().filter(|pod| *pod != own).collect();
         set_endpoints(testbed, &others);
-        until("another takes over", || ask(SERVICE).is_ok_and(|answer| answer.pod != own));
+        eventually("another takes over", || ask(SERVICE).is_ok_and(|answer| answer.pod != own));
         assert_eq!(answers(30, SERVICE).len(), 1);
         let kept = ask(SERVICE).unwrap().pod;
         set_endpoints(testbed, &pods);
         testbed.service("marker", "10.96.0.13", &["a"], |_| ());
-        until("the change is through", || ask("10.96.0.13:80").is_ok());
+        eventually("the change is through", || ask("10.96.0.13:80").is_ok());
         assert_eq!(answers(30, SERVICE), BTreeMap::from([(kept, 30)]));
     });
 }

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use eventually::blocking::eventually;
 use kubelet::network::{firewall, host_ports::HostPorts, nat_rules::NatRules};
 use proto::{
     Kind,
@@ -25,7 +26,7 @@ use proxy::{
     },
 };
 
-use crate::testbed::{self, OUTSIDE, OpenConnection, Testbed, ask, in_namespace, until};
+use crate::testbed::{self, OUTSIDE, OpenConnection, Testbed, ask, in_namespace};
 
 /// Long enough for a connection in one machine, also if the processor is emulated. Packets that policies drop get no answer
 /// at all.
@@ -68,10 +69,10 @@ fn deny(testbed: &Testbed, pod: &str) {
 /// Starts the proxy, and waits until it forwards packets and its policies are in force.
 async fn enforce(testbed: &mut Testbed) {
     testbed.start().await;
-    until("policies are in force", testbed::has_policies);
+    eventually("policies are in force", testbed::has_policies);
     // The proxy turns forwarding on. Before, no pod reaches another.
     let monitor = format!("{}:8080", testbed.pod("monitor").address);
-    until("pods are connected", || {
+    eventually("pods are connected", || {
         testbed.pod(OUTSIDE).run({
             let monitor = monitor.clone();
             move || is_open(&monitor)
@@ -104,13 +105,13 @@ fn connections_end_when_a_policy_no_longer_allows_them() {
         client.send_to(b"?", address.replace("8080", "9000")).unwrap();
         let (_, source) = server.recv_from(&mut [0; 8]).unwrap();
         let replies = || server.send_to(b"!", source).is_ok() && client.recv_from(&mut [0; 8]).is_ok();
-        until("replies arrive", replies);
+        eventually("replies arrive", replies);
 
         testbed.apply::<NetworkPolicy>(&ONLY_API.replace("app: api", "app: db"));
-        until("replies end", || !replies());
+        eventually("replies end", || !replies());
         assert!(!connection.is_alive());
         testbed.apply::<NetworkPolicy>(ONLY_API);
-        until("a new connection is allowed again", || is_reached("api"));
+        eventually("a new connection is allowed again", || is_reached("api"));
     });
 }
 
@@ -131,15 +132,15 @@ fn a_new_pod_is_never_open() {
             testbed.pod(client).run(move || is_open(&address))
         };
         assert!(!is_reached(testbed, "api"));
-        until("the node reaches it", || is_open(&address));
+        eventually("the node reaches it", || is_open(&address));
         let web = format!("{}:8080", testbed.pod("web").address);
         assert!(!testbed.pod("late").run(move || is_open(&web)));
 
         testbed.bind_pod("shop", "late", "{app: other}", "10.244.0.6");
         testbed.start().await;
-        until("its rules are there", || is_reached(testbed, "api"));
+        eventually("its rules are there", || is_reached(testbed, "api"));
         testbed.bind_pod("shop", "late", "{app: late}", "10.244.0.6");
-        until("a policy selects it by its new label", || !is_reached(testbed, "api"));
+        eventually("a policy selects it by its new label", || !is_reached(testbed, "api"));
     });
 }
 
@@ -161,9 +162,9 @@ fn pods_stay_closed_after_a_reboot_until_policies_are_known() {
 
         testbed.api().hold_watches(true);
         testbed.start().await;
-        until("all pods are closed", || !is_reached(testbed, "db"));
+        eventually("all pods are closed", || !is_reached(testbed, "db"));
         testbed.api().hold_watches(false);
-        until("the policies are known", || is_reached(testbed, "db"));
+        eventually("the policies are known", || is_reached(testbed, "db"));
         assert!(!is_reached(testbed, "web"));
     });
 }
@@ -181,7 +182,7 @@ fn a_table_that_somebody_flushes_comes_back() {
         };
         assert!(!is_reached());
         testbed::flush_packet_filter();
-        until("the table is there again", testbed::has_policies);
+        eventually("the table is there again", testbed::has_policies);
         assert!(!is_reached());
     });
 }
@@ -214,7 +215,7 @@ fn a_policy_holds_beside_a_firewall_that_is_open_only_for_pods() {
             is_encrypted: false,
         };
         firewall::add_accept_rules(&rules).await.unwrap();
-        until("the allowed pod passes the firewall", || is_reached("api"));
+        eventually("the allowed pod passes the firewall", || is_reached("api"));
         assert!(!is_reached("db"));
     });
 }
@@ -279,7 +280,7 @@ fn connections_to_a_service_are_judged_by_its_pod() {
         testbed.service("api", "10.96.0.20", &["api"], |spec| spec.ports[0].node_port = 30080);
         testbed.service("db", "10.96.0.21", &["db"], |_| ());
         testbed.start().await;
-        until("the services answer", || ask("10.96.0.20:80").is_ok() && ask("10.96.0.21:80").is_ok());
+        eventually("the services answer", || ask("10.96.0.20:80").is_ok() && ask("10.96.0.21:80").is_ok());
         testbed.apply::<NetworkPolicy>(
             "
 metadata: {name: web, namespace: shop}
@@ -294,18 +295,18 @@ spec:
   ingress: [{from: [{podSelector: {matchLabels: {app: web}}}, {ipBlock: {cidr: 192.168.78.2/32}}]}]",
         );
         let opens = |client: &str, address: &'static str| testbed.pod(client).run(move || is_open(address));
-        until("egress is limited", || !opens("web", "10.96.0.21:80"));
-        until("the other pod is allowed", || opens("web", "10.96.0.20:80"));
-        until("ingress is limited", || !opens("db", "10.96.0.20:80"));
+        eventually("egress is limited", || !opens("web", "10.96.0.21:80"));
+        eventually("the other pod is allowed", || opens("web", "10.96.0.20:80"));
+        eventually("ingress is limited", || !opens("db", "10.96.0.20:80"));
         // The client's own address counts, not that of the node which translates it.
-        until("the client outside is allowed", || opens(OUTSIDE, "192.168.77.1:30080"));
+        eventually("the client outside is allowed", || opens(OUTSIDE, "192.168.77.1:30080"));
         assert!(!opens("monitor", "192.168.77.1:30080"));
-        until("the node reaches all of its pods", || ask("10.96.0.20:80").is_ok() && ask("10.96.0.21:80").is_ok());
+        eventually("the node reaches all of its pods", || ask("10.96.0.20:80").is_ok() && ask("10.96.0.21:80").is_ok());
 
         // Nobody can keep a pod from itself.
         testbed.endpoints("db", &["web"]);
-        until("the service leads to web", || ask("10.96.0.21:80").is_ok_and(|answer| answer.pod == "web"));
-        until("it reaches itself", || opens("web", "10.96.0.21:80"));
+        eventually("the service leads to web", || ask("10.96.0.21:80").is_ok_and(|answer| answer.pod == "web"));
+        eventually("it reaches itself", || opens("web", "10.96.0.21:80"));
     });
 }
 
@@ -320,7 +321,7 @@ fn names_are_answered_without_any_egress() {
         enforce(testbed).await;
         let other = format!("{}:8080", testbed.pod("api").address);
         assert!(!testbed.pod("web").run(move || is_open(&other)));
-        until("the node answers", || testbed.pod("web").run(|| is_open("10.96.0.10:53")));
+        eventually("the node answers", || testbed.pod("web").run(|| is_open("10.96.0.10:53")));
     });
 }
 
@@ -366,17 +367,17 @@ fn policies_hold_for_ipv6_addresses_of_pods() {
             thread::spawn(move || listener.incoming().for_each(drop));
         });
         let opens = |testbed: &Testbed, client: &str| testbed.pod(client).run(|| is_open("[fd00:244::1]:8080"));
-        until("the pods reach each other", || opens(testbed, "api") && opens(testbed, "db"));
+        eventually("the pods reach each other", || opens(testbed, "api") && opens(testbed, "db"));
         testbed.start().await;
         testbed.apply::<NetworkPolicy>(ONLY_API);
-        until("the policy is in force", || !opens(testbed, "db"));
-        until("its peer is allowed", || opens(testbed, "api"));
+        eventually("the policy is in force", || !opens(testbed, "db"));
+        eventually("its peer is allowed", || opens(testbed, "api"));
         testbed.apply::<NetworkPolicy>(
             "
 metadata: {name: web, namespace: shop}
 spec: {podSelector: {matchLabels: {app: web}}, ingress: [{from: [{ipBlock: {cidr: 'fd00:244::3/128'}}]}]}",
         );
-        until("the range is allowed instead", || opens(testbed, "db") && !opens(testbed, "api"));
+        eventually("the range is allowed instead", || opens(testbed, "db") && !opens(testbed, "api"));
     });
 }
 
@@ -390,7 +391,7 @@ fn a_proxy_without_policies_removes_those_of_an_earlier_one() {
         testbed.stop().await;
         assert!(has_table());
         testbed.start_with(Options { network_policies: false, ..testbed.options() });
-        until("the table is gone", || !has_table());
+        eventually("the table is gone", || !has_table());
         testbed.stop().await;
 
         enforce(testbed).await;

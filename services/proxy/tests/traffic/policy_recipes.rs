@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeSet, net::UdpSocket, thread};
 
+use eventually::blocking::eventually;
 use proto::{Kind, k8s::networking::v1::NetworkPolicy};
 
 use crate::{
     policies::{is_open, patience, shop},
-    testbed::{self, OUTSIDE, Testbed, in_namespace, until},
+    testbed::{self, OUTSIDE, Testbed, in_namespace},
 };
 
 /// What is tried in a recipe: who connects to whom. The node stands for health checks.
@@ -221,7 +222,7 @@ fn policies_hold_as_in_the_well_known_recipes() {
         testbed::add_rules_of_others();
         shop(testbed);
         testbed.start().await;
-        until("all is open", || denied(testbed).is_empty());
+        eventually("all is open", || denied(testbed).is_empty());
         // The table stays from one recipe to the next.
         testbed.apply::<NetworkPolicy>(
             "metadata: {name: nobody, namespace: ops}\nspec: {podSelector: {matchLabels: {app: nobody}}}",
@@ -244,10 +245,10 @@ fn policies_hold_as_in_the_well_known_recipes() {
             assert_eq!(found, expected, "{name}");
             remove_all(testbed, "shop");
         }
-        until("all is open again", || denied(testbed).is_empty());
+        eventually("all is open again", || denied(testbed).is_empty());
         remove_all(testbed, "ops");
         // Without policies nothing is left in the kernel.
-        until("the table is gone", || !testbed::packet_filter().contains("table inet forestay_policies"));
+        eventually("the table is gone", || !testbed::packet_filter().contains("table inet forestay_policies"));
     });
 }
 
@@ -265,10 +266,10 @@ fn egress_that_is_limited_to_dns_reaches_port_53_alone() {
             testbed.pod("web").run(move || UdpSocket::bind("0.0.0.0:0").unwrap().send_to(b"?", target).unwrap());
             servers[usize::from(port - 53)].recv_from(&mut [0; 8]).is_ok()
         };
-        until("all ports are open", || is_reached(53) && is_reached(54));
+        eventually("all ports are open", || is_reached(53) && is_reached(54));
         let dns = RECIPES.iter().find(|recipe| recipe.name == "limit egress to DNS").unwrap();
         testbed.apply::<NetworkPolicy>(dns.policies);
-        until("other ports are closed", || !is_reached(54));
-        until("DNS is open", || is_reached(53));
+        eventually("other ports are closed", || !is_reached(54));
+        eventually("DNS is open", || is_reached(53));
     });
 }

@@ -2,12 +2,13 @@
 
 use std::process::Command;
 
+use eventually::blocking::eventually;
 use proxy::{Mode, Options};
 use vm::{File, Guest, Kernel};
 
 use crate::{
     VIP,
-    testbed::{self, Testbed, ask, in_namespace, until},
+    testbed::{self, Testbed, ask, in_namespace},
 };
 
 #[test]
@@ -63,7 +64,7 @@ fn auto_takes_the_best_mode_that_the_kernel_has() {
             let (number, address) = addresses.next().unwrap();
             testbed.service(&format!("web-{number}"), address, &["a"], |_| ());
             testbed.start_as(mode).await;
-            until("the service answers", || ask(&format!("{address}:80")).is_ok());
+            eventually("the service answers", || ask(&format!("{address}:80")).is_ok());
             let has_chains = testbed::packet_filter().iter().any(|rule| rule.contains("FORESTAY-SERVICES"));
             let found = (!testbed::virtual_services().is_empty(), has_chains);
             testbed.stop().await;

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, io::ErrorKind, net::TcpListener, time::Duration};
 
+use eventually::blocking::eventually;
 use futures::TryStreamExt;
 use objects::ip_family::Family;
 use proxy::{
@@ -13,7 +14,7 @@ use crate::{
     VIP, answers,
     segment::Segments,
     sticky,
-    testbed::{self, NODE, OUTSIDE, OpenConnection, Testbed, ask, in_namespace, until},
+    testbed::{self, NODE, OUTSIDE, OpenConnection, Testbed, ask, in_namespace},
 };
 
 #[test]
@@ -22,7 +23,7 @@ fn a_cluster_ip_spreads_connections_over_its_pods() {
         testbed.pods(&["a", "b", "c"]);
         testbed.service("web", VIP, &["a", "b", "c"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
 
         let from_node = answers(90, "10.96.0.10:80");
         assert_eq!(from_node.len(), 3, "{from_node:?}");
@@ -37,7 +38,7 @@ fn pods_see_who_calls() {
         testbed.pods(&["a", "b"]);
         testbed.service("web", VIP, &["b"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         assert_eq!(ask("10.96.0.10:80").unwrap().client, NODE);
         let address = testbed.pod("a").address.clone();
         assert_eq!(testbed.pod("a").run(|| ask("10.96.0.10:80").unwrap().client), address);
@@ -51,7 +52,7 @@ fn what_no_service_answers_is_refused_at_once() {
         testbed.service("web", VIP, &["a"], |_| ());
         testbed.service("empty", "10.96.0.11", &[], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
 
         // The node itself listens here. Service addresses must not lead to it.
         let _host = TcpListener::bind("0.0.0.0:9999").unwrap();
@@ -69,17 +70,17 @@ fn connections_follow_pods_that_come_and_go() {
         testbed.pods(&["a", "b", "c"]);
         testbed.service("web", VIP, &["a", "b"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         assert_eq!(answers(40, "10.96.0.10:80").len(), 2);
         testbed.endpoints("web", &["b", "c"]);
-        until("the new one answers", || answers(20, "10.96.0.10:80").contains_key("c"));
+        eventually("the new one answers", || answers(20, "10.96.0.10:80").contains_key("c"));
         assert!(!answers(60, "10.96.0.10:80").contains_key("a"));
         testbed.endpoints("web", &[]);
-        until("nobody answers", || {
+        eventually("nobody answers", || {
             ask("10.96.0.10:80").is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
         });
         testbed.endpoints("web", &["a"]);
-        until("the one that came back answers", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "a"));
+        eventually("the one that came back answers", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "a"));
     });
 }
 
@@ -90,16 +91,16 @@ fn connections_last_while_their_pod_leaves() {
         testbed.pods(&["a", "b"]);
         testbed.service("web", VIP, &["a"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         let mut from_node = OpenConnection::connect("10.96.0.10:80").unwrap();
         let mut from_pod = testbed.pod("b").run(|| OpenConnection::connect("10.96.0.10:80").unwrap());
         assert_eq!([&from_node.pod, &from_pod.pod], ["a", "a"]);
         testbed.endpoints("web", &["b"]);
-        until("the new one answers", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "b"));
+        eventually("the new one answers", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "b"));
         assert_eq!(answers(20, "10.96.0.10:80"), BTreeMap::from([("b".to_owned(), 20)]));
         assert!(from_node.is_alive() && from_pod.is_alive());
         testbed.endpoints("web", &[]);
-        until("nobody answers", || ask("10.96.0.10:80").is_err());
+        eventually("nobody answers", || ask("10.96.0.10:80").is_err());
         assert!(from_node.is_alive() && from_pod.is_alive());
     });
 }
@@ -112,7 +113,7 @@ fn a_segment_from_outside_of_the_window_breaks_no_connection() {
         testbed.pods(&["a", "b"]);
         testbed.service("web", VIP, &["b"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         let from_pod = testbed.pod("a").run(|| OpenConnection::connect("10.96.0.10:80").unwrap());
         for mut held in [from_pod, OpenConnection::connect("10.96.0.10:80").unwrap()] {
             let mut segments = testbed.pod("b").run(Segments::open);
@@ -130,18 +131,18 @@ fn a_pod_that_leaves_is_given_connections_only_where_no_other_is_left() {
         testbed.pods(&["a", "b", "c"]);
         testbed.service("web", VIP, &["a"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         let mut held = OpenConnection::connect("10.96.0.10:80").unwrap();
         testbed.endpoints_leaving("web", &["b"], &["a"]);
-        until("the new one answers", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "b"));
+        eventually("the new one answers", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "b"));
         assert_eq!(answers(20, "10.96.0.10:80"), BTreeMap::from([("b".to_owned(), 20)]));
         assert!(held.is_alive());
         // No pod is ready: terminating ones are used.
         testbed.endpoints_leaving("web", &[], &["a", "b"]);
-        until("the first is asked again", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "a"));
+        eventually("the first is asked again", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "a"));
         assert_eq!(answers(40, "10.96.0.10:80").len(), 2);
         testbed.endpoints_leaving("web", &["c"], &["a", "b"]);
-        until("the third answers", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "c"));
+        eventually("the third answers", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod == "c"));
         assert_eq!(answers(20, "10.96.0.10:80").len(), 1);
         assert!(held.is_alive());
     });
@@ -153,7 +154,7 @@ fn the_kernel_counts_connections() {
         testbed.pods(&["a", "b"]);
         testbed.service("web", VIP, &["a", "b"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         answers(10, "10.96.0.10:80");
         let all_are_counted = async {
             loop {
@@ -182,14 +183,14 @@ fn an_external_address_leads_to_pods_and_to_nothing_else() {
         testbed.service("web", VIP, &["a"], |spec| spec.external_ips = vec!["192.0.2.7".to_owned()]);
         testbed.service("empty", "10.96.0.11", &[], |spec| spec.external_ips = vec!["192.0.2.8".to_owned()]);
         testbed.start().await;
-        until("the service answers", || ask("192.0.2.7:80").is_ok());
+        eventually("the service answers", || ask("192.0.2.7:80").is_ok());
         let _host = TcpListener::bind("0.0.0.0:9999").unwrap();
         let (served, host, empty) = testbed
             .pod(OUTSIDE)
             .run(|| (ask("192.0.2.7:80").unwrap().pod, ask("192.0.2.7:9999"), ask("192.0.2.8:80").unwrap_err().kind()));
         assert_eq!((served.as_str(), host.is_err(), empty), ("a", true, ErrorKind::ConnectionRefused));
         testbed.service("web", VIP, &["a"], |_| ());
-        until("the address is given back", || ask("192.0.2.7:80").is_err());
+        eventually("the address is given back", || ask("192.0.2.7:80").is_err());
         assert!(ask("10.96.0.10:80").is_ok());
     });
 }
@@ -211,7 +212,7 @@ fn a_load_balancers_address_is_open_to_its_source_ranges_only() {
         open_to(testbed, "192.168.78.0/24");
         testbed.start().await;
         let from_outside = || testbed.pod(OUTSIDE).run(|| ask("192.0.2.8:80").map(|answer| answer.pod));
-        until("the address answers", || from_outside().is_ok_and(|pod| pod == "a"));
+        eventually("the address answers", || from_outside().is_ok_and(|pod| pod == "a"));
         let refused =
             |answer: std::io::Result<_>| answer.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
         assert!(refused(ask("192.0.2.8:80").map(drop)), "the node is not among them");
@@ -220,8 +221,8 @@ fn a_load_balancers_address_is_open_to_its_source_ranges_only() {
         assert!(ask("192.0.2.7:80").is_ok() && ask("10.96.0.10:80").is_ok());
 
         open_to(testbed, "192.168.77.0/24");
-        until("the node is let in", || ask("192.0.2.8:80").is_ok());
-        until("those outside are refused", || refused(from_outside().map(drop)));
+        eventually("the node is let in", || ask("192.0.2.8:80").is_ok());
+        eventually("those outside are refused", || refused(from_outside().map(drop)));
     });
 }
 
@@ -238,13 +239,13 @@ fn clients_inside_of_the_cluster_reach_all_pods_by_an_external_address() {
         });
         testbed.endpoints_on("n2", "web", &["there"]);
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.20:80").is_ok());
-        until("both pods answer", || answers(20, "10.96.0.20:80").len() == 2);
+        eventually("the service answers", || ask("10.96.0.20:80").is_ok());
+        eventually("both pods answer", || answers(20, "10.96.0.20:80").len() == 2);
         let pods = |client: &str| testbed.pod(client).run(|| answers(20, "192.0.2.7:80")).len();
         assert_eq!([pods(OUTSIDE), pods("client"), answers(20, "192.0.2.7:80").len()], [1, 2, 2]);
 
         testbed.endpoints("web", &[]);
-        until("outside nobody answers", || testbed.pod(OUTSIDE).run(|| ask("192.0.2.7:80").is_err()));
+        eventually("outside nobody answers", || testbed.pod(OUTSIDE).run(|| ask("192.0.2.7:80").is_err()));
         assert_eq!(testbed.pod("client").run(|| ask("192.0.2.7:80").unwrap().pod), "there");
     });
 }
@@ -263,7 +264,7 @@ fn a_local_policy_leads_pods_to_other_nodes_with_their_own_address() {
         testbed.endpoints_on("n2", "web", &["there"]);
         testbed.start().await;
         for address in ["192.0.2.7:80", "192.168.77.1:30020"] {
-            until("the node gets an answer", || ask(address).is_ok());
+            eventually("the node gets an answer", || ask(address).is_ok());
             let client = testbed.pod("client");
             assert_eq!(client.run(move || ask(address).unwrap().client), client.address, "{address}");
             assert!(testbed.pod(OUTSIDE).run(move || ask(address).is_err()), "{address}");
@@ -287,7 +288,7 @@ fn local_policies_keep_to_the_pods_of_this_node() {
             testbed.endpoints_on("n2", name, &["there"]);
         }
         testbed.start().await;
-        until("both answer", || ask("10.96.0.20:80").is_ok() && ask("10.96.0.21:80").is_ok());
+        eventually("both answer", || ask("10.96.0.20:80").is_ok() && ask("10.96.0.21:80").is_ok());
         let pods = |address: &'static str| testbed.pod(OUTSIDE).run(move || answers(20, address)).len();
         assert_eq!([pods("192.168.77.1:30020"), pods("192.168.77.1:30021")], [1, 2]);
         assert_eq!([answers(20, "10.96.0.20:80").len(), answers(20, "10.96.0.21:80").len()], [2, 1]);
@@ -303,7 +304,7 @@ fn a_pod_reaches_itself_through_its_service() {
         testbed.pods(&["a"]);
         testbed.service("web", VIP, &["a"], |_| ());
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         let answer = testbed.pod("a").run(|| ask("10.96.0.10:80"));
         assert_eq!(answer.unwrap().pod, "a");
     });
@@ -317,7 +318,7 @@ fn a_node_port_answers_from_outside_from_the_node_and_from_pods() {
         testbed.service("web", VIP, &["a", "b"], |spec| spec.ports[0].node_port = 30080);
         testbed.start().await;
         let port = "192.168.77.1:30080";
-        until("the node port answers", || ask(port).is_ok());
+        eventually("the node port answers", || ask(port).is_ok());
         assert_eq!(answers(40, port).len(), 2);
         assert_eq!(testbed.pod("a").run(move || answers(40, port)).len(), 2);
         let answer = testbed.pod(OUTSIDE).run(move || ask(port).unwrap());
@@ -335,7 +336,7 @@ fn who_comes_from_outside_reaches_other_nodes_by_this_nodes_address() {
         testbed.service("web", VIP, &[], |spec| spec.ports[0].node_port = 30080);
         testbed.endpoints_on("n2", "web", &["a"]);
         testbed.start().await;
-        until("the node port answers", || ask("192.168.77.1:30080").is_ok());
+        eventually("the node port answers", || ask("192.168.77.1:30080").is_ok());
         for address in ["192.168.77.1:30080", "10.96.0.10:80"] {
             assert_eq!(testbed.pod(OUTSIDE).run(move || ask(address).unwrap().client), NODE, "{address}");
         }
@@ -356,7 +357,7 @@ fn a_client_keeps_its_pod_until_the_pod_goes() {
         });
         testbed.start().await;
         for address in ["10.96.0.10:80", "192.168.77.1:30080"] {
-            until("the service answers", || ask(address).is_ok());
+            eventually("the service answers", || ask(address).is_ok());
             let first = answers(30, address);
             assert_eq!(first.len(), 1, "{address} {first:?}");
         }
@@ -367,11 +368,11 @@ fn a_client_keeps_its_pod_until_the_pod_goes() {
         // One of the other pods is removed, and another replaced. This client must not notice.
         testbed.endpoints("web", &[&chosen, "d"]);
         testbed.service("marker", "10.96.0.13", &["a"], |_| ());
-        until("the change is through", || ask("10.96.0.13:80").is_ok());
+        eventually("the change is through", || ask("10.96.0.13:80").is_ok());
         assert_eq!(answers(30, "10.96.0.10:80"), BTreeMap::from([(chosen.clone(), 30)]));
 
         testbed.endpoints("web", &others);
-        until("another takes over", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod != chosen));
+        eventually("another takes over", || ask("10.96.0.10:80").is_ok_and(|answer| answer.pod != chosen));
         let second = answers(30, "10.96.0.10:80");
         assert_eq!(second.len(), 1, "{second:?}");
 
@@ -379,7 +380,7 @@ fn a_client_keeps_its_pod_until_the_pod_goes() {
         let kept = ask("10.96.0.10:80").unwrap().pod;
         testbed.endpoints("web", &["a", "b", "c"]);
         testbed.service("marker", "10.96.0.12", &["a"], |_| ());
-        until("the change is through", || ask("10.96.0.12:80").is_ok());
+        eventually("the change is through", || ask("10.96.0.12:80").is_ok());
         assert_eq!(answers(30, "10.96.0.10:80"), BTreeMap::from([(kept, 30)]));
     });
 }
@@ -400,11 +401,11 @@ fn a_client_is_forgotten_after_its_affinity_has_timed_out() {
             config.client_ip.as_mut().unwrap().timeout_seconds = Some(2);
         });
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         let first = answers(20, "10.96.0.10:80");
         assert_eq!(first.len(), 1);
         // Each connection renews the timeout, so there must be none meanwhile.
-        until("the client is given another pod", || {
+        eventually("the client is given another pod", || {
             std::thread::sleep(Duration::from_millis(2100));
             !first.contains_key(&ask("10.96.0.10:80").unwrap().pod)
         });
@@ -421,7 +422,7 @@ fn ipvs_is_told_for_how_long_clients_keep_their_pod() {
         testbed.pods(&["a"]);
         testbed.service("web", VIP, &["a"], sticky);
         testbed.start().await;
-        until("the service answers", || ask("10.96.0.10:80").is_ok());
+        eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         let mut kernel = ipvs_rs::Ipvs::connect().await.unwrap();
         let services: Vec<_> = kernel.services().try_collect().await.unwrap();
         let kept = services.iter().filter_map(|service| service.object.persistence.as_ref());
@@ -444,10 +445,10 @@ fn ipvs_lets_go_of_pods_without_connections() {
             testbed::virtual_services().iter().filter(|line| !is_of_names(line)).count()
         };
         // Two services, each with two pods.
-        until("the kernel has them", || count() == 6);
+        eventually("the kernel has them", || count() == 6);
         testbed.endpoints("web", &["a"]);
-        until("one is gone", || count() == 4);
+        eventually("one is gone", || count() == 4);
         testbed.endpoints("web", &[]);
-        until("all are gone", || count() == 0);
+        eventually("all are gone", || count() == 0);
     });
 }

@@ -2,9 +2,11 @@
 
 use std::{io::ErrorKind, net::UdpSocket, sync::mpsc::Receiver, time::Duration};
 
+use eventually::blocking::eventually;
+
 use crate::{
     VIP,
-    testbed::{self, OUTSIDE, Testbed, ask, ask_udp, in_namespace, until},
+    testbed::{self, OUTSIDE, Testbed, ask, ask_udp, in_namespace},
 };
 
 #[test]
@@ -16,9 +18,9 @@ fn udp_flows_leave_a_pod_that_goes() {
         // A single socket, so that conntrack sees one flow.
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-        until("a answers", || ask_udp(&socket, "10.96.0.10:80").is_ok_and(|answer| answer.pod == "a"));
+        eventually("a answers", || ask_udp(&socket, "10.96.0.10:80").is_ok_and(|answer| answer.pod == "a"));
         testbed.endpoints("dns", &["b"]);
-        until("b answers", || ask_udp(&socket, "10.96.0.10:80").is_ok_and(|answer| answer.pod == "b"));
+        eventually("b answers", || ask_udp(&socket, "10.96.0.10:80").is_ok_and(|answer| answer.pod == "b"));
     });
 }
 
@@ -31,11 +33,11 @@ fn udp_flows_leave_a_pod_that_went_while_the_proxy_was_away() {
         testbed.start().await;
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-        until("a answers", || ask_udp(&socket, "10.96.0.10:80").is_ok_and(|answer| answer.pod == "a"));
+        eventually("a answers", || ask_udp(&socket, "10.96.0.10:80").is_ok_and(|answer| answer.pod == "a"));
         testbed.stop().await;
         testbed.endpoints("dns", &["b"]);
         testbed.start().await;
-        until("b answers", || ask_udp(&socket, "10.96.0.10:80").is_ok_and(|answer| answer.pod == "b"));
+        eventually("b answers", || ask_udp(&socket, "10.96.0.10:80").is_ok_and(|answer| answer.pod == "b"));
     });
 }
 
@@ -47,7 +49,7 @@ fn udp_flows_find_a_node_port_that_gets_its_first_pod() {
         let outcomes = keep_asking(testbed, "192.168.77.1:30053");
         assert!(outcomes.recv().unwrap().is_err());
         testbed.endpoints("dns", &["a"]);
-        until("the pod answers", || outcomes.recv().unwrap().is_ok_and(|pod| pod == "a"));
+        eventually("the pod answers", || outcomes.recv().unwrap().is_ok_and(|pod| pod == "a"));
     });
 }
 
@@ -60,7 +62,7 @@ fn udp_flows_find_a_node_port_that_got_its_first_pod_while_the_proxy_was_away() 
         assert!(outcomes.recv().unwrap().is_err());
         testbed.endpoints("dns", &["a"]);
         testbed.start().await;
-        until("the pod answers", || outcomes.recv().unwrap().is_ok_and(|pod| pod == "a"));
+        eventually("the pod answers", || outcomes.recv().unwrap().is_ok_and(|pod| pod == "a"));
     });
 }
 
@@ -73,14 +75,14 @@ fn udp_flows_find_an_external_address_that_becomes_a_services() {
         testbed::add_route("192.0.2.0/24");
         testbed.service("marker", "10.96.0.12", &["a"], |_| ());
         testbed.start().await;
-        until("the proxy is at work", || ask("10.96.0.12:80").is_ok());
+        eventually("the proxy is at work", || ask("10.96.0.12:80").is_ok());
         let outcomes = keep_asking(testbed, "192.0.2.7:80");
         assert!(outcomes.recv().unwrap().is_err());
         testbed.service("dns", "10.96.0.20", &["a"], |spec| {
             spec.ports[0].protocol = "UDP".to_owned();
             spec.external_ips = vec!["192.0.2.7".to_owned()];
         });
-        until("the pod answers", || outcomes.recv().unwrap().is_ok_and(|pod| pod == "a"));
+        eventually("the pod answers", || outcomes.recv().unwrap().is_ok_and(|pod| pod == "a"));
     });
 }
 
@@ -102,12 +104,12 @@ async fn start_without_a_pod(testbed: &mut Testbed) {
     });
     testbed.service("marker", "10.96.0.12", &["a"], |_| ());
     testbed.start().await;
-    until("the proxy is at work", || ask("10.96.0.12:80").is_ok());
+    eventually("the proxy is at work", || ask("10.96.0.12:80").is_ok());
 }
 
 /// Keeps sending queries from outside through one socket, until the receiver is dropped.
 fn keep_asking(testbed: &Testbed, address: &'static str) -> Receiver<Result<String, ErrorKind>> {
-    let (asking, outcomes) = std::sync::mpsc::channel();
+    let (asking, outcomes) = std::sync::mpsc::sync_channel(1);
     testbed.pod(OUTSIDE).run(move || {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();

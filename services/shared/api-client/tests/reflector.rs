@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use api_client::{Client, Reflector, Selection};
 use client_testing::FakeApi;
+use eventually::eventually;
 use parking_lot::Mutex;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
@@ -241,15 +242,6 @@ fn watched_from(fake: &FakeApi, plural: &str) -> Option<u64> {
     set.map(|set| set.from_revision)
 }
 
-async fn eventually(is_so: impl Fn() -> bool) {
-    bounded(async {
-        while !is_so() {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
-}
-
 #[tokio::test]
 async fn a_resource_is_added_and_removed_without_listing_the_others() {
     let (client, fake) = FakeApi::start().await;
@@ -266,13 +258,16 @@ async fn a_resource_is_added_and_removed_without_listing_the_others() {
     });
     reflector.extend(more);
     assert!(reflector.is_requested("", "pods") && reflector.metadata("", "pods").is_none());
-    eventually(|| reflector.count("", "pods") == Some(1)).await;
+    eventually("the pod is counted", async || reflector.count("", "pods") == Some(1)).await;
     assert!(watched_from(&fake, "configmaps").unwrap() > 0, "they go on from their revision");
     client.create(&pod("late")).await.unwrap();
-    eventually(|| reflector.count_in("", "pods", "default") == 2).await;
+    eventually("both pods are counted", async || reflector.count_in("", "pods", "default") == 2).await;
 
     reflector.unwatch("", "pods");
-    eventually(|| watched_from(&fake, "pods").is_none() && watched_from(&fake, "configmaps").is_some()).await;
+    eventually("only ConfigMaps are watched", async || {
+        watched_from(&fake, "pods").is_none() && watched_from(&fake, "configmaps").is_some()
+    })
+    .await;
     assert!(!reflector.is_watched("", "pods") && !reflector.is_requested("", "pods"));
     assert_eq!(*covered.lock(), [Some(1), None]);
     shutdown.trigger();
@@ -311,7 +306,7 @@ async fn an_added_resource_is_never_ahead_of_the_others() {
         }
     }));
     bounded(writer).await.unwrap();
-    eventually(|| reflector.count("", "pods") == Some(300)).await;
+    eventually("all pods are counted", async || reflector.count("", "pods") == Some(300)).await;
     assert_eq!(*early.lock(), Vec::<String>::new());
     shutdown.trigger();
     tasks.join(Duration::from_secs(5)).await;

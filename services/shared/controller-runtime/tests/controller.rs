@@ -12,6 +12,7 @@ use std::{
 use api_client::{Client, Reflector, error::failure};
 use client_testing::{FakeApi, Logs};
 use controller_runtime::{Action, Controller, Key, Manager, Running, Watches};
+use eventually::eventually;
 use jiff::Timestamp;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
@@ -401,13 +402,7 @@ async fn a_panic_fails_one_key_which_is_counted_and_retried() {
     let running = start(client.clone(), &tasks, &shutdown);
     // Nothing changes meanwhile, and there are more attempts than workers.
     let panics = || api_client::panics::counts().get("copies").copied().unwrap_or_default();
-    let retried = async {
-        let mut ticks = tokio::time::interval(Duration::from_millis(10));
-        while panics() < 9 {
-            ticks.tick().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), retried).await.unwrap();
+    eventually("the key is retried", async || panics() >= 9).await;
     let explanation = running.explain("copies", &Key::of(&bad)).unwrap();
     assert!(explanation.error.starts_with("internal error (panic): "), "{explanation:?}");
     let metrics = controller_runtime::metrics::text();

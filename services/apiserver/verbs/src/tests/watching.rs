@@ -1,4 +1,5 @@
 use apiserver_request::{Batch, ChangeKind, Selection, WatchSet, WatchStream};
+use eventually::eventually;
 use futures::StreamExt;
 use proto::{
     Kind,
@@ -284,9 +285,7 @@ async fn a_change_wakes_only_the_watchers_that_it_concerns() {
         others.push(watch(&cluster, sets).await);
     }
     others.push(watch(&cluster, vec![WatchSet { namespace: "kube-system".into(), ..pods("") }]).await);
-    while cache.index().watchers() < 2 + others.len() {
-        tokio::task::yield_now().await;
-    }
+    eventually("all watchers are indexed", async || cache.index().watchers() >= 2 + others.len()).await;
     let wake_ups = async |object: Result<String>| {
         let revision = object.unwrap().parse().unwrap();
         assert!(cache.wait_for_revision(revision, std::time::Duration::from_secs(5)).await);
@@ -307,9 +306,7 @@ async fn a_change_wakes_only_the_watchers_that_it_concerns() {
     assert_eq!(changes(&next(&mut of_node).await), [(ChangeKind::Added, 1, "n1".into())]);
 
     drop((all, of_node, others));
-    while cache.index().watchers() > 0 {
-        tokio::task::yield_now().await;
-    }
+    eventually("no watcher is left", async || cache.index().watchers() == 0).await;
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ use std::{
 };
 
 use client_testing::fake::FakeApi;
+use eventually::{TIMEOUT, eventually, poll, satisfies};
 use kubelet::{
     Options, PodNetwork, RuntimeChoice, UnreachableRuntime,
     eviction::EvictionOptions,
@@ -31,7 +32,6 @@ pub use engine::saved_image;
 use engine::{Engine, PLUGINS};
 
 pub const IMAGE: &str = "fskubelet/busybox:1";
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Environment variables that have all tests run on another runtime, if they are set. Those that call `docker` fail then.
 const ON_OTHERS: [(&str, Variant); 2] =
@@ -170,17 +170,8 @@ impl Testbed {
                 false => Box::new(Docker::connect(&socket, "n1", "none").await?),
             })
         };
-        let wait = async {
-            let mut polls = tokio::time::interval(Duration::from_millis(20));
-            loop {
-                polls.tick().await;
-                if let Ok(runtime) = connect().await {
-                    return runtime;
-                }
-            }
-        };
         let log = || fs::read_to_string(self.dir.join("engine.log")).unwrap();
-        tokio::time::timeout(WAIT_MAX, wait).await.unwrap_or_else(|_| panic!("the runtime does not answer: {}", log()))
+        poll(TIMEOUT, connect).await.unwrap_or_else(|error| panic!("the runtime does not answer: {error}\n{}", log()))
     }
 
     /// Configures a bridge with host ports, and then these plugins.
@@ -269,17 +260,12 @@ impl Testbed {
     /// A client of the kubelet's `forestay.node.v1`.
     pub async fn node(&self) -> NodeClient<tonic::transport::Channel> {
         // After a restart the Node names the old port for a moment.
-        let connect = async {
-            loop {
-                let status = self.api.get::<Node>("", "n1").unwrap().status.unwrap();
-                let port = status.daemon_endpoints.unwrap().kubelet_endpoint.unwrap().port;
-                if let Ok(client) = NodeClient::connect(format!("http://127.0.0.1:{port}")).await {
-                    return client;
-                }
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(WAIT_MAX, connect).await.expect("the kubelet answers")
+        eventually("the kubelet answers", async || {
+            let status = self.api.get::<Node>("", "n1").unwrap().status.unwrap();
+            let port = status.daemon_endpoints.unwrap().kubelet_endpoint.unwrap().port;
+            NodeClient::connect(format!("http://127.0.0.1:{port}")).await
+        })
+        .await
     }
 
     pub fn engine_pid(&self) -> nix::unistd::Pid {
@@ -308,19 +294,7 @@ impl Testbed {
     }
 
     pub async fn until_api(&self, what: &str, is_so: impl Fn(&FakeApi) -> bool) {
-        let wait = self.api.until(what, |api| is_so(api));
-        tokio::time::timeout(WAIT_MAX, wait).await.unwrap_or_else(|_| panic!("{what}"));
-    }
-
-    /// Waits for what the API does not show.
-    pub async fn until(&self, what: &str, is_so: impl Fn() -> bool) {
-        let wait = async {
-            let mut polls = tokio::time::interval(Duration::from_millis(20));
-            while !is_so() {
-                polls.tick().await;
-            }
-        };
-        tokio::time::timeout(WAIT_MAX, wait).await.unwrap_or_else(|_| panic!("{what}"));
+        self.api.until(what, is_so).await;
     }
 
     pub fn start_kubelet(&self) {
@@ -390,8 +364,7 @@ impl Testbed {
     }
 
     pub async fn until_pod(&self, name: &str, what: &str, is_so: impl Fn(&Pod) -> bool) -> Pod {
-        let wait = self.api.until(what, |api| api.get::<Pod>("default", name).is_some_and(|pod| is_so(&pod)));
-        tokio::time::timeout(WAIT_MAX, wait).await.unwrap_or_else(|_| panic!("{what}"));
+        self.api.until(what, |api| api.get::<Pod>("default", name).is_some_and(|pod| is_so(&pod))).await;
         self.api.get("default", name).unwrap()
     }
 
@@ -413,34 +386,28 @@ impl Testbed {
         let status = objects::pod::container_status(&pod, container).unwrap();
         let id = status.container_id.split_once("://").unwrap().1;
         let command = ["/bin/sh", "-c", line].map(str::to_owned);
-        let result = self.runtime().await.exec_wait(id, &command, WAIT_MAX).await.unwrap();
+        let result = self.runtime().await.exec_wait(id, &command, TIMEOUT).await.unwrap();
         String::from_utf8_lossy(&result.output).into_owned()
     }
 
     pub async fn until_shell_prints(&self, pod: &str, container: &str, line: &str, expected: &str) {
-        let mut printed = String::new();
-        let wait = async {
-            while !printed.contains(expected) {
-                printed = self.shell(pod, container, line).await;
-            }
-        };
-        let waited = tokio::time::timeout(WAIT_MAX, wait).await;
-        assert!(waited.is_ok(), "`{line}` prints {printed:?}, expected {expected:?}");
+        eventually(&format!("`{line}` prints {expected:?}"), async || {
+            satisfies(self.shell(pod, container, line).await, |printed| printed.contains(expected))
+        })
+        .await;
     }
 
     /// Sends a GET request; retries until something answers.
     pub async fn get(&self, address: &str) -> String {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
-        let ask = async {
-            loop {
-                let Ok(mut stream) = tokio::net::TcpStream::connect(address).await else { continue };
-                stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
-                let mut answer = String::new();
-                stream.read_to_string(&mut answer).await.unwrap();
-                return answer;
-            }
-        };
-        tokio::time::timeout(WAIT_MAX, ask).await.unwrap_or_else(|_| panic!("{address} answers"))
+        eventually(&format!("{address} answers"), async || {
+            let mut stream = tokio::net::TcpStream::connect(address).await.ok()?;
+            stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).await.unwrap();
+            Some(answer)
+        })
+        .await
     }
 }
 

@@ -123,8 +123,8 @@ async fn a_pod_has_its_network_through_restarts_and_leaves_nothing(testbed: &Tes
     }
     for name in ["web", "job", "client"] {
         testbed.client.delete::<Pod>("default", name, DeleteOptions::default()).await.unwrap();
-        testbed.until_gone(name).await;
     }
+    testbed.until_api("the pods are gone", |api| api.list::<Pod>().is_empty()).await;
     assert_eq!((testbed.runtime().await.pods().await.unwrap(), testbed.leases()), (vec![], vec![]));
     assert_eq!(sh("nft list ruleset | grep 8099; iptables-save | grep 8099"), "");
     // The kernel removes the interface of a killed sandbox a moment after its namespace.

@@ -6,6 +6,7 @@ use std::{
     process::{Child, Command, Output, Stdio},
 };
 
+use nix::sys::signal::{Signal, kill};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -71,7 +72,8 @@ impl Engine {
             self.client(&[remove, &ids[..]].concat());
         }
         let pid = nix::unistd::Pid::from_raw(i32::try_from(process.id()).unwrap());
-        let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM);
+        // After SIGTERM, dockerd idles for a second. Its containerd dies with it, and `drop` removes its mounts.
+        let _ = kill(pid, if self.is_containerd { Signal::SIGTERM } else { Signal::SIGKILL });
         let _ = process.wait();
     }
 

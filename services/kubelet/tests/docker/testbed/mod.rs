@@ -6,7 +6,7 @@ use std::{
     fs::{self, File},
     os::fd::AsFd,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -102,14 +102,10 @@ pub fn in_variant(variant: Variant, test: impl AsyncFnOnce(&Testbed)) {
 }
 
 fn can_run() -> Result<(), String> {
-    let has = |program: &str| match Command::new(program)
-        .arg("--version")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-    {
-        Ok(_) => Ok(()),
-        Err(error) => Err(format!("{program}: {error}")),
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let has = |program: &str| match std::env::split_paths(&path).any(|dir| dir.join(program).is_file()) {
+        true => Ok(()),
+        false => Err(format!("{program} is not installed")),
     };
     ["dockerd", "docker", "containerd", "ctr", "conmon", "nft", "ip", &format!("{PLUGINS}/bridge")]
         .into_iter()

@@ -125,6 +125,9 @@ async fn a_member_without_a_quorum_is_alive_and_not_ready() {
     cluster.kill(2);
     cluster.kill(3);
     let endpoint = cluster.endpoint(1);
+    // Until then, a health check would wait for its read to time out.
+    eventually("the member has no leader", async || cluster.status(1).await.is_ok_and(|status| status.leader == 0))
+        .await;
     eventually("the member knows that it is alone", async || {
         get(&endpoint, "/health").await == (503, "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}\n".to_owned())
     })

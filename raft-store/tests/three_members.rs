@@ -2,6 +2,8 @@
 
 use std::{
     collections::BTreeMap,
+    fs::File,
+    io::Read,
     process::Command,
     sync::{
         Arc,
@@ -229,9 +231,11 @@ async fn a_follower_that_was_away_for_long_is_filled_by_a_snapshot() {
     cluster.kill(away);
     let up: Vec<usize> = cluster.members.keys().copied().collect();
     let mut written = Vec::new();
+    let mut clients = [up[0], up[1]].map(|number| KvClient::new(cluster.channel(number)));
     for number in 0..600 {
         let key = format!("late{number:04}");
-        cluster.put(up[number % 2], &key, &"v".repeat(2_000)).await.unwrap();
+        let put = PutRequest { key: bytes(&key), value: bytes(&"v".repeat(2_000)), ..PutRequest::default() };
+        clients[number % 2].put(put).await.unwrap();
         written.push(key);
     }
     cluster.purge_log().await;
@@ -430,10 +434,11 @@ async fn without_a_quorum_nothing_is_written_and_serializable_reads_go_on() {
     }
     let canceled = impatient.message().await.unwrap_err();
     assert_eq!((canceled.code(), canceled.message()), (Code::Unavailable, "etcdserver: no leader"));
-    let refused = cluster.put(1, "k", "2").await.unwrap_err();
+    let (written, read) = tokio::join!(cluster.put(1, "k", "2"), cluster.get(1, "k"));
+    let refused = written.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     assert!(refused.message().starts_with("etcdserver: request timed out"), "{refused}");
-    let refused = cluster.get(1, "k").await.unwrap_err();
+    let refused = read.unwrap_err();
     assert!(refused.message().starts_with("etcdserver: request timed out"), "{refused}");
     let local = RangeRequest { key: bytes("k"), serializable: true, ..RangeRequest::default() };
     assert_eq!(cluster.range(1, local).await.unwrap().kvs[0].value, "1");
@@ -814,8 +819,13 @@ async fn without_one_that_has_to_be_filled() -> (TestCluster, usize, usize) {
     cluster.stop(away).await;
     let leader = cluster.leader().await;
     for number in 0..120 {
-        // Random data does not compress.
-        let value: String = (0..100_000).map(|_| char::from(rand::random_range(33..127u8))).collect();
+        // Random data does not compress. Unoptimized, `rand` takes seconds for this much.
+        let mut random = vec![0u8; 100_000];
+        File::open("/dev/urandom").unwrap().read_exact(&mut random).unwrap();
+        for byte in &mut random {
+            *byte = b'!' + *byte % 94;
+        }
+        let value = String::from_utf8(random).unwrap();
         // The leader may change on a busy machine.
         let key = format!("large/{number}");
         eventually("it is written", async || cluster.put(leader, &key, &value).await.is_ok()).await;
@@ -842,7 +852,7 @@ async fn a_member_is_filled_while_others_write_on() {
 async fn filled_after_a_break(is_killed: bool) {
     let (mut cluster, leader, away) = without_one_that_has_to_be_filled().await;
     let port: std::net::SocketAddr = cluster.peer_url(away).strip_prefix("http://").unwrap().parse().unwrap();
-    let inner = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let inner = std::net::SocketAddr::from(([127, 0, 0, 1], free_ports(1)[0]));
     let gateway = Gateway::open(port, inner, 6 << 20).await;
     let listens = [format!("--listen-peer-urls=http://{inner}")];
     cluster.start_as(away, &listens);

@@ -1,7 +1,6 @@
 //! The stores that are compared: real etcds, and this one.
 
 use std::{
-    net::TcpListener as StdListener,
     process::{Child, Command, Stdio},
     sync::Arc,
 };
@@ -64,8 +63,8 @@ pub async fn etcd(program: &str) -> (Etcd, Channel) {
 }
 
 pub async fn etcd_in(program: &str, dir: Arc<tempfile::TempDir>, flags: &[&str]) -> (Etcd, Channel) {
-    let free = || StdListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let (client, peer) = (format!("http://{}", free()), format!("http://{}", free()));
+    let ports = test_ports::claim();
+    let [client, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
     let process = Command::new(program)
         .args([
             "--data-dir",
@@ -108,7 +107,7 @@ pub async fn ours(engine: Engine) -> (Member, tempfile::TempDir, Channel) {
 
 /// A single member that others can join.
 pub async fn ours_with_a_door() -> (Member, tempfile::TempDir, Channel) {
-    let peer = format!("http://{}", StdListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap());
+    let peer = format!("http://127.0.0.1:{}", test_ports::claim()[0]);
     started(Options {
         engine: Engine::Memory,
         advertise_peer_urls: vec![peer.clone()],

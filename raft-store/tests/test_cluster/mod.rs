@@ -291,12 +291,13 @@ impl TestCluster {
     pub async fn purge_log(&self) -> i64 {
         let leader = self.leader().await;
         let last = self.status(leader).await.unwrap().raft_index;
-        let mut revision = 0;
+        let (mut kv, mut revision) = (KvClient::new(self.channel(leader)), 0);
         eventually("the log is dropped", async || {
             // Enough writes for a snapshot.
             for value in 0..50 {
-                let Ok(written) = self.put(leader, "k", &value.to_string()).await else { return false };
-                revision = written.header.unwrap().revision;
+                let put = PutRequest { key: bytes("k"), value: bytes(&value.to_string()), ..PutRequest::default() };
+                let Ok(written) = kv.put(put).await else { return false };
+                revision = written.into_inner().header.unwrap().revision;
             }
             for number in self.members.keys() {
                 if self.log_first_index(*number).await <= last {

@@ -183,7 +183,9 @@ pub fn accept_any_source() {
     }
 }
 
+/// Routes a range to a link without neighbors. Connections fail after 150 ms there, instead of ARP's usual three seconds.
 pub fn add_route(range: &str) {
+    std::fs::write("/proc/sys/net/ipv4/neigh/node0/retrans_time_ms", "50").unwrap();
     ip(&format!("route add {range} dev node0"));
 }
 

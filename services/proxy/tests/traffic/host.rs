@@ -19,10 +19,11 @@ use kubelet::network::{
     nat_rules::NatRules,
 };
 use objects::ip_family::Family;
+use process_runtime::shutdown::Shutdown;
 use proto::k8s::discovery::v1::EndpointSlice;
 use proxy::{
     Mode, Options,
-    dataplane::Dataplane,
+    dataplane::{CHECK_INTERVAL, Dataplane},
     diff::diff,
     iptables::Iptables,
     nftables::{Nftables, Ranges},
@@ -137,14 +138,29 @@ fn rules_that_somebody_flushes_come_back() {
     in_namespace(async |testbed: &mut Testbed| {
         testbed.pods(&["a"]);
         testbed.service("web", VIP, &["a"], |_| ());
-        testbed.start().await;
+        let (shutdown, (flushed, was_flushed)) = (Shutdown::new(), tokio::sync::oneshot::channel::<()>());
+        let running = Box::pin(proxy::run(testbed.options(), testbed.client(), shutdown.clone()));
+        // Only a single-threaded runtime can advance its clock to the next check.
+        let running = std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.spawn(async move {
+                was_flushed.await.unwrap();
+                tokio::time::pause();
+                tokio::time::advance(CHECK_INTERVAL).await;
+                tokio::time::resume();
+            });
+            runtime.block_on(running)
+        });
         eventually("the service answers", || ask("10.96.0.10:80").is_ok());
         let before = testbed::state();
         testbed::flush_packet_filter();
         assert!(Command::new("ip").args("route flush table local proto 245".split(' ')).status().unwrap().success());
         fs::write("/proc/sys/net/ipv4/ip_forward", "0").unwrap();
         assert_ne!(testbed::state(), before);
+        flushed.send(()).unwrap();
         eventually("all is as before", || testbed::state() == before && ask("10.96.0.10:80").is_ok());
+        shutdown.trigger();
+        running.join().unwrap().unwrap();
     });
 }
 

@@ -28,7 +28,7 @@ use proto::{
         storage::v1::StorageClass,
     },
 };
-use scheduler::{Configuration, Options, measured_usage};
+use scheduler::{Configuration, Options, measured_usage, queue::Backoff};
 
 /// For a pod that requests more CPU than the only node has.
 const TOO_LARGE: &str = "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 Preemption is \
@@ -43,7 +43,8 @@ struct Cluster {
 
 impl Cluster {
     async fn start(nodes: &[Node]) -> Self {
-        Self::start_with(Configuration::default(), nodes).await
+        let backoff = Backoff { initial: std::time::Duration::from_millis(100), ..Backoff::default() };
+        Self::start_with(Configuration { backoff, ..Configuration::default() }, nodes).await
     }
 
     async fn start_with(configuration: Configuration, nodes: &[Node]) -> Self {

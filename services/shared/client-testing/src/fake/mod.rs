@@ -105,9 +105,8 @@ impl FakeApi {
         let address = format!("http://{}", listener.local_addr().expect("a bound listener has an address"));
         let stop = Shutdown::new();
         let server = tonic::transport::Server::builder()
-            .tcp_nodelay(true)
             .add_service(ObjectsServer::new(service::ObjectsService(inner.clone())).max_decoding_message_size(64 << 20))
-            .serve_with_incoming(tokio_stream::wrappers::TcpListenerStream::new(listener));
+            .serve_with_incoming(tonic::transport::server::TcpIncoming::from(listener).with_nodelay(Some(true)));
         let stopped = stop.clone();
         tokio::spawn(async move {
             tokio::select! {

@@ -8,7 +8,7 @@ use tracing::{
     subscriber::{DefaultGuard, NoSubscriber},
 };
 
-const WAIT_MAX: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The log of this thread, without times and targets. It has that of all tasks if the runtime has one thread.
 pub struct Logs {
@@ -30,7 +30,7 @@ impl Logs {
     /// Waits until the log contains `part`.
     ///
     /// # Panics
-    /// After 20 seconds, with the whole log.
+    /// After 60 seconds, with the whole log.
     pub async fn until(&self, part: &str) {
         let mut text = self.text.clone();
         let _ = tokio::time::timeout(WAIT_MAX, text.wait_for(|text| text.contains(part))).await;

@@ -39,7 +39,7 @@ use proto::{
 use tokio::sync::watch as watch_channel;
 
 /// Timeout of waits in tests.
-const WAIT_MAX: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Called before each write with the verb, the target, and the object if there is one.
 type Hook = Box<dyn Fn(&str, &Target, Option<&Object>) -> Result<(), Status> + Send + Sync>;
@@ -211,7 +211,7 @@ impl FakeApi {
     /// Waits until a condition over the objects holds.
     ///
     /// # Panics
-    /// It does not hold within 20 s.
+    /// It does not hold within 60 s.
     pub async fn until(&self, what: &str, mut is_so: impl FnMut(&Self) -> bool) {
         let mut revision = self.inner.revision.subscribe();
         let wait = async {

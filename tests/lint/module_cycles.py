@@ -1,18 +1,23 @@
 #!/usr/bin/env python3
 """Finds import cycles among the top-level modules of Rust crates. Exits with 1 if there is one.
 
+Without arguments, checks every library and binary of the workspace against known_cycles.txt.
 The crate root counts as a module, `crate`. A name that it only imports counts for the module that it comes from.
 Code under `#[cfg(test)]` does not count. Only paths are read: a call of a method that another module defines is not seen.
 """
 
 import argparse
+import json
 import re
+import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from graphlib import TopologicalSorter
 from pathlib import Path
 
+WORKSPACE = Path(__file__).resolve().parents[2]
+KNOWN_CYCLES = "tests/lint/known_cycles.txt"
 ROOT = "crate"
 TOKEN = re.compile(
     r"""//[^\n]* | /\*.*?\*/
@@ -215,21 +220,61 @@ def print_cycle(root: Path, graph: Graph, cycle: Names, places_max: int) -> None
                 print(f"    {place}")
 
 
+def read_graph(root: Path) -> Graph:
+    crate = Crate()
+    crate.read(Tokens(root), (), root.parent)
+    return crate.graph()
+
+
+def workspace_roots() -> Iterator[Path]:
+    metadata = subprocess.check_output(["cargo", "metadata", "--format-version=1", "--no-deps", "--offline"], cwd=WORKSPACE)
+    for package in json.loads(metadata)["packages"]:
+        for target in package["targets"]:
+            if not {"test", "example", "bench", "custom-build"}.intersection(target["kind"]):
+                yield Path(target["src_path"]).resolve()
+
+
+def differences(found: set[str], known: set[str]) -> list[str]:
+    """Compares the modules that are in a cycle with the listed ones.
+
+    >>> differences({"lib.rs a", "lib.rs b"}, {"lib.rs b", "lib.rs c"})
+    ['lib.rs a: new import cycle', 'lib.rs c: no longer in a cycle; remove it from tests/lint/known_cycles.txt']
+    """
+    new = [f"{entry}: new import cycle" for entry in sorted(found - known)]
+    return new + [f"{entry}: no longer in a cycle; remove it from {KNOWN_CYCLES}" for entry in sorted(known - found)]
+
+
+def check_workspace(places_max: int) -> int:
+    known = {line for line in (WORKSPACE / KNOWN_CYCLES).read_text().splitlines() if line and not line.startswith("#")}
+    found: set[str] = set()
+    for root in workspace_roots():
+        graph = read_graph(root)
+        for cycle in cycles(graph):
+            entries = {f"{root.relative_to(WORKSPACE)} {module}" for module in cycle}
+            found |= entries
+            if entries - known:
+                print_cycle(root, graph, cycle, places_max)
+    problems = differences(found, known)
+    for problem in problems:
+        print(problem)
+    return int(bool(problems))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("crates", nargs="+", type=Path, metavar="CRATE", help="a folder with src/lib.rs or src/main.rs")
+    parser.add_argument("crates", nargs="*", type=Path, metavar="CRATE", help="a folder with src/lib.rs or src/main.rs")
     parser.add_argument("--places", type=int, default=3, metavar="N", help="places to show for each edge (default: 3)")
     parser.add_argument("--order", action="store_true", help="without a cycle, list each module after those that it uses")
     arguments = parser.parse_args()
+    if not arguments.crates:
+        return check_workspace(arguments.places)
     has_cycle = False
     for folder in arguments.crates:
         roots = [root for root in (folder / "src/lib.rs", folder / "src/main.rs") if root.exists()]
         if not roots:
             parser.error(f"{folder} has neither src/lib.rs nor src/main.rs")
         for root in roots:
-            crate = Crate()
-            crate.read(Tokens(root), (), root.parent)
-            graph = crate.graph()
+            graph = read_graph(root)
             found = cycles(graph)
             has_cycle |= bool(found)
             for cycle in found:

@@ -32,10 +32,11 @@ pub fn eventually_within<O: Observation>(timeout: Duration, what: &str, check: i
 pub fn poll<O: Observation>(timeout: Duration, mut check: impl FnMut() -> O) -> Result<O::Value, TimedOut> {
     let start = Instant::now();
     loop {
+        let check_start = Instant::now();
         match check().into_result() {
             Ok(value) => return Ok(value),
             Err(last_observed) if start.elapsed() >= timeout => return Err(TimedOut { timeout, last_observed }),
-            Err(_) => thread::sleep(interval(start.elapsed())),
+            Err(_) => thread::sleep(interval(start.elapsed(), check_start.elapsed())),
         }
     }
 }

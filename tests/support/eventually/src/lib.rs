@@ -94,18 +94,21 @@ pub async fn poll<O: Observation>(timeout: Duration, mut check: impl AsyncFnMut(
     let mut last_observed = "nothing, because the first check did not return".to_owned();
     let polling = async {
         loop {
+            let check_start = Instant::now();
             match check().await.into_result() {
                 Ok(value) => return value,
                 Err(state) => last_observed = state,
             }
-            time::sleep(interval(start.elapsed())).await;
+            time::sleep(interval(start.elapsed(), check_start.elapsed())).await;
         }
     };
     let result = time::timeout(timeout, polling).await;
     result.map_err(|_| TimedOut { timeout, last_observed })
 }
 
-/// Grows with the time spent waiting, so that short waits end promptly and long ones use little CPU.
-fn interval(elapsed: Duration) -> Duration {
-    (elapsed / 10).clamp(Duration::from_millis(5), Duration::from_millis(100))
+/// Grows with the time spent waiting, so that short waits end promptly and long ones use little CPU. Expensive checks, such as
+/// those that start a process, are repeated less often.
+fn interval(elapsed: Duration, check: Duration) -> Duration {
+    let limit = (4 * check).clamp(Duration::from_millis(100), Duration::from_secs(1));
+    (elapsed / 10).clamp(Duration::from_millis(5), limit)
 }

@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::mpsc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use api_client::Client;
@@ -134,7 +134,7 @@ impl Cluster {
         let mut running = tokio::spawn(up::up(settings.clone(), shutdown.clone()));
         let kubeconfig = settings.directories().admin_kubeconfig();
         tokio::select! {
-            () = eventually("the API answers", || { let path = kubeconfig.clone(); async move { path.exists().then_some(()) } }) => {}
+            () = eventually("the API answers", async || kubeconfig.exists()) => {}
             ended = &mut running => panic!("the cluster exited during startup: {ended:?}"),
         }
         let client = ProcessContext::new(settings.clone()).client_as(&Holder::Admin).unwrap();
@@ -221,14 +221,9 @@ impl Process {
     pub fn terminate(&mut self) -> Option<i32> {
         let id = self.0.id().to_string();
         assert!(Command::new("kill").arg(&id).status().unwrap().success());
-        let signaled = Instant::now();
-        while self.is_running() {
-            assert!(
-                signaled.elapsed() < SHUTDOWN_TIMEOUT,
-                "the process did not exit within {SHUTDOWN_TIMEOUT:?} after SIGTERM"
-            );
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        ::eventually::blocking::eventually_within(SHUTDOWN_TIMEOUT, "the process exits after SIGTERM", || {
+            !self.is_running()
+        });
         self.0.wait().unwrap().code()
     }
 

@@ -10,7 +10,7 @@ pub mod stores;
 pub mod usage;
 mod watch;
 
-use std::{future::Future, path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use api_client::{Client, Selection};
 use proto::{
@@ -18,39 +18,13 @@ use proto::{
     k8s::core::v1::{Event, Node, Pod},
 };
 
+pub use ::eventually::{TIMEOUT, eventually, eventually_within, poll, satisfies};
 pub use watch::until;
-
-/// Timeout for conditions in tests; long enough for a busy machine.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The folder of this package. At run time, since several clones of the repository share a target folder: the folder at
 /// build time may be that of another clone.
 pub fn package() -> PathBuf {
     std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into()).into()
-}
-
-/// Waits until `condition` returns a value.
-///
-/// # Panics
-/// It does not within [`TIMEOUT`]; the message contains `what`.
-pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, condition: impl FnMut() -> F) -> T {
-    within(TIMEOUT, condition).await.unwrap_or_else(|| panic!("timed out waiting for: {what}"))
-}
-
-/// Waits until `condition` returns a value; `None` after the timeout.
-pub async fn within<T, F: Future<Output = Option<T>>>(
-    timeout: Duration,
-    mut condition: impl FnMut() -> F,
-) -> Option<T> {
-    let waiting = async {
-        loop {
-            if let Some(value) = condition().await {
-                return value;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(timeout, waiting).await.ok()
 }
 
 /// The state of nodes and pods, and all events, for the messages of failed tests.

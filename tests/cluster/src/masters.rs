@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::{
     cluster::{FAKE_NODE, Process, arguments, binary, settings_on, spaced_free_ports},
-    eventually, within,
+    eventually, poll,
 };
 
 /// A cluster of three masters and a node, started by one `forestay up`.
@@ -227,11 +227,11 @@ pub async fn master_behind_api_proxy(cluster: &LocalCluster) -> String {
         let before = connections(cluster, node);
         let connecting = (0..CONNECTIONS).map(|_| tokio::net::TcpStream::connect(proxy));
         let opened = futures::future::try_join_all(connecting).await.ok()?;
-        let reached = within(Duration::from_secs(5), || async {
+        let reached = poll(Duration::from_secs(5), || async {
             let now = connections(cluster, node);
             (0..3).find(|index| now[*index] > before[*index] + CONNECTIONS / 2)
         });
-        let index = reached.await?;
+        let index = reached.await.ok()?;
         drop(opened);
         Some(format!("m{}", index + 1))
     })

@@ -12,12 +12,11 @@ use proto::{
     },
 };
 use tests::{
-    TIMEOUT,
     cluster::{FAKE_NODE, binary},
     eventually,
     machines::{Testbed, in_testbed, ip},
     masters::kill,
-    within,
+    satisfies,
 };
 
 const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
@@ -106,9 +105,8 @@ fn doctor(bed: &Testbed) -> String {
 }
 
 async fn until_doctor_names(bed: &Testbed, cause: &str) {
-    let named =
-        within(TIMEOUT, || ready(doctor(bed).lines().next().filter(|line| line.contains(cause)).map(drop))).await;
-    assert!(named.is_some(), "the first line lacks {cause:?}:\n{}", doctor(bed));
+    let is_first = |report: &String| report.lines().next().is_some_and(|line| line.contains(cause));
+    eventually(&format!("doctor reports {cause:?} first"), async || satisfies(doctor(bed), is_first)).await;
 }
 
 fn is_certified(bed: &Testbed, machine: &str, file: &str, name: &str) -> bool {

@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    future::ready,
     path::Path,
     process::{Command, Output},
 };
@@ -18,11 +17,10 @@ use proto::{
     },
 };
 use tests::{
-    TIMEOUT,
     cluster::{Process, admin_client, binary, fake_node_settings, role_arguments, up_arguments},
     eventually,
     masters::Master,
-    within,
+    satisfies,
 };
 
 /// Each object needs one that follows it.
@@ -54,8 +52,7 @@ fn assert_has(text: &str, part: &str) {
 }
 
 async fn until_has(part: &str, text: impl Fn() -> String) {
-    let found = within(TIMEOUT, || ready(text().contains(part).then_some(()))).await;
-    assert!(found.is_some(), "timed out waiting for {part:?} in: {}", text());
+    eventually(&format!("the text contains {part:?}"), async || satisfies(text(), |text| text.contains(part))).await;
 }
 
 /// The cluster-wide flags with which a machine has run.

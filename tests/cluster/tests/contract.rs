@@ -15,7 +15,7 @@ use proto::{
     k8s::{meta::v1::DeleteOptions, metrics::v1beta1::NodeMetrics},
 };
 use serde_json::{Value, json};
-use tests::{cluster::Cluster, eventually, within};
+use tests::{cluster::Cluster, eventually, poll};
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -127,11 +127,11 @@ async fn live(client: &Client, info: &ResourceInfo, manifest: Value) -> Result<(
     let now = DeleteOptions { grace_period_seconds: Some(0), ..DeleteOptions::default() };
     client.delete_object(target.clone(), now).await.map_err(at("delete"))?;
     // A namespace goes when all is gone that its controller finds in it.
-    let gone = within(tests::TIMEOUT, || async {
+    let gone = poll(tests::TIMEOUT, || async {
         let left = client.get_object(target.clone(), View::Full).await;
         left.is_err_and(|error| error.is_not_found()).then_some(())
     });
-    gone.await.ok_or_else(|| "delete: it is still there".to_owned())
+    gone.await.map_err(|_| "delete: it is still there".to_owned())
 }
 
 fn text(value: &Value) -> &str {

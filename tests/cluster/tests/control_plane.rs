@@ -42,7 +42,7 @@ use proto::{
 use tests::{
     TIMEOUT,
     cluster::{Cluster, Process, admin_client, fake_node_settings, free_port, role_arguments},
-    cluster_summary, eventually, within,
+    cluster_summary, eventually, poll,
 };
 use tonic::{Code, transport::Channel};
 
@@ -427,8 +427,8 @@ async fn pods_are_evicted_from_an_unreachable_node_after_their_toleration_second
         pods.iter().filter(is_ready).filter(|pod| node_of(pod) == name).count()
     };
     let all_on = |name: &'static str| async move {
-        let settled = within(TIMEOUT, || async { (ready_on(name).await == REPLICAS).then_some(()) }).await;
-        assert!(settled.is_some(), "not all of them run on {name}:\n{}", cluster_summary(client).await);
+        let settled = poll(TIMEOUT, || async { (ready_on(name).await == REPLICAS).then_some(()) }).await;
+        assert!(settled.is_ok(), "not all of them run on {name}:\n{}", cluster_summary(client).await);
     };
     all_on("m2").await;
     cordon(client, "n1", false).await;
@@ -527,7 +527,7 @@ async fn controllers_that_are_killed_in_a_burst_create_each_pod_once() {
         (replicas, live)
     };
     let settled =
-        |wanted: usize| within(LONG, move || async move { (counted().await == (wanted, wanted)).then_some(()) });
+        |wanted: usize| poll(LONG, move || async move { (counted().await == (wanted, wanted)).then_some(()) });
 
     client.create(&controller(REPLICAS as i32)).await.unwrap();
     eventually("some are made", || std::future::ready((made() > 60).then_some(()))).await;
@@ -535,7 +535,7 @@ async fn controllers_that_are_killed_in_a_burst_create_each_pod_once() {
     assert!(made() < REPLICAS, "the controllers were to be killed in the middle");
     let mut controllers = role("controllers", &settings, folder.path());
     assert!(
-        settled(REPLICAS).await.is_some(),
+        settled(REPLICAS).await.is_ok(),
         "{:?} after growing:\n{}",
         counted().await,
         cluster_summary(&client).await
@@ -550,7 +550,7 @@ async fn controllers_that_are_killed_in_a_burst_create_each_pod_once() {
     .await;
     assert_eq!(controllers.terminate(), Some(0));
     let _controllers = role("controllers", &settings, folder.path());
-    assert!(settled(0).await.is_some(), "{:?} after shrinking", counted().await);
+    assert!(settled(0).await.is_ok(), "{:?} after shrinking", counted().await);
     assert_eq!(made(), REPLICAS);
     stop.trigger();
     for kubelet in hollow {

@@ -28,7 +28,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("linearizability", &["proto"]),
     ("compatibility", &[]),
     ("rest-client", &[]),
-    ("vm", &[]),
+    ("vm", &["eventually"]),
     ("website-operator", &[]),
     ("store-bench", &["proto"]),
     ("objects", &["proto"]),

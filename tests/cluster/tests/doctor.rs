@@ -23,11 +23,10 @@ use nix::{
 use process_runtime::tls::{Identity, Subject};
 use tempfile::TempDir;
 use tests::{
-    TIMEOUT,
     cluster::{Process, binary, fake_node_settings, role_arguments},
     eventually,
     masters::{Master, signal},
-    within,
+    satisfies,
 };
 
 /// A network and a disk for the test's thread and its processes: no other firewall, and no disk that others make slow.
@@ -122,15 +121,12 @@ fn set_clock(file: &Path, shift: &str) -> Vec<String> {
 
 /// Runs a program with these variables until it succeeds. Returns its output.
 async fn until_succeeds(variables: &[String], program: &str, words: &[impl AsRef<OsStr>]) -> String {
-    let (mut command, mut error) = (Command::new("env"), String::new());
+    let mut command = Command::new("env");
     command.args(variables).arg(binary(program)).args(words);
-    let found = within(TIMEOUT, || {
-        let output = command.output().unwrap();
-        error = String::from_utf8(output.stderr).unwrap();
-        ready(output.status.success().then_some(output.stdout))
-    });
-    let found = found.await;
-    String::from_utf8(found.unwrap_or_else(|| panic!("{command:?}: {error}"))).unwrap().trim_end().to_owned()
+    let what = format!("{command:?} succeeds");
+    let output =
+        eventually(&what, async || satisfies(command.output().unwrap(), |output| output.status.success())).await;
+    String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
 }
 
 fn admin(master: &Master) -> String {
@@ -139,14 +135,12 @@ fn admin(master: &Master) -> String {
 
 /// Runs doctor with these variables until its output and exit code are as expected. Returns the output.
 async fn until(variables: &[String], what: &str, is_expected: impl Fn(&str, Option<i32>) -> bool) -> String {
-    let mut said = String::new();
-    let found = within(TIMEOUT, || {
+    eventually(&format!("doctor reports {what:?}"), async || {
         let output = Command::new("env").args(variables).arg(binary("stay")).arg("doctor").output().unwrap();
-        said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        ready(is_expected(&said, output.status.code()).then_some(()))
-    });
-    assert!(found.await.is_some(), "not {what:?}, but\n{said}");
-    said
+        let report = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        satisfies(report, |report| is_expected(report, output.status.code()))
+    })
+    .await
 }
 
 async fn until_first_line(variables: &[String], line: &str) -> String {

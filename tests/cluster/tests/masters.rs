@@ -54,10 +54,10 @@ async fn holder(client: &Client, lease: &str) -> Option<String> {
 }
 
 async fn runs(client: &Client, name: &str) {
-    let ready = tests::within(tests::TIMEOUT, || async {
+    let ready = tests::poll(tests::TIMEOUT, || async {
         model::pod::is_ready(&client.get::<Pod>("default", name).await.ok()?).then_some(())
     });
-    if ready.await.is_none() {
+    if ready.await.is_err() {
         panic!("{name} does not run:\n{}", cluster_summary(client).await);
     }
 }

@@ -17,7 +17,7 @@ use proto::{
         resource::Quantity,
     },
 };
-use tests::{TIMEOUT, cluster::Cluster, cluster_summary, eventually, within};
+use tests::{TIMEOUT, cluster::Cluster, cluster_summary, eventually, poll};
 
 fn labels() -> BTreeMap<String, String> {
     [("app".to_owned(), "web".to_owned())].into()
@@ -55,14 +55,14 @@ async fn ready_pods(client: &Client) -> Vec<Pod> {
 }
 
 async fn ready(client: &Client, count: usize) -> Vec<Pod> {
-    let found = within(TIMEOUT, || async {
+    let found = poll(TIMEOUT, || async {
         let pods = ready_pods(client).await;
         (pods.len() == count).then_some(pods)
     })
     .await;
     match found {
-        Some(pods) => pods,
-        None => panic!("{count} pods did not become ready:\n{}", cluster_summary(client).await),
+        Ok(pods) => pods,
+        Err(_) => panic!("{count} pods did not become ready:\n{}", cluster_summary(client).await),
     }
 }
 

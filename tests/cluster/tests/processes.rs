@@ -16,7 +16,7 @@ use tests::{
     cluster::{Process, admin_client, binary, fake_node_settings, role_arguments, up_arguments},
     cluster_summary, eventually,
     masters::Master,
-    within,
+    poll,
 };
 
 fn pod(name: &str) -> Pod {
@@ -30,14 +30,14 @@ fn pod(name: &str) -> Pod {
 }
 
 async fn runs(client: &Client, name: &str) -> Pod {
-    let found = within(TIMEOUT, || async {
+    let found = poll(TIMEOUT, || async {
         let pod = client.get::<Pod>("default", name).await.ok()?;
         model::pod::is_ready(&pod).then_some(pod)
     })
     .await;
     match found {
-        Some(pod) => pod,
-        None => panic!("the pod does not run:\n{}", cluster_summary(client).await),
+        Ok(pod) => pod,
+        Err(_) => panic!("the pod does not run:\n{}", cluster_summary(client).await),
     }
 }
 

@@ -1,11 +1,10 @@
 //! `stay why` names the causes of what the real components report. Those that need Docker are in `many_machines/why.rs`.
 
-use std::{cell::RefCell, process::Output};
+use std::process::Output;
 
 use tests::{
-    TIMEOUT,
     cluster::{Cluster, binary},
-    package, within,
+    eventually, package,
 };
 use tokio::process::Command;
 
@@ -40,16 +39,13 @@ async fn stay(cluster: &Cluster, line: &str) -> Output {
 
 /// Repeats a command until it ends with this code and prints all of these texts.
 async fn until(cluster: &Cluster, line: &str, code: i32, expected: &[&str]) {
-    let last = RefCell::new(String::new());
-    let found = within(TIMEOUT, || async {
+    eventually(&format!("`stay {line}` exits with {code} and prints {expected:?}"), async || {
         let output = stay(cluster, line).await;
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         let is_so = output.status.code() == Some(code) && expected.iter().all(|part| text.contains(part));
-        last.replace(format!("{}\n{text}", output.status));
-        is_so.then_some(())
+        is_so.then_some(()).ok_or((output.status, text))
     })
     .await;
-    assert!(found.is_some(), "stay {line}: not {code} and {expected:?}, but {}", last.borrow());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -205,7 +205,7 @@ async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
     let read = |name: &str| fs::read_to_string(own.join(name)).unwrap();
     let (issued, trusted) = (read("witness.crt"), read("store-ca.crt"));
     let renewed = || async { (read("witness.crt") != issued).then_some(()) };
-    tests::within(std::time::Duration::from_secs(300), renewed).await.expect("the certificate is renewed");
+    tests::eventually_within(std::time::Duration::from_secs(300), "the certificate is renewed", renewed).await;
 
     witness.process.kill();
     eventually("the rotation waits for the witness", || async {

@@ -5,7 +5,7 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Stdio,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Context as _, bail, ensure};
@@ -18,8 +18,6 @@ use crate::{File, Machine, MachineSpec, Testbed};
 
 /// For every condition that is waited for: an emulated machine takes minutes for what a real one does in seconds.
 pub const TIMEOUT: Duration = Duration::from_secs(600);
-/// Not more often: each query takes processor time from the machines.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Folder on each machine with the files that an operator copies from the repository.
 pub const INSTALL_DIR: &str = "/opt/forestay";
@@ -194,16 +192,15 @@ impl Cluster {
     /// # Errors
     /// If it does not within [`TIMEOUT`]. The error lists the cluster's nodes, pods and events.
     pub async fn until<T>(&self, what: &str, condition: impl AsyncFnMut() -> Option<T>) -> anyhow::Result<T> {
-        let error = match poll(what, condition).await {
-            Ok(value) => return Ok(value),
-            Err(error) => error,
-        };
+        if let Ok(value) = eventually::poll(TIMEOUT, condition).await {
+            return Ok(value);
+        }
         let mut state = String::new();
         for kind in ["nodes", "pods", "events"] {
             let listed = self.admin.stay(&["get", kind, "-o", "wide"], "").await;
             state.push_str(&listed.unwrap_or_else(|error| format!("{error:#}\n")));
         }
-        bail!("{error}:\n{state}")
+        bail!("timeout: {what}:\n{state}")
     }
 
     /// Waits until all masters are voting members, and the API server responds.
@@ -245,17 +242,6 @@ impl Cluster {
         })
         .await
     }
-}
-
-async fn poll<T>(what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> anyhow::Result<T> {
-    let began = Instant::now();
-    while began.elapsed() < TIMEOUT {
-        if let Some(value) = condition().await {
-            return Ok(value);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    bail!("timeout: {what}")
 }
 
 pub(crate) fn is_true(object: &Value, condition: &str) -> bool {

@@ -7,10 +7,9 @@ mod whole_clusters {
         fs,
         path::Path,
         process::{Child, Command, Output},
-        thread,
-        time::{Duration, Instant},
     };
 
+    use eventually::blocking::eventually_within;
     use nix::{
         sys::signal::{Signal, kill},
         unistd::{Pid, geteuid},
@@ -32,14 +31,6 @@ mod whole_clusters {
         command(home, words).output().unwrap()
     }
 
-    fn until(what: &str, mut condition: impl FnMut() -> bool) {
-        let began = Instant::now();
-        while !condition() {
-            assert!(began.elapsed() < 3 * TIMEOUT, "timeout: {what}");
-            thread::sleep(Duration::from_millis(200));
-        }
-    }
-
     /// Processes that name this folder in their command line.
     fn processes_of(folder: &Path) -> Vec<String> {
         let processes = fs::read_dir("/proc").unwrap().flatten();
@@ -49,7 +40,7 @@ mod whole_clusters {
 
     fn until_nothing_is_left(home: &Path, mut owner: Child) {
         owner.wait().unwrap();
-        until("no process and no file is left", || {
+        eventually_within(3 * TIMEOUT, "no process and no file is left", || {
             processes_of(home).is_empty() && fs::read_dir(home).unwrap().next().is_none()
         });
     }
@@ -64,7 +55,7 @@ mod whole_clusters {
         let home = home.path();
         let mut owner = command(home, &UP).spawn().unwrap();
         let socket = home.join(format!("cluster-in-vms-{}", geteuid())).join(control::SOCKET);
-        until("the cluster is up", || {
+        eventually_within(3 * TIMEOUT, "the cluster is up", || {
             assert!(owner.try_wait().unwrap().is_none(), "it ended");
             socket.exists()
         });
@@ -84,7 +75,9 @@ mod whole_clusters {
         until_nothing_is_left(home, owner);
 
         let mut owner = command(home, &UP).spawn().unwrap();
-        until("a machine starts", || processes_of(home).iter().any(|command| command.contains("qemu-system")));
+        eventually_within(3 * TIMEOUT, "a machine starts", || {
+            processes_of(home).iter().any(|command| command.contains("qemu-system"))
+        });
         owner.kill().unwrap();
         until_nothing_is_left(home, owner);
     }
@@ -92,13 +85,13 @@ mod whole_clusters {
     fn a_reboot_completes_without_its_client(home: &Path) {
         let before = run(home, &READ_BOOT_ID).stdout;
         let mut client = command(home, &["fault", "reboot", "m1"]).spawn().unwrap();
-        until("it shuts down", || {
+        eventually_within(3 * TIMEOUT, "it shuts down", || {
             let state = run(home, &["exec", "m1", "systemctl", "is-system-running"]).stdout;
             !["starting\n", "running\n", "degraded\n"].map(str::as_bytes).contains(&&state[..])
         });
         client.kill().unwrap();
         client.wait().unwrap();
-        until("it is on again", || {
+        eventually_within(3 * TIMEOUT, "it is on again", || {
             let now = run(home, &READ_BOOT_ID);
             now.status.success() && now.stdout != before
         });

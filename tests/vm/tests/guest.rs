@@ -4,10 +4,9 @@
 use std::{
     fs,
     process::{Command, Stdio},
-    thread,
-    time::{Duration, Instant},
 };
 
+use eventually::{TIMEOUT, blocking::eventually_within};
 use vm::{File, Guest, GuestOutput, Kernel};
 
 fn is_available(kernel: Kernel) -> bool {
@@ -60,19 +59,13 @@ fn a_guest_ends_when_its_owner_is_killed() {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
-    until("the guest is up", || folder.path().join("up").exists() || program.try_wait().unwrap().is_some());
+    eventually_within(2 * TIMEOUT, "the guest is up", || {
+        folder.path().join("up").exists() || program.try_wait().unwrap().is_some()
+    });
     assert!(!processes_of(folder.path().to_str().unwrap()).is_empty());
     program.kill().unwrap();
     program.wait().unwrap();
-    until("no process is left", || processes_of(folder.path().to_str().unwrap()).is_empty());
-}
-
-fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !condition() {
-        assert!(began.elapsed() < Duration::from_secs(120), "not within two minutes: {what}");
-        thread::sleep(Duration::from_millis(20));
-    }
+    eventually_within(2 * TIMEOUT, "no process is left", || processes_of(folder.path().to_str().unwrap()).is_empty());
 }
 
 /// Processes that name this folder in their command line.

@@ -5,7 +5,7 @@
 mod whole_clusters {
     use std::time::Instant;
 
-    use tokio::time::sleep;
+    use eventually::eventually_within;
     use vm::{
         Machine, Testbed,
         cluster::{self, INSTALL_DIR, TIMEOUT, import_image, master, worker},
@@ -97,10 +97,7 @@ spec:
     /// Retries a line of shell until it succeeds.
     async fn until(testbed: &Testbed, machine: &str, line: &str) {
         let (machine, began) = (testbed.machine(machine).unwrap(), Instant::now());
-        while let Err(error) = machine.shell(line).await {
-            assert!(began.elapsed() < TIMEOUT, "{error:#}");
-            sleep(std::time::Duration::from_secs(1)).await;
-        }
+        eventually_within(TIMEOUT, &format!("`{line}` succeeds"), async || machine.shell(line).await).await;
         eprintln!("{}# {line} ({:?})", machine.spec().name, began.elapsed());
     }
 

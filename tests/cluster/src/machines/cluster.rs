@@ -153,7 +153,7 @@ impl<'testbed> Cluster<'testbed> {
 
     /// Waits until `count` pods of an application are ready, and returns them.
     pub async fn ready(&self, app: &str, count: usize) -> Vec<Pod> {
-        let ready = crate::within(crate::TIMEOUT, || async {
+        let ready = crate::poll(crate::TIMEOUT, || async {
             let selection = Selection { labels: format!("app={app}"), ..Selection::default() };
             let (pods, _) = self.client.list::<Pod>("default", selection).await.ok()?;
             let is_there = |pod: &Pod| model::pod::is_ready(pod) && pod.meta().deletion_timestamp.is_none();
@@ -161,8 +161,8 @@ impl<'testbed> Cluster<'testbed> {
             (pods.len() == count).then_some(pods)
         });
         match ready.await {
-            Some(pods) => pods,
-            None => panic!("{count} pods of {app} did not become ready:\n{}", cluster_summary(&self.client).await),
+            Ok(pods) => pods,
+            Err(_) => panic!("{count} pods of {app} did not become ready:\n{}", cluster_summary(&self.client).await),
         }
     }
 

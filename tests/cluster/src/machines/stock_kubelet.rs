@@ -11,7 +11,7 @@ use std::{
 use process_runtime::ports_and_paths::DATA_DIR;
 
 use super::{Testbed, containerd};
-use crate::{TIMEOUT, cluster::binary, eventually, within};
+use crate::{TIMEOUT, cluster::binary, eventually, eventually_within, satisfies};
 
 const GUIDE: &str = include_str!("../../../../docs/operate/stock-kubelet.md");
 /// The kubelet sets these for the whole kernel, so it gets files in their place.
@@ -46,12 +46,8 @@ pub fn shell(testbed: &Testbed, line: &str, input: &str) -> String {
 }
 
 pub async fn until_says(testbed: &Testbed, line: &str, expected: &str) {
-    let mut said = String::new();
-    let is_said = within(2 * TIMEOUT, || {
-        said = shell(testbed, line, "");
-        ready(said.contains(expected).then_some(()))
-    });
-    assert!(is_said.await.is_some(), "{line}: not {expected:?}, but {said}");
+    let check = async || satisfies(shell(testbed, line, ""), |output| output.contains(expected));
+    eventually_within(2 * TIMEOUT, &format!("`{line}` prints {expected:?}"), check).await;
 }
 
 /// The master m1, and w1 with containerd and `forestay node` with these flags.

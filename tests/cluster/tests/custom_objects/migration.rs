@@ -32,7 +32,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::{
     cluster::{admin_client, fake_node_settings},
-    eventually, within,
+    eventually, eventually_within,
 };
 use tokio::task::JoinHandle;
 
@@ -93,12 +93,12 @@ async fn migrate(client: &Client, name: &str, group: &str, resource: &str) {
         StorageVersionMigration { spec: Some(StorageVersionMigrationSpec { resource }), ..Default::default() };
     migration.meta_mut().name = name.into();
     client.create(&migration).await.unwrap();
-    let succeeded = within(LONG, || async {
+    eventually_within(LONG, &format!("the migration {name} succeeds"), || async {
         let conditions = client.get::<StorageVersionMigration>("", name).await.unwrap().status?.conditions;
         assert!(!condition::is_true(&conditions, "Failed"), "{conditions:?}");
         condition::is_true(&conditions, "Succeeded").then_some(())
-    });
-    succeeded.await.unwrap_or_else(|| panic!("the migration {name} has not succeeded"));
+    })
+    .await;
 }
 
 fn decoded<K: Kind>(object: &Value) -> K {

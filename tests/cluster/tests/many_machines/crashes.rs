@@ -22,7 +22,7 @@ use tests::{
         in_testbed,
     },
     masters::{ChildProcess, kill},
-    within,
+    poll, satisfies,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -176,8 +176,8 @@ fn leftovers(cluster: &Cluster<'_>) -> String {
 }
 
 async fn until_nothing_is_left(cluster: &Cluster<'_>, when: &str) {
-    let is_clean = within(tests::TIMEOUT, || std::future::ready(leftovers(cluster).is_empty().then_some(()))).await;
-    assert!(is_clean.is_some(), "{when}, this is left:\n{}", leftovers(cluster));
+    eventually(&format!("nothing is left {when}"), async || satisfies(leftovers(cluster), |left| left.is_empty()))
+        .await;
 }
 
 #[test]
@@ -255,14 +255,14 @@ async fn until_pod(
 ) -> Option<String> {
     let mut killed_at = None;
     loop {
-        let news = within(tests::TIMEOUT, || async {
+        let news = poll(tests::TIMEOUT, || async {
             let pod = cluster.client.get::<Pod>("default", name).await.ok();
             proxy.take_fired().map(Some).or(is_so(pod.as_ref()).then_some(None))
         });
         match news.await {
-            None => panic!("{name}, killed at {killed_at:?}:\n{}", cluster_summary(&cluster.client).await),
-            Some(None) => return killed_at,
-            Some(request) => killed_at = request,
+            Err(_) => panic!("{name}, killed at {killed_at:?}:\n{}", cluster_summary(&cluster.client).await),
+            Ok(None) => return killed_at,
+            Ok(request) => killed_at = request,
         }
         cluster.testbed.machine_mut(NODE).wait("forestay");
         cluster.start_node(NODE);

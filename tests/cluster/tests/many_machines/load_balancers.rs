@@ -16,12 +16,11 @@ use serde_json::json;
 use tests::{
     builds::Build,
     cluster::binary,
-    eventually,
+    eventually, eventually_within,
     machines::{
         cluster::{Cluster, PORT, web, web_on, web_response},
         in_testbed,
     },
-    within,
 };
 
 use super::meta;
@@ -59,12 +58,12 @@ async fn roll(cluster: &Cluster<'_>, version: u32) {
     let patched: DaemonSet =
         cluster.client.patch("default", "web", "", PatchKind::Merge, patch.as_bytes()).await.unwrap();
     let generation = patched.meta().generation;
-    let rolled = within(Duration::from_secs(280), || async {
+    eventually_within(Duration::from_secs(280), "the rolling update ends", || async {
         let status = cluster.client.get::<DaemonSet>("default", "web").await.ok()?.status?;
         let seen = (status.observed_generation, status.updated_number_scheduled, status.number_available);
         (seen == (generation, 3, 3)).then_some(())
-    });
-    rolled.await.expect("the rolling update ends");
+    })
+    .await;
 }
 
 /// The workload and the threshold are those of Kubernetes' `testRollingUpdateLBConnectivityDisruption`.

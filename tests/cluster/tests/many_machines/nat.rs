@@ -19,7 +19,6 @@ use proto::forestay::{
     node::v1::{Container, PortForwardRequest, StreamRequest, StreamStart, stream_request::Input},
 };
 use tests::{
-    TIMEOUT,
     cluster::binary,
     eventually,
     machines::{
@@ -27,7 +26,7 @@ use tests::{
         cluster::{Cluster, PORT, web_on},
         in_testbed,
     },
-    within,
+    satisfies,
 };
 
 use super::{ways::until_stay_says, webhook};
@@ -55,12 +54,8 @@ fn kubectl(cluster: &Cluster<'_>, master: &str, line: &str, input: &str) -> Stri
 }
 
 async fn until_says(cluster: &Cluster<'_>, master: &str, line: &str, expected: &str) {
-    let mut said = String::new();
-    let is_said = within(TIMEOUT, || {
-        said = kubectl(cluster, master, line, "");
-        ready(said.contains(expected).then_some(()))
-    });
-    assert!(is_said.await.is_some(), "{line} at {master}: not {expected:?}, but {said}");
+    let check = async || satisfies(kubectl(cluster, master, line, ""), |output| output.contains(expected));
+    eventually(&format!("`kubectl {line}` at {master} prints {expected:?}"), check).await;
 }
 
 fn container(pod: &str) -> Option<Container> {

@@ -1,12 +1,12 @@
 //! This build uses the images, volumes, upgrade records and claim backups of 0.3.
 
-use std::{future::ready, net::Ipv4Addr, path::Path};
+use std::{net::Ipv4Addr, path::Path};
 
 use tests::{
-    TIMEOUT,
     cluster::binary,
+    eventually,
     machines::{Machine, Testbed, in_testbed},
-    within,
+    satisfies,
 };
 
 const ROWS: &str = "/var/lib/forestay/kubelet/volumes/default_db_*/rows";
@@ -24,12 +24,13 @@ async fn until_output(machine: &Machine, line: &str, expected: &str) {
     let script = format!(
         "cd {released:?}; export PATH={binaries:?}:$PATH KUBECONFIG=/var/lib/forestay/admin.kubeconfig; {line}"
     );
-    let mut last = None;
-    let result = within(TIMEOUT, || {
-        let output = last.insert(machine.command(Path::new("sh"), &["-ec", &script]).output().unwrap());
-        ready((output.status.success() && String::from_utf8_lossy(&output.stdout).contains(expected)).then_some(()))
-    });
-    assert!(result.await.is_some(), "{line}: {last:?}");
+    eventually(&format!("`{line}` prints {expected:?}"), async || {
+        let output = machine.command(Path::new("sh"), &["-ec", &script]).output().unwrap();
+        satisfies(output, |output| {
+            output.status.success() && String::from_utf8_lossy(&output.stdout).contains(expected)
+        })
+    })
+    .await;
 }
 
 #[test]

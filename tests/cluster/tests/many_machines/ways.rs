@@ -1,32 +1,27 @@
 //! What is in the way between nodes is named by `stay doctor` and `stay why`.
 
-use std::time::Duration;
-
 use tests::{
     cluster::binary,
+    eventually,
     machines::{
         cluster::{Cluster, web_on},
         in_testbed,
     },
-    within,
+    satisfies,
 };
 
 use super::{service, until_routes};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until the command's answer has all of these texts: nodes take a while to know what has changed.
 pub async fn until_stay_says(cluster: &Cluster<'_>, line: &str, expected: &[&str]) -> String {
     let words = ["--kubeconfig", "/var/lib/forestay/admin.kubeconfig"].into_iter().chain(line.split(' '));
     let words: Vec<&str> = words.collect();
-    let mut said = String::new();
-    let is_said = within(TIMEOUT, || {
+    eventually(&format!("`stay {line}` prints {expected:?}"), async || {
         let output = cluster.testbed.machine("m1").command(&binary("stay"), &words).output().unwrap();
-        said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        std::future::ready(expected.iter().all(|text| said.contains(text)).then_some(()))
-    });
-    assert!(is_said.await.is_some(), "not {expected:?}, but\n{said}");
-    said
+        let output = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        satisfies(output, |output| expected.iter().all(|text| output.contains(text)))
+    })
+    .await
 }
 
 /// Drops packets that come to a machine, until [`open`].

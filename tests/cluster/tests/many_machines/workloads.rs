@@ -5,9 +5,9 @@ use std::{path::Path, time::Duration};
 use process_runtime::ports_and_paths::DATA_DIR;
 use tests::{
     cluster::binary,
-    cluster_summary,
+    cluster_summary, eventually,
     machines::{cluster::Cluster, in_testbed},
-    package, within,
+    package, poll,
 };
 
 const NODES: [&str; 3] = ["w1", "w2", "w3"];
@@ -52,10 +52,10 @@ impl User<'_, '_> {
     }
 
     async fn until(&self, what: &str, line: &str, is_so: impl Fn(&str) -> bool) -> String {
-        let said = within(TIMEOUT, || async { Some(self.tries(&binary("stay"), line).1).filter(|said| is_so(said)) });
+        let said = poll(TIMEOUT, || async { Some(self.tries(&binary("stay"), line).1).filter(|said| is_so(said)) });
         match said.await {
-            Some(said) => said,
-            None => panic!(
+            Ok(said) => said,
+            Err(_) => panic!(
                 "{what}: {line} says\n{}\n{}",
                 self.tries(&binary("stay"), line).1,
                 cluster_summary(&self.cluster.client).await
@@ -68,11 +68,11 @@ impl User<'_, '_> {
         let line = format!("get service {service} -o jsonpath={{.spec.clusterIP}}:{{.spec.ports[0].port}}");
         let url = format!("http://{}{path}", self.stay(&line));
         let ask = ["-c", &format!("timeout 5 busybox wget -q -O - '{url}' 2>&1 || true")];
-        let answered = within(TIMEOUT, || async {
+        eventually(&format!("{url} responds"), || async {
             let said = self.cluster.testbed.machine("w1").run("sh", &ask);
             Some(said.trim().to_owned()).filter(|said| !said.is_empty() && !said.starts_with("wget:"))
-        });
-        answered.await.unwrap_or_else(|| panic!("{url} does not answer"))
+        })
+        .await
     }
 }
 

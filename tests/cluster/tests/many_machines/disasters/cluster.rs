@@ -2,7 +2,7 @@
 
 use std::{fs, time::Instant};
 
-use tests::eventually;
+use tests::{eventually, eventually_within};
 
 use super::{
     scenario::{Layout, Scenario},
@@ -60,17 +60,11 @@ impl<'testbed> Cluster<'testbed> {
     /// Repeats a command on the first master until it succeeds, and returns its output.
     pub async fn until_success(&self, line: &str) -> String {
         println!("{FIRST_MASTER}# until {line}; do sleep 1; done");
-        let mut attempts = tokio::time::interval(super::checks::POLL_INTERVAL / 2);
-        let started = Instant::now();
-        loop {
-            attempts.tick().await;
+        eventually_within(super::checks::RECOVERY_TIME_MAX, &format!("`{line}` succeeds"), async || {
             let output = self.site.query(FIRST_MASTER, line);
-            if output.is_success {
-                return output.stdout;
-            }
-            assert!(started.elapsed() < super::checks::RECOVERY_TIME_MAX, "`{line}` keeps failing: {}", output.stderr);
-            attempts.reset();
-        }
+            if output.is_success { Ok(output.stdout) } else { Err(output.stderr) }
+        })
+        .await
     }
 
     pub async fn join(&mut self, name: Name, role: Role) {

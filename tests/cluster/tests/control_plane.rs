@@ -48,6 +48,8 @@ use tonic::{Code, transport::Channel};
 
 /// Timeout for many steps on a busy machine.
 const LONG: Duration = Duration::from_secs(240);
+/// Kubelets renew their lease every two seconds.
+const SHORT_GRACE: &str = "--node-grace-seconds=8";
 
 fn labels(name: &str) -> BTreeMap<String, String> {
     [("app".to_owned(), name.to_owned())].into()
@@ -394,12 +396,11 @@ async fn a_node_gets_a_range_of_the_chosen_size() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pods_are_evicted_from_an_unreachable_node_after_their_toleration_seconds() {
-    // A kubelet renews every 10 s.
-    let cluster = Cluster::start(&["--node-grace-seconds=16", "--eviction-seconds=8"]).await;
+    let cluster = Cluster::start(&[SHORT_GRACE, "--eviction-seconds=8"]).await;
     let client = &cluster.client;
     let folder = tempfile::tempdir().unwrap();
     let machine = join(&cluster.settings, &folder.path().join("data"), "m2");
-    let start = || Process::forestay(&role_arguments("kubelet", &machine, &[]), &folder.path().join("log"));
+    let start = || Process::forestay(&role_arguments("kubelet", &machine, &[SHORT_GRACE]), &folder.path().join("log"));
     let mut kubelet = start();
     nodes_are_ready(client, &["n1", "m2"]).await;
 
@@ -638,7 +639,7 @@ async fn the_second_scheduler_takes_over_when_the_leader_is_killed() {
 /// off.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_marked_unreachable_reports_ready_again() {
-    let cluster = Cluster::start(&[]).await;
+    let cluster = Cluster::start(&[SHORT_GRACE]).await;
     let client = &cluster.client;
     nodes_are_ready(client, &["n1"]).await;
     let overwritten = eventually("the status is overwritten", || async {

@@ -143,6 +143,11 @@ async fn cluster_with_pod() -> Cluster {
         ..Pod::default()
     };
     cluster.client.create(&pod).await.unwrap();
+    // The kubelet caches measurements for ten seconds, so an earlier scrape would hide the pod for that long.
+    eventually("the pod is ready", async || {
+        cluster.client.get::<Pod>("default", "web").await.ok().filter(model::pod::is_ready)
+    })
+    .await;
     cluster
 }
 

@@ -71,9 +71,11 @@ async fn sessions_work(testbed: &Testbed) {
 }
 
 async fn ports_are_reached(testbed: &Testbed) {
+    // Stops kubectl after a successful request. After a failed one, kubectl reports the cause.
     let forward = |port| {
         format!(
-            "timeout 10 kubectl port-forward pod/web :{port} | {{ read -r _ _ at _; busybox wget -q -O - http://$at/; cat; }}"
+            "sh -c 'echo $$; exec timeout 10 kubectl port-forward pod/web :{port}' | \
+             {{ read -r pid; read -r _ _ at _; busybox wget -q -O - http://$at/ && kill $pid; cat; }}"
         )
     };
     until_says(testbed, &forward(80), "ready").await;

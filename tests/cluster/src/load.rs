@@ -1,8 +1,11 @@
 //! Continuous writes, for tests that stop or replace masters meanwhile.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
 
 use api_client::Client;
@@ -11,6 +14,9 @@ use proto::{
     Resource,
     k8s::{core::v1::ConfigMap, meta::v1::ObjectMeta},
 };
+
+/// Requests to a stopped master fail immediately, so retrying without a delay would occupy a core.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// An object that no controller changes.
 pub fn config_map(name: &str) -> ConfigMap {
@@ -44,8 +50,7 @@ pub async fn write<K: Resource>(
             Ok(_) => written.push(name),
             Err(error) => {
                 assert!(error.is_transient(), "{error}");
-                // After a failed test, errors come at once, and the runtime can only stop if this yields.
-                tokio::task::yield_now().await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
         count.store(written.len(), Ordering::SeqCst);

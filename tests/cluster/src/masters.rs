@@ -176,8 +176,10 @@ pub fn children(parent: u32) -> Vec<(u32, String)> {
         let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
         // The process name is in parentheses and may contain any character. State and parent follow it.
         let of: u32 = stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()?;
-        let line = fs::read_to_string(format!("/proc/{id}/cmdline")).ok()?.replace('\0', " ");
-        (of == parent).then_some((id, line))
+        if of != parent {
+            return None;
+        }
+        Some((id, fs::read_to_string(format!("/proc/{id}/cmdline")).ok()?.replace('\0', " ")))
     };
     all.filter_map(child).collect()
 }

@@ -30,6 +30,7 @@ mod many_machines {
             Arc,
             atomic::{AtomicUsize, Ordering},
         },
+        time::Duration,
     };
 
     use api_client::{Client, Selection};
@@ -61,6 +62,8 @@ mod many_machines {
     /// So often one asks where each of three backends answers at random: all but one run in a million hear all.
     const TIMES: usize = 40;
     const HOST_PORT: u16 = 18080;
+    /// Each request starts a CGI process, so continuous requests would occupy a core.
+    const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 
     fn meta(name: &str, app: &str) -> Option<ObjectMeta> {
         let labels = [("app".to_owned(), app.to_owned())].into();
@@ -312,6 +315,7 @@ mod many_machines {
         let mut failures = 0;
         while !stop.is_triggered() {
             failures += usize::from(web_response(&door).await.is_none());
+            tokio::time::sleep(REQUEST_INTERVAL).await;
         }
         failures
     }

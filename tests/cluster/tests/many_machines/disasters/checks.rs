@@ -16,7 +16,7 @@ use super::{
     site::{FIRST_MASTER, Name, Role},
 };
 
-pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub const RECOVERY_TIME_MAX: Duration = Duration::from_secs(180);
 /// How long a fault may last while doctor does not report it. This covers the node grace period and a container's back-off.
 const UNREPORTED_TIME_MAX: Duration = Duration::from_secs(75);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
-use futures::future::try_join_all;
+use futures::future::{try_join, try_join_all};
 use serde_json::Value;
 use tokio::{io::AsyncWriteExt, process::Command};
 
@@ -124,9 +124,16 @@ impl Cluster {
         let api = testbed.forward_port(&servers.collect::<anyhow::Result<Vec<_>>>()?).await?;
         let admin = Admin { kubeconfig: testbed.folder().join(KUBECONFIG) };
         let mut cluster = Self { rack: testbed, admin, masters, workers: Vec::new() };
-        cluster.install_masters(api, flags).await?;
-        try_join_all(workers.iter().map(async |name| import_image(cluster.testbed().machine(name)?).await)).await?;
-        cluster.join_nodes(&workers.iter().map(String::as_str).collect::<Vec<_>>(), "").await?;
+        // Copying the binaries is slow under emulation, so workers do it while the masters start.
+        let preparing = try_join_all(workers.iter().map(async |name| {
+            let machine = cluster.testbed().machine(name)?;
+            if !cluster.masters.contains(name) {
+                deploy(machine, "install", "").await?;
+            }
+            import_image(machine).await
+        }));
+        try_join(cluster.install_masters(api, flags), preparing).await?;
+        cluster.start_nodes("forestay-start", &workers.iter().map(String::as_str).collect::<Vec<_>>(), "").await?;
         cluster.until_healthy().await?;
         Ok(cluster)
     }
@@ -152,12 +159,14 @@ impl Cluster {
         // Emulated machines pause for longer than the default allows.
         let timing =
             if self.testbed().is_emulated() && self.masters.len() > 1 { "--store-election-timeout=3s" } else { "" };
-        install(first, &format!("master --init {timing} {}", flags.join(" "))).await?;
+        deploy(first, "install", &format!("master --init {timing} {}", flags.join(" "))).await?;
         let config = first.shell(&format!("cat {ADMIN}")).await?;
         tokio::fs::write(&self.admin.kubeconfig, with_server(&config, api)).await?;
         let join = join_arguments(first, "master").await?;
-        try_join_all(self.masters[1..].iter().map(async |name| install(self.testbed().machine(name)?, &join).await))
-            .await?;
+        try_join_all(
+            self.masters[1..].iter().map(async |name| deploy(self.testbed().machine(name)?, "install", &join).await),
+        )
+        .await?;
         Ok(())
     }
 
@@ -178,8 +187,12 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::up`].
     pub async fn join_nodes(&mut self, names: &[&str], flags: &str) -> anyhow::Result<()> {
+        self.start_nodes("install", names, flags).await
+    }
+
+    async fn start_nodes(&mut self, script: &str, names: &[&str], flags: &str) -> anyhow::Result<()> {
         let join = format!("{} {flags}", join_arguments(self.testbed().machine(&self.masters[0])?, "node").await?);
-        try_join_all(names.iter().map(async |name| install(self.testbed().machine(name)?, &join).await)).await?;
+        try_join_all(names.iter().map(async |name| deploy(self.testbed().machine(name)?, script, &join).await)).await?;
         for &name in names {
             self.until_ready(name, true).await?;
             self.workers.push(name.to_owned());
@@ -300,10 +313,11 @@ async fn join_arguments(first: &Machine, role: &str) -> anyhow::Result<String> {
     Ok(line.trim().trim_start_matches("forestay ").to_owned())
 }
 
-/// Returns once the service is ready.
-async fn install(machine: &Machine, arguments: &str) -> anyhow::Result<()> {
-    let line = format!("{INSTALL_DIR}/deploy/install {arguments}");
-    tokio::time::timeout(2 * TIMEOUT, machine.shell(&line)).await.context("timeout of deploy/install")?.map(drop)
+/// Runs a script in `deploy/`. If that starts a service, returns once the service is ready.
+async fn deploy(machine: &Machine, script: &str, arguments: &str) -> anyhow::Result<()> {
+    let line = format!("{INSTALL_DIR}/deploy/{script} {arguments}");
+    let result = tokio::time::timeout(2 * TIMEOUT, machine.shell(&line)).await;
+    result.with_context(|| format!("deploy/{script} timed out"))?.map(drop)
 }
 
 /// A kubeconfig with another server.

@@ -94,12 +94,12 @@ spec:
     }
 
     /// Requests the page `who` from a machine. The pods' image has wget only.
-    fn curl(address: &str) -> String {
-        format!("curl --silent --max-time 10 'http://{address}/cgi-bin/who?[1-{REQUESTS}]'")
+    fn curl(address: &str, requests: usize) -> String {
+        format!("curl --silent --max-time 10 'http://{address}/cgi-bin/who?[1-{requests}]'")
     }
 
-    fn wget(address: &str) -> String {
-        format!("for n in $(seq {REQUESTS}); do timeout 10 wget -q -O - http://{address}/cgi-bin/who; done")
+    fn wget(address: &str, requests: usize) -> String {
+        format!("for n in $(seq {requests}); do timeout 10 wget -q -O - http://{address}/cgi-bin/who; done")
     }
 
     async fn shell(cluster: &Cluster, machine: &str, line: &str) -> String {
@@ -204,6 +204,8 @@ spec:
 
     async fn check_service_reaches_every_pod(cluster: &Cluster, pods: &[Value], service: &str) {
         let expected: BTreeSet<&str> = pods.iter().map(name).collect();
+        // Requests are slow under emulation, and a single backend cannot be missed.
+        let requests = if pods.len() == 1 { REQUESTS / 4 } else { REQUESTS };
         let check = |client: &str, output: &str| {
             let responses = parse_responses(output);
             let pods: BTreeSet<_> = responses.keys().map(String::as_str).collect();
@@ -221,10 +223,10 @@ spec:
                 pods.iter().all(is_listed).then_some(())
             };
             cluster.until(&format!("the rules on {machine} have all pods"), has_all_pods).await.unwrap();
-            check(machine, &shell(cluster, machine, &curl(service)).await);
+            check(machine, &shell(cluster, machine, &curl(service, requests)).await);
         }
         for pod in pods {
-            let output = cluster.admin.stay(&["exec", name(pod), "--", "sh", "-c", &wget("web")], "").await;
+            let output = cluster.admin.stay(&["exec", name(pod), "--", "sh", "-c", &wget("web", requests)], "").await;
             let responses = check(name(pod), &output.unwrap());
             // A pod that reaches itself through the Service sees the node's address.
             for (other, client) in responses.iter().filter(|(responding, _)| *responding != name(pod)) {
@@ -266,7 +268,7 @@ spec:
         let lost: Vec<&String> = before.difference(&after).collect();
         assert!(lost.is_empty(), "lost: {lost:?}");
         for machine in &cluster.workers {
-            let responses = parse_responses(&shell(cluster, machine, &curl(service)).await);
+            let responses = parse_responses(&shell(cluster, machine, &curl(service, REQUESTS)).await);
             assert_eq!(responses.len(), 3, "pods that respond to {machine} after the reboot: {responses:?}");
         }
     }

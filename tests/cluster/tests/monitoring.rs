@@ -20,7 +20,7 @@ use proto::k8s::{
     meta::v1::ObjectMeta,
 };
 use serde_json::Value;
-use tests::{cluster::Cluster, eventually};
+use tests::{cluster::Cluster, eventually, satisfies};
 use tonic::codegen::Service;
 
 const PATHS: [&str; 5] = [
@@ -165,12 +165,8 @@ async fn kubernetes_mixin_alerts_have_their_metrics() {
     /// The alerts on certificates fire a week before they expire.
     const VALID: RangeInclusive<f64> = 7.0 * 86400.0..=366.0 * 86400.0;
     let cluster = cluster_with_pod().await;
-    let text = eventually("the pod is started and measured", || async {
-        let text = scrape(&cluster).await?;
-        (sample(&text, STARTS)? >= 2.0 && text.contains("container_memory_rss")).then_some(text)
-    })
-    .await;
-    for (prefix, expected) in [
+    let expectations = [
+        (STARTS, 2.0..=f64::MAX),
         ("apiserver_client_certificate_expiration_seconds_count", SOME),
         (r#"apiserver_client_certificate_expiration_seconds_bucket{le="604800"}"#, ZERO),
         ("apiserver_request_sli_duration_seconds_count", SOME),
@@ -185,27 +181,30 @@ async fn kubernetes_mixin_alerts_have_their_metrics() {
         (r#"kubelet_pod_worker_duration_seconds_bucket{operation_type="create",le="120"}"#, SOME),
         ("kubelet_server_expiration_renew_errors", ZERO),
         ("rest_client_requests_total", SOME),
-    ] {
-        let value = sample(&text, prefix);
-        assert!(value.is_some_and(|value| expected.contains(&value)), "{prefix}: {value:?}");
-    }
+    ];
+    let text = eventually("all samples are in their ranges", async || {
+        let text = scrape(&cluster).await.filter(|text| text.contains("container_memory_rss")).unwrap_or_default();
+        for (prefix, expected) in &expectations {
+            let value = sample(&text, prefix);
+            if !value.is_some_and(|value| expected.contains(&value)) {
+                return Err(format!("{prefix}: {value:?}"));
+            }
+        }
+        Ok(text)
+    })
+    .await;
     assert_eq!(text.matches("\nkubernetes_build_info{").count(), 2, "API server and kubelet report their versions");
     cluster.stop().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rules_and_dashboards_use_metrics_that_are_exported() {
-    let cluster = cluster_with_pod().await;
-    let exported = eventually("the pod is measured, and the controllers run", || async {
-        let exported = labels_by_metric(&scrape(&cluster).await?);
-        let late = ["container_memory_working_set_bytes", "workqueue_depth", "workqueue_retries_total"];
-        late.iter().all(|name| exported.contains_key(*name)).then_some(exported)
-    })
-    .await;
-
+/// Describes each metric or label that a rule or dashboard uses and the cluster does not export.
+fn missing_metrics(exported: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
     let definitions = DEFINITIONS.map(read).concat();
-    let mut problems = Vec::new();
+    let required = ["container_memory_working_set_bytes", "workqueue_depth", "workqueue_retries_total"];
+    let missing = required.into_iter().filter(|name| !exported.contains_key(*name));
+    let mut problems: Vec<String> = missing.map(|name| format!("no samples of {name}")).collect();
     let expressions = expressions();
+    assert!(expressions.len() > 50, "rules and dashboards were found");
     for (place, expression) in &expressions {
         let parsed = parser::parse(expression).unwrap_or_else(|error| panic!("{place}: {error} in {expression}"));
         let mut used = Used::default();
@@ -230,7 +229,16 @@ async fn rules_and_dashboards_use_metrics_that_are_exported() {
         let unknown = used.labels.iter().filter(|label| is_complete && !labels.contains(label.as_str()));
         problems.extend(unknown.map(|label| format!("{place}: no metric has the label {label}")));
     }
-    assert!(problems.is_empty(), "{}", problems.join("\n"));
-    assert!(expressions.len() > 50, "rules and dashboards were found");
+    problems
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rules_and_dashboards_use_metrics_that_are_exported() {
+    let cluster = cluster_with_pod().await;
+    eventually("no metric is missing", async || {
+        let exported = labels_by_metric(&scrape(&cluster).await.unwrap_or_default());
+        satisfies(missing_metrics(&exported), Vec::is_empty)
+    })
+    .await;
     cluster.stop().await.unwrap();
 }

@@ -226,6 +226,9 @@ spec:
             check(machine, &shell(cluster, machine, &curl(service, requests)).await);
         }
         for pod in pods {
+            // After a restart, the kubelet serves later than the proxy.
+            let exec = async || cluster.admin.stay(&["exec", name(pod), "--", "sh", "-c", "true"], "").await.ok();
+            cluster.until("the kubelet runs commands", exec).await.unwrap();
             let output = cluster.admin.stay(&["exec", name(pod), "--", "sh", "-c", &wget("web", requests)], "").await;
             let responses = check(name(pod), &output.unwrap());
             // A pod that reaches itself through the Service sees the node's address.

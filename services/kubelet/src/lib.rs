@@ -17,6 +17,7 @@
 
 mod cgroup;
 mod clean_up;
+mod config_file;
 mod config_watcher;
 pub mod cpu_manager;
 pub mod devices;

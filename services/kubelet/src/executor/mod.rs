@@ -44,7 +44,7 @@ use crate::{
     pod::{
         env::ValueSources,
         plan::{Action, StopReason},
-        runtime_config::{Attempt, NodeConfig, PodVolume, container_config, volume_devices},
+        runtime_config::{Attempt, NodeConfig, container_config, volume_devices},
         snapshot::{FailureReason, NodeIdentity, container, key, spec, target_container},
         terminations::Terminations,
     },
@@ -55,7 +55,7 @@ use crate::{
     runtime::{self, PodState, Runtime, network_status::NetworkProblem},
     static_pods::NodePods,
     volume::{
-        self, PodFiles, Volumes,
+        self, PodFiles, PodVolume, Volumes,
         certificates::{CertificateFiles, PodCertificates},
         claims::ClaimedVolumes,
         env_files,

@@ -17,8 +17,6 @@ use rustix::{
 
 use super::path_of;
 
-/// The limit for configuration that plugins write: CNI and CDI specifications, seccomp profiles and CSI records.
-const CONFIG_BYTES_MAX: u64 = 16 << 20;
 const AS_PATH: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
 
 /// A regular file, held by an `O_PATH` descriptor so that it cannot be swapped after the check.
@@ -115,11 +113,6 @@ fn read_at_most(file: File, bytes_max: u64) -> io::Result<Vec<u8>> {
     Ok(content)
 }
 
-/// Reads configuration from a directory of the node that privileged plugins can write. Links are followed.
-pub(crate) fn read_config(path: &Path) -> io::Result<String> {
-    user_files::text::decode(&UntrustedFile::following_links(path)?.read(CONFIG_BYTES_MAX)?)
-}
-
 /// Opens a path with `O_PATH`. Fails with `EXDEV` if it leads out of `root`.
 pub(crate) fn open_beneath(root: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
     const ATTEMPTS: usize = 100;
@@ -163,7 +156,7 @@ mod tests {
         for name in ["link", "fifo", "directory"] {
             assert_eq!(UntrustedFile::create(&path(name)).err().unwrap().kind(), ErrorKind::InvalidInput, "{name}");
         }
-        assert!(!path("target").exists() && read_config(&path("fifo")).is_err());
+        assert!(!path("target").exists() && UntrustedFile::following_links(&path("fifo")).is_err());
     }
 
     /// Runs `test` while another process holds a write lease. `on_break` is that process's handler for SIGIO.

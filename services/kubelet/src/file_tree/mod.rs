@@ -23,7 +23,7 @@ use rustix::{
 };
 
 pub use file::UntrustedFile;
-pub(crate) use file::{open_beneath, read_config};
+pub(crate) use file::open_beneath;
 pub(crate) use walk::{Found, MEMORY_BYTES_MAX, walk};
 
 /// A folder that is not empty after so many walks is being filled by somebody.

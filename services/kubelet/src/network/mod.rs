@@ -4,8 +4,11 @@
 //! [`Network::attach`] is idempotent, so a restarted kubelet calls it for every running pod. The [route controller](route_controller)
 //! maintains the routes to the pods of other nodes.
 
+mod clean_up;
 pub(crate) mod cni_plugin;
+mod config;
 pub mod connectivity;
+mod error;
 mod fallback;
 pub mod firewall;
 mod firewalld;
@@ -20,7 +23,7 @@ pub mod routes;
 pub mod veth;
 pub mod wireguard;
 
-use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use api_client::Cache;
 use objects::ip_family::{Cidrs, Family};
@@ -40,37 +43,10 @@ use nat_rules::NatRules;
 use route_controller::RouteController;
 use veth::VethPairs;
 
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("{0}")]
-    Exhausted(#[from] ipam::Exhausted),
-    #[error("{what}: {source}")]
-    Netlink { what: String, source: rtnetlink::Error },
-    #[error("{what}: {source}")]
-    System { what: String, source: std::io::Error },
-    #[error("{0}")]
-    HostPort(#[from] host_ports::PortConflict),
-    #[error("{0}")]
-    Refused(String),
-}
+pub use self::{clean_up::clean_up, config::Config, error::Error};
 
 /// How often missing firewall rules and routes are looked for.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
-
-/// Settings of the pod network.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// The pod CIDR of the whole cluster.
-    pub cluster_cidr: Cidrs,
-    /// The Service CIDR, if known. Host ports do not apply to its addresses.
-    pub service_cidr: Option<Cidrs>,
-    /// Use the VXLAN tunnel between all nodes, also within one subnet.
-    pub always_tunnel: bool,
-    /// The pods' MTU. None: derived from the uplink and the routes to other nodes.
-    pub mtu: Option<u32>,
-    /// Directory that records whether IP forwarding was off before the kubelet enabled it.
-    pub state_dir: PathBuf,
-}
 
 /// The pod network of one node.
 pub struct Network {
@@ -317,18 +293,4 @@ impl Network {
             None => Ok(()),
         }
     }
-}
-
-/// Removes all interfaces, routes and rules of the pod network, and disables IP forwarding if the kubelet had enabled
-/// it.
-///
-/// # Errors
-/// The kernel refuses.
-pub async fn clean_up(config: &Config) -> Result<(), Error> {
-    wireguard::clean_up().await?;
-    veth::clean_up(config).await?;
-    for pods in config.cluster_cidr.iter() {
-        firewall::remove(pods).await?;
-    }
-    Ok(())
 }

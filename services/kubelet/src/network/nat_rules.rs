@@ -10,8 +10,8 @@ use netfilter::{Chains, SERVICE_MARK, address_type, header, iptables::ChainPrefi
 use objects::ip_family::Family;
 
 use super::{
-    host_ports::HostPorts, kernel_routes::tunnel_name, veth::PREFIX as POD_INTERFACES,
-    wireguard::INTERFACE as WIREGUARD,
+    config::WIREGUARD_INTERFACE as WIREGUARD, host_ports::HostPorts, kernel_routes::tunnel_name,
+    veth::PREFIX as POD_INTERFACES,
 };
 
 pub const TABLE: &str = "forestay_pods";

@@ -2,9 +2,8 @@
 
 use std::net::IpAddr;
 
+use objects::pod::spec;
 use proto::{Kind, k8s::core::v1::Pod};
-
-use super::snapshot::spec;
 
 /// The pod's `hostname`, or its name, truncated to the length of a host name, and the domain of its subdomain.
 /// `hostnameOverride` has no domain.

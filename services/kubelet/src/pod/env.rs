@@ -6,6 +6,7 @@ use std::{
     net::IpAddr,
 };
 
+use objects::pod::spec;
 use proto::{
     Kind,
     k8s::{
@@ -19,7 +20,7 @@ use proto::{
 use super::{
     env_file::{self, EnvFiles},
     expansion::{Allowance, PROGRAM_BYTES_MAX, TooLarge, expand},
-    snapshot::{NodeIdentity, container as container_named, spec},
+    lookup::{NodeIdentity, container as container_named},
 };
 
 /// The objects that values can refer to.

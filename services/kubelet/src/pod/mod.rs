@@ -8,6 +8,7 @@ pub mod env;
 pub mod env_file;
 pub mod expansion;
 pub mod image_user;
+pub mod lookup;
 pub mod plan;
 pub mod resize;
 pub mod resources;

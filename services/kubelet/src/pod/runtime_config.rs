@@ -29,6 +29,7 @@ use crate::{
         CgroupDriver, ContainerConfig, ContainerRole, Device, DiscardedLimits, Image, Mount, PortMapping,
         RecursiveReadOnly, SandboxConfig,
     },
+    volume::PodVolume,
 };
 
 /// Properties of the node that all containers depend on.
@@ -53,22 +54,6 @@ pub struct NodeConfig {
     /// Processes and threads that a pod may have; None: any number.
     pub pod_pids_max: Option<u32>,
     pub discarded_limits: DiscardedLimits,
-}
-
-/// A volume that is ready to be mounted.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PodVolume {
-    pub path: PathBuf,
-    /// Volumes with API objects are always mounted read-only.
-    pub read_only: bool,
-    /// It may get the pod's SELinux label: nobody else on the node needs it.
-    pub may_relabel: bool,
-    /// It is a device and has no files.
-    pub is_block: bool,
-    /// As in [`Mount`].
-    pub is_image: bool,
-    /// A group that all containers of the pod join.
-    pub group: Option<u32>,
 }
 
 /// # Errors

@@ -1,9 +1,7 @@
 //! Snapshot of one pod: the input of its plan and status. Plain data, without clock or I/O.
 
 use std::{
-    borrow::Cow,
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
-    net::IpAddr,
     time::Duration,
 };
 
@@ -14,10 +12,11 @@ use proto::{
     k8s::core::v1::{Container as ContainerSpec, ContainerRestartRule, Pod, PodSpec, ResourceStatus},
 };
 
+pub use crate::pod::lookup::{NodeIdentity, container, ephemeral_containers, key};
 pub use objects::pod::{is_sidecar, spec, status};
 
 use super::{admission::Rejection, backoff::BackoffPolicy, resize::PendingResize};
-use crate::runtime::{Container, DiscardedLimits, PodKey, PodState};
+use crate::runtime::{Container, DiscardedLimits, PodState};
 
 /// The state of one pod at a point in time.
 #[derive(Clone, Copy)]
@@ -55,13 +54,6 @@ pub struct Snapshot<'a> {
     /// Why the node refused the pod or evicts it, if it does.
     pub rejection: Option<&'a Rejection>,
     pub now: Timestamp,
-}
-
-/// The node's name and addresses, for the pod's status.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeIdentity {
-    pub name: String,
-    pub ips: Vec<IpAddr>,
 }
 
 /// What an action works on. Each target has one action at a time.
@@ -229,11 +221,6 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-pub fn key(pod: &Pod) -> PodKey {
-    let meta = pod.meta();
-    PodKey { namespace: meta.namespace.clone(), name: meta.name.clone(), uid: meta.uid.clone() }
-}
-
 pub fn restart_policy(spec: &PodSpec) -> RestartPolicy {
     parse_policy(&spec.restart_policy)
 }
@@ -285,18 +272,6 @@ pub fn can_restart_all(container: &ContainerSpec) -> bool {
 
 /// The action of a restart rule that means the whole pod.
 pub const RESTART_ALL: &str = "RestartAllContainers";
-
-/// Finds a container by name, including init containers and ephemeral ones.
-pub fn container<'a>(spec: &'a PodSpec, name: &str) -> Option<Cow<'a, ContainerSpec>> {
-    let mut containers = spec.init_containers.iter().chain(&spec.containers);
-    let found = containers.find(|container| container.name == name).map(Cow::Borrowed);
-    found.or_else(|| ephemeral_containers(spec).find(|container| container.name == name).map(Cow::Owned))
-}
-
-/// The containers that were added to the running pod.
-pub fn ephemeral_containers(spec: &PodSpec) -> impl Iterator<Item = ContainerSpec> {
-    spec.ephemeral_containers.iter().map(objects::pod::ephemeral_container)
-}
 
 /// The container whose processes an ephemeral one sees; empty if it has its own.
 pub fn target_container<'a>(spec: &'a PodSpec, name: &str) -> &'a str {

@@ -13,7 +13,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tracing::warn;
 
-use crate::runtime::{ContainerConfig, Device, Mount};
+use crate::{
+    config_file,
+    runtime::{ContainerConfig, Device, Mount},
+};
 
 /// Where specs are. A device in a later folder replaces one of its name in an earlier one.
 pub const FOLDERS: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];
@@ -105,7 +108,7 @@ pub fn read(folder: &Path) -> Vec<Spec> {
     let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let is_spec = |path: &PathBuf| path.is_file() && path.extension().is_some_and(|it| it == "json" || it == "yaml");
     let spec = |path: PathBuf| {
-        let spec = crate::file_tree::read_config(&path).map_err(anyhow::Error::from).and_then(|text| parse(&text));
+        let spec = config_file::read(&path).map_err(anyhow::Error::from).and_then(|text| parse(&text));
         spec.inspect_err(|error| warn!(path = %path.display(), %error, "cannot read a CDI spec")).ok()
     };
     paths.filter(is_spec).filter_map(spec).collect()

@@ -5,7 +5,7 @@
 
 use std::{collections::HashMap, net::IpAddr};
 
-use super::{ContainerConfig, PodKey, SandboxConfig};
+use super::{ContainerConfig, ContainerSummary, PodKey, SandboxConfig};
 
 pub const POD_NAME: &str = "io.kubernetes.pod.name";
 pub const POD_NAMESPACE: &str = "io.kubernetes.pod.namespace";
@@ -28,20 +28,6 @@ pub const FAILURES: &str = "forestay.dev/failures";
 pub const NODE: &str = objects::label::NODE;
 pub const TYPE_SANDBOX: &str = "podsandbox";
 pub const TYPE_CONTAINER: &str = "container";
-
-/// A container or sandbox as it appears in a list.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ContainerSummary {
-    pub id: String,
-    pub pod: PodKey,
-    /// None for a sandbox.
-    pub container: Option<String>,
-    pub attempt: u32,
-    pub running: bool,
-    pub ips: Vec<IpAddr>,
-    /// Those of a sandbox; see `network::host_ports::of_label`.
-    pub host_ports: String,
-}
 
 impl ContainerSummary {
     /// Parses the labels. None if no kubelet created the container.

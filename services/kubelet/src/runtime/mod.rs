@@ -40,7 +40,6 @@ use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWrite;
 
 use crate::disk_use::FileUse;
-pub use labels::ContainerSummary;
 use namespace::NetworkNamespace;
 
 /// Killing the pause container would stop the whole pod.
@@ -593,6 +592,20 @@ pub struct DiskStats {
     pub read_bytes: u64,
     pub writes: u64,
     pub written_bytes: u64,
+}
+
+/// A container or sandbox as it appears in a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ContainerSummary {
+    pub id: String,
+    pub pod: PodKey,
+    /// None for a sandbox.
+    pub container: Option<String>,
+    pub attempt: u32,
+    pub running: bool,
+    pub ips: Vec<IpAddr>,
+    /// Those of a sandbox; see `network::host_ports::of_label`.
+    pub host_ports: String,
 }
 
 /// Errors of the runtime, classified by how the caller must react.

@@ -182,12 +182,12 @@ fn start_plugins(
 }
 
 fn start_certificates(context: &Context, changed: mpsc::Sender<String>) -> Arc<PodCertificates> {
-    let Context { options, client, reflector, events, tasks, shutdown, .. } = context;
+    let Context { options, client, reflector, recorder, tasks, shutdown, .. } = context;
     let setup = certificates::Setup {
         client: client.clone(),
         node_name: options.node_name.clone(),
         nodes: reflector.cache(),
-        events: events.clone(),
+        recorder: recorder.clone(),
         clock: clock::system(),
     };
     let certificates = Arc::new(PodCertificates::new(setup, tasks, shutdown));

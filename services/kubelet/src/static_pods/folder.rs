@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use super::{Change, StaticPods, manifest, name_of};
-use crate::retry::Retry;
+use crate::{config_file, retry::Retry};
 
 /// Time from one look at the files to the next.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -109,7 +109,7 @@ impl ManifestFolder {
         if size > BYTES_MAX {
             return Err(format!("{file}: the manifest has {size} bytes, but the limit is {BYTES_MAX}"));
         }
-        let text = crate::file_tree::read_config(path).map_err(|error| format!("{file}: {error}"))?;
+        let text = config_file::read(path).map_err(|error| format!("{file}: {error}"))?;
         let read = manifest::read(&text, &file, &self.node, Timestamp::now())?;
         for warning in read.warnings {
             warn!(warning, "a field in a static pod manifest has no effect");

@@ -2,12 +2,10 @@
 
 use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 
+use objects::pod::spec;
 use proto::k8s::core::v1::{Container, Pod};
 
-use crate::{
-    file_tree::UntrustedFile,
-    pod::{env_file::EnvFiles, runtime_config::PodVolume, snapshot::spec},
-};
+use crate::{file_tree::UntrustedFile, pod::env_file::EnvFiles, volume::PodVolume};
 
 /// The kernel passes no larger environment to a program by default.
 const FILE_BYTES_MAX: u64 = 2 << 20;

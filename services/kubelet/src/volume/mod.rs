@@ -9,6 +9,7 @@ pub mod claims;
 pub mod csi;
 mod discarded;
 pub mod env_files;
+mod lifecycle;
 pub mod local_folder;
 mod mount_points;
 mod nfs;
@@ -29,27 +30,25 @@ use std::{
 };
 
 use nix::mount::{MsFlags, mount};
+use objects::pod::spec;
 use proto::{
     Kind,
-    k8s::core::v1::{Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod, Volume},
+    k8s::core::v1::{Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod},
 };
 
 use crate::{
     disk_use::{FileUse, disk_use},
-    file_tree::{self, UntrustedFile},
+    file_tree::UntrustedFile,
     machine_info::read_line,
     mount_table::mounts_below,
     path_name::{FileName, InvalidName},
     pod::{
         dns::{self, ClusterDns},
-        expansion::Allowance,
+        lookup::ephemeral_containers,
         resources::huge_pages,
-        runtime_config::PodVolume,
-        snapshot::{ephemeral_containers, spec},
     },
     tasks,
 };
-use payload::FileSources;
 
 /// Why a pod's files cannot be prepared.
 #[derive(Debug, thiserror::Error)]
@@ -96,6 +95,22 @@ pub struct Volumes {
     publishing: Arc<tokio::sync::Mutex<()>>,
 }
 
+/// A volume that is ready to be mounted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodVolume {
+    pub path: PathBuf,
+    /// Volumes with API objects are always mounted read-only.
+    pub read_only: bool,
+    /// It may get the pod's SELinux label: nobody else on the node needs it.
+    pub may_relabel: bool,
+    /// It is a device and has no files.
+    pub is_block: bool,
+    /// As in [`Mount`].
+    pub is_image: bool,
+    /// A group that all containers of the pod join.
+    pub group: Option<u32>,
+}
+
 /// Paths of a pod's files.
 #[derive(Clone, Debug, Default)]
 pub struct PodFiles {
@@ -128,29 +143,6 @@ impl Volumes {
     /// The termination log of one attempt of a container.
     pub fn termination_log(&self, uid: &str, container: &str, attempt: u32) -> Result<PathBuf, InvalidName> {
         Ok(self.pod_dir(uid)?.join(CONTAINERS).join(FileName::container(container)?).join(attempt.to_string()))
-    }
-
-    /// Creates or updates the volumes that a pod uses. `volumes` are those that are not made of API objects.
-    ///
-    /// # Errors
-    /// Names the volume, and the object or path that is missing or refused.
-    pub fn prepare(
-        &self,
-        sources: &FileSources,
-        mut volumes: BTreeMap<String, PodVolume>,
-    ) -> Result<BTreeMap<String, PodVolume>, Error> {
-        let pod = sources.values.pod;
-        let dir = self.pod_dir(&pod.meta().uid)?;
-        create_dir(&dir, 0o750)?;
-        let (mut allowance, mut points) = (Allowance::new(payload::POD_BYTES_MAX), mount_points::nested(pod));
-        for volume in &spec(pod).volumes {
-            if !volumes.contains_key(&volume.name) && is_used(pod, &volume.name) {
-                let points = points.remove(volume.name.as_str()).unwrap_or_default();
-                let made = self.volume(&dir, sources, volume, &points, &mut allowance)?;
-                volumes.insert(volume.name.clone(), made);
-            }
-        }
-        Ok(volumes)
     }
 
     /// Writes the pod's files for /etc. Containers may change them: only the start of one may write
@@ -189,89 +181,6 @@ impl Volumes {
         let node_conf = fs::read_to_string(&self.resolv_conf).unwrap_or_default();
         write_if_changed(&pod_files.hosts, &hosts)?;
         write_if_changed(&pod_files.resolv_conf, &dns::resolv_conf(pod, &self.dns, &node_conf))
-    }
-
-    fn volume(
-        &self,
-        dir: &Path,
-        sources: &FileSources,
-        volume: &Volume,
-        points: &[PathBuf],
-        allowance: &mut Allowance,
-    ) -> Result<PodVolume, Error> {
-        let pod = sources.values.pod;
-        let refuse = |why: String| Error::Volume { volume: volume.name.clone(), why };
-        let source = volume.volume_source.clone().unwrap_or_default();
-        let name = FileName::volume(&volume.name)?;
-        let volume_dir = |kind| volume_dir(dir, kind, name);
-        let fs_group = spec(pod).security_context.as_ref().and_then(|context| context.fs_group);
-        if let Some(host_path) = &source.host_path {
-            return self::host_path(host_path).map(|path| PodVolume { path, ..Default::default() }).map_err(refuse);
-        }
-        if let Some(payload) = payload::of_volume(sources, &volume.name, &source, allowance).map_err(&refuse)? {
-            let path = volume_dir(payload.kind);
-            create_dir(&path, 0o755)?;
-            if payload.is_secret {
-                mount_tmpfs(&path, None, 0o755).map_err(|error| refuse(error.to_string()))?;
-            }
-            atomic_writer::write(&path, &payload.files, fs_group).map_err(|error| refuse(error.to_string()))?;
-            for point in points {
-                payload::count(allowance, point, 0).map_err(&refuse)?;
-                let failed = |error| refuse(format!("cannot create the mount point {}: {error}", point.display()));
-                mount_points::create(&path, point).map_err(failed)?;
-            }
-            return Ok(PodVolume { path, read_only: true, may_relabel: true, ..Default::default() });
-        }
-        if source.image.is_some() {
-            return Ok(PodVolume { path: volume_dir(IMAGE), read_only: true, is_image: true, ..Default::default() });
-        }
-        if let Some(empty_dir) = &source.empty_dir {
-            let path = volume_dir(EMPTY_DIR);
-            let page_size = huge_page_size(&empty_dir.medium, pod).map_err(&refuse)?;
-            self::empty_dir(&path, empty_dir, page_size.as_deref(), fs_group)
-                .map_err(|error| refuse(error.to_string()))?;
-            return Ok(PodVolume { path, read_only: false, may_relabel: true, ..Default::default() });
-        }
-        Err(refuse(claims::unsupported(&source, "k8s.api.core.v1.VolumeSource")))
-    }
-
-    /// Unmounts and removes all files of a pod. Missing files are no error. No container of the pod may run.
-    ///
-    /// # Errors
-    /// A mount is in use, or a file cannot be removed.
-    pub async fn remove(&self, uid: &str) -> io::Result<()> {
-        let (dir, published) = (self.pod_dir(uid)?, self.published_dir(uid)?);
-        blocking(move || {
-            published::withdraw(published.as_deref())?;
-            if dir.exists() { unmount_pod(&dir).and_then(|()| file_tree::remove(&dir)) } else { Ok(()) }
-        })
-        .await
-    }
-
-    /// Frees the disk of what the containers of a pod have written, once they have ended for good: removes volumes of type
-    /// emptyDir and the files for /etc, cuts termination logs to their messages, and unmounts local volumes.
-    ///
-    /// # Errors
-    /// A mount is in use, or a file cannot be removed.
-    pub async fn remove_written_files(&self, uid: &str) -> io::Result<()> {
-        let (dir, published) = (self.pod_dir(uid)?, self.published_dir(uid)?);
-        blocking(move || {
-            published::withdraw(published.as_deref())?;
-            let local = dir.join("volumes").join(LOCAL);
-            if local.exists() {
-                unmount_below(&local)?;
-                remove_mount_points(&local)?;
-            }
-            let empty_dirs = dir.join("volumes").join(EMPTY_DIR);
-            if empty_dirs.exists() {
-                unmount_below(&empty_dirs)?;
-                file_tree::remove(&empty_dirs)?;
-            }
-            [HOSTS, HOSTNAME, RESOLV_CONF].iter().try_for_each(|name| file_tree::remove(&dir.join(name)))?;
-            let logs = dir.join(CONTAINERS);
-            if logs.exists() { file_tree::visit(&logs, cut_to_message) } else { Ok(()) }
-        })
-        .await
     }
 
     /// What a pod's files for /etc and its termination logs take of the disk: its containers can write to them.
@@ -313,22 +222,6 @@ fn is_used(pod: &Pod, volume: &str) -> bool {
 /// For work on files, of which there may be many.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     tasks::blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
-}
-
-fn unmount_pod(dir: &Path) -> io::Result<()> {
-    unmount_below(dir)?;
-    // A `mount` that was given up can still succeed now, but not on a folder that is gone.
-    remove_mount_points(&nfs::folder(dir))?;
-    remove_mount_points(&dir.join("volumes").join(LOCAL))
-}
-
-fn cut_to_message(log: &Path, found: &fs::Metadata) -> io::Result<()> {
-    if !found.is_file() || found.len() <= TERMINATION_MESSAGE_BYTES_MAX {
-        return Ok(());
-    }
-    // `visit` passes a link in /proc/self/fd.
-    let log = UntrustedFile::following_links(log)?;
-    log.overwrite(&log.read_end(TERMINATION_MESSAGE_BYTES_MAX)?)
 }
 
 /// Removes the folders in which shares are mounted. The kernel refuses it while one is: its files stay.
@@ -548,10 +441,17 @@ mod tests {
 
     #[tokio::test]
     async fn a_pod_with_deeply_nested_folders_is_removed() {
-        let dir = file_tree::tests::scratch();
+        let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
         for uid in ["ended", "deleted"] {
-            file_tree::tests::nest(&volumes.empty_dir(uid, "deep").unwrap(), 20_000);
+            let root = volumes.empty_dir(uid, "deep").unwrap();
+            fs::create_dir_all(&root).unwrap();
+            let mut directory = fs::File::open(root).unwrap();
+            for _ in 0..20_000 {
+                let nested = format!("/proc/self/fd/{}/d", std::os::fd::AsRawFd::as_raw_fd(&directory));
+                fs::create_dir(&nested).unwrap();
+                directory = fs::File::open(nested).unwrap();
+            }
         }
         volumes.remove_written_files("ended").await.unwrap();
         volumes.remove("deleted").await.unwrap();

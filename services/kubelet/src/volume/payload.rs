@@ -5,6 +5,7 @@ use std::{
     path::Path,
 };
 
+use objects::pod::spec;
 use proto::{
     Kind,
     k8s::core::v1::{
@@ -23,7 +24,7 @@ use crate::{
     pod::{
         env::{self, ValueSources},
         expansion::Allowance,
-        snapshot::{ephemeral_containers, spec},
+        lookup::ephemeral_containers,
     },
 };
 
@@ -316,7 +317,7 @@ pub(super) mod tests {
     use proto::k8s::core::v1::{PodSecurityContext, PodSpec, SecurityContext};
 
     use super::*;
-    use crate::pod::snapshot::NodeIdentity;
+    use crate::pod::lookup::NodeIdentity;
 
     fn with_sources<T>(pod: &Pod, tokens: &Tokens, test: impl FnOnce(&FileSources) -> T) -> T {
         let values = ValueSources {

@@ -93,7 +93,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (root_dir, plugins) = (dir.path().join("own"), dir.path().join("kubelet"));
         let (own, other) = (root_dir.join("seccomp/a.json"), plugins.join("seccomp/a.json"));
-        let volumes = crate::Options { root_dir, plugin_root: Some(plugins), ..Default::default() }.volumes();
+        let volumes =
+            super::Volumes::new(root_dir, Default::default(), Default::default()).with_plugin_root(Some(plugins));
         assert_eq!(volumes.seccomp_profile(&own), own);
         for path in [&other, &own] {
             crate::state_file::replace(path, b"{}", 0o600).unwrap();

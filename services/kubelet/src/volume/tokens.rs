@@ -8,6 +8,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use api_client::Client;
 use futures::{FutureExt, future::BoxFuture};
 use jiff::{SignedDuration, Timestamp};
+use objects::pod::spec;
 use parking_lot::Mutex;
 use process_runtime::{
     clock::{Clock, later},
@@ -25,7 +26,6 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 use super::Error;
-use crate::pod::snapshot::spec;
 
 /// The life of a token whose volume names none.
 const SECONDS: i64 = 3600;

@@ -17,7 +17,7 @@ use crate::network::{
     netlink::{alias, assign_address, destination, every_route, link, netlink_error, route_to, with_address},
 };
 
-pub const INTERFACE: &str = "fswireguard";
+pub const INTERFACE: &str = crate::network::config::WIREGUARD_INTERFACE;
 
 /// Returns the index of the interface; creates it if it is missing, or was for other pods.
 pub async fn create(handle: &Handle, pods: Cidrs) -> Result<u32, Error> {

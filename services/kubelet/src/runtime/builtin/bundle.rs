@@ -16,7 +16,7 @@ use super::{
     users::Staging,
 };
 use crate::{
-    file_tree,
+    config_file,
     runtime::{ContainerConfig, Error, Mount, Seccomp, Security, User, accounts, cdi},
 };
 
@@ -106,7 +106,7 @@ fn not_staged(path: &Path) -> impl Fn(std::io::Error) -> Error {
 /// A file without an action would leave the container unconfined.
 fn seccomp_profile(path: &Path) -> Result<serde_json::Value, Error> {
     let failed = |error: String| Error::Refused(format!("cannot load seccomp profile {path:?}: {error}"));
-    let text = file_tree::read_config(path).map_err(|error| failed(error.to_string()))?;
+    let text = config_file::read(path).map_err(|error| failed(error.to_string()))?;
     let profile: serde_json::Value = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
     if profile["defaultAction"].is_string() { Ok(profile) } else { Err(failed("it has no defaultAction".into())) }
 }

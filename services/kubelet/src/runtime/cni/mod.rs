@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{Error, SandboxConfig, namespace::NetworkNamespace, one_of_each_family};
-use crate::{state_file, tasks};
+use crate::{config_file, state_file, tasks};
 use config::{INTERFACE, NetworkConfig, program};
 
 /// For ADD and DEL. Plugins wait for their agents and for the API.
@@ -82,7 +82,7 @@ impl Cni {
             |path: &PathBuf| path.extension().is_some_and(|end| end == "conf" || end == "conflist" || end == "json");
         let none = || format!("no network config found in {}: install a network add-on", folder.display());
         let path = files.filter(is_config).min().ok_or_else(none)?;
-        let read = crate::file_tree::read_config(&path)
+        let read = config_file::read(&path)
             .map_err(|error| error.to_string())
             .and_then(|text| NetworkConfig::parse(text.as_bytes()));
         read.map_err(|error| format!("{}: {error}", path.display()))

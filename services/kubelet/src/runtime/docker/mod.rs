@@ -51,6 +51,7 @@ use super::{
     namespace::NetworkNamespace,
 };
 use crate::{
+    config_file,
     disk_use::{FileUse, disk_use},
     tasks,
 };
@@ -519,7 +520,7 @@ impl Runtime for Docker {
             body.user = Some(user.ok_or_else(|| Error::Refused(message.to_owned()))?);
         }
         if let Seccomp::Profile(path) = &config.security.seccomp {
-            let profile = crate::file_tree::read_config(path);
+            let profile = config_file::read(path);
             let failed = |error| Error::Refused(format!("cannot load seccomp profile {}: {error}", path.display()));
             let options = &mut body.host_config.get_or_insert_default().security_opt;
             options.get_or_insert_default().push(format!("seccomp={}", profile.map_err(failed)?));

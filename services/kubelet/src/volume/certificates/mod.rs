@@ -15,9 +15,12 @@ use std::{
     time::Duration,
 };
 
-use api_client::{Cache, Client, Reflector, Selection};
+use api_client::{
+    Cache, Client, Reflector, Selection,
+    events::{Recorder, WARNING},
+};
 use jiff::{SignedDuration, Timestamp};
-use objects::reason;
+use objects::{pod::spec, reason};
 use parking_lot::Mutex;
 use process_runtime::{
     clock::Clock,
@@ -39,13 +42,7 @@ use tokio::{
 
 use self::{key::PrivateKey, on_demand::OnDemand, requests::Issuance};
 use super::payload;
-use crate::{
-    events::Events,
-    file_tree::UntrustedFile,
-    path_name::FileName,
-    pod::{expansion::Allowance, snapshot::spec},
-    volume,
-};
+use crate::{file_tree::UntrustedFile, path_name::FileName, pod::expansion::Allowance, volume};
 
 /// How long the API, or a signer's first answer, may hold up a pod before it is tried again later.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -88,7 +85,7 @@ pub struct Setup {
     pub client: Client,
     pub node_name: String,
     pub nodes: Cache<Node>,
-    pub events: Events,
+    pub recorder: Recorder,
     pub clock: Arc<dyn Clock>,
 }
 
@@ -161,7 +158,7 @@ impl PodCertificates {
                     |path: &str| UntrustedFile::beneath(&folder, Path::new(path))?.read(payload::POD_BYTES_MAX as u64);
                 let present: Option<Vec<_>> = paths.iter().map(|path| read(path).ok()).collect();
                 let Some(present) = present else { return Err(error) };
-                self.setup.events.warning(pod, reason::FAILED_MOUNT, &error.to_string());
+                self.setup.recorder.event(pod, WARNING, reason::FAILED_MOUNT, &error.to_string());
                 Ok(present)
             })?;
             files.extend(paths.iter().map(|path| (name.to_owned(), (*path).to_owned())).zip(contents));
@@ -247,7 +244,7 @@ impl PodCertificates {
             let jitter = SignedDuration::from_secs(rand::random_range(0..JITTER_SECONDS_MAX));
             let refusal = issuance.observe(request.as_deref(), revision, jitter);
             for (reason, message) in refusal.into_iter().chain(issuance.lapses(self.setup.clock.now())) {
-                self.setup.events.warning(pod, &reason, &message);
+                self.setup.recorder.event(pod, WARNING, &reason, &message);
             }
         }
     }

@@ -1,6 +1,5 @@
 use std::fs;
 
-use api_client::events::Recorder;
 use client_testing::FakeApi;
 use objects::pem;
 use process_runtime::clock::Manual;
@@ -39,13 +38,10 @@ impl Fixture {
         let nodes = Reflector::builder(client.clone()).watch::<Node>(Selection::default());
         let nodes = nodes.start(&tasks, shutdown.clone());
         nodes.synced().await;
-        let events = Events::new(
-            Recorder::start(client.clone(), "kubelet", "n1", &tasks, shutdown.clone()),
-            crate::events::ContainerEvents::All,
-        );
+        let recorder = Recorder::start(client.clone(), "kubelet", "n1", &tasks, shutdown.clone());
         let clock = Manual::at(Timestamp::from_second(1_700_000_000).unwrap());
         let setup =
-            Setup { client, node_name: "n1".into(), nodes: nodes.cache(), events, clock: Arc::new(clock.clone()) };
+            Setup { client, node_name: "n1".into(), nodes: nodes.cache(), recorder, clock: Arc::new(clock.clone()) };
         let certificates = Arc::new(PodCertificates::new(setup, &tasks, &shutdown));
         let (sender, changed) = mpsc::channel(64);
         tokio::spawn(certificates.clone().run(sender, shutdown));

@@ -15,9 +15,11 @@ use tracing::{debug, warn};
 use super::{ClaimedVolumes, Prepared, PreparedPod, pod_group};
 use crate::{
     machine_info::DiskSpace,
-    pod::runtime_config::PodVolume,
     tasks,
-    volume::csi::{CsiVolume, not_registered},
+    volume::{
+        PodVolume,
+        csi::{CsiVolume, not_registered},
+    },
 };
 
 /// How often is checked whether volumes have to grow, or drivers want to refresh them.

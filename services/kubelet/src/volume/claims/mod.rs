@@ -20,6 +20,7 @@ use objects::{
     annotation,
     meta::{has_finalizer, is_deleting},
     phase,
+    pod::spec,
     volume::{BLOCK, CLAIM_PROTECTION, ClaimUse, FILESYSTEM, claims_of, foreign, is_reachable, local},
 };
 use parking_lot::Mutex;
@@ -38,14 +39,7 @@ use super::{
     host_path, is_used, local_folder, nfs, ownership,
     published::{self, Place},
 };
-use crate::{
-    path_name::FileName,
-    pod::{
-        runtime_config::PodVolume,
-        snapshot::{key, spec},
-    },
-    tasks,
-};
+use crate::{path_name::FileName, pod::lookup::key, tasks, volume::PodVolume};
 use device::DeviceMount;
 use growth::FollowedClaim;
 

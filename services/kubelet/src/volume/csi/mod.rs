@@ -25,7 +25,7 @@ use api_client::{
     events::{NORMAL, Recorder},
 };
 use objects::{
-    pod::is_terminal,
+    pod::{is_terminal, spec},
     resources::Amount,
     volume::{
         READ_WRITE_ONCE_POD,
@@ -50,7 +50,6 @@ use crate::{
     plugin_api::csi::v1::{
         CapacityRange, NodeExpandVolumeRequest, NodePublishVolumeRequest, NodeStageVolumeRequest, VolumeCapability,
     },
-    pod::snapshot::spec,
     tasks,
 };
 pub use driver::not_registered;

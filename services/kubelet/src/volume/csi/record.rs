@@ -14,7 +14,7 @@ use objects::volume::{BLOCK, csi::hash};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    file_tree,
+    config_file,
     path_name::{FileName, InvalidName},
     volume::subpath::unmount,
 };
@@ -278,7 +278,7 @@ fn read_records(folder: &Path) -> io::Result<Vec<Record>> {
         let file = entry.join(FILE);
         let failed =
             |error: io::Error| io::Error::new(error.kind(), format!("cannot read {}: {error}", file.display()));
-        match file_tree::read_config(&file) {
+        match config_file::read(&file) {
             Ok(text) => {
                 let record: Record = serde_json::from_str(&text).map_err(|error| failed(error.into()))?;
                 record.check_names().map_err(|error| failed(error.into()))?;

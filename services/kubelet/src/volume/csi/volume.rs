@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use objects::volume::{
-    FILESYSTEM, READ_WRITE_ONCE_POD, capacity,
-    csi::{ephemeral_handle, source},
+use objects::{
+    pod::spec,
+    volume::{
+        FILESYSTEM, READ_WRITE_ONCE_POD, capacity,
+        csi::{ephemeral_handle, source},
+    },
 };
 use proto::{
     Kind,
@@ -15,12 +18,9 @@ use proto::{
 };
 
 use super::{driver::Capabilities, record::Record};
-use crate::{
-    plugin_api::csi::v1::{
-        VolumeCapability,
-        volume_capability::{AccessMode, AccessType, BlockVolume, MountVolume, access_mode::Mode},
-    },
-    pod::snapshot::spec,
+use crate::plugin_api::csi::v1::{
+    VolumeCapability,
+    volume_capability::{AccessMode, AccessType, BlockVolume, MountVolume, access_mode::Mode},
 };
 
 const READ_WRITE_ONCE: &str = "ReadWriteOnce";

@@ -1,6 +1,6 @@
 """Rejects unbounded or blocking file reads in the kubelet and the image store: file_reads.py
 
-Files that containers, images or plugins can write are read through `kubelet::file_tree`. Any other read needs the comment
+Files that containers, images or plugins can write are read through `files::file_tree`. Any other read needs the comment
 `// trusted: WHY` on the line above, unless it names a file below /proc, /sys or /etc, or only syncs.
 """
 

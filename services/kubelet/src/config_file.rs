@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use crate::file_tree::UntrustedFile;
+use files::file_tree::UntrustedFile;
 
 /// The limit for configuration that plugins write: CNI and CDI specifications, seccomp profiles and CSI records.
 const CONFIG_BYTES_MAX: u64 = 16 << 20;

@@ -7,9 +7,8 @@ use std::{
     path::Path,
 };
 
+use files::file_tree::UntrustedFile;
 use serde::{Serialize, de::DeserializeOwned};
-
-use crate::file_tree::UntrustedFile;
 
 /// None if the file is missing.
 pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {

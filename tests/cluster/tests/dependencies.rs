@@ -16,6 +16,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kit", &["process-runtime"]),
     ("http-client", &["process-runtime"]),
     ("ipvs-rs", &[]),
+    ("files", &[]),
     ("fuzzing", &[]),
     ("eventually", &[]),
     ("skips", &[]),
@@ -137,6 +138,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "kubelet",
         &[
             "api-client",
+            "files",
             "image-store",
             "netfilter",
             "objects",

@@ -53,7 +53,7 @@ pub async fn remove(slice: &str, is_active: bool) {
         warn!(slice, message, "cannot stop a slice");
     }
     for dir in settings_dirs(slice) {
-        if let Err(error) = crate::file_tree::remove(&dir) {
+        if let Err(error) = files::file_tree::remove(&dir) {
             debug!(dir = %dir.display(), %error, "cannot remove the properties of a slice");
         }
     }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use files::file_tree::UntrustedFile;
 use nix::fcntl::{Flock, FlockArg};
 use process_runtime::shutdown::Shutdown;
 use tokio::net::UnixListener;
@@ -17,7 +18,6 @@ use tracing::{info, warn};
 
 use super::DeviceManager;
 use crate::{
-    file_tree::UntrustedFile,
     grpc::server::serve_unix,
     path_name::RelativePath,
     plugin_api::v1beta1::{

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use api_client::events::EventCause;
+use files::disk_use::FileUse;
 use objects::{
     pod::spec,
     resources::{Amount, pod_limits},
 };
 use proto::k8s::core::v1::{EmptyDirVolumeSource, Pod};
-
-use crate::disk_use::FileUse;
 
 const STORAGE: &str = "ephemeral-storage";
 

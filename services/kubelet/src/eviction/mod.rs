@@ -16,6 +16,7 @@ use api_client::{
     events::EventCause,
     panics::{contain, contain_async},
 };
+use files::disk_use::{FileUse, disk_use};
 use jiff::Timestamp;
 use process_runtime::shutdown::Shutdown;
 use proto::{
@@ -30,7 +31,6 @@ use tracing::{Instrument, info, warn};
 
 use crate::{
     cgroup,
-    disk_use::{FileUse, disk_use},
     events::Events,
     image::collector::ImageCollector,
     metrics::WorkMetrics,

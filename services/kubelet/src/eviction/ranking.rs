@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
+use files::disk_use::FileUse;
 use objects::{
     pod::{container, spec},
     resources::{Amount, pod_requests},
@@ -12,7 +13,6 @@ use super::{
     decision::Observations,
     threshold::{Signal, Threshold},
 };
-use crate::disk_use::FileUse;
 
 /// A pod, and what it uses.
 #[derive(Clone, Debug, Default)]

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use files::file_tree::UntrustedFile;
 use proto::k8s::core::v1::Container as ContainerSpec;
 
 use crate::{
-    file_tree::UntrustedFile,
     pod::runtime_config::volume_mounts,
     runtime::Mount,
     volume::{PodFiles, subpath::SubPathMount},

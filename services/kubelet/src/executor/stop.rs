@@ -7,6 +7,7 @@ use std::{
 };
 
 use api_client::events::ProbeType;
+use files::file_tree::{self, UntrustedFile};
 use proto::k8s::{
     core::v1::{Container as ContainerSpec, Pod},
     meta::v1::{DeleteOptions, Preconditions},
@@ -15,7 +16,6 @@ use tracing::{info, warn};
 
 use super::{ActionError, PodExecutor, action_error, stop_error};
 use crate::{
-    file_tree::{self, UntrustedFile},
     pod::{
         plan::{self, StopReason},
         snapshot::{FailureReason, container, key, restart_policy_of, spec},

@@ -12,6 +12,7 @@ use std::{
     sync::Arc,
 };
 
+use files::file_tree::UntrustedFile;
 use futures::StreamExt;
 use ipnet::IpNet;
 use nix::sys::stat::Mode;
@@ -23,7 +24,6 @@ use tracing::warn;
 
 use super::{Network, veth::POD_INTERFACE};
 use crate::{
-    file_tree::UntrustedFile,
     runtime::{cni::CniFolders, namespace::NetworkNamespace},
     state_file,
 };
@@ -53,7 +53,7 @@ pub struct Requests {
 pub fn install(folders: &CniFolders, kubelet_dir: &Path) -> io::Result<Requests> {
     let pipes = kubelet_dir.join("cni-pipes");
     // Plugins that wait at earlier pipes have lost their caller.
-    crate::file_tree::remove(&pipes)?;
+    files::file_tree::remove(&pipes)?;
     create_private_dir(&pipes)?;
     let path = pipes.join("requests");
     nix::unistd::mkfifo(&path, Mode::S_IRUSR | Mode::S_IWUSR)?;

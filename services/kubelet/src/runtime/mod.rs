@@ -33,13 +33,13 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use files::disk_use::FileUse;
 use futures::stream::BoxStream;
 use jiff::Timestamp;
 use objects::ip_family::{Cidrs, Family};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWrite;
 
-use crate::disk_use::FileUse;
 use namespace::NetworkNamespace;
 
 /// Killing the pause container would stop the whole pod.

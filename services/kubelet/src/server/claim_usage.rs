@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use api_client::Reflector;
+use files::disk_use::FileUse;
 use objects::volume::{capacity, claims_of, local};
 use proto::{
     Kind,
@@ -11,7 +12,6 @@ use proto::{
 use tokio::sync::Semaphore;
 
 use crate::{
-    disk_use::FileUse,
     machine_info::DiskSpace,
     tasks,
     volume::claims::ClaimedVolumes,

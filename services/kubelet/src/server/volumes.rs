@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use files::file_tree::archive;
 use objects::{pod::is_terminal, volume::claims_of};
 use proto::{
     Kind,
@@ -30,7 +31,6 @@ use tracing::{info, warn};
 use super::NodeService;
 use crate::{
     eviction::{Threshold, headroom},
-    file_tree::archive,
     tasks,
     volume_data::{VolumeData, import, is_valid_name},
 };

@@ -11,7 +11,7 @@ use std::{
     path::Path,
 };
 
-use crate::file_tree::{self, UntrustedFile};
+use files::file_tree::{self, UntrustedFile};
 
 const DATA: &str = "..data";
 const DATA_NEXT: &str = "..data_tmp";

@@ -5,11 +5,11 @@
 
 use std::{fs, io, path::PathBuf};
 
+use files::file_tree;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
 use super::{Volumes, blocking, unmount_pod};
-use crate::file_tree;
 
 impl Volumes {
     fn discarded(&self) -> PathBuf {

@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 
+use files::file_tree::UntrustedFile;
 use objects::pod::spec;
 use proto::k8s::core::v1::{Container, Pod};
 
-use crate::{file_tree::UntrustedFile, pod::env_file::EnvFiles, volume::PodVolume};
+use crate::{pod::env_file::EnvFiles, volume::PodVolume};
 
 /// The kernel passes no larger environment to a program by default.
 const FILE_BYTES_MAX: u64 = 2 << 20;

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use files::file_tree::{self, UntrustedFile};
 use objects::pod::spec;
 use proto::{Kind, k8s::core::v1::Volume};
 
@@ -16,11 +17,7 @@ use super::{
     payload::{self, FileSources},
     published, remove_mount_points, unmount_below, volume_dir,
 };
-use crate::{
-    file_tree::{self, UntrustedFile},
-    path_name::FileName,
-    pod::expansion::Allowance,
-};
+use crate::{path_name::FileName, pod::expansion::Allowance};
 
 impl Volumes {
     /// Creates or updates the volumes that a pod uses. `volumes` are those that are not made of API objects.

@@ -29,6 +29,10 @@ use std::{
     sync::Arc,
 };
 
+use files::{
+    disk_use::{FileUse, disk_use},
+    file_tree::UntrustedFile,
+};
 use nix::mount::{MsFlags, mount};
 use objects::pod::spec;
 use proto::{
@@ -37,8 +41,6 @@ use proto::{
 };
 
 use crate::{
-    disk_use::{FileUse, disk_use},
-    file_tree::UntrustedFile,
     machine_info::read_line,
     mount_table::mounts_below,
     path_name::{FileName, InvalidName},

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use crate::file_tree::visit;
+use files::file_tree::visit;
 
 /// What the group may do with files, and with folders: new files in them belong to it, too.
 const FILE: u32 = 0o660;

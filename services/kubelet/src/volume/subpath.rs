@@ -6,11 +6,14 @@
 
 use std::{
     fs, io,
-    os::fd::{AsFd, AsRawFd, OwnedFd},
-    os::unix::fs::DirBuilderExt,
+    os::{
+        fd::{AsFd, AsRawFd, OwnedFd},
+        unix::fs::DirBuilderExt,
+    },
     path::{Component, Path, PathBuf},
 };
 
+use files::file_tree;
 use nix::{
     errno::Errno,
     fcntl::{OFlag, open, openat},
@@ -18,7 +21,7 @@ use nix::{
     sys::stat::{Mode, fchmod, mkdirat},
 };
 
-use crate::{file_tree, path_name::RelativePath};
+use crate::path_name::RelativePath;
 
 /// Unmounts on drop. A running container keeps its own mount.
 #[derive(Debug)]

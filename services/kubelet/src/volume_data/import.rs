@@ -7,10 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use files::file_tree;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::directories::rename;
-use crate::file_tree;
 
 /// Where an archive is unpacked.
 pub fn staging(root: &Path) -> PathBuf {

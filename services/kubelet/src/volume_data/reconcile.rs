@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use api_client::{Client, Selection};
+use files::file_tree;
 use objects::volume::local;
 use parking_lot::Mutex;
 use proto::{Kind, k8s::core::v1::PersistentVolume};
@@ -20,7 +21,7 @@ use super::{
     directories::{Directory, PURGED, list, list_deleted, rename},
     plan::{self, Inventory, Step},
 };
-use crate::{file_tree, mount_table::mounts_below, state_file, tasks};
+use crate::{mount_table::mounts_below, state_file, tasks};
 
 /// The file that stores [`Inventory::renames`].
 const RENAMES: &str = ".renames.json";

@@ -5,10 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use files::file_tree;
 use tracing::{info, warn};
 
 use super::directories::{self, list, names, rename};
-use crate::file_tree;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnReset {

@@ -7,14 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use files::disk_use::{FileUse, disk_use};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::directories::{Directory, list};
-use crate::{
-    disk_use::{FileUse, disk_use},
-    tasks,
-};
+use crate::tasks;
 
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// Measuring takes at most 1/N of one thread's time, shared equally among the directories.

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use files::file_tree;
 use image_store::RunSettings;
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -25,7 +26,7 @@ use super::{
     rootfs, sandbox, spec, users,
 };
 use crate::{
-    cgroup, file_tree,
+    cgroup,
     runtime::{
         ContainerConfig, Error, RecursiveReadOnly, Resources, SANDBOX_OOM_SCORE_ADJ, SandboxConfig, Security,
         logs::log_path,

@@ -50,7 +50,7 @@ struct Control {
 impl Drop for Control {
     fn drop(&mut self) {
         // What stays goes with the container.
-        let _ = crate::file_tree::remove(&self.dir);
+        let _ = files::file_tree::remove(&self.dir);
     }
 }
 

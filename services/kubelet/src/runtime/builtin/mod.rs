@@ -31,6 +31,10 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use files::{
+    disk_use::{FileUse, disk_use},
+    file_tree::UntrustedFile,
+};
 use futures::{StreamExt, stream::BoxStream};
 use image_store::Store;
 use objects::ip_family::Cidrs;
@@ -49,12 +53,7 @@ use super::{
     logs::{self, LogFolders, LogFormat, LogWriter},
     network_status,
 };
-use crate::{
-    disk_use::{FileUse, disk_use},
-    file_tree::UntrustedFile,
-    tasks,
-    turns::Turns,
-};
+use crate::{tasks, turns::Turns};
 pub use image_store::{Mirror, Sources};
 pub use open::Settings;
 pub(crate) use programs::find as find_program;

@@ -11,13 +11,12 @@ use std::{
     process::{Command, Stdio},
 };
 
+use files::file_tree::UntrustedFile;
 use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags, umount2},
 };
 use rustix::fs::OFlags;
-
-use crate::file_tree::UntrustedFile;
 
 /// Below a container's folder.
 pub const ROOT: &str = "rootfs";

@@ -10,6 +10,10 @@ use std::{
     sync::Arc,
 };
 
+use files::{
+    disk_use::{FileUse, disk_use},
+    file_tree,
+};
 use jiff::Timestamp;
 use nix::{
     mount::{MsFlags, mount},
@@ -24,8 +28,6 @@ use super::{
     users,
 };
 use crate::{
-    disk_use::{FileUse, disk_use},
-    file_tree,
     machine_info::read_line,
     runtime::{ContainerConfig, ContainerSummary, Error, Mount, Sandbox, SandboxConfig, namespace::NetworkNamespace},
 };

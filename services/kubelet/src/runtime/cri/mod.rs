@@ -20,6 +20,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use files::disk_use::FileUse;
 use futures::{StreamExt, future::join_all, stream::BoxStream};
 use objects::ip_family::{Cidrs, Family};
 
@@ -33,7 +34,7 @@ use super::{
     logs::{self, LogFolders, LogFormat, LogWriter},
     network_status, protected_paths,
 };
-use crate::{disk_use::FileUse, plugin_api::runtime::v1 as api, tasks};
+use crate::{plugin_api::runtime::v1 as api, tasks};
 use client::{CALL_TIMEOUT, Client, IMAGES, RUNTIME, unless_gone};
 pub use settings::Settings;
 

@@ -35,6 +35,7 @@ use bollard::{
     },
 };
 use bytes::Bytes;
+use files::disk_use::{FileUse, disk_use};
 use futures::{StreamExt, TryStreamExt, future::join_all, stream::BoxStream};
 use objects::ip_family::Cidrs;
 use parking_lot::RwLock;
@@ -50,11 +51,7 @@ use super::{
     logs::{self, LogFormat},
     namespace::NetworkNamespace,
 };
-use crate::{
-    config_file,
-    disk_use::{FileUse, disk_use},
-    tasks,
-};
+use crate::{config_file, tasks};
 use convert::{runtime_error, split_tag};
 pub use log_driver::LogDriver;
 pub(crate) use pod_logs::PodLogs;

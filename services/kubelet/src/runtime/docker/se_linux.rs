@@ -2,9 +2,8 @@
 
 use std::{ffi::CString, io, path::Path};
 
+use files::file_tree::visit;
 use rustix::fs::{XattrFlags, setxattr};
-
-use crate::file_tree::visit;
 
 const ATTRIBUTE: &str = "security.selinux";
 

@@ -8,15 +8,13 @@ use std::{
 };
 
 use bollard::models::ContainerInspectResponse;
+use files::file_tree::UntrustedFile;
 
 use super::image_store;
-use crate::{
-    file_tree::UntrustedFile,
-    runtime::{
-        User,
-        accounts::{id, resolve},
-        labels::{TYPE, TYPE_CONTAINER},
-    },
+use crate::runtime::{
+    User,
+    accounts::{id, resolve},
+    labels::{TYPE, TYPE_CONTAINER},
 };
 
 /// What is read of a file of accounts.

@@ -15,6 +15,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use files::disk_use::FileUse;
 use futures::{StreamExt, stream::BoxStream};
 use parking_lot::Mutex;
 use process_runtime::clock;
@@ -28,7 +29,6 @@ use super::{
     labels::{container_name, sandbox_name},
     namespace::NetworkNamespace,
 };
-use crate::disk_use::FileUse;
 use script::Script;
 
 /// If a receiver misses more events than this, it gets one [`Event::Resync`].

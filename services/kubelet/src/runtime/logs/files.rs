@@ -12,8 +12,9 @@ use std::{
     time::Duration,
 };
 
+use files::file_tree::UntrustedFile;
+
 use super::format::{Entry, LogFormat};
-use crate::file_tree::UntrustedFile;
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Longer entries are the result of a power failure.

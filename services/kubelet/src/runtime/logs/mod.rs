@@ -21,13 +21,13 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
-    disk_use::FileUse,
     runtime::{Error, LogOptions},
     tasks,
 };
 pub use copy::{FILE_BYTES_MAX, LogCopy, rotated};
 use entry::{FOLLOWED_PART_BYTES, Lines, Tail};
 use files::LogFiles;
+use files::disk_use::FileUse;
 pub use folders::{LogFolders, log_path, pod_directory};
 pub use format::LogFormat;
 pub use rotation::{LogWriter, rotate_logs};
@@ -37,7 +37,7 @@ pub fn disk_use(log: &Path) -> FileUse {
     let name = log.file_name().unwrap_or_default().as_encoded_bytes();
     let entries = log.parent().and_then(|folder| fs::read_dir(folder).ok()).into_iter().flatten().flatten();
     let own = entries.filter(|entry| entry.file_name().as_encoded_bytes().starts_with(name));
-    own.filter_map(|entry| crate::disk_use::disk_use(&entry.path()).ok()).sum()
+    own.filter_map(|entry| files::disk_use::disk_use(&entry.path()).ok()).sum()
 }
 
 /// How often new output and rotated files are looked for.

@@ -105,7 +105,7 @@ fn find(folder: &Path, url_path: &str) -> io::Result<Found> {
     let opened = PathBuf::from(format!("/proc/self/fd/{}", place.as_raw_fd()));
     let metadata = fs::metadata(&opened)?;
     if metadata.is_file() {
-        return Ok(Found::File(crate::file_tree::UntrustedFile::new(place)?.stream()?, metadata.len()));
+        return Ok(Found::File(files::file_tree::UntrustedFile::new(place)?.stream()?, metadata.len()));
     }
     if !metadata.is_dir() {
         return Err(io::ErrorKind::NotFound.into());

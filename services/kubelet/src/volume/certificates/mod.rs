@@ -19,6 +19,7 @@ use api_client::{
     Cache, Client, Reflector, Selection,
     events::{Recorder, WARNING},
 };
+use files::file_tree::UntrustedFile;
 use jiff::{SignedDuration, Timestamp};
 use objects::{pod::spec, reason};
 use parking_lot::Mutex;
@@ -42,7 +43,7 @@ use tokio::{
 
 use self::{key::PrivateKey, on_demand::OnDemand, requests::Issuance};
 use super::payload;
-use crate::{file_tree::UntrustedFile, path_name::FileName, pod::expansion::Allowance, volume};
+use crate::{path_name::FileName, pod::expansion::Allowance, volume};
 
 /// How long the API, or a signer's first answer, may hold up a pod before it is tried again later.
 const ANSWER_MAX: Duration = Duration::from_secs(5);

@@ -22,8 +22,7 @@ use rustix::{
     io::Errno,
 };
 
-pub use file::UntrustedFile;
-pub(crate) use file::open_beneath;
+pub use file::{UntrustedFile, open_beneath};
 pub(crate) use walk::{Found, MEMORY_BYTES_MAX, walk};
 
 /// A folder that is not empty after so many walks is being filled by somebody.
@@ -79,7 +78,7 @@ fn remove_entry(root: BorrowedFd, found: Found, folder: BorrowedFd, name: &CStr)
 ///
 /// # Errors
 /// A file cannot be opened, folders are nested too deeply, or `each` fails.
-pub(crate) fn visit(root: &Path, each: impl Fn(&Path, &fs::Metadata) -> io::Result<()>) -> io::Result<()> {
+pub fn visit(root: &Path, each: impl Fn(&Path, &fs::Metadata) -> io::Result<()>) -> io::Result<()> {
     let each_opened = |file: &OwnedFd| {
         let path = path_of(file);
         let found = fs::metadata(&path)?;

@@ -114,7 +114,7 @@ fn read_at_most(file: File, bytes_max: u64) -> io::Result<Vec<u8>> {
 }
 
 /// Opens a path with `O_PATH`. Fails with `EXDEV` if it leads out of `root`.
-pub(crate) fn open_beneath(root: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
+pub fn open_beneath(root: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
     const ATTEMPTS: usize = 100;
     let how = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
     // EAGAIN means that part of the path was renamed during the lookup.

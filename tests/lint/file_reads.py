@@ -8,8 +8,8 @@ import re
 import sys
 from pathlib import Path
 
-ROOTS = ("services/kubelet/src", "services/kubelet/image-store/src")
-EXEMPT = re.compile(r"/file_tree/|[/_]tests(/|\.rs$)")
+ROOT = Path("services/kubelet")
+EXEMPT = re.compile(r"[/_]tests(/|\.rs$)")
 TEST_MODULE = re.compile(r"^#\[cfg\(test\)\]\n(?:pub\S* )?mod \w+ \{.*?^\}", re.MULTILINE | re.DOTALL)
 READ = re.compile(r"\b(fs::(read|read_to_string|copy)|text::read|File::open)\b|\.read\(true\)|\.read_to_(end|string)\(")
 HARMLESS = re.compile(r'\("/(proc|sys|etc)/|sync_all\(|syncfs\(|\.take\([^)]+\)\.read_to_|^\s*//')
@@ -30,7 +30,7 @@ def unchecked_reads(source: str) -> list[int]:
 
 
 def main() -> None:
-    files = [file for root in ROOTS for file in sorted(Path(root).rglob("*.rs")) if not EXEMPT.search(str(file))]
+    files = [file for file in sorted(ROOT.glob("**/src/**/*.rs")) if not EXEMPT.search(str(file))]
     if not files:
         sys.exit("found no source files: run this in the repository's root")
     found = [f"{file}:{number}" for file in files for number in unchecked_reads(file.read_text())]

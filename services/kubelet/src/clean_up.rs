@@ -3,10 +3,11 @@
 use std::{collections::BTreeSet, fs, path::Path};
 
 use anyhow::{Context, ensure};
+use kubelet_host::cgroup;
 use tracing::warn;
 
 use crate::{
-    Options, cgroup,
+    Options,
     devices::registration,
     runtime::{Error, Runtime, builtin::Builtin, cri::Cri, docker::Docker, logs::LogFolders},
     setup::{RuntimeKind, Setup, has_running_pods, root_cgroups},

@@ -13,6 +13,7 @@ use futures::{
     FutureExt, StreamExt,
     future::{BoxFuture, join_all},
 };
+use kubelet_host::retry::Retry;
 use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
 use proto::{
@@ -22,7 +23,7 @@ use proto::{
 use tokio::sync::{Notify, mpsc};
 use tracing::{debug, warn};
 
-use crate::{retry::Retry, volume::payload::References};
+use crate::volume::payload::References;
 
 /// Delay before a failed watch is retried.
 const RETRY: Duration = Duration::from_millis(500);

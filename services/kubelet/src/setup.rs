@@ -7,10 +7,11 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use kubelet_host::{cgroup, state_file};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Options, PodNetwork, RuntimeChoice, cgroup,
+    Options, PodNetwork, RuntimeChoice,
     image::pull_records,
     network::{self, cni_plugin},
     pod::resources,
@@ -19,7 +20,6 @@ use crate::{
         builtin::{self, Builtin},
         cni::CniFolders,
     },
-    state_file,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]

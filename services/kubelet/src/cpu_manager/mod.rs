@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use kubelet_host::{retry::Retry, state_file};
 use objects::{
     pod::{Qos, containers, is_sidecar, qos, spec},
     resources::Amount,
@@ -24,11 +25,7 @@ use proto::{
 use tokio::sync::Notify;
 use tracing::warn;
 
-use crate::{
-    retry::Retry,
-    runtime::{self, Runtime},
-    state_file,
-};
+use crate::runtime::{self, Runtime};
 use topology::{CpuSet, Topology};
 
 /// Kubernetes' `cpuManagerReconcilePeriod`.

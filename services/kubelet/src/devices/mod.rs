@@ -19,6 +19,7 @@ use std::{
     time::Duration,
 };
 
+use kubelet_host::{grpc::client::unary, tasks, turns::Turns};
 use objects::{
     pod::{containers, is_sidecar, spec},
     resource_claim::extended_requests,
@@ -36,7 +37,6 @@ use tonic::transport::Channel;
 use tracing::{info, warn};
 
 use crate::{
-    grpc::client::unary,
     plugin_api::v1beta1::{
         AllocateRequest, AllocateResponse, ContainerAllocateRequest, ContainerAllocateResponse,
         ContainerPreferredAllocationRequest, DevicePluginOptions, Empty, PreStartContainerRequest,
@@ -45,8 +45,6 @@ use crate::{
     },
     plugin_registration::connect,
     runtime::{ContainerDevices, Device, Mount},
-    tasks,
-    turns::Turns,
 };
 use ledger::{Allocation, Candidates, DeviceCounts, Devices, Ledger, Request};
 
@@ -281,7 +279,7 @@ impl DeviceManager {
             }
             let Some(Allocation { devices, answer: Some(given), .. }) = known() else { continue };
             self.pre_start(&request, devices).await?;
-            prepared.add(given);
+            add_answer(&mut prepared, given);
         }
         Ok(prepared)
     }
@@ -350,42 +348,40 @@ async fn call<A: Message + Default>(
     }
 }
 
-impl ContainerDevices {
-    /// Adds what a plugin has answered. Of two that disagree the first counts.
-    fn add(&mut self, answer: ContainerAllocateResponse) {
-        let ContainerAllocateResponse { envs, mounts, devices, annotations, cdi_devices } = answer;
-        for (name, value) in envs {
-            if self.env.iter().all(|(known, _)| *known != name) {
-                self.env.push((name, value));
-            }
+/// Adds what a plugin has answered. Of two that disagree the first counts.
+fn add_answer(prepared: &mut ContainerDevices, answer: ContainerAllocateResponse) {
+    let ContainerAllocateResponse { envs, mounts, devices, annotations, cdi_devices } = answer;
+    for (name, value) in envs {
+        if prepared.env.iter().all(|(known, _)| *known != name) {
+            prepared.env.push((name, value));
         }
-        for mount in mounts {
-            if self.mounts.iter().all(|known| known.container_path != mount.container_path) {
-                self.mounts.push(Mount {
-                    host_path: mount.host_path.into(),
-                    container_path: mount.container_path,
-                    read_only: mount.read_only,
-                    propagation: "rprivate",
-                    ..Default::default()
-                });
-            }
+    }
+    for mount in mounts {
+        if prepared.mounts.iter().all(|known| known.container_path != mount.container_path) {
+            prepared.mounts.push(Mount {
+                host_path: mount.host_path.into(),
+                container_path: mount.container_path,
+                read_only: mount.read_only,
+                propagation: "rprivate",
+                ..Default::default()
+            });
         }
-        for device in devices {
-            if self.devices.iter().all(|known| known.container_path != device.container_path) {
-                self.devices.push(Device {
-                    host_path: device.host_path.into(),
-                    container_path: device.container_path,
-                    permissions: device.permissions,
-                });
-            }
+    }
+    for device in devices {
+        if prepared.devices.iter().all(|known| known.container_path != device.container_path) {
+            prepared.devices.push(Device {
+                host_path: device.host_path.into(),
+                container_path: device.container_path,
+                permissions: device.permissions,
+            });
         }
-        for (name, value) in annotations {
-            self.annotations.entry(name).or_insert(value);
-        }
-        for device in cdi_devices {
-            if !self.cdi_devices.contains(&device.name) {
-                self.cdi_devices.push(device.name);
-            }
+    }
+    for (name, value) in annotations {
+        prepared.annotations.entry(name).or_insert(value);
+    }
+    for device in cdi_devices {
+        if !prepared.cdi_devices.contains(&device.name) {
+            prepared.cdi_devices.push(device.name);
         }
     }
 }

@@ -10,6 +10,7 @@ use std::{
 
 use async_trait::async_trait;
 use files::file_tree::UntrustedFile;
+use kubelet_host::{grpc::server::serve_unix, path_name::RelativePath};
 use nix::fcntl::{Flock, FlockArg};
 use process_runtime::shutdown::Shutdown;
 use tokio::net::UnixListener;
@@ -18,8 +19,6 @@ use tracing::{info, warn};
 
 use super::DeviceManager;
 use crate::{
-    grpc::server::serve_unix,
-    path_name::RelativePath,
     plugin_api::v1beta1::{
         Empty, RegisterRequest,
         registration_server::{Registration, RegistrationServer},

@@ -2,15 +2,16 @@
 
 use std::{fs, path::PathBuf};
 
+use kubelet_host::{
+    cgroup,
+    machine_info::{DiskSpace, meminfo, read_line},
+};
+
 use super::{
     decision::{History, Observation, Observations, decide},
     threshold::{Signal, Threshold},
 };
-use crate::{
-    cgroup,
-    machine_info::{DiskSpace, meminfo, read_line},
-    pressure::Pressures,
-};
+use crate::pressure::Pressures;
 
 /// What the signals are measured on.
 #[derive(Clone, Debug)]

@@ -18,6 +18,8 @@ use api_client::{
 };
 use files::disk_use::{FileUse, disk_use};
 use jiff::Timestamp;
+use kubelet_host::{cgroup, tasks};
+use kubelet_pod::spans::pod_span;
 use process_runtime::shutdown::Shutdown;
 use proto::{
     Kind,
@@ -30,7 +32,6 @@ use tokio::{
 use tracing::{Instrument, info, warn};
 
 use crate::{
-    cgroup,
     events::Events,
     image::collector::ImageCollector,
     metrics::WorkMetrics,
@@ -42,9 +43,7 @@ use crate::{
     },
     pressure::{Pressure, Pressures},
     runtime::{ContainerSummary, Runtime, in_use::check_unused},
-    spans::pod_span,
     static_pods::NodePods,
-    tasks,
     volume::Volumes,
 };
 use decision::{Decision, History, Reclaim, decide, is_crossed};

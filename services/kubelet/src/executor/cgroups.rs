@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_client::panics::contain_async;
+use kubelet_host::cgroup::{self, Limits};
+use kubelet_pod::spans::uid_span;
 use objects::pod::Qos;
 use proto::{Kind, k8s::core::v1::Pod};
 use tracing::{Instrument, info, warn};
 
 use super::{ActionError, PodExecutor, action_error};
 use crate::{
-    cgroup::{self, Limits},
     panics,
     pod::{
         resources,
@@ -17,7 +18,6 @@ use crate::{
         snapshot::{FailureReason, key, spec},
     },
     runtime::{CgroupDriver, ContainerSummary, Resources, in_use::check_unused},
-    spans::uid_span,
     volume::Volumes,
 };
 

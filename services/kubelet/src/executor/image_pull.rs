@@ -2,12 +2,12 @@
 
 use std::{path::PathBuf, sync::Arc, time::Instant};
 
+use kubelet_host::duration::go_duration;
 use objects::reason;
 use proto::k8s::core::v1::{Container as ContainerSpec, Pod};
 
 use super::{ActionError, PodExecutor, action_error};
 use crate::{
-    duration::go_duration,
     events,
     image::{
         Verification,

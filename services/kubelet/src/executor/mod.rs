@@ -22,6 +22,8 @@ use std::{
 
 use api_client::{Cache, Client};
 use jiff::Timestamp;
+use kubelet_host::{cgroup, path_name::InvalidName, retry::Retry};
+use kubelet_network::node_ips::NodeIps;
 use objects::reason;
 use proto::k8s::{
     core::v1::{Container as ContainerSpec, Node, Pod, Service},
@@ -32,15 +34,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::{
-    cgroup,
     config_watcher::{ConfigObjects, ConfigWatcher},
     cpu_manager::CpuManager,
     devices::DeviceManager,
     events::Events,
     metrics::WorkMetrics,
     network::Network,
-    node_ips::NodeIps,
-    path_name::InvalidName,
     pod::{
         env::ValueSources,
         plan::{Action, StopReason},
@@ -51,15 +50,14 @@ use crate::{
     pressure::Pressures,
     probe::Prober,
     resource_claims::ClaimManager,
-    retry::Retry,
     runtime::{self, PodState, Runtime, network_status::NetworkProblem},
     static_pods::NodePods,
     volume::{
         self, PodFiles, PodVolume, Volumes,
-        certificates::{CertificateFiles, PodCertificates},
+        certificates::PodCertificates,
         claims::ClaimedVolumes,
         env_files,
-        payload::{self, FileSources},
+        payload::{self, CertificateFiles, FileSources},
         tokens::{PodTokens, Tokens},
     },
 };

@@ -11,6 +11,7 @@ use std::{
 };
 
 use jiff::Timestamp;
+use kubelet_host::{machine_info::DiskSpace, retry::Retry};
 use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
 use proto::k8s::core::v1::Node;
@@ -23,8 +24,6 @@ use super::{
 };
 use crate::{
     events::Events,
-    machine_info::DiskSpace,
-    retry::Retry,
     runtime::{Error, Image, Runtime},
 };
 

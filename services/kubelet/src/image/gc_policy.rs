@@ -3,8 +3,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use jiff::Timestamp;
-
-use crate::machine_info::DiskSpace;
+use kubelet_host::machine_info::DiskSpace;
 
 /// When unused images are removed.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use process_runtime::recent_log::{self, Record};
 use proto::forestay::cluster::v1::{Disk, LogRecord, Machine, RecentLog};
 
 pub use self::sync_probe::SyncProbe;
-use crate::machine_info::DiskSpace;
+use kubelet_host::machine_info::DiskSpace;
 
 /// For each part of an inspection. Well below the time for which `stay` waits.
 pub const TIMEOUT: Duration = Duration::from_secs(4);
@@ -58,6 +58,21 @@ pub fn log() -> RecentLog {
 /// Those of the crates that only a node runs: a right on nodes is none on the control plane.
 pub(crate) fn node_log() -> RecentLog {
     let mut log = log();
-    log.records.retain(|record| matches!(record.target.split("::").next(), Some("kubelet" | "proxy" | "netfilter")));
+    log.records.retain(|record| is_node_target(&record.target));
     log
+}
+
+fn is_node_target(target: &str) -> bool {
+    matches!(target.split([':', '_']).next(), Some("kubelet" | "proxy" | "netfilter"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_log_includes_all_kubelet_crates() {
+        assert!(["kubelet::node", "kubelet_network", "kubelet_volume::csi"].into_iter().all(is_node_target));
+        assert!(!["raft_store", "apiserver_verbs::proxy"].into_iter().any(is_node_target));
+    }
 }

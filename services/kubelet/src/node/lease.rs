@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api_client::Client;
 use jiff::Timestamp;
+use kubelet_host::retry::Retry;
 use objects::annotation::MEASURED_USE;
 use process_runtime::shutdown::Shutdown;
 use proto::{
@@ -17,7 +18,6 @@ use proto::{
 use tracing::{debug, warn};
 
 use super::usage::Meter;
-use crate::retry::Retry;
 
 const NAMESPACE: &str = "kube-node-lease";
 /// Delay before a failed renewal is retried; much shorter than the lease's duration.

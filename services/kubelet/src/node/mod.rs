@@ -11,6 +11,8 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use api_client::{Client, Selection};
 use jiff::Timestamp;
+use kubelet_host::{cgroup::Limits, machine_info::MachineInfo};
+use kubelet_network::node_ips::NodeIps;
 use objects::{annotation, ip_family::Cidrs, label, volume::local};
 use proto::{
     Kind, codec,
@@ -26,11 +28,8 @@ use tracing::warn;
 
 use crate::{
     Options,
-    cgroup::Limits,
     devices::ledger::{DeviceCount, DeviceCounts},
     eviction::threshold::{Signal, Threshold},
-    machine_info::MachineInfo,
-    node_ips::NodeIps,
     node_registration::Registration,
     pod::resources::node_limits,
     runtime::{Handler, Image, Version},

@@ -3,6 +3,8 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use api_client::{Cache, Client};
+use kubelet_host::retry::Retry;
+use kubelet_network::node_ips::NodeIps;
 use process_runtime::shutdown::Shutdown;
 use proto::k8s::core::v1::{Node, NodeStatus};
 use tokio::sync::watch;
@@ -17,9 +19,7 @@ use crate::{
     Options,
     devices::ledger::DeviceCounts,
     events::Events,
-    node_ips::NodeIps,
     pressure::Pressures,
-    retry::Retry,
     runtime::{Image, Runtime, network_status::NetworkProblem},
 };
 

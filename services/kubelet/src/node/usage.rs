@@ -2,7 +2,9 @@
 
 use std::{fs, time::Instant};
 
-use crate::{machine_info::meminfo, runtime::MemoryStats};
+use kubelet_host::machine_info::meminfo;
+
+use crate::runtime::MemoryStats;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {

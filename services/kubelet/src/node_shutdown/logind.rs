@@ -5,13 +5,12 @@
 use std::{fs, io, process::Stdio, time::Duration};
 
 use anyhow::{Context, bail, ensure};
+use kubelet_host::{process_group::ProcessGroup, state_file};
 use netfilter::run;
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
     process::{ChildStdout, Command},
 };
-
-use crate::{process_group::ProcessGroup, state_file};
 
 const MANAGER: [&str; 3] = ["org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager"];
 /// The last file by name wins, and Debian has one that begins with "unattended".

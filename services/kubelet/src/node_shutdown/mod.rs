@@ -5,6 +5,7 @@ pub mod logind;
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use anyhow::bail;
+use kubelet_host::retry::Retry;
 use objects::pod::is_terminal;
 use process_runtime::shutdown::Shutdown;
 use proto::Kind;
@@ -14,7 +15,6 @@ use tracing::{info, warn};
 use crate::{
     eviction::Eviction,
     pod::admission::{Rejection, is_critical},
-    retry::Retry,
     runtime::Runtime,
     static_pods::NodePods,
 };

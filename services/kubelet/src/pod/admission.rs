@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use api_client::events::EventCause;
+use kubelet_host::path_name::FileName;
 use objects::{
     node::{is_selected, is_tolerated, untolerated},
     pod::{Qos, host_ports, is_terminal, qos, spec, status},
@@ -20,10 +21,7 @@ use proto::{
 };
 
 use super::{runtime_config::with_dots, security::needs_app_armor};
-use crate::{
-    path_name::FileName,
-    pressure::{Pressure, Pressures},
-};
+use crate::pressure::{Pressure, Pressures};
 
 /// From this priority on a pod is critical: it is never evicted.
 const CRITICAL_PRIORITY: i32 = 2_000_000_000;

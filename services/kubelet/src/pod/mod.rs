@@ -3,15 +3,9 @@
 pub mod admission;
 pub mod backoff;
 mod conditions;
-pub mod dns;
-pub mod env;
-pub mod env_file;
-pub mod expansion;
 pub mod image_user;
-pub mod lookup;
 pub mod plan;
 pub mod resize;
-pub mod resources;
 pub mod runtime_config;
 pub mod security;
 pub mod snapshot;
@@ -20,6 +14,8 @@ pub mod status;
 pub mod status_change;
 mod status_resources;
 pub mod terminations;
+
+pub use kubelet_pod::{dns, env, env_file, expansion, resources};
 
 #[cfg(test)]
 mod fixture;

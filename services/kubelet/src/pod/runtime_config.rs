@@ -7,6 +7,7 @@ use std::{
 };
 
 use api_client::events::EventCause;
+use kubelet_host::cgroup::Limits;
 use prost::Message;
 use proto::{
     Kind,
@@ -23,7 +24,6 @@ use super::{
     snapshot::{key, spec},
 };
 use crate::{
-    cgroup::Limits,
     network::host_ports,
     runtime::{
         CgroupDriver, ContainerConfig, ContainerRole, Device, DiscardedLimits, Image, Mount, PortMapping,

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use kubelet_host::path_name::RelativePath;
 use proto::k8s::core::v1::{Container, Pod, PodSecurityContext, SeLinuxOptions, SecurityContext};
 
 use super::{
@@ -9,10 +10,7 @@ use super::{
     runtime_config::ConfigError,
     snapshot::{key, spec},
 };
-use crate::{
-    path_name::RelativePath,
-    runtime::{Image, Seccomp, Security},
-};
+use crate::runtime::{Image, Seccomp, Security};
 
 /// Type of profiles that are files of the node.
 const LOCALHOST: &str = "Localhost";

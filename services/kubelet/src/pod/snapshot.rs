@@ -12,7 +12,7 @@ use proto::{
     k8s::core::v1::{Container as ContainerSpec, ContainerRestartRule, Pod, PodSpec, ResourceStatus},
 };
 
-pub use crate::pod::lookup::{NodeIdentity, container, ephemeral_containers, key};
+pub use kubelet_pod::lookup::{NodeIdentity, container, ephemeral_containers, key};
 pub use objects::pod::{is_sidecar, spec, status};
 
 use super::{admission::Rejection, backoff::BackoffPolicy, resize::PendingResize};

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use jiff::Timestamp;
+use kubelet_host::duration::go_duration;
 use objects::{
     condition,
     phase::pod::{FAILED, PENDING, RUNNING, SUCCEEDED},
@@ -31,10 +32,7 @@ use super::{
     },
     status_resources,
 };
-use crate::{
-    duration::go_duration,
-    runtime::{Container, PodState, Sandbox},
-};
+use crate::runtime::{Container, PodState, Sandbox};
 
 /// The complete status, as the API should have it.
 pub fn status(snapshot: &Snapshot) -> PodStatus {

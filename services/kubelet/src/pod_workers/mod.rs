@@ -10,6 +10,8 @@ use std::{
 };
 
 use api_client::{Reflector, panics::contain};
+use kubelet_host::{path_name::FileName, retry::Retry, tasks};
+use kubelet_pod::spans::pod_span;
 use objects::{meta::is_deleting, pod::is_terminal};
 use process_runtime::shutdown::Shutdown;
 use proto::{
@@ -26,7 +28,6 @@ use crate::{
     eviction::Eviction,
     executor::PodExecutor,
     panics,
-    path_name::FileName,
     pod::{
         admission::{self, Rejection},
         backoff::BackoffPolicy,
@@ -34,14 +35,11 @@ use crate::{
         snapshot,
         status_change::is_current,
     },
-    retry::Retry,
     runtime::{
         ContainerSummary, Error, Event, PodKey,
         events::{follow_events, with_timeout},
     },
-    spans::pod_span,
     static_pods::{Change, name_of},
-    tasks,
 };
 use worker::{Desired, Handle, Trigger, WorkerExit};
 

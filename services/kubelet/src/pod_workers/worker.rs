@@ -15,6 +15,8 @@ use api_client::{
 };
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
+use kubelet_host::{retry::Retry, tasks};
+use kubelet_pod::spans::pod_span;
 use objects::{condition::POD_RESIZE_IN_PROGRESS, meta::is_deleting};
 use process_runtime::{
     clock::{self, later},
@@ -47,10 +49,7 @@ use crate::{
         status_change::{StatusChange, is_current, status_change},
     },
     probe::{ProbeKind, ProbeTarget, ProbeUpdate},
-    retry::Retry,
     runtime::{self, Container, PodState, Resources},
-    spans::pod_span,
-    tasks,
     volume::payload::uses_pod_fields,
 };
 

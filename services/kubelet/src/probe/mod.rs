@@ -23,8 +23,9 @@ use tracing::debug;
 pub use counts::{ProbeCounts, ProbeOutcome};
 pub use threshold::Counter;
 
+use kubelet_network::node_ips::NodeIps;
+
 use crate::{
-    node_ips::NodeIps,
     panics,
     pod::snapshot::ProbeResult,
     runtime::{Error, PodKey, Runtime, fake::Fake},

@@ -15,6 +15,7 @@ use std::{
 
 use api_client::Selection;
 use async_trait::async_trait;
+use kubelet_host::{grpc::client::unary, retry::Retry, tasks};
 use parking_lot::Mutex;
 use process_runtime::shutdown::Shutdown;
 use prost::Message;
@@ -27,12 +28,7 @@ use tonic::{Code, transport::Channel};
 use tracing::{info, warn};
 
 use super::{ClaimManager, health::HealthTable, health_stream::HealthStream};
-use crate::{
-    grpc::client::unary,
-    plugin_registration::{Plugin, PluginHandler, connect},
-    retry::Retry,
-    tasks,
-};
+use crate::plugin_registration::{Plugin, PluginHandler, connect};
 
 /// The services of which a driver must have one, the preferred first. Their messages are alike.
 pub const SERVICES: [&str; 2] = ["v1.DRAPlugin", "v1beta1.DRAPlugin"];

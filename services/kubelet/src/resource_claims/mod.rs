@@ -16,6 +16,8 @@ use std::{
 };
 
 use api_client::Client;
+use kubelet_host::{tasks, turns::Turns};
+use kubelet_pod::spans::uid_span;
 use objects::{
     pod::spec,
     resource_claim::{PodClaim, extended_claim_name, extended_requests, is_made_for, is_reserved_for},
@@ -32,14 +34,9 @@ use proto::{
 use tokio::sync::{OwnedMutexGuard, mpsc};
 use tracing::{debug, info, warn};
 
-use crate::{
-    plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
-        Claim, NodePrepareResourcesRequest, NodePrepareResourcesResponse, NodeUnprepareResourcesRequest,
-        NodeUnprepareResourcesResponse,
-    },
-    spans::uid_span,
-    tasks,
-    turns::Turns,
+use crate::plugin_api::k8s::io::kubelet::pkg::apis::dra::v1::{
+    Claim, NodePrepareResourcesRequest, NodePrepareResourcesResponse, NodeUnprepareResourcesRequest,
+    NodeUnprepareResourcesResponse,
 };
 pub use drivers::DraPluginHandler;
 use drivers::{Connection, Drivers};

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use api_client::Reflector;
 use files::disk_use::FileUse;
+use kubelet_host::{machine_info::DiskSpace, tasks};
 use objects::volume::{capacity, claims_of, local};
 use proto::{
     Kind,
@@ -12,8 +13,6 @@ use proto::{
 use tokio::sync::Semaphore;
 
 use crate::{
-    machine_info::DiskSpace,
-    tasks,
     volume::claims::ClaimedVolumes,
     volume_data::{Directory, UsageMeter},
 };

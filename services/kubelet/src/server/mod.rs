@@ -24,6 +24,7 @@ use std::{
 };
 
 use futures::{Stream, StreamExt, TryStreamExt, stream};
+use kubelet_host::grpc::server::{Accepted, serve, tls_client};
 use objects::annotation::DEFAULT_CONTAINER;
 use process_runtime::{
     connection_limit::ClientLimiter,
@@ -53,13 +54,9 @@ use tonic::{
 };
 use tracing::info;
 
-use http_api::HttpApi;
-use stats::StatsProvider;
-
 use crate::{
     ServerTls,
     eviction::Threshold,
-    grpc::server::{Accepted, serve, tls_client},
     pod::{
         dns::ClusterDns,
         runtime_config::NodeConfig,
@@ -69,6 +66,8 @@ use crate::{
     static_pods::NodePods,
     volume_data::{UsageMeter, VolumeData},
 };
+use http_api::HttpApi;
+use stats::StatsProvider;
 
 /// Connections that wait at once to learn whether their certificates are revoked.
 const CHECKS_MAX: usize = 256;

@@ -12,6 +12,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use kubelet_host::grpc::server::serve_unix;
 use objects::{
     pod::{is_sidecar, is_terminal, spec},
     resource_claim::{PodClaim, extended_claim_name, extended_requests},
@@ -32,7 +33,6 @@ use crate::{
         DeviceManager,
         ledger::{Ledger, NumaNodes},
     },
-    grpc::server::serve_unix,
     plugin_api::v1::{
         AllocatableResourcesRequest, AllocatableResourcesResponse, CdiDevice, ClaimResource, ContainerDevices,
         ContainerResources, DynamicResource, GetPodResourcesRequest, GetPodResourcesResponse, ListPodResourcesRequest,

@@ -7,6 +7,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
+use kubelet_host::cgroup;
 use proto::{
     forestay::node::v1::{ContainerStats, PodStats, StatsResponse, Usage},
     k8s::core::v1::Pod,
@@ -15,7 +16,6 @@ use tokio::{sync::Mutex, time::Instant};
 use tracing::debug;
 
 use crate::{
-    cgroup,
     network::veth::{InterfaceStats, NodeTraffic},
     node::usage::{self, Meter},
     pod::{

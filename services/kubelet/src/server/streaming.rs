@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
+use kubelet_host::tasks;
 use process_runtime::drain::{self, DrainOnDrop};
 use prost::Message;
 use proto::forestay::node::v1::{
@@ -22,10 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{ResponseStream, to_status};
-use crate::{
-    runtime::{Error, Output, Session, SessionControl, Streams, namespace::NetworkNamespace},
-    tasks,
-};
+use crate::runtime::{Error, Output, Session, SessionControl, Streams, namespace::NetworkNamespace};
 
 /// Messages buffered for a slow client. When the buffer is full, the container's output blocks.
 const BUFFERED_MESSAGES_MAX: usize = 16;

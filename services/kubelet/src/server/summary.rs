@@ -1,6 +1,7 @@
 //! `/stats/summary`: what the node and its pods use, as one JSON object. Pure.
 
 use jiff::Timestamp;
+use kubelet_host::machine_info::DiskSpace;
 use proto::{Kind, forestay::node::v1::Usage, k8s::meta::v1::Time};
 use serde_json::{Map, Value, json};
 
@@ -10,7 +11,6 @@ use super::{
     stats::{MeasuredContainer, MeasuredPod, Measurement},
 };
 use crate::{
-    machine_info::DiskSpace,
     network::veth::{InterfaceStats, POD_INTERFACE},
     pod::snapshot::{container, spec, status},
     runtime::MemoryStats,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kubelet_host::tasks;
 use proto::forestay::node::v1::{
     ListVolumeDirectoriesRequest, ListVolumeDirectoriesResponse, PurgeVolumeDirectoryRequest,
     PurgeVolumeDirectoryResponse, VolumeDirectory, volume_directories_server::VolumeDirectories,
@@ -9,10 +10,7 @@ use proto::forestay::node::v1::{
 use tonic::{Request, Response, Status};
 
 use super::NodeService;
-use crate::{
-    tasks,
-    volume_data::{self, Directory, UsageMeter, VolumeData},
-};
+use crate::volume_data::{self, Directory, UsageMeter, VolumeData};
 
 pub struct VolumeDirectoriesService {
     pub node: NodeService,

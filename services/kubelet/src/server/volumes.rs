@@ -10,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use files::file_tree::archive;
+use kubelet_host::tasks;
 use objects::{pod::is_terminal, volume::claims_of};
 use proto::{
     Kind,
@@ -31,7 +32,6 @@ use tracing::{info, warn};
 use super::NodeService;
 use crate::{
     eviction::{Threshold, headroom},
-    tasks,
     volume_data::{VolumeData, import, is_valid_name},
 };
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api_client::{Client, Reflector};
+use kubelet_host::{machine_info::MachineInfo, retry::Retry};
 use objects::ip_family::Cidrs;
 use proto::k8s::core::v1::{Node, NodeSpec};
 use tokio::sync::watch;
@@ -12,7 +13,6 @@ use super::{Context, Host};
 use crate::{
     Options,
     executor::PodExecutor,
-    machine_info::MachineInfo,
     network,
     node::{
         Health, Profile,
@@ -22,7 +22,6 @@ use crate::{
         status::{self, HealthSources},
     },
     pressure::Pressures,
-    retry::Retry,
     runtime::{self, Version, network_status::NetworkProblem},
 };
 

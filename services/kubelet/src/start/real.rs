@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use api_client::{Builder, Cache, Selection, events::Recorder};
 use async_trait::async_trait;
+use kubelet_host::machine_info;
 use objects::ip_family::Cidrs;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::{
@@ -24,7 +25,6 @@ use crate::{
         collector::ImageCollector,
         pull_records::{self, PullRecords},
     },
-    machine_info,
     network::{Network, cni_plugin, wireguard},
     node::{
         missing_features::{KernelCheck, log_findings, missing_features},

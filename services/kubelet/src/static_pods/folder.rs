@@ -12,13 +12,13 @@ use std::{
 };
 
 use jiff::Timestamp;
+use kubelet_host::{config_file, retry::Retry};
 use process_runtime::shutdown::Shutdown;
 use proto::{Kind, k8s::core::v1::Pod};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use super::{Change, StaticPods, manifest, name_of};
-use crate::{config_file, retry::Retry};
 
 /// Time from one look at the files to the next.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);

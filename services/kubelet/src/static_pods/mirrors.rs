@@ -5,6 +5,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use api_client::{Cache, Client, Reflector};
+use kubelet_host::retry::Retry;
 use objects::annotation::{CONFIG_HASH, CONFIG_MIRROR};
 use process_runtime::shutdown::Shutdown;
 use proto::{
@@ -17,10 +18,7 @@ use proto::{
 use tracing::{info, warn};
 
 use super::{StaticPods, manifest::is_mirror, name_of};
-use crate::{
-    pod::status_change::{StatusChange, status_change},
-    retry::Retry,
-};
+use crate::pod::status_change::{StatusChange, status_change};
 
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);

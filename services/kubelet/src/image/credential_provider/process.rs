@@ -2,13 +2,13 @@
 
 use std::{io, path::Path, process::Stdio, time::Duration};
 
+use kubelet_host::{duration::go_duration, process_group::ProcessGroup};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     process::{Child, Command},
 };
 
 use super::config::ProviderConfig;
-use crate::{duration::go_duration, process_group::ProcessGroup};
 
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;

@@ -21,6 +21,10 @@ use axum::{
 use futures::StreamExt;
 use http::{Method, StatusCode, Uri, header, request::Parts};
 use jiff::Timestamp;
+use kubelet_host::{
+    grpc::server::{is_grpc, tls_client},
+    machine_info::{DiskSpace, MachineInfo, boot_time},
+};
 use process_runtime::{
     long_running::{stopping, until_shutdown},
     shutdown::Shutdown,
@@ -45,9 +49,7 @@ use super::{
 };
 use crate::{
     executor::start_counts::StartCounts,
-    grpc::server::{is_grpc, tls_client},
     inspection,
-    machine_info::{DiskSpace, MachineInfo, boot_time},
     metrics::{WorkMetrics, renewal_errors},
     pod::terminations::Terminations,
     probe::ProbeCounts,

@@ -18,6 +18,7 @@ use axum::{
 };
 use futures::StreamExt;
 use http::{StatusCode, Uri, header};
+use kubelet_host::tasks;
 use nix::{
     errno::Errno,
     fcntl::{OFlag, OpenHow, ResolveFlag, openat2},
@@ -30,8 +31,6 @@ use process_runtime::{
 use tokio::{io::AsyncReadExt, sync::Semaphore};
 use tokio_util::io::ReaderStream;
 use tonic::Status;
-
-use crate::tasks;
 
 /// Requests at a time. Each holds one file and one chunk, or one list.
 const READERS_MAX: usize = 16;

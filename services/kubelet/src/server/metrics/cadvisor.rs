@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
+use kubelet_host::{cgroup::QUOTA_PERIOD_US, machine_info::MachineInfo};
 use proto::Kind;
 
 use super::{Definition, Labels, Metrics, Sample, seconds, started_at, status_of};
 use crate::{
-    cgroup::QUOTA_PERIOD_US,
-    machine_info::MachineInfo,
     network::veth::{InterfaceStats, POD_INTERFACE, Traffic},
     pod::{
         resources::container_resources,

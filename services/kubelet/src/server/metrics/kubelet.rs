@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use jiff::SignedDuration;
+use kubelet_host::machine_info::DiskSpace;
 use prometheus::{core::Collector, process_collector::ProcessCollector};
 
 use super::{Definition, Metrics, Sample};
 use crate::{
-    executor::start_counts::Starts, machine_info::DiskSpace, metrics::WorkMetrics, node::KUBELET_VERSION,
-    pod::terminations::Terminations, probe::ProbeCounts, server::claim_usage::ClaimUsage,
+    executor::start_counts::Starts, metrics::WorkMetrics, node::KUBELET_VERSION, pod::terminations::Terminations,
+    probe::ProbeCounts, server::claim_usage::ClaimUsage,
 };
 
 /// How many containers the runtime has.

@@ -1,0 +1,76 @@
+//! Lets the volumes of pods grow when their claims say so.
+
+use kubelet_pod::spans::uid_span;
+use objects::{resources::Amount, volume::STORAGE};
+use proto::{Kind, k8s::core::v1::PersistentVolumeClaim};
+use tracing::{Instrument, debug};
+
+use super::{ClaimedVolumes, Prepared, device};
+use crate::csi::expansion::{self, Outcome, size_due};
+
+/// The claim of a volume that can grow, and the size that the volume has on this node.
+#[derive(Clone)]
+pub(super) struct FollowedClaim {
+    namespace: String,
+    name: String,
+    size: Amount,
+}
+
+impl ClaimedVolumes {
+    /// Grows a volume that was just mounted, and has it follow its claim from now on.
+    pub(super) async fn follow(&self, uid: &str, mut prepared: Prepared, claim: &PersistentVolumeClaim) -> Prepared {
+        let reported = claim.status.as_ref().and_then(|status| status.capacity.get(STORAGE));
+        let size = self.grow(uid, &prepared, claim, reported.and_then(Amount::of).unwrap_or_default()).await;
+        let meta = claim.meta();
+        prepared.followed = Some(FollowedClaim { namespace: meta.namespace.clone(), name: meta.name.clone(), size });
+        prepared
+    }
+
+    /// Grows all volumes whose claims ask for it.
+    pub async fn grow_all(&self) {
+        for (uid, pod) in self.pods_with(|prepared| prepared.followed.is_some()) {
+            for (name, prepared) in &pod.volumes {
+                let Some(followed) = &prepared.followed else { continue };
+                let claim = self.client.get::<PersistentVolumeClaim>(&followed.namespace, &followed.name).await;
+                let Ok(claim) = claim else { continue };
+                let size = self.grow(&uid, prepared, &claim, followed.size).instrument(uid_span(&uid)).await;
+                let mut pods = self.prepared.lock();
+                let known = pods.get_mut(&uid).and_then(|pod| pod.volumes.get_mut(name));
+                if let Some(followed) = known.and_then(|known| known.followed.as_mut()) {
+                    followed.size = size;
+                }
+            }
+        }
+    }
+
+    /// Returns the new size. After an error, which the claim's status has, the volume is usable with the `known` one.
+    async fn grow(&self, uid: &str, prepared: &Prepared, claim: &PersistentVolumeClaim, known: Amount) -> Amount {
+        let grown = match (&prepared.csi_volume, &self.csi) {
+            (Some(volume), Some(csi)) => csi.grow(uid, volume, claim, known).await,
+            _ => self.grow_local(prepared, claim, known).await,
+        };
+        grown.unwrap_or_else(|error| {
+            debug!(claim = claim.meta().name, error, "cannot expand a volume, retrying");
+            known
+        })
+    }
+
+    /// Somebody has enlarged a local volume. Of a folder and a raw device only the number changes. Follows `NodeExpand`.
+    async fn grow_local(
+        &self,
+        prepared: &Prepared,
+        claim: &PersistentVolumeClaim,
+        known: Amount,
+    ) -> Result<Amount, String> {
+        let Some(size) = size_due(claim, known).filter(|_| !prepared.volume.read_only) else { return Ok(known) };
+        if let Some(path) = prepared.device.clone() {
+            let target = prepared.volume.path.clone();
+            if let Err(why) = super::on_device(move || device::grow(&path, &target)).await {
+                expansion::report(&self.client, claim, Outcome::FailedLocally(&why)).await?;
+                return Err(why);
+            }
+        }
+        expansion::report(&self.client, claim, Outcome::Done(size)).await?;
+        Ok(size)
+    }
+}

@@ -1,0 +1,145 @@
+//! Creates and removes the volumes of a pod.
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use files::file_tree::{self, UntrustedFile};
+use kubelet_host::path_name::FileName;
+use kubelet_pod::expansion::Allowance;
+use objects::pod::spec;
+use proto::{Kind, k8s::core::v1::Volume};
+
+use super::{
+    CONTAINERS, EMPTY_DIR, Error, HOSTNAME, HOSTS, IMAGE, LOCAL, PodVolume, RESOLV_CONF, TERMINATION_MESSAGE_BYTES_MAX,
+    Volumes, atomic_writer, blocking, claims, create_dir, empty_dir, host_path, huge_page_size, is_used, mount_points,
+    mount_tmpfs, nfs,
+    payload::{self, FileSources},
+    published, remove_mount_points, unmount_below, volume_dir,
+};
+
+impl Volumes {
+    /// Creates or updates the volumes that a pod uses. `volumes` are those that are not made of API objects.
+    ///
+    /// # Errors
+    /// Names the volume, and the object or path that is missing or refused.
+    pub fn prepare(
+        &self,
+        sources: &FileSources,
+        mut volumes: BTreeMap<String, PodVolume>,
+    ) -> Result<BTreeMap<String, PodVolume>, Error> {
+        let pod = sources.values.pod;
+        let dir = self.pod_dir(&pod.meta().uid)?;
+        create_dir(&dir, 0o750)?;
+        let (mut allowance, mut points) = (Allowance::new(payload::POD_BYTES_MAX), mount_points::nested(pod));
+        for volume in &spec(pod).volumes {
+            if !volumes.contains_key(&volume.name) && is_used(pod, &volume.name) {
+                let points = points.remove(volume.name.as_str()).unwrap_or_default();
+                let made = self.volume(&dir, sources, volume, &points, &mut allowance)?;
+                volumes.insert(volume.name.clone(), made);
+            }
+        }
+        Ok(volumes)
+    }
+
+    fn volume(
+        &self,
+        dir: &Path,
+        sources: &FileSources,
+        volume: &Volume,
+        points: &[PathBuf],
+        allowance: &mut Allowance,
+    ) -> Result<PodVolume, Error> {
+        let pod = sources.values.pod;
+        let refuse = |why: String| Error::Volume { volume: volume.name.clone(), why };
+        let source = volume.volume_source.clone().unwrap_or_default();
+        let name = FileName::volume(&volume.name)?;
+        let volume_dir = |kind| volume_dir(dir, kind, name);
+        let fs_group = spec(pod).security_context.as_ref().and_then(|context| context.fs_group);
+        if let Some(host_path) = &source.host_path {
+            return self::host_path(host_path).map(|path| PodVolume { path, ..Default::default() }).map_err(refuse);
+        }
+        if let Some(payload) = payload::of_volume(sources, &volume.name, &source, allowance).map_err(&refuse)? {
+            let path = volume_dir(payload.kind);
+            create_dir(&path, 0o755)?;
+            if payload.is_secret {
+                mount_tmpfs(&path, None, 0o755).map_err(|error| refuse(error.to_string()))?;
+            }
+            atomic_writer::write(&path, &payload.files, fs_group).map_err(|error| refuse(error.to_string()))?;
+            for point in points {
+                payload::count(allowance, point, 0).map_err(&refuse)?;
+                let failed = |error| refuse(format!("cannot create the mount point {}: {error}", point.display()));
+                mount_points::create(&path, point).map_err(failed)?;
+            }
+            return Ok(PodVolume { path, read_only: true, may_relabel: true, ..Default::default() });
+        }
+        if source.image.is_some() {
+            return Ok(PodVolume { path: volume_dir(IMAGE), read_only: true, is_image: true, ..Default::default() });
+        }
+        if let Some(empty_dir) = &source.empty_dir {
+            let path = volume_dir(EMPTY_DIR);
+            let page_size = huge_page_size(&empty_dir.medium, pod).map_err(&refuse)?;
+            self::empty_dir(&path, empty_dir, page_size.as_deref(), fs_group)
+                .map_err(|error| refuse(error.to_string()))?;
+            return Ok(PodVolume { path, read_only: false, may_relabel: true, ..Default::default() });
+        }
+        Err(refuse(claims::unsupported(&source, "k8s.api.core.v1.VolumeSource")))
+    }
+
+    /// Unmounts and removes all files of a pod. Missing files are no error. No container of the pod may run.
+    ///
+    /// # Errors
+    /// A mount is in use, or a file cannot be removed.
+    pub async fn remove(&self, uid: &str) -> io::Result<()> {
+        let (dir, published) = (self.pod_dir(uid)?, self.published_dir(uid)?);
+        blocking(move || {
+            published::withdraw(published.as_deref())?;
+            if dir.exists() { unmount_pod(&dir).and_then(|()| file_tree::remove(&dir)) } else { Ok(()) }
+        })
+        .await
+    }
+
+    /// Frees the disk of what the containers of a pod have written, once they have ended for good: removes volumes of type
+    /// emptyDir and the files for /etc, cuts termination logs to their messages, and unmounts local volumes.
+    ///
+    /// # Errors
+    /// A mount is in use, or a file cannot be removed.
+    pub async fn remove_written_files(&self, uid: &str) -> io::Result<()> {
+        let (dir, published) = (self.pod_dir(uid)?, self.published_dir(uid)?);
+        blocking(move || {
+            published::withdraw(published.as_deref())?;
+            let local = dir.join("volumes").join(LOCAL);
+            if local.exists() {
+                unmount_below(&local)?;
+                remove_mount_points(&local)?;
+            }
+            let empty_dirs = dir.join("volumes").join(EMPTY_DIR);
+            if empty_dirs.exists() {
+                unmount_below(&empty_dirs)?;
+                file_tree::remove(&empty_dirs)?;
+            }
+            [HOSTS, HOSTNAME, RESOLV_CONF].iter().try_for_each(|name| file_tree::remove(&dir.join(name)))?;
+            let logs = dir.join(CONTAINERS);
+            if logs.exists() { file_tree::visit(&logs, cut_to_message) } else { Ok(()) }
+        })
+        .await
+    }
+}
+
+pub(crate) fn unmount_pod(dir: &Path) -> io::Result<()> {
+    unmount_below(dir)?;
+    // A `mount` that was given up can still succeed now, but not on a folder that is gone.
+    remove_mount_points(&nfs::folder(dir))?;
+    remove_mount_points(&dir.join("volumes").join(LOCAL))
+}
+
+fn cut_to_message(log: &Path, found: &fs::Metadata) -> io::Result<()> {
+    if !found.is_file() || found.len() <= TERMINATION_MESSAGE_BYTES_MAX {
+        return Ok(());
+    }
+    // `visit` passes a link in /proc/self/fd.
+    let log = UntrustedFile::following_links(log)?;
+    log.overwrite(&log.read_end(TERMINATION_MESSAGE_BYTES_MAX)?)
+}

@@ -1,0 +1,203 @@
+//! `subPath` mounts: gives a container a part of a volume.
+//!
+//! Other containers can write to the volume at any time. A path that was checked by name could become a link to the
+//! node's own files before it is used. It is therefore opened once, without leaving the volume, and the open file
+//! descriptor is bind-mounted.
+
+use std::{
+    fs, io,
+    os::{
+        fd::{AsFd, AsRawFd, OwnedFd},
+        unix::fs::DirBuilderExt,
+    },
+    path::{Component, Path, PathBuf},
+};
+
+use files::file_tree;
+use kubelet_host::path_name::RelativePath;
+use nix::{
+    errno::Errno,
+    fcntl::{OFlag, open, openat},
+    mount::{MntFlags, MsFlags, mount, umount2},
+    sys::stat::{Mode, fchmod, mkdirat},
+};
+
+/// Unmounts on drop. A running container keeps its own mount.
+#[derive(Debug)]
+pub struct SubPathMount {
+    target: PathBuf,
+}
+
+impl SubPathMount {
+    /// Mounts a file or directory at `target`. Creates the directory if it is missing.
+    ///
+    /// # Errors
+    /// The path leads out of the volume, or cannot be created or mounted.
+    pub fn new(volume: &Path, sub_path: &str, target: PathBuf) -> Result<Self, String> {
+        let found = find(volume, sub_path)?;
+        let mounted = Self { target };
+        mounted.bind(&found).map_err(|error| format!("cannot mount subPath \"{sub_path}\": {error}"))?;
+        Ok(mounted)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.target
+    }
+
+    fn bind(&self, found: &OwnedFd) -> io::Result<()> {
+        self.remove()?;
+        if let Some(parent) = self.target.parent() {
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
+        }
+        let opened = format!("/proc/self/fd/{}", found.as_raw_fd());
+        if fs::metadata(&opened)?.is_dir() {
+            fs::create_dir(&self.target)?;
+        } else {
+            fs::File::create_new(&self.target)?;
+        }
+        let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
+        Ok(mount(Some(opened.as_str()), &self.target, None::<&str>, flags, None::<&str>)?)
+    }
+
+    /// Removes only the empty file or directory that was created as the mount point.
+    fn remove(&self) -> io::Result<()> {
+        let found = match fs::symlink_metadata(&self.target) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            found => found?,
+        };
+        unmount(&self.target)?;
+        if found.is_dir() { fs::remove_dir(&self.target) } else { fs::remove_file(&self.target) }
+    }
+}
+
+impl Drop for SubPathMount {
+    fn drop(&mut self) {
+        if let Err(error) = self.remove() {
+            tracing::warn!(path = %self.target.display(), %error, "cannot unmount a subPath; it remains until the pod is removed");
+        }
+    }
+}
+
+/// Unmounts a path and everything below it. A path without a mount is no error.
+///
+/// # Errors
+/// The kernel refuses.
+pub fn unmount(path: &Path) -> io::Result<()> {
+    // With shared propagation, unmounting a bind mount would also unmount submounts of the original.
+    let cut = mount(None::<&str>, path, None::<&str>, MsFlags::MS_SLAVE | MsFlags::MS_REC, None::<&str>);
+    match cut.and_then(|()| umount2(path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)) {
+        Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Opens a `subPath` inside its volume. Creates it if it is missing.
+fn find(volume: &Path, sub_path: &str) -> Result<OwnedFd, String> {
+    let path = RelativePath::parse("subPath", sub_path)?;
+    let path = path.as_ref();
+    let root = open(volume, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty());
+    let found = root.and_then(|root| match open_beneath(&root, path) {
+        Err(Errno::ENOENT) => create_missing(&root, path),
+        found => found,
+    });
+    found.map_err(|error| match error {
+        Errno::EXDEV => format!("subPath \"{sub_path}\" points outside its volume"),
+        error => format!("cannot open subPath \"{sub_path}\": {error}"),
+    })
+}
+
+fn open_beneath(root: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
+    file_tree::open_beneath(root, path).map_err(|error| Errno::from_raw(error.raw_os_error()))
+}
+
+/// Creates missing directories with the volume's mode, so that the same users can write to them.
+fn create_missing(root: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
+    let mode = Mode::from_bits_truncate(nix::sys::stat::fstat(root)?.st_mode);
+    let mut so_far = PathBuf::new();
+    let mut parent: Option<OwnedFd> = None;
+    for part in path.components().filter(|part| matches!(part, Component::Normal(_))) {
+        so_far.push(part);
+        let found = match open_beneath(root, &so_far) {
+            Err(Errno::ENOENT) => {
+                let parent = parent.as_ref().unwrap_or(root).as_fd();
+                let name = Path::new(part.as_os_str());
+                mkdirat(parent, name, Mode::S_IRWXU)?;
+                let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+                let made = openat(parent, name, flags, Mode::empty())?;
+                fchmod(&made, mode)?;
+                made
+            }
+            found => found?,
+        };
+        parent = Some(found);
+    }
+    parent.ok_or(Errno::ENOENT)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+
+    use super::*;
+
+    fn inode(found: &OwnedFd) -> u64 {
+        fs::metadata(format!("/proc/self/fd/{}", found.as_raw_fd())).unwrap().ino()
+    }
+
+    #[test]
+    fn a_sub_path_stays_in_its_volume() {
+        let dir = tempfile::tempdir().unwrap();
+        let volume = dir.path();
+        fs::create_dir_all(volume.join("..1/deep")).unwrap();
+        symlink("..1", volume.join("..data")).unwrap();
+        symlink("..data/deep", volume.join("deep")).unwrap();
+        assert_eq!(inode(&find(volume, "deep").unwrap()), fs::metadata(volume.join("..1/deep")).unwrap().ino());
+        assert!(find(volume, "../up").unwrap_err().contains("without \"..\""));
+        symlink("/etc", volume.join("absolute")).unwrap();
+        symlink("../..", volume.join("relative")).unwrap();
+        symlink("/etc/nothing", volume.join("dangling")).unwrap();
+        for link in ["absolute", "relative", "absolute/new", "relative/new", "dangling", "dangling/new"] {
+            assert!(find(volume, link).unwrap_err().contains("points outside"), "{link}: {:?}", find(volume, link));
+        }
+    }
+
+    /// They belonged to root, and containers of other users could not write.
+    #[test]
+    fn created_directories_have_the_mode_of_the_volume() {
+        let dir = tempfile::tempdir().unwrap();
+        for mode in [0o777, 0o2777, 0o755] {
+            let volume = dir.path().join(format!("{mode:o}"));
+            fs::create_dir(&volume).unwrap();
+            fs::set_permissions(&volume, fs::Permissions::from_mode(mode)).unwrap();
+            find(&volume, "a/b").unwrap();
+            for made in ["a", "a/b"] {
+                assert_eq!(fs::metadata(volume.join(made)).unwrap().permissions().mode() & 0o7777, mode, "{made}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_sub_path_replaced_by_a_link_stays_mounted() {
+        let dir = tempfile::tempdir().unwrap();
+        let (volume, target) = (dir.path().join("volume"), dir.path().join("mounts/0"));
+        fs::create_dir(&volume).unwrap();
+        fs::create_dir(volume.join("data")).unwrap();
+        fs::write(volume.join("data/file"), "own").unwrap();
+        if !nix::unistd::geteuid().is_root() {
+            return skips::skip("root", "not root");
+        }
+        let mounted = SubPathMount::new(&volume, "data", target.clone()).unwrap();
+        fs::rename(volume.join("data"), volume.join("moved")).unwrap();
+        symlink("/etc", volume.join("data")).unwrap();
+        assert_eq!(fs::read_to_string(mounted.path().join("file")).unwrap(), "own");
+        drop(mounted);
+        assert!(!target.exists());
+        assert_eq!(fs::read_to_string(volume.join("moved/file")).unwrap(), "own");
+        // A single file, and a mount left by an earlier kubelet.
+        std::mem::forget(SubPathMount::new(&volume, "moved", target.clone()).unwrap());
+        let mounted = SubPathMount::new(&volume, "moved/file", target.clone()).unwrap();
+        assert_eq!(fs::read_to_string(mounted.path()).unwrap(), "own");
+        drop(mounted);
+        assert_eq!(fs::read_to_string(volume.join("moved/file")).unwrap(), "own");
+    }
+}

@@ -1,0 +1,29 @@
+//! The files of built-in volumes on this node. No other module moves or deletes them.
+//!
+//! The last copy of a volume's files is deleted only after a user deleted its claim and the retention has passed, or on a
+//! flag that says so:
+//!
+//! | Function | Deletes on |
+//! |---|---|
+//! | `VolumeData::reconcile` | the end of `--deleted-volume-retention` |
+//! | `VolumeData::purge` | `stay volume purge --delete-files` |
+//! | `import::install` | `forestay restore --overwrite` |
+//! | [`reset()`] | `forestay reset --delete-volumes` |
+//!
+//! A directory that no PersistentVolume names is an orphan. It stays, because the cluster may have been restored from an
+//! older backup, or may be another cluster.
+
+mod directories;
+pub mod import;
+mod plan;
+mod reconcile;
+mod reset;
+#[cfg(test)]
+pub(crate) mod tests;
+mod usage;
+
+pub use directories::{Directory, is_valid_name, list, root};
+pub use plan::is_released;
+pub use reconcile::VolumeData;
+pub use reset::{OnReset, reset, take_over};
+pub use usage::UsageMeter;

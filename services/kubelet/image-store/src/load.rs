@@ -110,10 +110,10 @@ impl Store {
     ///
     /// # Errors
     /// The archive is damaged. None of its images is listed then.
-    pub async fn load(
+    pub async fn load<E: std::error::Error + 'static>(
         &self,
         archive: BoxStream<'static, Bytes>,
-        full_name: fn(&str) -> Result<String, String>,
+        full_name: fn(&str) -> Result<String, E>,
     ) -> Result<Vec<String>, Error> {
         let (store, mut content) = (self.clone(), SyncIoBridge::new(StreamReader::new(archive.map(io::Result::Ok))));
         blocking(move || {
@@ -126,14 +126,14 @@ impl Store {
         .await
     }
 
-    fn load_from(
+    fn load_from<E: std::error::Error>(
         &self,
         archive: &Archive,
-        full_name: fn(&str) -> Result<String, String>,
+        full_name: fn(&str) -> Result<String, E>,
     ) -> Result<Vec<String>, Error> {
         let (mut images, mut claims, mut loaded) = (Vec::new(), Vec::new(), Vec::new());
         for saved in documents::parse::<Vec<Saved>>("manifest", &archive.document(Path::new("manifest.json"))?)? {
-            let names = saved.repo_tags.iter().map(|name| full_name(name).map_err(Error));
+            let names = saved.repo_tags.iter().map(|name| full_name(name).map_err(|error| Error(error.to_string())));
             let (names, config) = (names.collect::<Result<BTreeSet<_>, _>>()?, archive.document(&saved.config)?);
             let Config { config: settings, rootfs } = Config::parse(&config, saved.layers.len())?;
             claims.push(self.claim(&rootfs.diff_ids));

@@ -29,22 +29,24 @@ fn names(pod: &Pod, cluster_domain: &str) -> (String, String) {
 ///
 /// # Errors
 /// With `setHostnameAsFQDN` it is longer than the kernel allows.
-pub fn hostname(pod: &Pod, cluster_domain: &str) -> Result<String, String> {
-    const LEN_MAX: usize = 64;
+pub fn hostname(pod: &Pod, cluster_domain: &str) -> Result<String, FqdnTooLong> {
     let (name, domain) = names(pod, cluster_domain);
     if domain.is_empty() || !spec(pod).set_hostname_as_fqdn() {
         return Ok(name);
     }
     let full = format!("{name}.{domain}");
-    if full.len() > LEN_MAX {
-        return Err(format!(
-            "failed to construct FQDN from pod hostname and cluster domain, FQDN {full} is too long ({LEN_MAX} characters is the \
-             max, {} characters requested)",
-            full.len()
-        ));
-    }
-    Ok(full)
+    if full.len() > FQDN_LEN_MAX { Err(FqdnTooLong(full)) } else { Ok(full) }
 }
+
+const FQDN_LEN_MAX: usize = 64;
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "failed to construct FQDN from pod hostname and cluster domain, FQDN {0} is too long ({FQDN_LEN_MAX} characters is the \
+     max, {length} characters requested)",
+    length = .0.len()
+)]
+pub struct FqdnTooLong(String);
 
 /// Text of a pod that would end its line in `/etc/hosts` or `/etc/resolv.conf`.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
@@ -281,7 +283,12 @@ mod tests {
         assert_eq!(seen(&pod).unwrap(), "web-1.web.shop.svc.cluster.local");
         assert!(hosts(&pod, &[[10, 0, 0, 1].into()], "c").ends_with("10.0.0.1\tweb-1.web.shop.svc.c\tweb-1\n"));
         pod.spec.as_mut().unwrap().hostname = "x".repeat(40);
-        assert!(seen(&pod).unwrap_err().contains("is too long (64 characters is the max, 67 characters requested)"));
+        assert!(
+            seen(&pod)
+                .unwrap_err()
+                .to_string()
+                .contains("is too long (64 characters is the max, 67 characters requested)")
+        );
         pod.spec.as_mut().unwrap().hostname_override = Some("db.example.org".into());
         assert_eq!(seen(&pod).unwrap(), "db.example.org");
         assert!(hosts(&pod, &[[10, 0, 0, 1].into()], "c").ends_with("10.0.0.1\tdb.example.org\n"));

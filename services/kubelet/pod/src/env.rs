@@ -60,7 +60,7 @@ pub enum Error {
     #[error("environment variable key \"{key}\" not found in file \"{path}\" of volume \"{volume}\"")]
     NoKeyInFile { key: String, path: String, volume: String },
     #[error("file \"{path}\" of volume \"{volume}\": {why}")]
-    File { path: String, volume: String, why: String },
+    File { path: String, volume: String, why: env_file::InvalidLine },
     #[error("env \"{0}\": this value source is not supported")]
     Source(String),
     #[error("env \"{name}\": the container's variables have {source}: mount large values as a volume")]

@@ -5,11 +5,15 @@ use std::collections::HashMap;
 /// Texts by volume and path. Files that do not exist are left out.
 pub type EnvFiles = HashMap<(String, String), String>;
 
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {0} must have the form KEY='value'")]
+pub struct InvalidLine(usize);
+
 /// The value of the first `KEY='value'` with this key; None if there is none, or it is empty.
 ///
 /// # Errors
 /// Names a line before it that has another form. The text itself may be secret.
-pub fn value<'a>(text: &'a str, key: &str) -> Result<Option<&'a str>, String> {
+pub fn value<'a>(text: &'a str, key: &str) -> Result<Option<&'a str>, InvalidLine> {
     let mut rest = text;
     loop {
         rest = rest.trim_start();
@@ -22,7 +26,7 @@ pub fn value<'a>(text: &'a str, key: &str) -> Result<Option<&'a str>, String> {
             continue;
         }
         let before = &text[..text.len() - rest.len()];
-        let wrong = || format!("line {} must have the form KEY='value'", before.matches('\n').count() + 1);
+        let wrong = || InvalidLine(before.matches('\n').count() + 1);
         let name = line.split_once('=').map(|(name, _)| name);
         let name = name.filter(|name| !name.is_empty() && !name.ends_with([' ', '\t'])).ok_or_else(wrong)?;
         let assigned = &rest[name.len() + 1..];
@@ -55,7 +59,10 @@ mod tests {
         let found = ["HOST", "KEY", "EMPTY", "LAST", "$B"].map(|key| value(text, key).unwrap());
         assert_eq!(found, [Some("db"), Some("a\n$B=\\n"), None, Some("ü"), None]);
         for wrong in ["B=b", "B ='b'", "='b'", "B", "B='b", "B='b' c"] {
-            assert_eq!(value(&format!("A='a'\n{wrong}"), "C").unwrap_err(), "line 2 must have the form KEY='value'");
+            assert_eq!(
+                value(&format!("A='a'\n{wrong}"), "C").unwrap_err().to_string(),
+                "line 2 must have the form KEY='value'"
+            );
         }
     }
 }

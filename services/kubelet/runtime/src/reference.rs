@@ -18,11 +18,33 @@ pub struct Reference {
     pub digest: Option<String>,
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("couldn't parse image name \"{0}\": {1}")]
+pub struct InvalidReference(String, pub Problem);
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Problem {
+    #[error("{INVALID}")]
+    Format,
+    #[error("invalid repository name ({0}), cannot specify 64-byte hexadecimal strings")]
+    ImageId(String),
+    #[error("{INVALID}: repository name ({0}) must be lowercase")]
+    UpperCase(String),
+    #[error("repository name must not be more than {NAME_LENGTH_MAX} characters")]
+    TooLong,
+}
+
+impl From<InvalidReference> for crate::Error {
+    fn from(error: InvalidReference) -> Self {
+        Self::Refused(error.to_string())
+    }
+}
+
 impl Reference {
     /// # Errors
     /// What is wrong with the reference, in the words of Docker's own parser.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        parse(text).map_err(|error| format!("couldn't parse image name \"{text}\": {error}"))
+    pub fn parse(text: &str) -> Result<Self, InvalidReference> {
+        parse(text).map_err(|problem| InvalidReference(text.to_owned(), problem))
     }
 
     /// The one name that all forms of the reference stand for.
@@ -35,27 +57,27 @@ impl Reference {
     }
 }
 
-fn parse(text: &str) -> Result<Reference, String> {
+fn parse(text: &str) -> Result<Reference, Problem> {
     if text.len() == ID_LENGTH && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
-        return Err(format!("invalid repository name ({text}), cannot specify 64-byte hexadecimal strings"));
+        return Err(Problem::ImageId(text.to_owned()));
     }
     let (registry, rest) = split_registry(text);
     let (name, digest) = rest.split_once('@').map_or((rest, None), |(name, digest)| (name, Some(digest)));
     let (path, tag) = name.split_once(':').map_or((name, None), |(path, tag)| (path, Some(tag)));
     let path = if registry == HUB && !path.contains('/') { format!("library/{path}") } else { path.to_owned() };
     if path.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        return Err(format!("{INVALID}: repository name ({path}) must be lowercase"));
+        return Err(Problem::UpperCase(path));
     }
     let is_valid = is_registry(registry)
         && path.split('/').all(is_path_component)
         && tag.is_none_or(is_tag)
         && digest.is_none_or(is_digest);
     if !is_valid {
-        return Err(INVALID.to_owned());
+        return Err(Problem::Format);
     }
     let repository = format!("{registry}/{path}");
     if repository.len() > NAME_LENGTH_MAX {
-        return Err(format!("repository name must not be more than {NAME_LENGTH_MAX} characters"));
+        return Err(Problem::TooLong);
     }
     Ok(Reference { repository, tag: tag.map(str::to_owned), digest: digest.map(str::to_owned) })
 }
@@ -163,7 +185,7 @@ mod tests {
             ("host:x/a", INVALID),
             (id.as_str(), "cannot specify 64-byte hexadecimal strings"),
         ] {
-            let error = Reference::parse(text).unwrap_err();
+            let error = Reference::parse(text).unwrap_err().to_string();
             assert!(error.contains(reason), "{text}: {error}");
         }
     }

@@ -23,7 +23,7 @@ use crate::{
         Empty, RegisterRequest,
         registration_server::{Registration, RegistrationServer},
     },
-    plugin_registration::{Plugin, PluginHandler},
+    plugin_registration::{Plugin, PluginHandler, Rejection},
 };
 
 const VERSION: &str = "v1beta1";
@@ -113,12 +113,14 @@ impl PluginHandler for DevicePluginHandler {
         "DevicePlugin"
     }
 
-    async fn register(&self, plugin: &Plugin) -> Result<(), String> {
+    async fn register(&self, plugin: &Plugin) -> Result<(), Rejection> {
         if !plugin.versions.iter().any(|version| version == VERSION) {
             let supported = plugin.versions.join(" ");
-            return Err(format!("manager version, {VERSION}, is not among plugin supported versions [{supported}]"));
+            return Err(Rejection::Unsupported(format!(
+                "manager version, {VERSION}, is not among plugin supported versions [{supported}]"
+            )));
         }
-        self.0.connect(&plugin.name, &plugin.endpoint).await
+        self.0.connect(&plugin.name, &plugin.endpoint).await.map_err(Rejection::Failed)
     }
 
     /// Its connection ends, too.

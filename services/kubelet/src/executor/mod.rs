@@ -346,7 +346,7 @@ impl PodExecutor {
             ActionError { reason, message }
         };
         let env_files = self.volumes.as_ref().map(|_| env_files::read(pod, container, &files.volumes));
-        let env_files = env_files.transpose().map_err(|message| fail(FailureReason::Config, message))?;
+        let env_files = env_files.transpose().map_err(|error| fail(FailureReason::Config, error.to_string()))?;
         let mut config = container_config(
             &ValueSources { env_files: env_files.as_ref(), ..self.sources(pod, ips, &referenced) },
             container,

@@ -27,7 +27,8 @@ pub fn mounts(
     let objects = volume_mounts(container, env, &files.volumes).map_err(|error| error.to_string())?;
     for (index, (mut mount, sub_path)) in objects.into_iter().enumerate() {
         if !sub_path.is_empty() {
-            let mounted = SubPathMount::new(&mount.host_path, &sub_path, sub_path_dir.join(index.to_string()))?;
+            let mounted = SubPathMount::new(&mount.host_path, &sub_path, sub_path_dir.join(index.to_string()))
+                .map_err(|error| error.to_string())?;
             mount.host_path = mounted.path().to_owned();
             sub_path_mounts.push(mounted);
         }

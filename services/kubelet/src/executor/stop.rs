@@ -146,7 +146,7 @@ impl PodExecutor {
 
     /// Has CSI drivers unmount the volumes of a pod whose containers have ended.
     pub(super) async fn release_volumes(&self, pod: &Pod) -> Result<(), ActionError> {
-        let released = self.claimed_volumes.release(&key(pod).uid).await;
+        let released = self.claimed_volumes.release(&key(pod).uid).await.map_err(|error| error.to_string());
         released.map_err(action_error(FailureReason::Sandbox))
     }
 

@@ -79,7 +79,7 @@ pub fn sandbox_config(pod: &Pod, node: &NodeConfig, attempt: u32, ips: Vec<IpAdd
             || super::snapshot::ephemeral_containers(spec).any(|container| is_privileged(&container)),
         se_linux: se_linux.map(security::label).unwrap_or_default(),
         attempt,
-        hostname: dns::hostname(pod, &node.cluster_domain)?,
+        hostname: dns::hostname(pod, &node.cluster_domain).map_err(|error| error.to_string())?,
         host_ports: host_ports::to_label(&ips.iter().flat_map(|ip| host_ports::of_pod(spec, *ip)).collect()),
         ips,
         host_network: spec.host_network,

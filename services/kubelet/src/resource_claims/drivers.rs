@@ -28,7 +28,7 @@ use tonic::{Code, transport::Channel};
 use tracing::{info, warn};
 
 use super::{ClaimManager, health::HealthTable, health_stream::HealthStream};
-use crate::plugin_registration::{Plugin, PluginHandler, connect};
+use crate::plugin_registration::{Plugin, PluginHandler, Rejection, connect};
 
 /// The services of which a driver must have one, the preferred first. Their messages are alike.
 pub const SERVICES: [&str; 2] = ["v1.DRAPlugin", "v1beta1.DRAPlugin"];
@@ -219,11 +219,13 @@ impl PluginHandler for DraPluginHandler {
         "DRAPlugin"
     }
 
-    async fn register(&self, plugin: &Plugin) -> Result<(), String> {
+    async fn register(&self, plugin: &Plugin) -> Result<(), Rejection> {
         let is_offered = |service: &&str| plugin.versions.iter().any(|version| version == *service);
         let Some(service) = SERVICES.into_iter().find(is_offered) else {
             let (offered, needed) = (plugin.versions.join(" "), SERVICES.join(" or "));
-            return Err(format!("none of the services [{offered}] is supported: the driver needs {needed}"));
+            return Err(Rejection::Unsupported(format!(
+                "none of the services [{offered}] is supported: the driver needs {needed}"
+            )));
         };
         let (manager, ended) = (&self.0, self.0.shutdown.child());
         let stream = HealthStream {

@@ -7,7 +7,7 @@ use kubelet_pod::env_file::EnvFiles;
 use objects::pod::spec;
 use proto::k8s::core::v1::{Container, Pod};
 
-use crate::PodVolume;
+use crate::{Error, PodVolume};
 
 /// The kernel passes no larger environment to a program by default.
 const FILE_BYTES_MAX: u64 = 2 << 20;
@@ -18,12 +18,17 @@ const READ_BYTES_MAX: usize = 64 << 20;
 ///
 /// # Errors
 /// Names the variable whose volume is no emptyDir, or whose file cannot be read.
-pub fn read(pod: &Pod, container: &Container, volumes: &BTreeMap<String, PodVolume>) -> Result<EnvFiles, String> {
+pub fn read(pod: &Pod, container: &Container, volumes: &BTreeMap<String, PodVolume>) -> Result<EnvFiles, Error> {
     let (mut files, mut read_bytes) = (EnvFiles::new(), 0);
     for variable in &container.env {
         let Some(from) = variable.value_from.as_ref().and_then(|from| from.file_key_ref.as_ref()) else { continue };
         let (name, path) = (&from.volume_name, &from.path);
-        let failed = |why: String| format!("env {:?}: file {path:?} of volume {name:?}: {why}", variable.name);
+        let failed = |why: String| Error::EnvFile {
+            variable: variable.name.clone(),
+            path: path.clone(),
+            volume: name.clone(),
+            why,
+        };
         let source = spec(pod).volumes.iter().find(|volume| volume.name == *name);
         let empty_dir = source.and_then(|volume| volume.volume_source.as_ref()?.empty_dir.as_ref());
         let volume = empty_dir.and(volumes.get(name)).ok_or_else(|| failed("the volume must be an emptyDir".into()))?;
@@ -84,7 +89,7 @@ mod tests {
         let key = FileKeySelector { volume_name: "v".into(), path: "large".into(), ..Default::default() };
         let value_from = Some(EnvVarSource { file_key_ref: Some(key), ..Default::default() });
         let env = vec![EnvVar { value_from, ..Default::default() }; 33];
-        let refused = read(&pod, &Container { env, ..Default::default() }, &volumes).map(drop).unwrap_err();
+        let refused = read(&pod, &Container { env, ..Default::default() }, &volumes).map(drop).unwrap_err().to_string();
         assert!(refused.contains("more than 67108864 bytes"), "{refused}");
     }
 }

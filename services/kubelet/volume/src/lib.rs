@@ -4,12 +4,13 @@
 //! and when a ConfigMap, Secret or pod field changes.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub mod atomic_writer;
+mod atomic_writer;
 pub mod certificates;
 pub mod claims;
 pub mod csi;
 mod discarded;
 pub mod env_files;
+mod error;
 mod lifecycle;
 pub mod local_folder;
 mod mount_points;
@@ -53,20 +54,7 @@ use proto::{
     k8s::core::v1::{Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod},
 };
 
-/// Why a pod's files cannot be prepared.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("MountVolume.SetUp failed for volume \"{volume}\" : {why}")]
-    Volume { volume: String, why: String },
-    #[error("{what} {path}: {source}")]
-    File { what: &'static str, path: PathBuf, source: io::Error },
-    #[error(transparent)]
-    Dns(#[from] dns::LineBreak),
-    #[error(transparent)]
-    Name(#[from] InvalidName),
-    #[error("{0}")]
-    Hostname(String),
-}
+pub use error::Error;
 
 /// Folder of volumes of type emptyDir.
 const EMPTY_DIR: &str = "empty-dir";
@@ -164,7 +152,7 @@ impl Volumes {
         self.write_network_files(pod, ips, &files)?;
         let hostname = match spec(pod).host_network {
             true => read_line("/proc/sys/kernel/hostname"),
-            false => dns::hostname(pod, &self.dns.domain).map_err(Error::Hostname)?,
+            false => dns::hostname(pod, &self.dns.domain)?,
         };
         write_if_changed(&files.hostname, &format!("{hostname}\n"))?;
         Ok(files)

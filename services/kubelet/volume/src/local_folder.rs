@@ -30,18 +30,34 @@ const ATTEMPTS: usize = 10;
 /// Interval of retries, and of checks for the end of a retention.
 const RETRY: Duration = Duration::from_secs(10);
 
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("spec.local.path does not name a volume directory")]
+    InvalidPath,
+    #[error("{0:#}")]
+    Unavailable(anyhow::Error),
+    #[error("cannot report the volume's directory: {0}")]
+    Report(api_client::Error),
+    #[error("cannot report the volume's directory: too many conflicting updates")]
+    Conflicts,
+    #[error("cannot get PV {0}: {1}")]
+    Get(String, api_client::Error),
+    #[error("the volume has moved to another directory")]
+    Moved,
+}
+
 /// The directory of a built-in volume. Recovers it if it was moved, and creates it for the first pod.
 ///
 /// # Errors
 /// Returns an error if it existed and is missing, or cannot be created or reported.
-pub async fn ensure(client: &Client, mut volume: PersistentVolume, root: &Path) -> Result<PathBuf, String> {
+pub async fn ensure(client: &Client, mut volume: PersistentVolume, root: &Path) -> Result<PathBuf, Error> {
     let name = local::directory(&volume).filter(|name| is_valid_name(name));
-    let name = name.ok_or("spec.local.path does not name a volume directory")?;
+    let name = name.ok_or(Error::InvalidPath)?;
     let path = root.join(name);
     if !path.is_dir() {
         let node = local::node(&volume).unwrap_or_default().to_owned();
         let data = VolumeData { client: client.clone(), node, root: root.to_owned() };
-        recover_or_create(&data, &volume, name).await.map_err(|error| format!("{error:#}"))?;
+        recover_or_create(&data, &volume, name).await.map_err(Error::Unavailable)?;
     }
     for _ in 0..ATTEMPTS {
         if !add_finalizer(volume.meta_mut(), FOLDER) {
@@ -50,17 +66,16 @@ pub async fn ensure(client: &Client, mut volume: PersistentVolume, root: &Path) 
         match client.update(&volume).await {
             Ok(_) => return Ok(path),
             Err(error) if error.is_conflict() => {}
-            Err(error) => return Err(format!("cannot report the volume's directory: {error}")),
+            Err(error) => return Err(Error::Report(error)),
         }
         let name = volume.meta().name.clone();
-        let newer: PersistentVolume =
-            client.get("", &name).await.map_err(|error| format!("cannot get PV {name}: {error}"))?;
+        let newer: PersistentVolume = client.get("", &name).await.map_err(|error| Error::Get(name.clone(), error))?;
         if (local::node(&newer), local::directory(&newer)) != (local::node(&volume), local::directory(&volume)) {
-            return Err("the volume has moved to another directory".to_owned());
+            return Err(Error::Moved);
         }
         volume = newer;
     }
-    Err("cannot report the volume's directory: too many conflicting updates".to_owned())
+    Err(Error::Conflicts)
 }
 
 async fn recover_or_create(data: &VolumeData, volume: &PersistentVolume, name: &str) -> anyhow::Result<()> {
@@ -90,7 +105,7 @@ async fn recover_or_create(data: &VolumeData, volume: &PersistentVolume, name: &
 
 /// # Errors
 /// The path is missing or no folder.
-pub fn existing(path: &Path) -> Result<PathBuf, String> {
+pub(crate) fn existing(path: &Path) -> Result<PathBuf, String> {
     match fs::metadata(path) {
         Ok(found) if found.is_dir() => Ok(path.to_owned()),
         Ok(_) => Err(format!("{} is not a directory", path.display())),
@@ -196,7 +211,7 @@ mod tests {
         assert_eq!((&path, mode(&path)), (&root.join("shop_db_a"), 0o777));
         fs::rename(&path, dir.path().join("away")).unwrap();
         let why = ensure(&client, api.get("", "a").unwrap(), &root).await.unwrap_err();
-        assert!(why.contains("is missing") && !path.exists(), "{why}");
+        assert!(why.to_string().contains("is missing") && !path.exists(), "{why}");
         ensure(&client, api.put(&at(volume("b"), ".deleted")), &root).await.unwrap_err();
     }
 
@@ -207,7 +222,7 @@ mod tests {
         let old = ensure(&client, api.put(&volume("a")), root.path()).await.unwrap();
         fs::set_permissions(&old, fs::Permissions::from_mode(0o700)).unwrap();
         let new = api.put(&undone("b", "a"));
-        assert!(ensure(&client, new.clone(), root.path()).await.unwrap_err().starts_with("waiting for"));
+        assert!(ensure(&client, new.clone(), root.path()).await.unwrap_err().to_string().starts_with("waiting for"));
         api.remove::<PersistentVolume>("", "a");
         fs::create_dir(root.path().join(".deleted")).unwrap();
         fs::rename(old, root.path().join(".deleted/5-shop_db_a")).unwrap();

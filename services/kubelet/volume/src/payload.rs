@@ -54,7 +54,7 @@ impl Files<'_> {
 ///
 /// # Errors
 /// It does not fit the allowance.
-pub fn count(allowance: &mut Allowance, path: &Path, content_bytes: usize) -> Result<(), String> {
+pub(crate) fn count(allowance: &mut Allowance, path: &Path, content_bytes: usize) -> Result<(), String> {
     allowance.take(content_bytes + path.components().count() * ENTRY_BYTES).map_err(|_| {
         let mebibytes = POD_BYTES_MAX >> 20;
         format!("the pod's configMap, secret, downwardAPI and projected volumes take more than {mebibytes} MiB: mount fewer keys")
@@ -84,7 +84,7 @@ pub struct Payload {
 ///
 /// # Errors
 /// Names a missing object or key that is not optional. The files do not fit the allowance.
-pub fn of_volume(
+pub(crate) fn of_volume(
     sources: &FileSources,
     volume_name: &str,
     source: &VolumeSource,
@@ -334,7 +334,7 @@ pub(super) mod tests {
     }
 
     /// The files of a pod's first volume, with these tokens.
-    pub(in crate::volume) fn files(pod: &Pod, tokens: &Tokens) -> BTreeMap<String, File> {
+    pub(crate) fn files(pod: &Pod, tokens: &Tokens) -> BTreeMap<String, File> {
         let source = spec(pod).volumes[0].volume_source.as_ref().unwrap();
         with_sources(pod, tokens, |sources| of_volume(sources, "", source, &mut Allowance::new(POD_BYTES_MAX)))
             .unwrap()

@@ -22,6 +22,8 @@ use nix::{
     sys::stat::{Mode, fchmod, mkdirat},
 };
 
+use crate::Error;
+
 /// Unmounts on drop. A running container keeps its own mount.
 #[derive(Debug)]
 pub struct SubPathMount {
@@ -33,10 +35,10 @@ impl SubPathMount {
     ///
     /// # Errors
     /// The path leads out of the volume, or cannot be created or mounted.
-    pub fn new(volume: &Path, sub_path: &str, target: PathBuf) -> Result<Self, String> {
+    pub fn new(volume: &Path, sub_path: &str, target: PathBuf) -> Result<Self, Error> {
         let found = find(volume, sub_path)?;
         let mounted = Self { target };
-        mounted.bind(&found).map_err(|error| format!("cannot mount subPath \"{sub_path}\": {error}"))?;
+        mounted.bind(&found).map_err(|error| Error::MountSubPath(sub_path.to_owned(), error))?;
         Ok(mounted)
     }
 
@@ -92,7 +94,7 @@ pub fn unmount(path: &Path) -> io::Result<()> {
 }
 
 /// Opens a `subPath` inside its volume. Creates it if it is missing.
-fn find(volume: &Path, sub_path: &str) -> Result<OwnedFd, String> {
+fn find(volume: &Path, sub_path: &str) -> Result<OwnedFd, Error> {
     let path = RelativePath::parse("subPath", sub_path)?;
     let path = path.as_ref();
     let root = open(volume, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty());
@@ -101,8 +103,8 @@ fn find(volume: &Path, sub_path: &str) -> Result<OwnedFd, String> {
         found => found,
     });
     found.map_err(|error| match error {
-        Errno::EXDEV => format!("subPath \"{sub_path}\" points outside its volume"),
-        error => format!("cannot open subPath \"{sub_path}\": {error}"),
+        Errno::EXDEV => Error::SubPathOutside(sub_path.to_owned()),
+        error => Error::OpenSubPath(sub_path.to_owned(), error),
     })
 }
 
@@ -152,12 +154,16 @@ mod tests {
         symlink("..1", volume.join("..data")).unwrap();
         symlink("..data/deep", volume.join("deep")).unwrap();
         assert_eq!(inode(&find(volume, "deep").unwrap()), fs::metadata(volume.join("..1/deep")).unwrap().ino());
-        assert!(find(volume, "../up").unwrap_err().contains("without \"..\""));
+        assert!(find(volume, "../up").unwrap_err().to_string().contains("without \"..\""));
         symlink("/etc", volume.join("absolute")).unwrap();
         symlink("../..", volume.join("relative")).unwrap();
         symlink("/etc/nothing", volume.join("dangling")).unwrap();
         for link in ["absolute", "relative", "absolute/new", "relative/new", "dangling", "dangling/new"] {
-            assert!(find(volume, link).unwrap_err().contains("points outside"), "{link}: {:?}", find(volume, link));
+            assert!(
+                find(volume, link).unwrap_err().to_string().contains("points outside"),
+                "{link}: {:?}",
+                find(volume, link)
+            );
         }
     }
 

@@ -106,7 +106,7 @@ impl PodTokens {
     ///
     /// # Errors
     /// The API gives no token.
-    pub async fn for_driver(&self, pod: &Pod, requests: &[TokenRequest]) -> Result<String, String> {
+    pub(crate) async fn for_driver(&self, pod: &Pod, requests: &[TokenRequest]) -> Result<String, String> {
         let mut tokens = serde_json::Map::new();
         for TokenRequest { audience, expiration_seconds } in requests {
             let wanted = TokenUse { audience: audience.clone(), seconds: expiration_seconds.unwrap_or(SECONDS) };

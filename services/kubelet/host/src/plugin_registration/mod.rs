@@ -45,6 +45,16 @@ pub struct Plugin {
     pub versions: Vec<String>,
 }
 
+/// Why a plugin is not registered.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub enum Rejection {
+    /// Its name or API versions are not supported.
+    Unsupported(String),
+    /// A call to the plugin or the API server failed.
+    Failed(String),
+}
+
 /// Takes the plugins of one type.
 #[async_trait]
 pub trait PluginHandler: Send + Sync + 'static {
@@ -55,7 +65,7 @@ pub trait PluginHandler: Send + Sync + 'static {
     ///
     /// # Errors
     /// Why the plugin cannot be used. It is told, and asked again later.
-    async fn register(&self, plugin: &Plugin) -> Result<(), String>;
+    async fn register(&self, plugin: &Plugin) -> Result<(), Rejection>;
 
     /// The plugin is gone.
     async fn deregister(&self, plugin: &Plugin);
@@ -156,7 +166,7 @@ async fn register(socket: &Path, handlers: &[Arc<dyn PluginHandler>]) -> Result<
     };
     let handler = handlers.iter().find(|handler| handler.kind() == plugin.kind);
     let registered = match handler {
-        Some(handler) => handler.register(&plugin).await,
+        Some(handler) => handler.register(&plugin).await.map_err(|error| error.to_string()),
         None => Err(format!("no handler registered for plugin type: {}", plugin.kind)),
     };
     let error = registered.as_ref().err().cloned().unwrap_or_default();

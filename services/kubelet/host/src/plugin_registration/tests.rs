@@ -60,9 +60,9 @@ impl PluginHandler for Noting {
         "CSIPlugin"
     }
 
-    async fn register(&self, plugin: &Plugin) -> Result<(), String> {
+    async fn register(&self, plugin: &Plugin) -> Result<(), Rejection> {
         self.0.send_modify(|noted| noted.push(format!("+{} {}", plugin.name, plugin.endpoint.display())));
-        if plugin.name == "refused" { Err("it is refused".to_owned()) } else { Ok(()) }
+        if plugin.name == "refused" { Err(Rejection::Failed("it is refused".to_owned())) } else { Ok(()) }
     }
 
     async fn deregister(&self, plugin: &Plugin) {

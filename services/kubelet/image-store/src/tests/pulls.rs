@@ -378,7 +378,7 @@ async fn a_saved_archive_is_loaded_whole_or_not_at_all() {
             (Regular, "./c.json", &settings),
             (Regular, "manifest.json", &images.to_string()),
         ]);
-        store.load(stream::iter([archive.into()]).boxed(), |name| Ok(format!("full/{name}"))).await
+        store.load(stream::iter([archive.into()]).boxed(), |name| std::io::Result::Ok(format!("full/{name}"))).await
     };
     assert!(load("/etc/passwd").await.unwrap_err().to_string().contains("the archive lacks"));
     assert_eq!(store.images(), []);

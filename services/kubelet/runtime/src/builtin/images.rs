@@ -5,11 +5,14 @@ use std::{collections::BTreeSet, fs::File, path::Path, sync::atomic::Ordering, t
 use image_store::{Login, Name, Progress};
 
 use super::{Shared, blocking, file_error, rootfs::short_path};
-use crate::{Error, Image, PullProgress, RegistryCredentials, image_mount, reference::Reference};
+use crate::{
+    Error, Image, PullProgress, RegistryCredentials, image_mount,
+    reference::{InvalidReference, Reference},
+};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-pub fn full_name(name: &str) -> Result<String, String> {
+pub fn full_name(name: &str) -> Result<String, InvalidReference> {
     Reference::parse(name).map(|reference| reference.full_name())
 }
 
@@ -59,7 +62,7 @@ impl Shared {
         credentials: Option<&RegistryCredentials>,
         report: &(dyn Fn(PullProgress) + Sync),
     ) -> Result<(), Error> {
-        let Reference { repository, tag, digest } = Reference::parse(name).map_err(Error::Refused)?;
+        let Reference { repository, tag, digest } = Reference::parse(name)?;
         let name =
             Name { repository: &repository, tag_or_digest: digest.as_deref().or(tag.as_deref()).unwrap_or("latest") };
         let login = credentials.cloned().map(|user| Login { username: user.username, password: user.password });

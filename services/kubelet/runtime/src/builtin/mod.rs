@@ -301,7 +301,7 @@ impl Runtime for Builtin {
         report: &(dyn Fn(PullProgress) + Sync),
     ) -> Result<(), Error> {
         self.0.pull_image(name, credentials, report).await?;
-        self.0.docker.release(&images::full_name(name).map_err(Error::Refused)?)
+        self.0.docker.release(&images::full_name(name)?)
     }
 
     async fn import_image(

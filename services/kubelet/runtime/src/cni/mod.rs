@@ -90,7 +90,7 @@ impl Cni {
 
     /// # Errors
     /// Why no pod can be connected now.
-    pub async fn check(&self) -> Result<(), String> {
+    pub(crate) async fn check(&self) -> Result<(), String> {
         let network = self.network()?;
         self.check_programs(&network).await?;
         for plugin in network.plugins.iter().filter(|_| network.is_at_least("1.1.0")) {

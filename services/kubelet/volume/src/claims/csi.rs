@@ -15,7 +15,7 @@ use tracing::{debug, warn};
 
 use super::{ClaimedVolumes, Prepared, PreparedPod, pod_group};
 use crate::{
-    PodVolume,
+    Error, PodVolume,
     csi::{CsiVolume, not_registered},
 };
 
@@ -86,7 +86,7 @@ impl ClaimedVolumes {
     ///
     /// # Errors
     /// A volume is still mounted.
-    pub async fn release(&self, uid: &str) -> Result<(), String> {
+    pub async fn release(&self, uid: &str) -> Result<(), Error> {
         if let Some(pod) = self.prepared.lock().get_mut(uid) {
             pod.is_released = true;
         }
@@ -110,7 +110,7 @@ impl ClaimedVolumes {
         };
         let (volumes, uid) = (self.clone(), uid.to_owned());
         tasks::spawn(async move {
-            let outcome = volumes.release(&uid).await;
+            let outcome = volumes.release(&uid).await.map_err(|error| error.to_string());
             if let Err(error) = &outcome
                 && last_error.as_ref() != Some(error)
             {

@@ -300,7 +300,8 @@ impl ClaimedVolumes {
         }
         let name = volume.meta().name.clone();
         let mut prepared = if local::is_local(&volume) {
-            Prepared::files(local_folder::ensure(&self.client, volume, &self.folders).await?, read_only)
+            let directory = local_folder::ensure(&self.client, volume, &self.folders).await;
+            Prepared::files(directory.map_err(|error| error.to_string())?, read_only)
         } else if let Some(local) = &source.local {
             let target = pod_dir.join("volumes").join(LOCAL).join(dir_name);
             let prepared = mount_local(local, options, read_only, target).await?;

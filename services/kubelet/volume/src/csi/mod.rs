@@ -170,7 +170,7 @@ impl CsiVolumes {
     ///
     /// # Errors
     /// Why it is not attached yet.
-    pub async fn attachment(&self, uid: &str, volume: &CsiVolume) -> Result<BTreeMap<String, String>, String> {
+    pub(crate) async fn attachment(&self, uid: &str, volume: &CsiVolume) -> Result<BTreeMap<String, String>, String> {
         if volume.is_ephemeral() || !is_attached_first(self.object(&volume.record.driver_name).as_deref()) {
             return Ok(BTreeMap::new());
         }
@@ -220,7 +220,7 @@ impl CsiVolumes {
     ///
     /// # Errors
     /// Why it cannot be mounted, in the driver's words or ours.
-    pub async fn publish(
+    pub(crate) async fn publish(
         &self,
         pod: &Pod,
         volume: &CsiVolume,
@@ -433,7 +433,7 @@ impl CsiVolumes {
     ///
     /// # Errors
     /// As the driver says.
-    pub async fn republish(&self, pod: &Pod, volume: &CsiVolume, group: Option<u32>) -> Result<(), String> {
+    pub(crate) async fn republish(&self, pod: &Pod, volume: &CsiVolume, group: Option<u32>) -> Result<(), String> {
         let uid = &pod.meta().uid;
         let _busy = self.lock(&volume.record).await;
         // The pod may have ended meanwhile.
@@ -451,7 +451,7 @@ impl CsiVolumes {
     ///
     /// # Errors
     /// The driver cannot; the claim's status says why.
-    pub async fn grow(
+    pub(crate) async fn grow(
         &self,
         uid: &str,
         volume: &CsiVolume,

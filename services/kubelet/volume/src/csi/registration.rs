@@ -12,7 +12,7 @@ use api_client::{Cache, Client};
 use async_trait::async_trait;
 use kubelet_host::{
     plugin_api::csi::v1::NodeGetInfoResponse,
-    plugin_registration::{Plugin, PluginHandler},
+    plugin_registration::{Plugin, PluginHandler, Rejection},
     retry::Retry,
 };
 use process_runtime::shutdown::Shutdown;
@@ -52,13 +52,13 @@ impl PluginHandler for Registration {
         "CSIPlugin"
     }
 
-    async fn register(&self, plugin: &Plugin) -> Result<(), String> {
+    async fn register(&self, plugin: &Plugin) -> Result<(), Rejection> {
         check_name(&plugin.name)?;
         check_versions(plugin)?;
         let socket = socket(plugin);
         let driver = Arc::new(Driver::new(&socket));
-        let info = driver.info().await.map_err(|status| explain(&status))?;
-        self.report(&plugin.name, &info).await?;
+        let info = driver.info().await.map_err(|status| Rejection::Failed(explain(&status)))?;
+        self.report(&plugin.name, &info).await.map_err(Rejection::Failed)?;
         self.drivers.add(&plugin.name, &socket, driver);
         Ok(())
     }
@@ -78,25 +78,30 @@ fn socket(plugin: &Plugin) -> PathBuf {
 
 /// # Errors
 /// CSI allows no such name. It becomes that of a folder.
-fn check_name(name: &str) -> Result<(), String> {
+fn check_name(name: &str) -> Result<(), Rejection> {
     const LENGTH_MAX: usize = 63;
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
     let has_beginning = name.starts_with(|letter: char| letter.is_ascii_alphanumeric());
     if has_beginning && name.len() <= LENGTH_MAX && name.chars().all(is_allowed) {
         return Ok(());
     }
-    Err(format!("CSI driver {name:?} must have a domain name of at most {LENGTH_MAX} characters as its name"))
+    Err(Rejection::Unsupported(format!(
+        "CSI driver {name:?} must have a domain name of at most {LENGTH_MAX} characters as its name"
+    )))
 }
 
 /// # Errors
 /// The driver speaks no version of CSI that this kubelet knows.
-fn check_versions(plugin: &Plugin) -> Result<(), String> {
+fn check_versions(plugin: &Plugin) -> Result<(), Rejection> {
     let is_known = |version: &String| version.trim_start_matches('v').split('.').next() == Some("1");
     if plugin.versions.iter().any(is_known) {
         return Ok(());
     }
     let versions = plugin.versions.join(", ");
-    Err(format!("CSI driver {:?} supports the versions [{versions}], none of them 1.x", plugin.name))
+    Err(Rejection::Unsupported(format!(
+        "CSI driver {:?} supports the versions [{versions}], none of them 1.x",
+        plugin.name
+    )))
 }
 
 impl Registration {
@@ -346,7 +351,7 @@ mod tests {
 
     #[test]
     fn the_name_of_a_driver_leads_to_no_other_folder() {
-        assert_eq!(check_name("ebs.csi.AWS.com"), Ok(()));
+        check_name("ebs.csi.AWS.com").unwrap();
         assert!(["", "..", "../../etc", "/etc", "a/b", &"a".repeat(64)].iter().all(|name| check_name(name).is_err()));
     }
 }

@@ -205,7 +205,7 @@ async fn a_volume_is_attached_staged_and_published_and_goes_back_in_reverse() {
     kubelet.release("one").await.unwrap();
     assert_eq!(testbed.in_use().len(), 1, "the other pod has it");
     testbed.driver.refuse_next(Status::internal("busy"));
-    assert!(kubelet.release("two").await.unwrap_err().contains("rpc error: code = Internal desc = busy"));
+    assert!(kubelet.release("two").await.unwrap_err().to_string().contains("rpc error: code = Internal desc = busy"));
     kubelet.release("two").await.unwrap();
     kubelet.release("two").await.unwrap();
     let expected = expect![[r#"

@@ -13,6 +13,7 @@ use super::{
     id,
     record::{Progress, Record},
 };
+use crate::Error;
 
 impl CsiVolumes {
     pub fn has_volumes(&self, uid: &str) -> bool {
@@ -23,18 +24,18 @@ impl CsiVolumes {
     ///
     /// # Errors
     /// Names the first volume that is still mounted.
-    pub async fn release(&self, uid: &str) -> Result<(), String> {
-        let volumes = self.folders.of_pod(uid).map_err(|error| error.to_string())?;
+    pub async fn release(&self, uid: &str) -> Result<(), Error> {
+        let volumes = self.folders.of_pod(uid).map_err(Error::ReadRecords)?;
         let mut failed = None;
         for volume in volumes {
             let name = volume.name.clone();
             if let Err(why) = self.unmount(uid, volume).await {
-                failed.get_or_insert(format!("cannot unmount volume {name}: {why}"));
+                failed.get_or_insert(Error::Unmount { volume: name, why });
             }
         }
         match failed {
             Some(why) => Err(why),
-            None => self.in_use.release(uid).await,
+            None => self.in_use.release(uid).await.map_err(Error::ReportInUse),
         }
     }
 

@@ -98,7 +98,7 @@ impl CsiVolume {
     ///
     /// # Errors
     /// It has not.
-    pub fn check_lifecycle(&self, driver: Option<&CsiDriverSpec>) -> Result<(), String> {
+    pub(crate) fn check_lifecycle(&self, driver: Option<&CsiDriverSpec>) -> Result<(), String> {
         let (mode, name) = (&self.record.volume_lifecycle_mode, &self.record.driver_name);
         match driver {
             None if !self.is_ephemeral() => Ok(()),

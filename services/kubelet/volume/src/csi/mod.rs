@@ -13,7 +13,7 @@ mod unmount;
 mod volume;
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashSet},
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -30,6 +30,7 @@ use kubelet_host::{
         CapacityRange, NodeExpandVolumeRequest, NodePublishVolumeRequest, NodeStageVolumeRequest, VolumeCapability,
     },
     tasks,
+    turns::Turns,
 };
 use objects::{
     pod::{is_terminal, spec},
@@ -48,7 +49,7 @@ use proto::{
         storage::v1::{CsiDriver, VolumeAttachment},
     },
 };
-use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
+use tokio::sync::OwnedMutexGuard;
 use tonic::Code;
 
 use super::{is_mounted, ownership, tokens::PodTokens};
@@ -97,7 +98,7 @@ pub struct CsiVolumes {
     staged: Mutex<HashSet<VolumeId>>,
     /// Volumes that their drivers do not grow while they are in use.
     grown_later: Mutex<HashSet<VolumeId>>,
-    locks: Mutex<HashMap<VolumeId, Arc<AsyncMutex<()>>>>,
+    locks: Turns<VolumeId>,
 }
 
 impl CsiVolumes {
@@ -129,7 +130,7 @@ impl CsiVolumes {
             recorder,
             staged: Mutex::default(),
             grown_later: Mutex::default(),
-            locks: Mutex::default(),
+            locks: Turns::default(),
         })
     }
 
@@ -505,12 +506,7 @@ impl CsiVolumes {
 
     /// Waits until nobody else mounts or unmounts the volume.
     async fn lock(&self, volume: &Record) -> OwnedMutexGuard<()> {
-        let lock = {
-            let mut locks = self.locks.lock();
-            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
-            locks.entry(id(volume)).or_default().clone()
-        };
-        lock.lock_owned().await
+        self.locks.take(id(volume)).await
     }
 }
 

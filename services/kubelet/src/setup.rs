@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use files::Durability;
 use kubelet_host::{cgroup, state_file};
 use serde::{Deserialize, Serialize};
 
@@ -122,7 +123,8 @@ impl Setup {
             }
         }
         let path = path(&options.root_dir);
-        state_file::write(&path, self).with_context(|| format!("cannot write {}", path.display()))?;
+        state_file::write(&path, self, Durability::Intact)
+            .with_context(|| format!("cannot write {}", path.display()))?;
         pull_records::take_back(&options.root_dir, self.runtime.name()).context("cannot restore the image pull records")
     }
 

@@ -133,7 +133,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("diagnosis", &["api-client", "model", "objects", "process-runtime", "proto", "scheduler", "user-time"]),
     ("console", &["api-client", "diagnosis", "objects", "proto"]),
     ("controllers", &["api-client", "controller-runtime", "objects", "process-runtime", "proto"]),
-    ("image-store", &["http-client", "objects"]),
+    ("image-store", &["files", "http-client", "objects"]),
     ("kubelet-host", &["api-client", "files", "objects", "process-runtime", "proto", "user-files"]),
     (
         "kubelet-runtime",

@@ -1,13 +1,8 @@
-//! Files that are whole after a crash or a power failure: the old content, or the new.
+//! Files in which the kubelet keeps state across restarts.
 
-use std::{
-    fs::{self, File},
-    io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
-use files::file_tree::UntrustedFile;
+use files::{Durability, file_tree::UntrustedFile};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// None if the file is missing.
@@ -20,20 +15,16 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 }
 
 /// Writes JSON that only the owner can read.
-pub fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
-    replace(path, &serde_json::to_vec(value)?, 0o600)
+pub fn write(path: &Path, value: &impl Serialize, durability: Durability) -> io::Result<()> {
+    replace(path, &serde_json::to_vec(value)?, 0o600, durability)
 }
 
 /// Makes its folder, too. Does nothing if the file has this content.
-pub fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+pub fn replace(path: &Path, content: &[u8], mode: u32, durability: Durability) -> io::Result<()> {
     if UntrustedFile::following_links(path).is_ok_and(|file| file.has_content(content)) {
-        return Ok(());
+        // The last writer may have been killed between rename and sync.
+        return if durability == Durability::Durable { files::sync_parent(path) } else { Ok(()) };
     }
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let draft = path.with_extension("new");
-    let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&draft)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    drop(file);
-    fs::rename(draft, path)
+    files::write(path, content, mode, durability)
 }

@@ -5,12 +5,13 @@
 use std::{
     collections::{BTreeSet, HashMap},
     fs::{self, DirBuilder, File},
-    io::{self, Read, Write},
+    io::{self, Read},
     os::unix::fs::{DirBuilderExt, PermissionsExt},
     path::{Path, PathBuf},
     sync::{Arc, Weak},
 };
 
+use files::Durability;
 use parking_lot::Mutex;
 
 use crate::{
@@ -145,16 +146,11 @@ impl Store {
 
     fn change(&self, change: impl FnOnce(&mut Catalog)) -> Result<(), Error> {
         let _claims = self.0.claims.lock();
-        let (mut catalog, draft, path) =
-            (Catalog::clone(&self.catalog()), self.draft(), self.0.dir.join("images.json"));
+        let (mut catalog, path) = (Catalog::clone(&self.catalog()), self.0.dir.join("images.json"));
         change(&mut catalog);
         catalog.origins.retain(|layer, _| self.has_layer(layer));
-        let write = || {
-            let mut file = File::create(&draft.0)?;
-            file.write_all(&serde_json::to_vec(&catalog)?)?;
-            file.sync_all()?;
-            fs::rename(&draft.0, &path)
-        };
+        // The catalog in memory must match the file even if the directory's sync fails, so that sync comes last.
+        let write = || files::write(&path, serde_json::to_vec(&catalog)?, 0o600, Durability::Intact);
         write().map_err(file_error(&path))?;
         *self.0.catalog.lock() = Arc::new(catalog);
         sync(&self.0.dir)
@@ -232,5 +228,5 @@ impl Store {
 }
 
 fn sync(folder: &Path) -> Result<(), Error> {
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(file_error(folder))
+    files::sync_directory(folder).map_err(file_error(folder))
 }

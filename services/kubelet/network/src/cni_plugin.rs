@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use files::file_tree::UntrustedFile;
+use files::{Durability, file_tree::UntrustedFile};
 use futures::StreamExt;
 use ipnet::IpNet;
 use kubelet_host::state_file;
@@ -61,7 +61,7 @@ pub fn install(folders: &CniFolders, kubelet_dir: &Path) -> io::Result<Requests>
     let config = json!({"cniVersion": VERSION, "name": PLUGIN, "plugins": [{"type": PLUGIN}]}).to_string();
     let programs = own_programs(folders).map(|path| (path, &script[..], 0o755));
     for (path, content, mode) in programs.chain([(folders.conf_dir.join(CONFIG), config.as_bytes(), 0o644)]) {
-        let written = state_file::replace(&path, content, mode);
+        let written = state_file::replace(&path, content, mode, Durability::Intact);
         written.map_err(|error| io::Error::new(error.kind(), format!("write {}: {error}", path.display())))?;
     }
     Ok(Requests { pipes, lines: FramedRead::new(receiver, LinesCodec::new_with_max_length(REQUEST_BYTES_MAX)) })

@@ -8,6 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use files::Durability;
 use ipnet::IpNet;
 use netfilter::{nft, run};
 use objects::ip_family::Family;
@@ -36,10 +37,7 @@ pub async fn accept(pods: IpNet, local: &[IpNet]) -> io::Result<()> {
     fs::create_dir_all(POLICIES)?;
     for (path, text) in policies {
         // firewalld does not start with a damaged policy.
-        let draft = path.with_extension("new");
-        fs::write(&draft, text)?;
-        fs::File::open(&draft)?.sync_all()?;
-        fs::rename(draft, path)?;
+        files::write(&path, text, 0o644, Durability::Intact)?;
     }
     info!(%pods, "added policies for pods to firewalld, reloading it");
     reload().await;

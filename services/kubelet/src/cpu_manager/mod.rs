@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use files::Durability;
 use kubelet_host::{retry::Retry, state_file};
 use objects::{
     pod::{Qos, containers, is_sidecar, qos, spec},
@@ -156,7 +157,7 @@ impl CpuManager {
         let free = &self.shared(&assigned) - &self.reserved;
         let lacking = format!("not enough cpus available to satisfy request: available={}", free.len());
         assigned.insert(uid.clone(), assign(&self.topology, free, pod).ok_or(lacking)?);
-        state_file::write(&self.checkpoint, &*assigned).map_err(|error| {
+        state_file::write(&self.checkpoint, &*assigned, Durability::Intact).map_err(|error| {
             assigned.remove(uid);
             format!("write {}: {error}", self.checkpoint.display())
         })
@@ -174,7 +175,7 @@ impl CpuManager {
         assigned.retain(|uid, _| is_kept(uid));
         if assigned.len() < before {
             // The next kubelet would free them, too.
-            if let Err(error) = state_file::write(&self.checkpoint, &*assigned) {
+            if let Err(error) = state_file::write(&self.checkpoint, &*assigned, Durability::Intact) {
                 warn!(path = %self.checkpoint.display(), %error, "cannot record released CPUs");
             }
             self.changed.notify_one();

@@ -1,8 +1,10 @@
 //! The checkpoint of allocated devices: a restarted kubelet gives none of them to another container.
 
-use std::{fs, io, path::Path};
+use std::{io, path::Path};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use files::Durability;
+use kubelet_host::state_file;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -47,22 +49,14 @@ pub fn write(path: &Path, ledger: &Ledger) -> io::Result<()> {
             }));
         }
     }
-    let new = path.with_extension("new");
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    fs::write(&new, serde_json::to_vec(&checkpoint)?)?;
-    fs::rename(new, path)
+    state_file::write(path, &checkpoint, Durability::Intact)
 }
 
 /// What containers had. The plugins have to register again: until then no devices are known.
 pub fn read(path: &Path) -> Ledger {
-    // trusted: written only by the kubelet
-    let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice::<Checkpoint>(&text)?));
+    let read = state_file::read::<Checkpoint>(path).map(Option::unwrap_or_default);
     let checkpoint = read.unwrap_or_else(|error| {
-        if error.kind() != io::ErrorKind::NotFound {
-            warn!(path = %path.display(), %error, "cannot read the device checkpoint: a device may be allocated twice");
-        }
+        warn!(path = %path.display(), %error, "cannot read the device checkpoint: a device may be allocated twice");
         Checkpoint::default()
     });
     let resources = checkpoint.resources.into_iter().map(|name| (name, Devices::default())).collect();

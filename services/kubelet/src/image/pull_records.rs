@@ -7,6 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use files::Durability;
+use kubelet_host::state_file;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -262,24 +264,16 @@ fn names<'a>(images: impl IntoIterator<Item = &'a Image>) -> impl Iterator<Item 
 }
 
 fn read(path: &Path) -> Records {
-    // trusted: written only by the kubelet
-    let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
+    let read = state_file::read(path).map(Option::unwrap_or_default);
     read.unwrap_or_else(|error| {
-        if error.kind() != io::ErrorKind::NotFound {
-            warn!(path = %path.display(), %error, "cannot read the image pull records: treating all images as preloaded");
-        }
+        warn!(path = %path.display(), %error, "cannot read the image pull records: treating all images as preloaded");
         Records::default()
     })
 }
 
-/// Replaces the file as a whole: a crash leaves the old one.
+/// Synced, because a damaged file would make private images count as preloaded.
 fn write(path: &Path, records: &Records) -> io::Result<()> {
-    let new = path.with_extension("new");
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    fs::write(&new, serde_json::to_vec(records)?)?;
-    fs::rename(new, path)
+    state_file::write(path, records, Durability::Intact)
 }
 
 #[cfg(test)]

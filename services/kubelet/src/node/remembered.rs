@@ -1,10 +1,9 @@
 //! What a node has to know of itself to start while no API server answers, for its static pods: its uid and pod CIDR.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
+use files::Durability;
+use kubelet_host::state_file;
 use proto::{
     Kind,
     k8s::core::v1::{Node, NodeSpec},
@@ -29,30 +28,17 @@ fn path(folder: &Path) -> PathBuf {
 pub fn remember(folder: &Path, node: &Node, pod_cidr: &str) {
     let meta = node.meta();
     let remembered = Remembered { name: meta.name.clone(), uid: meta.uid.clone(), pod_cidr: pod_cidr.to_owned() };
-    let write = || {
-        fs::create_dir_all(folder)?;
-        let new = path(folder).with_extension("new");
-        fs::write(&new, serde_json::to_vec(&remembered)?)?;
-        fs::rename(new, path(folder))
-    };
-    if let Err(error) = write() {
+    if let Err(error) = state_file::write(&path(folder), &remembered, Durability::Intact) {
         warn!(path = %path(folder).display(), %error, "static pods cannot start without an API server: the node's pod CIDR is not saved");
     }
 }
 
 /// The node as it was registered last; None if it never was, or had another name.
 pub fn recall(folder: &Path, name: &str) -> Option<Node> {
-    // trusted: written only by the kubelet
-    let read = fs::read(path(folder)).and_then(|text| Ok(serde_json::from_slice::<Remembered>(&text)?));
-    let remembered = match read {
-        Ok(remembered) => remembered,
-        Err(error) => {
-            if error.kind() != io::ErrorKind::NotFound {
-                warn!(path = %path(folder).display(), %error, "cannot read the node's saved pod CIDR");
-            }
-            return None;
-        }
-    };
+    let remembered: Remembered = state_file::read(&path(folder)).unwrap_or_else(|error| {
+        warn!(path = %path(folder).display(), %error, "cannot read the node's saved pod CIDR");
+        None
+    })?;
     let mut node = Node::default();
     (node.meta_mut().name, node.meta_mut().uid) = (remembered.name, remembered.uid);
     let pod_cidrs: Vec<String> = remembered.pod_cidr.split(',').map(str::to_owned).collect();

@@ -5,6 +5,7 @@
 use std::{fs, io, process::Stdio, time::Duration};
 
 use anyhow::{Context, bail, ensure};
+use files::Durability;
 use kubelet_host::{process_group::ProcessGroup, state_file};
 use netfilter::run;
 use tokio::{
@@ -34,7 +35,7 @@ pub async fn allow_delay(delay: Duration) -> anyhow::Result<()> {
         return Ok(());
     }
     let settings = format!("[Login]\nInhibitDelayMaxSec={}\n", delay.as_secs_f64().ceil());
-    state_file::replace(SETTINGS.as_ref(), settings.as_bytes(), 0o644)
+    state_file::replace(SETTINGS.as_ref(), settings.as_bytes(), 0o644, Durability::Intact)
         .with_context(|| format!("cannot write {SETTINGS}"))?;
     run("systemctl", &["kill", "--signal=HUP", "systemd-logind.service"], "").await?;
     for _ in 0..RELOAD_POLLS {

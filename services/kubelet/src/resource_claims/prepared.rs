@@ -2,10 +2,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
+    io,
     path::Path,
 };
 
+use files::Durability;
+use kubelet_host::state_file;
 use proto::k8s::{
     core::v1::{ResourceClaim as ClaimUse, ResourceHealth, ResourceStatus},
     meta::v1::ObjectMeta,
@@ -153,24 +155,16 @@ impl PreparedClaims {
     }
 
     pub fn read(path: &Path) -> Self {
-        // trusted: written only by the kubelet
-        let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
+        let read = state_file::read(path).map(Option::unwrap_or_default);
         read.unwrap_or_else(|error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                warn!(path = %path.display(), %error, "cannot read the ResourceClaim checkpoint: existing claims will not be unprepared");
-            }
+            warn!(path = %path.display(), %error, "cannot read the ResourceClaim checkpoint: existing claims will not be unprepared");
             Self::default()
         })
     }
 
-    /// Replaces the file as a whole: a crash leaves the old one.
+    /// Durable, because drivers keep claims prepared across a reboot.
     pub fn write(&self, path: &Path) -> io::Result<()> {
-        let new = path.with_extension("new");
-        if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder)?;
-        }
-        fs::write(&new, serde_json::to_vec(self)?)?;
-        fs::rename(new, path)
+        state_file::write(path, self, Durability::Durable)
     }
 }
 

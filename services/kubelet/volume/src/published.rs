@@ -97,7 +97,7 @@ mod tests {
             super::Volumes::new(root_dir, Default::default(), Default::default()).with_plugin_root(Some(plugins));
         assert_eq!(volumes.seccomp_profile(&own), own);
         for path in [&other, &own] {
-            kubelet_host::state_file::replace(path, b"{}", 0o600).unwrap();
+            kubelet_host::state_file::replace(path, b"{}", 0o600, files::Durability::Unsynced).unwrap();
             assert_eq!(volumes.seccomp_profile(&own), *path);
         }
     }

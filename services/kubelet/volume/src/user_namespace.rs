@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, io, ops::Range};
 
+use files::Durability;
 use kubelet_host::state_file;
 use kubelet_runtime::IDS_PER_POD;
 use parking_lot::Mutex;
@@ -59,7 +60,7 @@ impl Volumes {
             .ok_or_else(|| io::Error::other("no user ID range is free"))?;
         let mapping = [Mapping { host_id, container_id: 0, length: IDS_PER_POD }];
         super::create_dir(&self.pod_dir(uid)?, 0o750).map_err(io::Error::other)?;
-        state_file::write(&path(uid)?, &Record { uid_mappings: mapping, gid_mappings: mapping })?;
+        state_file::write(&path(uid)?, &Record { uid_mappings: mapping, gid_mappings: mapping }, Durability::Intact)?;
         Ok(host_id)
     }
 }

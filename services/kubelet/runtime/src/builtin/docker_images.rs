@@ -8,6 +8,7 @@ use std::{
 };
 
 use bollard::query_parameters::{ExportImageOptions, InspectImageOptions};
+use files::Durability;
 use futures::StreamExt;
 use kubelet_host::state_file;
 use parking_lot::Mutex;
@@ -65,7 +66,7 @@ impl DockerImages {
     fn change(&self, change: impl FnOnce(&mut Copies)) -> Result<(), Error> {
         let mut copies = self.copies.lock();
         change(&mut copies);
-        state_file::write(&self.path, &*copies).map_err(file_error(&self.path))
+        state_file::write(&self.path, &*copies, Durability::Intact).map_err(file_error(&self.path))
     }
 
     /// Docker's id of the image that has this name there, unless it is not to be copied.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use files::Durability;
 use kubelet_host::state_file;
 
 use super::{
@@ -21,7 +22,8 @@ pub async fn protect() -> Result<(), Error> {
     let units = unprotected(&shown);
     for unit in &units {
         let path = Path::new(TRANSIENT_UNITS).join(format!("{unit}.d/forestay.conf"));
-        state_file::replace(&path, b"[Unit]\nRefuseManualStop=yes\n", 0o644).map_err(file_error(&path))?;
+        state_file::replace(&path, b"[Unit]\nRefuseManualStop=yes\n", 0o644, Durability::Unsynced)
+            .map_err(file_error(&path))?;
     }
     if !units.is_empty() {
         output(plain("systemctl").arg("daemon-reload")).await?;

@@ -8,6 +8,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use files::Durability;
 use futures::StreamExt;
 use image_store::{Sources, Store};
 use kubelet_host::state_file;
@@ -116,7 +117,7 @@ fn open_folder(dir: &Path) -> Result<(File, Store), Error> {
     let locked = rustix::fs::fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive);
     locked.map_err(|_| Error::Unavailable(format!("another kubelet uses {}: stop it first", dir.display())))?;
     let pause = dir.join("pause/pause");
-    let written = state_file::replace(&pause, pause::PROGRAM, 0o755);
+    let written = state_file::replace(&pause, pause::PROGRAM, 0o755, Durability::Intact);
     written
         .and_then(|()| std::fs::set_permissions(&pause, PermissionsExt::from_mode(0o755)))
         .map_err(file_error(&pause))?;

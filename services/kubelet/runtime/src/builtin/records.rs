@@ -4,6 +4,7 @@
 
 use std::{fs, io, net::IpAddr, path::Path};
 
+use files::Durability;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -130,8 +131,8 @@ pub fn new_id() -> String {
 }
 
 pub fn write(dir: &Path, record: &impl Serialize) -> Result<(), Error> {
-    let (draft, path) = (dir.join("record.new"), dir.join(FILE));
-    let write = || fs::write(&draft, serde_json::to_vec(record)?).and_then(|()| fs::rename(&draft, &path));
+    let path = dir.join(FILE);
+    let write = || files::write(&path, serde_json::to_vec(record)?, 0o600, Durability::Unsynced);
     write().map_err(file_error(&path))
 }
 

@@ -13,6 +13,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use files::Durability;
 use kubelet_host::{config_file, state_file, tasks};
 use objects::ip_family::{Cidrs, Family};
 use parking_lot::Mutex;
@@ -255,7 +256,7 @@ impl Cni {
 
     async fn save(&self, id: &str, record: Record) -> Result<(), Error> {
         let path = self.path(id);
-        let saved = tasks::blocking(move || state_file::write(&path, &record)).await;
+        let saved = tasks::blocking(move || state_file::write(&path, &record, Durability::Intact)).await;
         saved.map_err(io::Error::other).flatten().map_err(|error| self.record_error(id, &error))
     }
 

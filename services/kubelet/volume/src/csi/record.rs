@@ -5,11 +5,11 @@
 //! So a kubelet that was killed finds every volume again.
 
 use std::{
-    fs,
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
 };
 
+use files::Durability;
 use kubelet_host::{
     config_file,
     path_name::{FileName, InvalidName},
@@ -21,7 +21,6 @@ use crate::subpath::unmount;
 
 /// The file that says what is mounted beside it.
 const FILE: &str = "vol_data.json";
-const NEW_FILE: &str = ".vol_data.json.new";
 /// "kubernetes.io/csi" in the path of a pod's volumes.
 const PLUGIN: &str = "kubernetes.io~csi";
 
@@ -177,7 +176,7 @@ impl Folders {
     /// The file system refuses.
     pub fn forget_left(&self, volume: &Record) -> io::Result<()> {
         let folder = self.left_folder().join(self.left_name(volume));
-        [folder.join(FILE), folder.join(NEW_FILE), folder].iter().try_for_each(|path| remove(path))
+        [folder.join(FILE), files::draft_path(&folder.join(FILE)), folder].iter().try_for_each(|path| remove(path))
     }
 
     /// As [`Self::unmount_without_drivers`], for the volumes that pods have left.
@@ -262,13 +261,7 @@ impl Folders {
 
 fn write_record(folder: &Path, volume: &Record) -> io::Result<()> {
     fs::create_dir_all(folder)?;
-    let new = folder.join(NEW_FILE);
-    // Drivers can write here: do not open a link or a FIFO of this name.
-    remove(&new)?;
-    let mut written = fs::File::create_new(&new)?;
-    written.write_all(&serde_json::to_vec(volume)?)?;
-    written.sync_all()?;
-    fs::rename(new, folder.join(FILE))
+    files::write(&folder.join(FILE), serde_json::to_vec(volume)?, 0o600, Durability::Intact)
 }
 
 /// The records in the folders of a folder.

@@ -7,7 +7,7 @@
 //! | `.deleted/0-NAME` | a directory that is being removed, and must never be used again |
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, DirBuilder},
     io,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
@@ -83,5 +83,5 @@ pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
     }
     fs::rename(from, to)?;
-    [from, to].iter().filter_map(|path| path.parent()).try_for_each(|parent| File::open(parent)?.sync_all())
+    [from, to].into_iter().try_for_each(files::sync_parent)
 }

@@ -1,7 +1,7 @@
 //! Puts the files of a backup in the place of a volume's directory, atomically. All functions block.
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, DirBuilder},
     io,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
@@ -34,5 +34,5 @@ pub fn install(unpacked: &Path, directory: &Path, overwrite: bool) -> io::Result
         return rename(unpacked, directory);
     }
     renameat_with(CWD, unpacked, CWD, directory, RenameFlags::EXCHANGE)?;
-    File::open(directory.parent().unwrap_or(directory))?.sync_all()
+    files::sync_parent(directory)
 }

@@ -2,8 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io,
+    fs, io,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     time::Duration,
@@ -11,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use api_client::{Client, Selection};
-use files::file_tree;
+use files::{Durability, file_tree};
 use kubelet_host::{mount_table::mounts_below, state_file, tasks};
 use objects::volume::local;
 use parking_lot::Mutex;
@@ -137,7 +136,7 @@ impl VolumeData {
             if !path.is_dir() {
                 fs::create_dir_all(&draft)?;
                 fs::set_permissions(&draft, fs::Permissions::from_mode(MODE))?;
-                File::open(&draft)?.sync_all()?;
+                files::sync_directory(&draft)?;
                 rename(&draft, &path)?;
             }
             Ok(())
@@ -213,8 +212,7 @@ fn record(root: &Path, from: &str, to: &str) -> Result<()> {
     let mut renames = found.renames.clone();
     renames.retain(|name, _| !found.successors(name).is_empty());
     renames.insert(from.to_owned(), to.to_owned());
-    state_file::write(&file, &renames).with_context(|| format!("cannot write {}", file.display()))?;
-    Ok(File::open(root)?.sync_all()?)
+    state_file::write(&file, &renames, Durability::Durable).with_context(|| format!("cannot write {}", file.display()))
 }
 
 /// Renames a directory before its removal, so that a half-removed one is never recovered.

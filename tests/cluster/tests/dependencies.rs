@@ -12,7 +12,7 @@ use serde_json::Value;
 /// The packages that each package may use, except as dev-dependencies.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("proto", &[]),
-    ("process-runtime", &[]),
+    ("process-runtime", &["files"]),
     ("kit", &["process-runtime"]),
     ("http-client", &["process-runtime"]),
     ("ipvs-rs", &[]),

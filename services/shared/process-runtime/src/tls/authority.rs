@@ -1,12 +1,8 @@
 //! Certificate authorities, which issue the certificates of servers and clients.
 
-use std::{
-    fs::{self, OpenOptions},
-    io::Write,
-    path::Path,
-    time::Duration,
-};
+use std::{fs, path::Path, time::Duration};
 
+use files::Durability;
 use jiff::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -275,24 +271,12 @@ fn leaf(subject: &Subject, lifetime: Duration, now: Timestamp) -> Result<Certifi
     Ok(params)
 }
 
-/// Writes a file atomically, with mode 0600. On Windows it inherits the directory's permissions.
+/// Writes a file atomically and durably, with mode 0600. On Windows it inherits the directory's permissions.
 ///
 /// # Errors
 /// The file cannot be written.
 pub fn write_private(path: &Path, text: &str) -> Result<(), Error> {
-    let partial = path.with_extension("partial");
-    // An existing file may be a link, or belong to another user. If it cannot be removed, the exclusive open fails.
-    let _ = fs::remove_file(&partial);
-    let mut options = OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let written = options
-        .write(true)
-        .create_new(true)
-        .open(&partial)
-        .and_then(|mut opened| opened.write_all(text.as_bytes()).and_then(|()| opened.sync_all()))
-        .and_then(|()| fs::rename(&partial, path));
-    written.map_err(|source| file("write", path, source))
+    files::write(path, text, 0o600, Durability::Durable).map_err(|source| file("write", path, source))
 }
 
 fn date_time(time: Timestamp) -> OffsetDateTime {
@@ -389,24 +373,5 @@ mod tests {
         use std::os::unix::fs::PermissionsExt;
         let mode = fs::metadata(directory.path().join("ca.key")).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
-    }
-
-    #[test]
-    fn a_private_file_is_not_written_through_a_link() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name| folder.path().join(name);
-        std::os::unix::fs::symlink(path("other"), path("key.partial")).unwrap();
-        write_private(&path("key"), "text").unwrap();
-        assert!(!path("other").exists() && !path("key").is_symlink());
-    }
-
-    #[test]
-    fn write_private_does_not_reuse_an_existing_file() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = |name| directory.path().join(name);
-        fs::write(path("other"), "").unwrap();
-        fs::hard_link(path("other"), path("key.partial")).unwrap();
-        write_private(&path("key"), "text").unwrap();
-        assert_eq!([path("key"), path("other")].map(|file| fs::read_to_string(file).unwrap()), ["text", ""]);
     }
 }

@@ -1,11 +1,8 @@
 //! The witness as the other members see it, and its one file. Its voting is in [`crate::consensus::witness`].
 
-use std::{
-    fs::{self, File},
-    io::{self, Write},
-    path::{Path, PathBuf},
-};
+use std::{fs, io, path::PathBuf};
 
+use files::Durability;
 use prost::Message;
 use proto::forestay::raft::v1::{Joiner, LogId, Peer, WitnessState, change_members_request::Change};
 use sha2::{Digest, Sha256};
@@ -136,21 +133,13 @@ impl WitnessFile {
     pub fn open(self, timing: &Timing) -> io::Result<Witness> {
         let state = decode(&fs::read(&self.0)?)?;
         // A process may have been killed between rename and sync.
-        self.sync_folder()?;
+        files::sync_parent(&self.0)?;
         Ok(Witness::new(state, Box::new(self), timing))
     }
 
     fn write(&self, state: &WitnessState) -> io::Result<()> {
-        let (partial, encoded) = (self.0.with_extension("partial"), state.encode_to_vec());
-        let mut file = File::create(&partial)?;
-        file.write_all(&[&Sha256::digest(&encoded)[..], &encoded[..]].concat())?;
-        file.sync_all()?;
-        fs::rename(&partial, &self.0)?;
-        self.sync_folder()
-    }
-
-    fn sync_folder(&self) -> io::Result<()> {
-        File::open(self.0.parent().unwrap_or(Path::new(".")))?.sync_all()
+        let encoded = state.encode_to_vec();
+        files::write(&self.0, [&Sha256::digest(&encoded)[..], &encoded[..]].concat(), 0o600, Durability::Durable)
     }
 }
 
@@ -196,7 +185,7 @@ mod tests {
         assert!(open().answer(request(3, 9)).await.unwrap().granted);
         let witness = open();
         assert_eq!(witness.answer(request(4, 10)).await.unwrap_err().code(), Code::FailedPrecondition);
-        fs::create_dir(file.0.with_extension("partial")).unwrap();
+        fs::create_dir(files::draft_path(&file.0)).unwrap();
         assert!(witness.answer(request(3, 10)).await.is_err() && witness.check_disk().await.is_err());
         assert_eq!(witness.state().required, Some(LogId { term: 2, index: 9 }));
 

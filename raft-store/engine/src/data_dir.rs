@@ -20,6 +20,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use files::Durability;
 use parking_lot::Mutex;
 use process_runtime::permissions;
 use proto::forestay::raft::v1::SnapshotMeta;
@@ -417,11 +418,7 @@ impl DataDir for RocksDataDir {
     }
 
     fn set_identity(&self, identity: Bytes) -> io::Result<()> {
-        let fresh = self.dir.join("IDENTITY.new");
-        fs::write(&fresh, &identity)?;
-        fs::File::open(&fresh)?.sync_all()?;
-        fs::rename(&fresh, self.dir.join(IDENTITY))?;
-        sync_dir(&self.dir)
+        files::write(&self.dir.join(IDENTITY), identity, 0o600, Durability::Durable)
     }
 }
 

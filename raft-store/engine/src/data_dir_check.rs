@@ -11,8 +11,9 @@ use std::{
 
 use super::{Rocks, StateError, data_dir::CURRENT};
 
-/// Names that the first start creates before the member has an identity.
-const FIRST_START_NAMES: [&str; 6] = ["LOCK", "log", CURRENT, "CURRENT-STATE.new", "IDENTITY.new", "CONDEMNED-STATE"];
+/// Names that the first start creates before the member has an identity. `IDENTITY.new` is from 0.3 and earlier.
+const FIRST_START_NAMES: [&str; 7] =
+    ["LOCK", "log", CURRENT, "CURRENT-STATE.new", ".IDENTITY.new", "IDENTITY.new", "CONDEMNED-STATE"];
 
 /// Names in the root of a file system.
 const FILE_SYSTEM_NAMES: [&str; 1] = ["lost+found"];

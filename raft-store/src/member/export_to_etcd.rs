@@ -1,13 +1,9 @@
 //! The way back to etcd: a snapshot in its format, from one of this store or from a stopped member.
 
-use std::{
-    fs::{self, DirBuilder, File},
-    io,
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
-    path::Path,
-};
+use std::{fs::DirBuilder, io, os::unix::fs::DirBuilderExt, path::Path};
 
 use anyhow::{Context, ensure};
+use files::{Draft, Durability};
 use proto::forestay::raft::v1::Position;
 
 use super::StoppedMember;
@@ -31,18 +27,15 @@ pub fn export_to_etcd(source: &Path, to: &Path) -> anyhow::Result<i64> {
         .create(&path)
         .with_context(|| format!("cannot create a directory beside {}", to.display()))?;
     let staging = TempDir { path };
-    let partial = staging.path.join("snapshot");
-    let mut file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&partial)?;
-    let write = |view: &dyn View, position: &Position| etcd_files::export(view, position, &mut file);
+    let mut draft = Draft::create_unique(to, 0o600)?;
+    let write = |view: &dyn View, position: &Position| etcd_files::export(view, position, draft.file());
     let revision = if source.is_dir() {
         StoppedMember::open(source).and_then(|member| member.read(write))
     } else {
         read_snapshot(source, &staging.path.join("state"), write)
     };
     let revision = revision.with_context(|| format!("export {}", source.display()))?;
-    file.sync_all()?;
-    fs::rename(&partial, to).with_context(|| format!("create {}", to.display()))?;
-    File::open(staging.path.join(".."))?.sync_all()?;
+    draft.commit(Durability::Durable).with_context(|| format!("create {}", to.display()))?;
     Ok(revision)
 }
 

@@ -43,12 +43,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("client-testing", &["api-client", "model", "objects", "process-runtime", "proto"]),
     ("client", &["api-client", "client-testing", "controller-runtime"]),
     ("expressions", &["model", "objects", "proto"]),
-    ("raft-store-engine", &["process-runtime", "proto"]),
+    ("raft-store-engine", &["files", "process-runtime", "proto"]),
     ("raft-store-state-machine", &["proto", "raft-store-engine"]),
     ("raft-store-consensus", &["process-runtime", "proto", "raft-store-engine", "raft-store-state-machine"]),
     (
         "raft-store",
         &[
+            "files",
             "manual",
             "process-runtime",
             "proto",

@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use api_client::kubeconfig::Kubeconfig;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use files::{Draft, Durability};
 use objects::yaml;
 use serde_json::{Value, json};
 
@@ -205,11 +206,9 @@ fn save(path: &Path, value: &Value) -> anyhow::Result<()> {
     let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let written = || -> anyhow::Result<()> {
         fs::create_dir_all(folder)?;
-        let mut file = tempfile::NamedTempFile::new_in(folder)?;
-        file.write_all(yaml::to_string(value).as_bytes())?;
-        file.as_file().sync_all()?;
-        file.persist(&target)?;
-        Ok(())
+        let mut draft = Draft::create_unique(&target, 0o600)?;
+        draft.file().write_all(yaml::to_string(value).as_bytes())?;
+        Ok(draft.commit(Durability::Durable)?)
     };
     written().with_context(|| format!("cannot write kubeconfig {}", path.display()))
 }

@@ -195,6 +195,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "api-client",
             "build-files",
             "diagnosis",
+            "files",
             "manual",
             "model",
             "objects",

@@ -24,7 +24,7 @@ pub fn folder(pod_dir: &Path) -> PathBuf {
 ///
 /// # Errors
 /// The server is no host, or what `mount` says.
-pub async fn mount(share: &NfsVolumeSource, options: &[String], target: &Path) -> Result<PathBuf, String> {
+pub(crate) async fn mount(share: &NfsVolumeSource, options: &[String], target: &Path) -> Result<PathBuf, String> {
     if is_ready(target).map_err(|error| format!("cannot create {}: {error}", target.display()))? {
         return Ok(target.to_owned());
     }

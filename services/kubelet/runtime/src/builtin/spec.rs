@@ -51,7 +51,7 @@ pub struct Inputs<'a> {
 
 /// # Errors
 /// Neither the container nor its image has a command.
-pub fn spec(inputs: &Inputs) -> Result<Value, String> {
+pub(crate) fn spec(inputs: &Inputs) -> Result<Value, String> {
     let Inputs { host, id, config, image, user, devices, .. } = inputs;
     let (security, is_confined) = (&config.security, !config.security.privileged);
     let capabilities = capabilities(security, &host.capabilities);

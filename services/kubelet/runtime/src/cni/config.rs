@@ -25,7 +25,7 @@ pub struct NetworkConfig {
 
 impl NetworkConfig {
     /// Reads a list, or the configuration of a single plugin.
-    pub fn parse(text: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(text: &[u8]) -> Result<Self, String> {
         let file: Map<String, Value> = serde_json::from_slice(text).map_err(|error| error.to_string())?;
         let name = file.get("name").and_then(Value::as_str).filter(|name| !name.is_empty());
         let name = name.ok_or("\"name\" is missing")?.to_owned();
@@ -85,7 +85,10 @@ pub fn pod_arguments(id: &str, config: &SandboxConfig) -> String {
 }
 
 /// The arguments of capabilities, by their names.
-pub fn capability_arguments(config: &SandboxConfig, pod_cidr: Option<Cidrs>) -> Result<Map<String, Value>, String> {
+pub(crate) fn capability_arguments(
+    config: &SandboxConfig,
+    pod_cidr: Option<Cidrs>,
+) -> Result<Map<String, Value>, String> {
     let mut arguments = Map::new();
     arguments.insert("io.kubernetes.cri.pod-annotations".into(), json!(config.annotations));
     arguments.insert("cgroupPath".into(), json!(cgroup::path(&config.cgroup_parent)));

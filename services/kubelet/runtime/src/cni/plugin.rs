@@ -17,13 +17,13 @@ const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 /// Of what a plugin prints, so much is quoted in an error.
 const QUOTED_CHARS_MAX: usize = 1000;
 
-pub fn find(folders: &[PathBuf], name: &str) -> Result<PathBuf, String> {
+pub(crate) fn find(folders: &[PathBuf], name: &str) -> Result<PathBuf, String> {
     let found = folders.iter().map(|folder| folder.join(name)).find(|path| path.is_file());
     found.ok_or_else(|| format!("failed to find plugin {name:?} in path {folders:?}: install it, or set --cni-bin-dir"))
 }
 
 /// Returns what the plugin prints; null for nothing.
-pub async fn run(
+pub(crate) async fn run(
     program: &Path,
     environment: &[(&str, &str)],
     request: &Value,

@@ -31,7 +31,7 @@ impl Script {
     }
 
     /// The annotation for the container, or else that for the pod, which is for `spec.containers`.
-    pub fn of(config: &ContainerConfig) -> Result<Self, String> {
+    pub(crate) fn of(config: &ContainerConfig) -> Result<Self, String> {
         let own = format!("{}.{}", annotation::FAKE, config.name);
         let mut keys =
             [own.as_str()].into_iter().chain((config.role == ContainerRole::Main).then_some(annotation::FAKE));

@@ -188,7 +188,7 @@ struct Registered {
 impl Drivers {
     /// # Errors
     /// The driver is not registered: it may still start.
-    pub fn get(&self, name: &str) -> Result<Arc<Driver>, String> {
+    pub(crate) fn get(&self, name: &str) -> Result<Arc<Driver>, String> {
         let found = self.0.lock().get(name).map(|registered| registered.driver.clone());
         found.ok_or_else(|| not_registered(name))
     }

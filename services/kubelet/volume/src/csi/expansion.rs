@@ -79,7 +79,7 @@ pub fn failure<'a>(claim: &PersistentVolumeClaim, size: Amount, error: &'a Statu
 ///
 /// # Errors
 /// The API refuses, or does not answer.
-pub async fn report(client: &Client, claim: &PersistentVolumeClaim, outcome: Outcome<'_>) -> Result<(), String> {
+pub(crate) async fn report(client: &Client, claim: &PersistentVolumeClaim, outcome: Outcome<'_>) -> Result<(), String> {
     let meta = claim.meta();
     let mut claim = claim.clone();
     for _ in 0..ATTEMPTS {

@@ -43,7 +43,7 @@ impl VolumesInUse {
     ///
     /// # Errors
     /// The volume is not attached yet, or the API does not answer.
-    pub async fn hold(&self, uid: &str, volume: &Record) -> Result<BTreeMap<String, String>, String> {
+    pub(crate) async fn hold(&self, uid: &str, volume: &Record) -> Result<BTreeMap<String, String>, String> {
         let name = name(volume);
         let node = {
             let mut used = self.used.lock().await;
@@ -75,7 +75,7 @@ impl VolumesInUse {
     ///
     /// # Errors
     /// The API does not answer. The volumes stay listed.
-    pub async fn release(&self, uid: &str) -> Result<(), String> {
+    pub(crate) async fn release(&self, uid: &str) -> Result<(), String> {
         let mut used = self.used.lock().await;
         let mut left = used.clone();
         left.retain(|_, pods| {

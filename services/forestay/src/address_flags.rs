@@ -33,8 +33,18 @@ impl AddressFlags {
     }
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressError {
+    #[error(
+        "{0:?} is not a DNS name or IP address: use a value such as k8s.example.com or 203.0.113.7, without a port"
+    )]
+    NotAName(String),
+    #[error("{0:?} is not a unicast address such as 192.168.1.10")]
+    NotUnicast(String),
+}
+
 /// An IP address or a DNS name, spelled as a certificate has it.
-pub(crate) fn alternative_name(text: &str) -> Result<String, String> {
+pub(crate) fn alternative_name(text: &str) -> Result<String, AddressError> {
     if let Ok(address) = text.parse::<IpAddr>() {
         return Ok(address.to_canonical().to_string());
     }
@@ -44,14 +54,12 @@ pub(crate) fn alternative_name(text: &str) -> Result<String, String> {
     // Kubernetes allows them; DNS and the TLS libraries of clients do not.
     let has_long_label = domain.split('.').any(|label| label.len() > 63);
     if is_mistyped_address || has_long_label || !objects::validate::dns_subdomain(domain).is_empty() {
-        return Err(format!(
-            "{text:?} is not a DNS name or IP address: use a value such as k8s.example.com or 203.0.113.7, without a port"
-        ));
+        return Err(AddressError::NotAName(text.to_owned()));
     }
     Ok(name)
 }
 
-pub(crate) fn unicast_address(text: &str) -> Result<IpAddr, String> {
+pub(crate) fn unicast_address(text: &str) -> Result<IpAddr, AddressError> {
     let address = text.parse::<IpAddr>().ok().map(|address| address.to_canonical());
     address
         .filter(|address| !(address.is_unspecified() || address.is_loopback() || address.is_multicast()))
@@ -59,7 +67,7 @@ pub(crate) fn unicast_address(text: &str) -> Result<IpAddr, String> {
             IpAddr::V4(address) => !address.is_broadcast(),
             IpAddr::V6(address) => !address.is_unicast_link_local(),
         })
-        .ok_or_else(|| format!("{text:?} is not a unicast address such as 192.168.1.10"))
+        .ok_or_else(|| AddressError::NotUnicast(text.to_owned()))
 }
 
 #[cfg(test)]

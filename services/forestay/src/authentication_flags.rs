@@ -15,7 +15,7 @@ use apiserver::auth::{
 use clap::Args;
 use user_time::duration;
 
-use crate::{settings::absolute, webhook_file};
+use crate::{path_flag::absolute, webhook_file};
 
 /// The path of the public keys of service-account tokens at the API server.
 const KEYS_PATH: &str = "/openid/v1/jwks";

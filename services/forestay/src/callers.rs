@@ -24,3 +24,14 @@ pub(crate) fn administrator<T>(request: &Request<T>) -> Result<String, Status> {
         ))
     })
 }
+
+/// # Errors
+/// Where the caller is no administrator.
+pub(crate) fn require_administrator<T>(request: &Request<T>) -> Result<(), Status> {
+    let info = request.extensions().get::<ConnectInfo>();
+    let groups = info.and_then(|info| info.peer.as_ref()).map(|peer| peer.organizations.as_slice()).unwrap_or_default();
+    if groups.iter().any(|group| group == SYSTEM_MASTERS) {
+        return Ok(());
+    }
+    Err(Status::permission_denied(format!("only the group {SYSTEM_MASTERS} may do this")))
+}

@@ -1,64 +1,21 @@
 //! Certificate rotation: certificates are renewed well before they expire, when they begin in the future, and when the machine
 //! gets an address they do not contain. No restart is needed: new connections use the new certificates.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::time::Duration;
 
 use anyhow::Result;
 use jiff::Timestamp;
 use process_runtime::tls::Identity;
 use tracing::{info, warn};
 
-use crate::{
-    certificates::{Certificates, Holder},
-    settings::Settings,
-};
+use crate::certificates::{Certificates, Holder};
 
 /// How often certificates are compared with the clock, which may be set at any time.
-const CLOCK_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const CLOCK_INTERVAL: Duration = Duration::from_secs(2);
 /// How often they are compared with the machine's addresses.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay after a failed renewal.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
-
-/// Calls `renew` whenever the certificates that this machine issues to itself and to these nodes need it. `renew` also makes
-/// their copies, such as the kubeconfig, so it is called too when the API server has replaced a revoked one.
-pub async fn keep_issued(
-    latest: impl Fn() -> Arc<Settings>,
-    nodes: &[String],
-    renew: impl Fn() -> Result<()>,
-) -> Infallible {
-    let settings = latest();
-    let certificates = Certificates::of(&settings.directories());
-    let copied = || -> Vec<Option<String>> {
-        let holders = [Holder::Admin, Holder::Proxy].into_iter().chain(nodes.iter().cloned().map(Holder::Node));
-        holders.map(|holder| certificates.identity(&holder).ok().map(|own| own.cert_pem)).collect()
-    };
-    let (mut known, mut trusted) = (copied(), certificates.cluster_ca().ok());
-    loop {
-        let changed = async {
-            while !certificates.is_any_due(nodes, Timestamp::now())
-                && copied() == known
-                && certificates.cluster_ca().ok() == trusted
-                && certificates.additional_names() == latest().addresses.api_names()
-            {
-                tokio::time::sleep(CLOCK_INTERVAL).await;
-            }
-        };
-        let is_covered = |own: &Identity| settings.server_names().are_covered_by(own);
-        tokio::select! {
-            () = changed => {}
-            () = settings.until_moved() => {}
-            () = wait_until_due(&certificates, &Holder::ApiServer, is_covered) => {}
-        }
-        // Before: a rotation may reach its next stage meanwhile.
-        let trusted_before = certificates.cluster_ca().ok();
-        let renewed = renew();
-        if renewed.is_ok() {
-            (known, trusted) = (copied(), trusted_before);
-        }
-        log_result(renewed).await;
-    }
-}
 
 /// Waits until the certificate of `holder` needs renewal: it is due by the clock, or `is_current` says no. It stands for all
 /// certificates that are renewed with it.
@@ -74,7 +31,7 @@ pub async fn wait_until_due(certificates: &Certificates, holder: &Holder, is_cur
 }
 
 /// Logs the result of a renewal, and delays the next one.
-pub async fn log_result(renewed: Result<()>) {
+pub async fn log_result(renewed: Result<()>, count_error: fn()) {
     match renewed {
         Ok(()) => {
             info!("certificates renewed");
@@ -82,7 +39,7 @@ pub async fn log_result(renewed: Result<()>) {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         Err(error) => {
-            kubelet::count_renewal_error();
+            count_error();
             warn!(error = format!("{error:#}"), "certificate renewal failed; retrying");
             tokio::time::sleep(RETRY_DELAY).await;
         }

@@ -17,8 +17,8 @@ use process_runtime::ports_and_paths::{self, Port};
 
 use crate::{
     command_flags::{MasterFlags, NodeFlags, WitnessFlags},
-    config_file, master, node, runtime_flags,
-    settings::{ProxyChoice, Settings},
+    config_file, master, node,
+    settings::{ProxyChoice, Settings, choose_runtime},
     shared_settings::Machine,
     up,
 };
@@ -102,7 +102,7 @@ fn with_service_data_dir(mut settings: Settings) -> Settings {
 /// A port that Forestay itself holds is not a problem, so that a running machine can be checked.
 fn check_port(settings: &Settings, (port, number): (Port, u16)) -> Option<Finding> {
     let is_api_proxy = port.flag == ports_and_paths::API_PROXY.flag;
-    let address = if is_api_proxy { Ipv4Addr::LOCALHOST.into() } else { settings.listen(number).ip() };
+    let address = if is_api_proxy { Ipv4Addr::LOCALHOST.into() } else { settings.local().listen(number).ip() };
     let error = std::net::TcpListener::bind((address, number)).err()?;
     let Port { name, flag, .. } = port;
     match preflight::ports::listener(number) {
@@ -119,7 +119,7 @@ fn check_port(settings: &Settings, (port, number): (Port, u16)) -> Option<Findin
 }
 
 fn check_node(settings: &Settings) -> Vec<Finding> {
-    let (facts, runtime, mode) = (Facts::gather(), runtime_flags::choose(settings), proxy_mode(settings));
+    let (facts, runtime, mode) = (Facts::gather(), choose_runtime(settings), proxy_mode(settings));
     let needs = Needs {
         builtin_runtime: matches!(runtime, RuntimeChoice::Builtin(_)),
         custom_oci_runtime: matches!(&runtime, RuntimeChoice::Builtin(builtin) if builtin.handlers.contains_key("")),

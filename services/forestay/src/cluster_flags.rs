@@ -16,10 +16,6 @@ use crate::{
     settings::{Settings, election_timeout},
 };
 
-/// The cluster-wide flags that roles follow through `ProcessContext::current`, as in `"--name"`. A change of any other
-/// restarts the process.
-pub const LIVE_FLAGS: &[&str] = &["--tls-san", "--virtual-address"];
-
 /// The flags that the addresses and names of existing objects depend on.
 const FIXED_FLAGS: [&str; 3] = ["--service-cidr=", "--pod-cidr=", "--cluster-domain="];
 

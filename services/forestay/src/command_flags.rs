@@ -1,13 +1,21 @@
 //! The flags of single commands. [`Settings`] has those that all roles share.
 
-use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use jiff::SignedDuration;
 
 use crate::{
-    join::token::{MachineKind, Token},
+    join::{options::JoinFlags, token::MachineKind},
     settings::Settings,
 };
+
+/// The shared flags, followed by those that a feature defines for its command.
+#[derive(Clone, Debug, Args)]
+pub struct WithSettings<F: Args> {
+    #[command(flatten)]
+    pub settings: Settings,
+    #[command(flatten)]
+    pub flags: F,
+}
 
 /// The flags of `forestay up`.
 #[derive(Clone, Debug, Args)]
@@ -43,35 +51,6 @@ pub struct MasterFlags {
 
     #[command(flatten)]
     pub supervision: SupervisionFlags,
-}
-
-/// How a machine joins a cluster.
-#[derive(Clone, Debug, Args)]
-pub struct JoinFlags {
-    /// Join the cluster of the master at this address, such as 10.0.0.1 or 10.0.0.1:6443; ignored once joined
-    #[arg(long, value_name = "ADDRESS")]
-    pub join: Option<String>,
-
-    /// The token from `forestay token create`
-    #[arg(long, value_name = "TOKEN", env = "FORESTAY_TOKEN", hide_env_values = true)]
-    pub token: Option<Token>,
-}
-
-impl JoinFlags {
-    /// The master to join, with the token.
-    ///
-    /// # Errors
-    /// Where an address is given without a token.
-    pub fn target(&self) -> Result<Option<(&str, &Token)>> {
-        match (&self.join, &self.token) {
-            (Some(address), Some(token)) => Ok(Some((address, token))),
-            (Some(_), None) => {
-                bail!("--join needs a --token: create one with `forestay token create` on that master")
-            }
-            // The environment may set a token for good.
-            (None, _) => Ok(None),
-        }
-    }
 }
 
 /// The flags of `forestay node`.

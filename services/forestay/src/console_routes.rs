@@ -21,13 +21,13 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use crate::{certificates::Holder, join, node, role::ProcessContext, status};
+use crate::{calls::status_text, certificates::Holder, local_machine::LocalMachine, master_list, status};
 
 /// How long another master may take to tell its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The routes below `/ui`.
-pub fn routes(context: ProcessContext, server: WeakServer) -> Router {
+pub fn routes(local: LocalMachine, server: WeakServer) -> Router {
     let clients: console::Clients = Arc::new(move |extensions: &Extensions| {
         let user = extensions.get::<Arc<RequestContext>>().filter(|user| !is_anonymous(user));
         let user =
@@ -38,23 +38,23 @@ pub fn routes(context: ProcessContext, server: WeakServer) -> Router {
         Ok(Client::from_channel(channel).with_field_manager("console"))
     });
     let masters = move |user: Extensions| {
-        let context = context.clone();
-        async move { masters(&context, &user).await }
+        let local = local.clone();
+        async move { masters(&local, &user).await }
     };
     console::router(clients).route("/ui/api/masters", get(masters))
 }
 
 /// The status of all masters, for those who may ask each of them (`forestay.cluster.v1.Cluster/Status`).
-async fn masters(context: &ProcessContext, extensions: &Extensions) -> Response {
+async fn masters(local: &LocalMachine, extensions: &Extensions) -> Response {
     let user = extensions.get::<Arc<RequestContext>>();
     if !user.is_some_and(|user| is_superuser(user)) {
         let message = format!("only the group {SYSTEM_MASTERS} may see the status of masters");
         return console::refusal(&Error::from_status(failure(403, "Forbidden", message)));
     }
-    let (own, others) = tokio::join!(status::master_status(context), others(context));
+    let (own, others) = tokio::join!(status::master_status(local), others(local));
     let own = match own {
         Ok(status) => describe(&status),
-        Err(error) => json!({ "name": context.settings.node_name(), "silence": join::status_text(&error) }),
+        Err(error) => json!({ "name": local.node_name(), "silence": status_text(&error) }),
     };
     let mut masters = vec![own];
     masters.extend(others);
@@ -62,19 +62,18 @@ async fn masters(context: &ProcessContext, extensions: &Extensions) -> Response 
 }
 
 /// What the other masters say, or why they say nothing.
-async fn others(context: &ProcessContext) -> Vec<Value> {
-    let settings = &context.settings;
+async fn others(local: &LocalMachine) -> Vec<Value> {
     let listed = async {
-        let client = context.client_as(&Holder::Admin)?;
-        anyhow::Ok(client.get::<Endpoints>(node::NAMESPACE, node::API_SERVICE).await?)
+        let client = local.client_as(&Holder::Admin)?;
+        anyhow::Ok(client.get::<Endpoints>(master_list::NAMESPACE, master_list::API_SERVICE).await?)
     };
     // API servers on loopback are not listed.
     let Ok(endpoints) = listed.await else { return Vec::new() };
-    let own = (settings.advertise_address().to_string(), settings.ports.api_port);
-    let others = node::addresses_in(&endpoints).into_iter().filter(|address| *address != own);
+    let own = (local.advertise_address().to_string(), local.api_port);
+    let others = master_list::addresses_in(&endpoints).into_iter().filter(|address| *address != own);
     let asked = others.map(|(host, port)| async move {
         let address = tls::authority(&host, port);
-        match tokio::time::timeout(STATUS_TIMEOUT, status_of(context, &address)).await {
+        match tokio::time::timeout(STATUS_TIMEOUT, status_of(local, &address)).await {
             Ok(Ok(status)) => describe(&status),
             Ok(Err(error)) => json!({ "address": address, "silence": format!("{error:#}") }),
             Err(_) => json!({ "address": address, "silence": format!("no response within {STATUS_TIMEOUT:?}") }),
@@ -83,13 +82,13 @@ async fn others(context: &ProcessContext) -> Vec<Value> {
     join_all(asked).await
 }
 
-async fn status_of(context: &ProcessContext, address: &str) -> anyhow::Result<StatusResponse> {
-    let certificates = context.certificates();
+async fn status_of(local: &LocalMachine, address: &str) -> anyhow::Result<StatusResponse> {
+    let certificates = local.certificates();
     let identity = certificates.identity(&Holder::Admin)?;
     let tls = ClientTls { ca_pem: certificates.cluster_ca()?, identity: Some(identity) };
     let mut master = ClusterClient::new(tls::channel(&[format!("https://{address}")], &tls)?);
     let answer = master.status(StatusRequest {}).await;
-    Ok(answer.map_err(|status| anyhow::anyhow!("{}", join::status_text(&status)))?.into_inner())
+    Ok(answer.map_err(|status| anyhow::anyhow!("{}", status_text(&status)))?.into_inner())
 }
 
 /// The status in the words of the proto, with times in seconds since 1970.

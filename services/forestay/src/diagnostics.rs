@@ -15,9 +15,9 @@ use raft_store::consensus::PUTS_MIN_BYTES;
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
 
-use crate::{certificates::Holder, join::require_administrator, role::ProcessContext};
+use crate::{callers::require_administrator, certificates::Holder, local_machine::LocalMachine};
 
-pub struct DiagnosticsService(pub ProcessContext);
+pub struct DiagnosticsService(pub LocalMachine);
 
 #[tonic::async_trait]
 impl Diagnostics for DiagnosticsService {
@@ -39,16 +39,16 @@ impl Diagnostics for DiagnosticsService {
 }
 
 /// The disk of the store, if that runs in this process.
-async fn store_disk(context: &ProcessContext) -> Option<Disk> {
+async fn store_disk(local: &LocalMachine) -> Option<Disk> {
     static PROBE: SyncProbe = SyncProbe::new();
-    context.store.as_ref()?;
-    Some(Disk { required_bytes: PUTS_MIN_BYTES, ..PROBE.disk(&context.settings.directories().store()).await? })
+    local.store.as_ref()?;
+    Some(Disk { required_bytes: PUTS_MIN_BYTES, ..PROBE.disk(&local.directories().store()).await? })
 }
 
 /// Looks for the leader of a component. The age of its Lease says nothing: clocks differ, and an idle cluster writes none.
-async fn elected(context: &ProcessContext, lease: &str) -> ElectedComponent {
+async fn elected(local: &LocalMachine, lease: &str) -> ElectedComponent {
     let mut holder = String::new();
-    let error = match timeout(TIMEOUT, find_leader(context, lease, &mut holder)).await {
+    let error = match timeout(TIMEOUT, find_leader(local, lease, &mut holder)).await {
         Ok(Ok(())) => String::new(),
         Ok(Err(error)) => format!("{error:#}"),
         Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
@@ -56,13 +56,13 @@ async fn elected(context: &ProcessContext, lease: &str) -> ElectedComponent {
     ElectedComponent { lease: lease.to_owned(), holder, error }
 }
 
-async fn find_leader(context: &ProcessContext, lease: &str, holder: &mut String) -> Result<()> {
-    let (own, leads) = (context.settings.node_name(), leads_here(lease));
+async fn find_leader(local: &LocalMachine, lease: &str, holder: &mut String) -> Result<()> {
+    let (own, leads) = (local.node_name(), leads_here(lease));
     if leads == Some(true) {
         *holder = own;
         return Ok(());
     }
-    let lease = context
+    let lease = local
         .client_as(&Holder::Admin)?
         .get::<Lease>("kube-system", lease)
         .await
@@ -72,13 +72,13 @@ async fn find_leader(context: &ProcessContext, lease: &str, holder: &mut String)
     let mut parts = identity.split('_');
     let (name, address) = parts.next().zip(parts.next()).context("the leader lease has no holder")?;
     name.clone_into(holder);
-    let members = context.store.as_ref().and_then(|store| store.members().ok()).unwrap_or_default();
+    let members = local.store.as_ref().and_then(|store| store.members().ok()).unwrap_or_default();
     // Another master speaks for itself: this port need not be open between masters.
     let is_master = name == own || members.iter().any(|member| member.name == name);
     ensure!(leads.is_none() || !is_master, "{name} holds the leader lease but is not leading");
     let address: std::net::SocketAddr =
         address.parse().with_context(|| format!("{identity:?} holds the leader lease"))?;
-    let certificates = context.certificates();
+    let certificates = local.certificates();
     let tls = ClientTls { ca_pem: certificates.cluster_ca()?, identity: Some(certificates.identity(&Holder::Admin)?) };
     // A process of its own. That it refuses a method shows that it runs.
     let answer =

@@ -23,7 +23,7 @@ use tracing::{info, warn};
 
 use crate::{
     addresses::reconnect,
-    node::{API_SERVICE, NAMESPACE, addresses_in, merge_masters},
+    master_list::{API_SERVICE, Master, NAMESPACE, addresses_in, merge_masters},
     recovery::revisions,
 };
 
@@ -37,9 +37,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const UNLISTED_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 const UNLISTED_MAX: usize = 8;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Host and port of a master's API server.
-pub type Master = (String, u16);
 
 /// Which masters belong to the newest cluster that this node has seen. Pure.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

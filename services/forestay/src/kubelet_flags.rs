@@ -15,7 +15,7 @@ use objects::resources::{Amount, Resources};
 use user_time::duration;
 
 use crate::{
-    cpu_flags::CpuFlags, registration_flags::RegistrationFlags, runtime_flags::RuntimeFlags, settings::absolute,
+    cpu_flags::CpuFlags, path_flag::absolute, registration_flags::RegistrationFlags, runtime_flags::RuntimeFlags,
 };
 
 #[derive(Clone, Debug, Args)]

@@ -12,28 +12,41 @@ use forestay::{
     backup::{
         self,
         flags::{BackupFlags, ListFlags, RestoreFlags},
+        manual::backup,
+        restore::restore,
     },
     check::{self, CheckFlags},
     command_flags::{
-        MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, TokenFlags, UpFlags, WitnessFlags,
+        MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, TokenFlags, UpFlags, WithSettings, WitnessFlags,
+    },
+    commands::{
+        self,
+        keys::{self, KeysFlags},
+        revocations::{self, RevocationsFlags},
+        signing_keys::{self, SigningKeysFlags},
+        token,
     },
     config_file::{self, CommandLine, ConfigFileFlag, ConfigFlags},
-    help, join,
-    keys::{self, KeysFlags},
-    local_cluster, master, membership,
-    migration::{self, ExportFlags, ImportFlags},
-    node, one_shot, recovery,
+    help, local_cluster,
+    local_machine::LocalMachine,
+    master,
+    membership::members,
+    migration::{ExportFlags, ImportFlags},
+    node, one_shot,
+    recovery::recover,
     reset::reset,
     restart,
-    revocations::{self, RevocationsFlags},
-    role::{ProcessContext, Role},
+    role::ProcessContext,
+    roles::Role,
     settings::Settings,
-    shared_settings::{self, SettingsFlags},
-    signing_keys::{self, SigningKeysFlags},
+    shared_settings::{
+        self,
+        command::{self, SettingsFlags},
+    },
     test_cluster::{self, TestCommand},
     up,
     upgrade::launcher::{self, Purpose},
-    witness,
+    witness_process,
 };
 use futures::FutureExt as _;
 use mimalloc::MiMalloc;
@@ -86,21 +99,21 @@ enum Command {
     SigningKeys(Box<SigningKeysFlags>),
     /// Back up the cluster's objects, CAs and flags to a new directory or S3. Also works without a quorum and on a
     /// stopped master
-    Backup(Box<BackupFlags>),
+    Backup(Box<WithSettings<BackupFlags>>),
     /// List the backups in a directory or in S3
-    Backups(Box<ListFlags>),
+    Backups(Box<WithSettings<ListFlags>>),
     /// Recover a cluster that has lost its quorum from the data of this master, which may be running or stopped
     Recover(Box<RecoverFlags>),
     /// Restore a cluster from a backup with this machine as its first master, or restore the data of claims
-    Restore(Box<RestoreFlags>),
+    Restore(Box<WithSettings<RestoreFlags>>),
     /// Import the objects, CAs and keys of a kubeadm or k3s cluster, with this machine as its first master
-    Import(Box<ImportFlags>),
+    Import(Box<WithSettings<ImportFlags>>),
     /// Export the cluster as an etcd snapshot and a pki directory for use with Kubernetes
-    Export(Box<ExportFlags>),
+    Export(Box<WithSettings<ExportFlags>>),
     /// List the masters and the witness, or remove one from the cluster
     Members(Box<MembersFlags>),
     /// Give the masters' new addresses to this machine's master, node or witness, which may be running or stopped
-    Reconnect(Box<ReconnectFlags>),
+    Reconnect(Box<WithSettings<ReconnectFlags>>),
     /// Create this machine's certificates, for roles that run as separate processes
     Init(Box<Settings>),
     /// Run the store
@@ -136,6 +149,13 @@ async fn run() -> Result<()> {
     manual::exit_if_asked(grammar);
     launcher::exit_if_probed();
     restart::keep_name();
+    restart::set_handover(restart::Handover {
+        begin: proxy::handover::begin,
+        pass_to: |next| {
+            proxy::handover::pass_to(next);
+            config_file::handover::pass_to(next);
+        },
+    });
     c_allocator::configure();
     name_service::configure(cfg!(target_feature = "crt-static"));
     // Before the umask and the limits change: the command of a sandbox inherits them.
@@ -159,6 +179,7 @@ async fn run() -> Result<()> {
     let shutdown = Shutdown::on_signals()?;
     tokio::spawn(sd_notify::keep_alive(shutdown.clone()));
     tokio::spawn(c_allocator::keep_trimmed());
+    proxy::handover::inherit();
     if let Some((purpose, data_dir)) = purpose(&arguments.command).zip(launcher::data_dir(&line.matches)) {
         launcher::launch(purpose, data_dir, &shutdown).await?;
     }
@@ -215,64 +236,28 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         Command::Up(flags) => return local_cluster::up(*flags, shutdown).await,
         Command::Master(flags) => return master::master(*flags, shutdown).await,
         Command::Node(flags) => return node::node(*flags, shutdown).await,
-        Command::Witness(flags) => return witness::witness(*flags, shutdown).await,
+        Command::Witness(flags) => return witness_process::witness(*flags, shutdown).await,
         Command::Check(flags) => return Box::pin(check::run(*flags)).await,
-        Command::Token(flags) => {
-            print!("{}", join::run(*flags).await?);
-            return Ok(());
-        }
-        Command::Config(flags) => {
-            print!("{}", flags.run(line)?);
-            return Ok(());
-        }
-        Command::Settings(flags) => {
-            print!("{}", shared_settings::run(*flags).await?);
-            return Ok(());
-        }
-        Command::Keys(flags) => {
-            print!("{}", keys::run(*flags).await?);
-            return Ok(());
-        }
-        Command::Revocations(flags) => {
-            print!("{}", revocations::run(*flags).await?);
-            return Ok(());
-        }
-        Command::SigningKeys(flags) => {
-            print!("{}", signing_keys::run(*flags).await?);
-            return Ok(());
-        }
-        Command::Backup(flags) => {
-            print!("{}", backup::backup(*flags).await?);
-            return Ok(());
-        }
-        Command::Backups(flags) => {
-            print!("{}", backup::list(*flags).await?);
-            return Ok(());
-        }
-        Command::Recover(flags) => {
-            print!("{}", recovery::recover(&flags).await?);
-            return Ok(());
-        }
+        Command::Token(flags) => return print(token::run(*flags).await),
+        Command::Config(flags) => return print(flags.run(line)),
+        Command::Settings(flags) => return print(command::run(*flags).await),
+        Command::Keys(flags) => return print(keys::run(*flags).await),
+        Command::Revocations(flags) => return print(revocations::run(*flags).await),
+        Command::SigningKeys(flags) => return print(signing_keys::run(*flags).await),
+        Command::Backup(flags) => return print(backup(&flags.settings.backup_options(), flags.flags).await),
+        Command::Backups(flags) => return print(backup::list(flags.settings.backup_options(), flags.flags).await),
+        Command::Recover(flags) => return print(recover(&flags.settings.local(), flags.force).await),
         Command::Restore(flags) => {
-            print!("{}", backup::restore(*flags).await?);
-            return Ok(());
+            let WithSettings { settings, flags } = *flags;
+            let configure = |local: &LocalMachine, flags: &str| settings.restored_master(local, flags);
+            return print(restore(settings.backup_options(), flags, &configure).await);
         }
-        Command::Import(flags) => {
-            print!("{}", Box::pin(migration::import(*flags)).await?);
-            return Ok(());
-        }
-        Command::Export(flags) => {
-            print!("{}", Box::pin(migration::export(*flags)).await?);
-            return Ok(());
-        }
+        Command::Import(flags) => return print(Box::pin(commands::import(*flags)).await),
+        Command::Export(flags) => return print(Box::pin(commands::export(*flags)).await),
         Command::Members(flags) => {
-            print!("{}", membership::members(&flags).await?);
-            return Ok(());
+            return print(members(&flags.settings.local(), flags.at.as_deref(), flags.remove.as_deref()).await);
         }
-        Command::Reconnect(flags) => {
-            print!("{}", reconnect::run(&flags)?);
-            return Ok(());
-        }
+        Command::Reconnect(flags) => return print(reconnect::run(&flags.settings.local(), &flags.flags)),
         Command::Init(settings) => return up::init(&settings),
         Command::Reset(flags) => return reset(&flags).await,
         Command::Test(_) => anyhow::bail!("`sandbox` and `envtest` must come first: put flags after them"),
@@ -285,6 +270,10 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
     };
     settings.check(&role.ports(&settings))?;
     ProcessContext::new(*settings).run(&role, shutdown).await
+}
+
+fn print(output: Result<String>) -> Result<()> {
+    output.map(|text| print!("{text}"))
 }
 
 #[cfg(test)]

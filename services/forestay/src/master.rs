@@ -16,18 +16,24 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use crate::{
-    addresses::{
-        follow::{OwnAddress, ProcessKind},
-        problems, reconnect,
-    },
-    command_flags::{JoinFlags, MasterFlags},
-    join, local_cluster, membership, node_name,
-    recovery::{control::ControlSocket, maintenance, replaced, unfinished},
+    addresses::{follow::ProcessKind, problems, reconnect},
+    calls::{self, apiserver_ready},
+    command_flags::MasterFlags,
+    join::{self, options::JoinFlags},
+    local_machine::LocalMachine,
+    lock::lock_data_dir,
+    membership, node_name,
+    own_keys::make_certificates,
+    recovery::{control::ControlSocket, maintenance, master_state::has_store, replaced, unfinished},
     restart,
-    role::{ProcessContext, Role, store_failed},
+    role::ProcessContext,
+    roles::Role,
     settings::Settings,
     shared_settings::{Machine, Saved},
-    up, witness,
+    store::store_failed,
+    supervised::stop_when_parent_exits,
+    up,
+    witness::{self, files::Files},
 };
 
 /// A master may wait long for the others to form a quorum.
@@ -51,45 +57,45 @@ pub fn ports(settings: &Settings) -> Vec<(Port, u16)> {
 pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         let MasterFlags { mut settings, init, joining, peer_store, supervision } = flags;
-        witness::Files::of(&settings).check_not_joined()?;
+        Files::in_data_dir(&settings.data_dir).check_not_joined()?;
         tokio::select! {
             () = maintenance::until_unlocked(&settings.data_dir) => {}
             () = shutdown.triggered() => return Ok(()),
         }
-        let _lock = if supervision.supervised { None } else { Some(up::lock_data_dir(&settings)?) };
+        let _lock = if supervision.supervised { None } else { Some(lock_data_dir(&settings.data_dir)?) };
         unfinished::check_usable(&settings.data_dir)?;
         if !supervision.supervised {
-            node_name::settle(&mut settings)?;
+            node_name::settle(&settings.directories(), &mut settings.node_name)?;
             settings.load_cluster_flags()?;
         }
         let machine = if supervision.supervised { Machine::SupervisedMaster } else { Machine::Master };
         let saved = Saved::start(&mut settings, machine)?;
-        let own_address = OwnAddress::settle(&mut settings);
+        let own_address = settings.settle_address();
         settings.check(&ports(&settings))?;
         if !supervision.supervised {
-            settings.report_address();
+            settings.local().report_address();
         }
-        if has_store(&settings) && !supervision.supervised {
-            join::ignored::on_master(&settings, init, &joining);
+        if has_store(&settings.data_dir) && !supervision.supervised {
+            join::ignored::on_master(&settings.local(), init, &joining);
         }
         let start_mode = tokio::select! {
             start_mode = start_mode(&mut settings, init, &joining, peer_store) => start_mode?,
             () = shutdown.triggered() => return Ok(()),
         };
         if supervision.supervised {
-            local_cluster::stop_when_parent_exits(&shutdown);
+            stop_when_parent_exits(&shutdown);
         } else {
             settings.create_keyring()?;
-            up::make_certificates(&settings)?;
+            make_certificates(&settings)?;
         }
 
         let mut context = ProcessContext::new(settings);
         context.saved_settings = Some(saved.into());
         context.is_supervised = supervision.supervised;
         let _following = (!supervision.supervised)
-            .then(|| own_address.follow(context.current.subscribe(), ProcessKind::ControlPlane));
-        if let Some(successor) = replaced::recorded(&context.settings) {
-            replaced::serve(&context, successor, &shutdown).await?;
+            .then(|| context.follow_address(own_address, ProcessKind::ControlPlane(context.live(make_certificates))));
+        if let Some(successor) = replaced::recorded(&context.settings.local()) {
+            replaced::serve(&context.local(), successor, &shutdown).await?;
             if !shutdown.is_triggered() {
                 restart::request("this master is being recovered");
             }
@@ -103,7 +109,7 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         context.store = Some(store.clone());
         let tasks = Tasks::of(&shutdown);
         if start_mode == StartMode::NewCluster && !supervision.supervised {
-            tasks.spawn("print_join_commands", print_join_commands(context.clone(), shutdown.clone()));
+            tasks.spawn("print_join_commands", print_join_commands(context.local(), shutdown.clone()));
         }
         let ended = run(&context, &store, &control, &shutdown).await;
         tasks.join(SHUTDOWN_GRACE).await;
@@ -130,13 +136,13 @@ enum Ending {
 }
 
 async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, shutdown: &Shutdown) -> Result<Ending> {
-    let settings = &context.settings;
+    let (settings, local, witness) = (&context.settings, &context.local(), context.witness_options());
     if !context.is_supervised {
-        node_name::remember(settings)?;
+        node_name::remember(&settings.directories(), &settings.node_name())?;
     }
-    let (peering, known_stores) = (membership::peering(settings)?, settings.directories().known_stores());
+    let (peering, known_stores) = (calls::peering(local)?, settings.directories().known_stores());
     let serving = async {
-        problems::until_reconnected(context, store, shutdown).await?;
+        problems::until_reconnected(local, store, shutdown).await?;
         up::run_roles(context, ROLES.to_vec(), READY_TIMEOUT, shutdown).await
     };
     // Before the API serves anybody.
@@ -144,13 +150,13 @@ async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, 
         Some(successor) => successor,
         None => tokio::select! {
             successor = replaced::until_replaced(store, &peering) => successor,
-            () = control.serve_until_restart(context) => return Ok(Ending::StartAgain),
+            () = control.serve_until_restart(local) => return Ok(Ending::StartAgain),
             ended = serving => return ended.map(|()| Ending::Exit),
             failure = store.stopped() => return Err(store_failed(failure)),
-            never = witness::on_master::maintain(context, store) => match never {},
+            never = witness::on_master::maintain(&witness, store) => match never {},
             never = membership::follow_peers(store, &known_stores) => match never {},
-            never = settings.on_each_address(|| store.move_to(vec![settings.peer_url()])) => match never {},
-            never = store.follow_moves(|| reconnect::peer_urls(settings, store)) => match never {},
+            never = local.on_each_address(|| store.move_to(vec![local.peer_url()])) => match never {},
+            never = store.follow_moves(|| reconnect::peer_urls(local, store)) => match never {},
             () = store.until_removed() => {
                 warn!(
                     master = settings.node_name(),
@@ -161,7 +167,7 @@ async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, 
             }
         },
     };
-    replaced::record(settings, store.member_id(), &successor)?;
+    replaced::record(local, store.member_id(), &successor)?;
     Ok(Ending::StartAgain)
 }
 
@@ -182,14 +188,16 @@ async fn start_mode(
     joining: &JoinFlags,
     peer_store: Option<String>,
 ) -> Result<StartMode> {
-    if has_store(settings) {
+    if has_store(&settings.data_dir) {
         return Ok(StartMode::Restart);
     }
     if let Some(store) = peer_store {
         return Ok(StartMode::Join(vec![store]));
     }
     if let Some((address, token)) = joining.target()? {
-        return Ok(StartMode::Join(join::as_master(settings, address, token).await?));
+        let stores = join::as_master(&settings.local(), address, token).await?;
+        settings.load_cluster_flags()?;
+        return Ok(StartMode::Join(stores));
     }
     // A master that lost its disk must not create a second cluster, even if its service unit has --init.
     unfinished::check_complete_or_new(&settings.data_dir)?;
@@ -202,15 +210,15 @@ async fn start_mode(
 }
 
 /// Prints the commands with which other machines join the new cluster.
-async fn print_join_commands(context: ProcessContext, shutdown: Shutdown) {
+async fn print_join_commands(local: LocalMachine, shutdown: Shutdown) {
     // Other users may read the journal: no tokens there.
     if std::env::var_os("JOURNAL_STREAM").is_some() {
         info!("to add machines, run `forestay token create --print-join-command`");
         return;
     }
     let commands = async {
-        up::apiserver_ready(&context).await?;
-        join::join_commands(&context).await
+        apiserver_ready(&local).await?;
+        join::join_commands(&local).await
     };
     tokio::select! {
         commands = commands => match commands {
@@ -223,12 +231,12 @@ async fn print_join_commands(context: ProcessContext, shutdown: Shutdown) {
 
 async fn open_store(context: &ProcessContext, start_mode: &StartMode) -> Result<Member> {
     let settings = &context.settings;
-    let mut options = context.store_options();
+    let mut options = settings.store_options();
     options.timing = Timing::with_election_timeout(settings.store_election_timeout);
-    options.advertise_peer_urls = vec![settings.peer_url()];
+    options.advertise_peer_urls = vec![settings.local().peer_url()];
     // Clients other than the masters have no access.
     options.advertise_client_urls = Vec::new();
-    options.peering = Some(membership::peering(settings)?);
+    options.peering = Some(calls::peering(&settings.local())?);
     let joined = settings.directories().joined();
     options.bootstrap = match start_mode {
         // It joined before: its Raft log has the members.
@@ -249,10 +257,6 @@ async fn open_store(context: &ProcessContext, start_mode: &StartMode) -> Result<
         up::save_cluster_flags(settings, &store).await?;
     }
     Ok(store)
-}
-
-pub(crate) fn has_store(settings: &Settings) -> bool {
-    settings.directories().store().join("IDENTITY").exists()
 }
 
 fn own_cluster(options: &raft_store::Options) -> Cluster {
@@ -278,7 +282,7 @@ async fn join_stores(stores: &[String], options: &raft_store::Options) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::tests::settings;
+    use crate::test_settings::settings;
 
     #[tokio::test]
     async fn a_master_whose_store_is_gone_founds_no_cluster_of_its_own() {

@@ -4,34 +4,19 @@ use std::{convert::Infallible, fs, io, path::Path, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, stream::FuturesUnordered};
-use process_runtime::{
-    ports_and_paths,
-    tls::{Identity, write_private},
-};
-use raft_store::{Member, PeerTls, Peering, StoredMember, membership_requests};
+use process_runtime::{ports_and_paths, tls::write_private};
+use raft_store::{Member, StoredMember, membership_requests};
 use tonic::Code;
 use tracing::{info, warn};
 
 use crate::{
-    certificates::{Certificates, Holder},
-    command_flags::MembersFlags,
-    join,
+    calls::{master_url, peering, status_text},
+    local_machine::LocalMachine,
     recovery::replaced,
-    settings::Settings,
 };
 
 /// How often to update the saved peer addresses.
 const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// How the store connects to its peers: mutual TLS with certificates of the store CA.
-pub fn peering(settings: &Settings) -> Result<Peering> {
-    let certificates = Certificates::of(&settings.directories());
-    let identity: Identity = certificates.identity(&Holder::Store)?;
-    Ok(Peering {
-        listen_urls: vec![format!("https://{}", settings.listen(settings.ports.store_peer_port))],
-        tls: Some(PeerTls { identity, authority_pem: certificates.store_ca()? }),
-    })
-}
 
 /// Saves the peers' addresses, for `forestay reset`, which runs while the store is stopped.
 pub async fn follow_peers(store: &Member, known_stores: &Path) -> Infallible {
@@ -72,16 +57,16 @@ pub enum Copies {
 ///
 /// # Errors
 /// Where this master's store or certificates cannot be read.
-pub async fn other_copies(settings: &Settings) -> Result<Copies> {
-    let own = StoredMember::read(&settings.directories().store())?;
-    let (_, stores) = other_stores(settings, &own)?;
-    if replaced::recorded(settings).is_some() {
+pub async fn other_copies(local: &LocalMachine) -> Result<Copies> {
+    let own = StoredMember::read(&local.directories().store())?;
+    let (_, stores) = other_stores(local, &own)?;
+    if replaced::recorded(local).is_some() {
         return Ok(Copies::Replaced);
     }
     if stores.is_empty() {
         return Ok(Copies::NoOtherMembers);
     }
-    let peering = &peering(settings)?;
+    let peering = &peering(local)?;
     let ask = |url: String| async move { (membership_requests::describe(&url, peering).await, url) };
     let mut answers: FuturesUnordered<_> = stores.iter().cloned().map(ask).collect();
     while let Some((answer, url)) = answers.next().await {
@@ -101,13 +86,13 @@ pub async fn other_copies(settings: &Settings) -> Result<Copies> {
 ///
 /// # Errors
 /// Where the others do not answer, or have no quorum without this one, as one of two masters.
-pub async fn leave(settings: &Settings) -> Result<()> {
-    let own = StoredMember::read(&settings.directories().store())?;
-    let (name, stores) = other_stores(settings, &own)?;
+pub async fn leave(local: &LocalMachine) -> Result<()> {
+    let own = StoredMember::read(&local.directories().store())?;
+    let (name, stores) = other_stores(local, &own)?;
     if stores.is_empty() {
         return Ok(());
     }
-    let peering = peering(settings)?;
+    let peering = peering(local)?;
     for store in &stores {
         let Err(status) = membership_requests::leave(store, &peering, own.member_id).await else {
             info!(master = name, "removed this master from the cluster");
@@ -117,7 +102,7 @@ pub async fn leave(settings: &Settings) -> Result<()> {
             // It was removed before.
             return Ok(());
         }
-        let reason = join::status_text(&status);
+        let reason = status_text(&status);
         ensure!(
             membership_requests::list(store, &peering).await.is_err(),
             "the other masters have no quorum without this one ({reason}) and may be missing its writes: start this master again, remove it with `forestay members --remove {name}`, then reset it; --force resets it anyway"
@@ -128,13 +113,13 @@ pub async fn leave(settings: &Settings) -> Result<()> {
 }
 
 /// This master's name as a member, and the peer URLs of the other members.
-pub(crate) fn other_stores(settings: &Settings, own: &StoredMember) -> Result<(String, Vec<String>)> {
+pub(crate) fn other_stores(local: &LocalMachine, own: &StoredMember) -> Result<(String, Vec<String>)> {
     let read = |path: &Path| match fs::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
         text => text.with_context(|| format!("cannot read the addresses of the other masters in {}", path.display())),
     };
-    let (known, joined) = (read(&settings.directories().known_stores())?, read(&settings.directories().joined())?);
-    let name = known.lines().next().map_or_else(|| settings.node_name(), str::to_owned);
+    let (known, joined) = (read(&local.directories().known_stores())?, read(&local.directories().joined())?);
+    let name = known.lines().next().map_or_else(|| local.node_name(), str::to_owned);
     Ok((name, known_peers(&known, &joined, own)))
 }
 
@@ -155,20 +140,15 @@ fn known_peers(known: &str, joined: &str, own: &StoredMember) -> Vec<String> {
 ///
 /// # Errors
 /// Where no master answers, or the change is refused.
-pub async fn members(flags: &MembersFlags) -> Result<String> {
-    let settings = &flags.settings;
-    let address = flags
-        .at
-        .as_deref()
-        .map_or_else(|| settings.peer_url(), |at| join::master_url(at, ports_and_paths::STORE_PEER.default));
-    let peering = peering(settings)?;
-    let members = match &flags.remove {
+pub async fn members(local: &LocalMachine, at: Option<&str>, remove: Option<&str>) -> Result<String> {
+    let address = at.map_or_else(|| local.peer_url(), |at| master_url(at, ports_and_paths::STORE_PEER.default));
+    let peering = peering(local)?;
+    let members = match remove {
         Some(name) => membership_requests::remove(&address, &peering, name).await,
         None => membership_requests::list(&address, &peering).await,
     };
-    let members = members.map_err(|status| {
-        anyhow::anyhow!("request to the master at {address} failed: {}", join::status_text(&status))
-    })?;
+    let members = members
+        .map_err(|status| anyhow::anyhow!("request to the master at {address} failed: {}", status_text(&status)))?;
     let mut text = String::new();
     for member in members {
         let part = match (member.leads, member.votes) {

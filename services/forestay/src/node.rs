@@ -16,47 +16,35 @@ use process_runtime::{
     shutdown::{Shutdown, Tasks},
     tls::ClientTls,
 };
-use proto::k8s::core::v1::{Endpoints, Node};
+use proto::k8s::core::v1::Node;
 use tokio::net::TcpListener;
-use tracing::{info, warn};
+use tracing::info;
 
 use crate::{
-    addresses::{
-        follow::{OwnAddress, ProcessKind},
-        reconnect,
-    },
+    addresses::{follow::ProcessKind, reconnect},
     certificates::Holder,
-    command_flags::{JoinFlags, NodeFlags},
-    join,
-    known_masters::{KnownMasters, Master},
-    local_cluster, node_name, reset,
-    role::{ProcessContext, Role},
-    settings::{ProxyChoice, RuntimeChoice, Settings},
+    command_flags::NodeFlags,
+    join::{
+        self,
+        options::{JoinFlags, NodeOptions},
+    },
+    known_masters::KnownMasters,
+    node_name,
+    node_roles::{bind_pod_api_proxy, roles},
+    reset,
+    role::ProcessContext,
+    roles::Role,
+    settings::Settings,
     shared_settings::{Machine, Saved},
+    supervised::stop_when_parent_exits,
     tunnels::client::TunnelClient,
     up,
 };
 
-/// The Service whose endpoints are the masters' API servers.
-pub(crate) const NAMESPACE: &str = "default";
-pub(crate) const API_SERVICE: &str = "kubernetes";
 /// How often to ask the API whether this node is ready.
 const READINESS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the background tasks may take to stop.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The roles of a node.
-pub fn roles(settings: &Settings) -> Vec<Role> {
-    let mut roles = Vec::new();
-    if settings.runtime != RuntimeChoice::None {
-        roles.push(Role::Kubelet);
-    }
-    if settings.proxy_mode != ProxyChoice::None {
-        roles.push(Role::Proxy);
-    }
-    roles.extend(settings.hollow_names().into_iter().map(Role::HollowKubelet));
-    roles
-}
 
 /// Every port a node listens on.
 pub fn ports(settings: &Settings) -> Vec<(Port, u16)> {
@@ -77,22 +65,22 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         );
         let _lock = if supervision.supervised { None } else { Some(reset::lock_to_run(&settings)?) };
         if supervision.supervised {
-            local_cluster::stop_when_parent_exits(&shutdown);
+            stop_when_parent_exits(&shutdown);
         } else {
-            node_name::settle(&mut settings)?;
-            node_name::check_for_kubelet(&settings)?;
+            settings.settle_name_of_node()?;
         }
+        let node = settings.node_options();
         tokio::select! {
-            joined = join::as_node(&mut settings, &joining) => joined?,
+            joined = join::as_node(&node, &joining, || settings.load_cluster_flags()) => joined?,
             () = shutdown.triggered() => return Ok(()),
         }
         let machine = if supervision.supervised { Machine::SupervisedNode } else { Machine::Node };
         let saved = Saved::start(&mut settings, machine)?;
-        let own_address = OwnAddress::settle(&mut settings);
-        reconnect::follow_master_beside(&settings);
+        let own_address = settings.settle_address();
+        reconnect::follow_master_beside(&settings.local());
         settings.check(&ports(&settings))?;
         if !supervision.supervised {
-            settings.report_address();
+            settings.local().report_address();
         }
         let given =
             if settings.servers.is_empty() { Vec::new() } else { process_runtime::tls::endpoints(&settings.servers)? };
@@ -131,11 +119,11 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         let certificates = context.certificates();
         let tls = ClientTls { ca_pem: certificates.cluster_ca()?, identity: Some(certificates.identity(&holder)?) };
         if !supervision.supervised {
-            node_name::remember(&context.settings)?;
+            node_name::remember(&context.settings.directories(), &context.settings.node_name())?;
         }
         let kubelet = roles.contains(&Role::Kubelet).then(|| context.client(&Role::Kubelet)).transpose()?;
         let _following = (!supervision.supervised)
-            .then(|| own_address.follow(context.current.subscribe(), ProcessKind::Node(kubelet.map(Box::new))));
+            .then(|| context.follow_address(own_address, ProcessKind::Node(kubelet.map(Box::new))));
         masters.check().await;
         let stop = shutdown.child();
         let tasks = Tasks::of(&stop);
@@ -146,7 +134,7 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
         let own = Holder::Node(context.settings.node_name());
         // The parent process renews them, if there is one.
         if !supervision.supervised && certificates.identity(&own).is_ok() {
-            tasks.spawn("certificates", renew_certificates(context.clone(), joining, stop.clone()));
+            tasks.spawn("certificates", renew_certificates(context.node_options(), joining, stop.clone()));
         }
         if !supervision.supervised {
             tasks.spawn("readiness", notify_when_ready(context.client_as(&holder)?, holder.clone(), stop.clone()));
@@ -170,7 +158,8 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
 }
 
 fn tunnel_client(context: ProcessContext) -> TunnelClient {
-    let (node, kubelet) = (context.settings.node_name(), context.settings.listen(context.settings.ports.kubelet_port));
+    let (node, kubelet) =
+        (context.settings.node_name(), context.settings.local().listen(context.settings.ports.kubelet_port));
     let holder = Holder::Node(node.clone());
     let connect = move |master| {
         let mut context = context.clone();
@@ -178,21 +167,6 @@ fn tunnel_client(context: ProcessContext) -> TunnelClient {
         context.channel_as(&holder)
     };
     TunnelClient { node, kubelet, connect: Box::new(connect) }
-}
-
-/// Binds the API proxy's second listener, for pods. They cannot reach the node's loopback, so it uses the address of
-/// the node's DNS server.
-pub(crate) fn bind_pod_api_proxy(settings: &Settings, roles: &[Role]) -> Option<(TcpListener, SocketAddr)> {
-    let has_proxy = roles.contains(&Role::Proxy) && settings.proxy_mode != ProxyChoice::Recording;
-    let dns = settings.own_dns().filter(|_| has_proxy)?;
-    let address = SocketAddr::new(ports_and_paths::dns(dns.is_ipv6()).ip(), settings.ports.failover_port);
-    match proxy::dns::bind_tcp(address) {
-        Ok(listener) => Some((listener, address)),
-        Err(error) => {
-            warn!(%address, %error, "cannot bind the API proxy for pods: they connect to the masters directly, and failover takes longer");
-            None
-        }
-    }
 }
 
 /// Notifies the service manager (sd_notify) once the API reports this node as ready, or as lacking only its network
@@ -219,60 +193,9 @@ async fn is_ready(client: &Client, name: &str) -> bool {
 }
 
 /// Certificate rotation: requests new certificates from the masters before the old ones expire.
-async fn renew_certificates(context: ProcessContext, joining: JoinFlags, shutdown: Shutdown) {
+async fn renew_certificates(node: NodeOptions, joining: JoinFlags, shutdown: Shutdown) {
     tokio::select! {
         () = shutdown.triggered() => {}
-        never = join::keep_certificates(&context, &joining) => match never {},
-    }
-}
-
-/// Configured masters first, then discovered ones. An outdated endpoint list cannot lock a node out this way.
-pub(crate) fn merge_masters(given: &[Master], discovered: impl IntoIterator<Item = Master>) -> Vec<Master> {
-    let mut known = given.to_vec();
-    for master in discovered {
-        if !known.contains(&master) {
-            known.push(master);
-        }
-    }
-    known
-}
-
-pub(crate) fn addresses_in(endpoints: &Endpoints) -> Vec<Master> {
-    let mut listed = Vec::new();
-    for subset in &endpoints.subsets {
-        for port in subset.ports.iter().filter_map(|port| u16::try_from(port.port).ok()) {
-            listed.extend(subset.addresses.iter().map(|address| (address.ip.clone(), port)));
-        }
-    }
-    listed
-}
-
-#[cfg(test)]
-mod tests {
-    use proto::k8s::core::v1::{EndpointAddress, EndpointPort, EndpointSubset};
-
-    use super::*;
-
-    #[test]
-    fn masters_that_the_cluster_lists_come_after_those_that_were_given() {
-        let address = |ip: &str| EndpointAddress { ip: ip.into(), ..EndpointAddress::default() };
-        let port = |port| EndpointPort { port, ..EndpointPort::default() };
-        let subsets = vec![
-            EndpointSubset {
-                addresses: vec![address("10.0.0.1"), address("10.0.0.2")],
-                ports: vec![port(6443)],
-                ..EndpointSubset::default()
-            },
-            EndpointSubset {
-                addresses: vec![address("10.0.0.1")],
-                ports: vec![port(6543)],
-                ..EndpointSubset::default()
-            },
-        ];
-        let listed = Endpoints { subsets, ..Endpoints::default() };
-        let server = |host: &str, port| (host.to_owned(), port);
-        let given = [server("10.0.0.2", 6443)];
-        let expected = [server("10.0.0.2", 6443), server("10.0.0.1", 6443), server("10.0.0.1", 6543)];
-        assert_eq!(merge_masters(&given, addresses_in(&listed)), expected);
+        never = join::keep_certificates(&node, &joining, kubelet::count_renewal_error) => match never {},
     }
 }

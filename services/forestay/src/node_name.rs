@@ -8,10 +8,7 @@ use objects::validate;
 use process_runtime::{ports_and_paths::Directories, tls::write_private};
 use tracing::info;
 
-use crate::{
-    host,
-    settings::{RuntimeChoice, Settings},
-};
+use crate::host;
 
 const FILE: &str = "node-name";
 
@@ -25,33 +22,32 @@ pub fn of(directories: &Directories) -> String {
 ///
 /// # Errors
 /// Where `--node-name` contradicts the data directory.
-pub fn settle(settings: &mut Settings) -> Result<()> {
-    let (directories, name) = (settings.directories(), settings.node_name());
-    let used = used_names(&directories);
+pub fn settle(directories: &Directories, given: &mut Option<String>) -> Result<()> {
+    let name = given.clone().unwrap_or_else(|| of(directories));
+    let used = used_names(directories);
     if let Some(known) = used.first() {
         // The first master of `up --masters` shares its directory with a node, and has another name.
         ensure!(
-            used.contains(&name) || member_name(&directories).as_ref() == Some(&name),
+            used.contains(&name) || member_name(directories).as_ref() == Some(&name),
             "--node-name is {name}, but {} belongs to {known}: start without the flag, or with --node-name {known}; to rename the machine, first remove it from its cluster with `forestay reset`",
-            settings.data_dir.display()
+            directories.root.display()
         );
     }
-    if settings.node_name.is_none() && name != host::host_name() {
+    if given.is_none() && name != host::host_name() {
         info!(node = name, host = host::host_name(), "this machine keeps its node name although its host name differs");
     }
-    settings.node_name = Some(name);
+    *given = Some(name);
     Ok(())
 }
 
 /// Rejects a name that a new machine's kubelet could never register, before the data directory is tied to it.
-pub fn check_for_kubelet(settings: &Settings) -> Result<()> {
-    if matches!(settings.runtime, RuntimeChoice::None) || !used_names(&settings.directories()).is_empty() {
+pub fn check_for_kubelet(directories: &Directories, name: &str) -> Result<()> {
+    if !used_names(directories).is_empty() {
         return Ok(());
     }
     // The name is also the value of the hostname label.
-    let name = settings.node_name();
     ensure!(
-        validate::dns_subdomain(&name).is_empty() && validate::label_value(&name).is_empty(),
+        validate::dns_subdomain(name).is_empty() && validate::label_value(name).is_empty(),
         "invalid node name {name:?}: set --node-name to a lowercase DNS name of at most 63 characters"
     );
     Ok(())
@@ -61,12 +57,11 @@ pub fn check_for_kubelet(settings: &Settings) -> Result<()> {
 ///
 /// # Errors
 /// Where the file cannot be written.
-pub fn remember(settings: &Settings) -> Result<()> {
-    if saved_name(&settings.directories()).is_some() {
+pub fn remember(directories: &Directories, name: &str) -> Result<()> {
+    if saved_name(directories).is_some() {
         return Ok(());
     }
-    write_private(&settings.data_dir.join(FILE), &format!("{}\n", settings.node_name()))
-        .context("cannot save the node name")
+    write_private(&directories.root.join(FILE), &format!("{name}\n")).context("cannot save the node name")
 }
 
 fn first_line(text: std::io::Result<String>) -> Option<String> {
@@ -116,7 +111,6 @@ mod tests {
     };
 
     use super::*;
-    use crate::settings::tests::settings;
 
     /// Creates files, each a second newer than the one before.
     fn folder_with(files: &[(&str, &str)]) -> tempfile::TempDir {
@@ -130,26 +124,27 @@ mod tests {
         folder
     }
 
-    fn start(folder: &Path, flags: &[&str]) -> Result<String> {
-        let mut settings = settings(&[&[format!("--data-dir={}", folder.display()).as_str()], flags].concat());
-        settle(&mut settings)?;
-        remember(&settings)?;
-        Ok(settings.node_name())
+    fn start(folder: &Path, given: Option<&str>) -> Result<String> {
+        let (directories, mut name) = (Directories::below(folder), given.map(str::to_owned));
+        settle(&directories, &mut name)?;
+        let name = name.unwrap();
+        remember(&directories, &name)?;
+        Ok(name)
     }
 
     #[test]
     fn the_name_of_the_first_start_is_kept_and_another_one_is_refused() {
         let folder = folder_with(&[]);
-        assert_eq!(start(folder.path(), &["--node-name=first"]).unwrap(), "first");
-        assert_eq!(start(folder.path(), &[]).unwrap(), "first");
-        assert_eq!(start(folder.path(), &["--node-name=first"]).unwrap(), "first");
-        let error = start(folder.path(), &["--node-name=second"]).unwrap_err().to_string();
+        assert_eq!(start(folder.path(), Some("first")).unwrap(), "first");
+        assert_eq!(start(folder.path(), None).unwrap(), "first");
+        assert_eq!(start(folder.path(), Some("first")).unwrap(), "first");
+        let error = start(folder.path(), Some("second")).unwrap_err().to_string();
         assert!(error.contains("--node-name is second") && error.contains("with --node-name first"), "{error}");
     }
 
     #[test]
     fn a_directory_of_an_earlier_version_gives_the_name_it_last_ran_under() {
-        let name = |files: &[(&str, &str)]| start(folder_with(files).path(), &[]).unwrap();
+        let name = |files: &[(&str, &str)]| start(folder_with(files).path(), None).unwrap();
         assert_eq!(name(&[("pki/ca.crt", ""), ("pki/node-joined.crt", "")]), "joined");
         let master = [("pki/ca.key", ""), ("store/IDENTITY", ""), ("pki/node-old.crt", ""), ("pki/node-last.crt", "")];
         let others = [("pki/node-hollow-0.crt", ""), ("pki/node-last-2.crt", ""), ("nodes/last-2/lock", "")];
@@ -161,15 +156,13 @@ mod tests {
     #[test]
     fn a_master_whose_name_was_refused_can_choose_another() {
         let folder = folder_with(&[("pki/ca.key", ""), ("pki/node-taken.crt", "")]);
-        assert_eq!(start(folder.path(), &["--node-name=free"]).unwrap(), "free");
+        assert_eq!(start(folder.path(), Some("free")).unwrap(), "free");
     }
 
     #[test]
     fn names_that_cannot_be_registered_are_rejected() {
         let directory = tempfile::tempdir().unwrap();
-        let data_dir = directory.path().to_str().unwrap();
-        let is_valid =
-            |name: String| check_for_kubelet(&settings(&["--data-dir", data_dir, "--node-name", &name])).is_ok();
+        let is_valid = |name: String| check_for_kubelet(&Directories::below(directory.path()), &name).is_ok();
         assert_eq!(["n".repeat(63), "n".repeat(64), "Node1".to_owned()].map(is_valid), [true, false, false]);
     }
 }

@@ -11,7 +11,7 @@ use apiserver::{
 use clap::Args;
 use user_time::duration;
 
-use crate::{settings::absolute, webhook_file};
+use crate::{path_flag::absolute, webhook_file};
 
 const DENY_EXTERNAL_IPS: &str = "DenyServiceExternalIPs";
 /// The one that can be turned on, then those that are always on and that hardening guides name for kube-apiserver.

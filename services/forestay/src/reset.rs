@@ -16,18 +16,20 @@ use process_runtime::ports_and_paths::Directories;
 use tracing::{info, warn};
 
 use crate::{
-    backup::flags::DEFAULT_FOLDER,
+    backup::{flags::DEFAULT_FOLDER, saved_master},
     command_flags::ResetFlags,
-    master,
+    kubelet_options::kubelet_options,
+    lock::lock_data_dir,
     membership::{self, Copies},
     recovery::{
-        maintenance, master_state, replaced,
+        maintenance,
+        master_state::{self, has_store},
+        replaced,
         unfinished::{self, Operation},
     },
-    role::kubelet_options,
     settings::{ProxyChoice, Settings},
-    up, upgrade,
-    witness::Files,
+    upgrade::builds,
+    witness::files::Files,
 };
 
 /// File in a data directory whose processes have never had containers or service rules on this machine. Those that are
@@ -40,7 +42,7 @@ const ISOLATED: &str = "isolated";
 /// # Errors
 /// Returns an error if another process holds the lock, an operation is unfinished, or the directory cannot be written.
 pub fn lock_to_run(settings: &Settings) -> Result<Flock<File>> {
-    let lock = up::lock_data_dir(settings)?;
+    let lock = lock_data_dir(&settings.data_dir)?;
     unfinished::check_usable(&settings.data_dir)?;
     record_isolation(settings).with_context(|| format!("cannot write to {}", settings.data_dir.display()))?;
     Ok(lock)
@@ -86,14 +88,14 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     if *master_only {
         return reset_master(settings, *force).await;
     }
-    let of_witness = Files::of(settings);
+    let of_witness = Files::in_data_dir(&settings.data_dir);
     if *witness || (of_witness.exist() && fs::read_dir(folder)?.count() == 1) {
         anyhow::ensure!(of_witness.exist(), "{} contains no witness", folder.display());
-        return if *keep_data { Ok(()) } else { of_witness.remove(settings) };
+        return if *keep_data { Ok(()) } else { of_witness.remove() };
     }
-    let witness_lock = (of_witness.exist() && !keep_data).then(|| of_witness.lock(settings)).transpose()?;
+    let witness_lock = (of_witness.exist() && !keep_data).then(|| of_witness.lock()).transpose()?;
     maintenance::until_unlocked(folder).await;
-    let _lock = up::lock_data_dir(settings)?;
+    let _lock = lock_data_dir(&settings.data_dir)?;
     // Routes and rules are found by the address ranges of the cluster.
     let mut settings = settings.clone();
     settings.load_cluster_flags()?;
@@ -124,7 +126,7 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     }
     let _maintenance = maintenance::lock(folder).await?;
     if membership == Membership::Member {
-        membership::leave(settings).await.context("cannot remove this master from the cluster")?;
+        membership::leave(&settings.local()).await.context("cannot remove this master from the cluster")?;
     }
     let directories = settings.directories();
     if let Some(kubelet) = &kubelet {
@@ -143,7 +145,7 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     }
     if let Some(lock) = witness_lock {
         drop(lock);
-        of_witness.remove(settings)?;
+        of_witness.remove()?;
     }
     remove_data(settings, if *delete_volumes { OnReset::Delete } else { OnReset::Keep })
 }
@@ -151,21 +153,21 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
 /// Saves and removes the master. Pods, network, volumes and the node's files are not touched.
 async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
     let data_dir = &settings.data_dir;
-    if !master_state::exists(settings) && unfinished::find(data_dir)?.is_none() {
+    if !master_state::exists(&settings.data_dir) && unfinished::find(data_dir)?.is_none() {
         info!(directory = %data_dir.display(), "no master to remove");
         return Ok(());
     }
     maintenance::until_unlocked(data_dir).await;
-    let _lock = up::lock_data_dir(settings)?;
-    master_state::check_stopped(settings)?;
+    let _lock = lock_data_dir(&settings.data_dir)?;
+    master_state::check_stopped(&settings.data_dir)?;
     let membership = find_membership(settings, force).await?;
     if membership == Membership::Member {
-        membership::leave(settings).await.context("cannot remove this master from the cluster")?;
+        membership::leave(&settings.local()).await.context("cannot remove this master from the cluster")?;
     }
     save_master(settings, membership).await?;
     let _maintenance = maintenance::lock(data_dir).await?;
     unfinished::begin(data_dir, Operation::MasterReset)?;
-    master_state::remove(settings)?;
+    master_state::remove(&settings.data_dir)?;
     unfinished::finish(data_dir, Operation::MasterReset)?;
     info!(directory = %data_dir.display(), "removed the master");
     if settings.directories().kubelet().exists() {
@@ -180,7 +182,7 @@ async fn save_master(settings: &Settings, membership: Membership) -> Result<()> 
     if membership == Membership::Replaced {
         println!("This old master may have the only copy of writes that the recovered or restored cluster lacks.");
     }
-    print!("{}", master_state::save(settings).await?);
+    print!("{}", saved_master::save(&settings.backup_options()).await?);
     Ok(())
 }
 
@@ -191,8 +193,8 @@ fn remove_data(settings: &Settings, volumes: OnReset) -> Result<()> {
         // A reset must work on a full disk.
         warn!(error = format!("{error:#}"), "if this reset is interrupted, run it again before you start Forestay");
     }
-    master_state::remove(settings)?;
-    let mut kept = upgrade::settle_for_reset(folder)?;
+    master_state::remove(&settings.data_dir)?;
+    let mut kept = builds::settle_for_reset(folder)?;
     for build in &kept {
         warn!(folder = %build.display(), "kept the binary from `stay upgrade`: delete it to run the installed binary");
     }
@@ -272,11 +274,15 @@ enum Membership {
 
 /// Returns an error if the store is running or may be the last copy. With `force`, no other master is asked.
 async fn find_membership(settings: &Settings, force: bool) -> Result<Membership> {
-    if force || !master::has_store(settings) {
-        return Ok(if replaced::recorded(settings).is_some() { Membership::Replaced } else { Membership::None });
+    if force || !has_store(&settings.data_dir) {
+        return Ok(if replaced::recorded(&settings.local()).is_some() {
+            Membership::Replaced
+        } else {
+            Membership::None
+        });
     }
-    master_state::check_stopped(settings)?;
-    let copies = membership::other_copies(settings).await;
+    master_state::check_stopped(&settings.data_dir)?;
+    let copies = membership::other_copies(&settings.local()).await;
     match copies.context("cannot query the other masters (--force resets this one without them)")? {
         Copies::NoOtherMembers => Ok(Membership::None),
         Copies::Replaced => Ok(Membership::Replaced),
@@ -294,7 +300,7 @@ async fn find_membership(settings: &Settings, force: bool) -> Result<Membership>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::tests::settings;
+    use crate::test_settings::settings;
 
     /// `forestay reset --data-dir` without the other flags removed the containers of another cluster.
     #[test]

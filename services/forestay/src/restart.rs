@@ -12,26 +12,38 @@ use std::{
     os::unix::process::CommandExt,
     path::PathBuf,
     process::Command,
-    sync::LazyLock,
+    sync::{LazyLock, OnceLock},
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow};
 use process_runtime::shutdown::Shutdown;
-use proxy::handover;
 use tracing::{info, warn};
-
-use crate::config_file;
 
 /// How long the roles may take to stop. What they have acknowledged is on disk anyway.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
 static REQUESTED: LazyLock<Shutdown> = LazyLock::new(Shutdown::new);
+static HANDOVER: OnceLock<Handover> = OnceLock::new();
+
+/// How the binary preserves sockets and configuration across a restart.
+pub struct Handover {
+    /// Called before the roles stop.
+    pub begin: fn(),
+    /// Adds the preserved state to the command that replaces this process.
+    pub pass_to: fn(&mut Command),
+}
+
+pub fn set_handover(handover: Handover) {
+    HANDOVER.get_or_init(|| handover);
+}
 
 /// Asks for a restart, and returns at once. A signal to stop wins over it.
 pub fn request(reason: &str) {
     info!(reason, "restart requested");
-    handover::begin();
+    if let Some(handover) = HANDOVER.get() {
+        (handover.begin)();
+    }
     REQUESTED.trigger();
 }
 
@@ -43,7 +55,6 @@ pub async fn run<F: Future<Output = Result<()>>>(
     signals: &Shutdown,
     command: impl FnOnce(Shutdown) -> F,
 ) -> Result<()> {
-    handover::inherit();
     let stop = signals.child();
     let overdue = async {
         REQUESTED.triggered().await;
@@ -99,8 +110,9 @@ pub(crate) fn same_command(program: &std::path::Path) -> Command {
     let mut arguments = env::args_os();
     let mut command = Command::new(program);
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
-    handover::pass_to(&mut command);
-    config_file::handover::pass_to(&mut command);
+    if let Some(handover) = HANDOVER.get() {
+        (handover.pass_to)(&mut command);
+    }
     command
 }
 

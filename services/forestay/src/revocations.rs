@@ -1,9 +1,9 @@
 //! Revoked client certificates: the command `forestay revocations`, the service that it calls, and new certificates for a
 //! master whose own ones are revoked (docs/design/0016).
 
-use std::{convert::Infallible, fmt::Write, fs, path::PathBuf, sync::Arc, time::Duration};
+use std::{convert::Infallible, fmt::Write, fs, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use apiserver::{
     Api, StatusError,
     api::RequestContext,
@@ -12,14 +12,17 @@ use apiserver::{
         revocation::{self, Certificate, Name, Revocation},
     },
 };
-use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use process_runtime::tls::PeerCertificate;
 use proto::forestay::cluster::v1::{self as wire, revocations_client::RevocationsClient, revocations_server};
 use tonic::{Request, Response, Status, transport::Channel};
 use tracing::{info, warn};
 
-use crate::{certificates::Holder, join, revoked_nodes, role::ProcessContext, settings::Settings};
+use crate::{
+    certificates::ServerNames,
+    local_machine::{Live, LocalMachine},
+    revoked_nodes,
+};
 
 /// Revocations in one answer.
 const PAGE: usize = 1000;
@@ -28,96 +31,6 @@ const REASON_BYTES_MAX: usize = 256;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Between two such looks at least: many nodes may be deleted at once.
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
-
-/// The flags of `forestay revocations`.
-#[derive(Clone, Debug, Args)]
-pub struct RevocationsFlags {
-    #[command(subcommand)]
-    pub action: RevocationsAction,
-}
-
-#[derive(Clone, Debug, Subcommand)]
-pub enum RevocationsAction {
-    /// Revoke certificates, so that every master rejects them
-    Create {
-        #[command(flatten)]
-        caller: Caller,
-
-        /// user:NAME for all certificates issued to that user so far, or serial:HEX or a PEM file for one certificate
-        #[arg(value_name = "CERTIFICATE")]
-        name: String,
-
-        /// Reason to show in the revocation list
-        #[arg(long, value_name = "TEXT", default_value = "")]
-        reason: String,
-    },
-    /// List the revocations
-    List {
-        #[command(flatten)]
-        caller: Caller,
-    },
-    /// Remove a revocation, so that its certificates are valid again
-    Delete {
-        #[command(flatten)]
-        caller: Caller,
-
-        /// Name from the list of revocations, or a PEM file
-        #[arg(value_name = "CERTIFICATE")]
-        name: String,
-    },
-}
-
-/// Whom the command asks, and as which user.
-#[derive(Clone, Debug, Args)]
-pub struct Caller {
-    #[command(flatten)]
-    settings: Settings,
-
-    /// Kubeconfig with the server and credentials to use [default: this master, as administrator]
-    #[arg(long, value_name = "FILE")]
-    kubeconfig: Option<PathBuf>,
-}
-
-impl Caller {
-    fn client(self) -> Result<RevocationsClient<Channel>> {
-        self.channel().map(RevocationsClient::new)
-    }
-
-    pub(crate) fn channel(self) -> Result<Channel> {
-        Ok(match self.kubeconfig {
-            Some(path) => api_client::Config::from_kubeconfig(path)?.channel()?,
-            None => ProcessContext::new(self.settings)
-                .channel_as(&Holder::Admin)
-                .context("run this command on a master, or pass --kubeconfig")?,
-        })
-    }
-}
-
-/// Runs `forestay revocations`. Returns what to print.
-///
-/// # Errors
-/// Where the argument names no certificate, no master answers, or it refuses.
-pub async fn run(flags: RevocationsFlags) -> Result<String> {
-    let refused = |status: Status| anyhow!("request to the master failed: {}", join::status_text(&status));
-    match flags.action {
-        RevocationsAction::Create { caller, name, reason } => {
-            let name = name_of(&name)?;
-            let request = wire::CreateRevocationRequest { name: name.to_string(), reason };
-            caller.client()?.create(request).await.map_err(refused)?;
-            if matches!(name, Name::User(_)) {
-                // Certificates are dated in seconds: one that is requested after this command must be of a later one.
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
-            Ok(format!("{name} revoked\n"))
-        }
-        RevocationsAction::List { caller } => table(&list(caller.client()?).await.map_err(refused)?),
-        RevocationsAction::Delete { caller, name } => {
-            let name = name_of(&name)?.to_string();
-            caller.client()?.delete(wire::DeleteRevocationRequest { name: name.clone() }).await.map_err(refused)?;
-            Ok(format!("{name} is no longer revoked\n"))
-        }
-    }
-}
 
 /// All revocations, page by page.
 pub(crate) async fn list(mut masters: RevocationsClient<Channel>) -> Result<Vec<wire::Revocation>, Status> {
@@ -133,7 +46,7 @@ pub(crate) async fn list(mut masters: RevocationsClient<Channel>) -> Result<Vec<
 }
 
 /// Reads a name, or the certificate in a file.
-fn name_of(argument: &str) -> Result<Name> {
+pub(crate) fn name_of(argument: &str) -> Result<Name> {
     let invalid = match argument.parse::<Name>() {
         Ok(name) => return Ok(name),
         Err(invalid) => invalid,
@@ -143,7 +56,7 @@ fn name_of(argument: &str) -> Result<Name> {
     serial.map(Name::Serial).with_context(|| format!("{argument} contains no certificate in PEM format"))
 }
 
-fn table(revocations: &[wire::Revocation]) -> Result<String> {
+pub(crate) fn table(revocations: &[wire::Revocation]) -> Result<String> {
     let width = revocations.iter().map(|revocation| revocation.name.len()).fold("NAME".len(), usize::max);
     let mut text = format!("{:<width$}   {:<23}REASON\n", "NAME", "REVOKED");
     for wire::Revocation { name, revoked, reason } in revocations {
@@ -156,7 +69,8 @@ fn table(revocations: &[wire::Revocation]) -> Result<String> {
 /// The gRPC service `forestay.cluster.v1.Revocations` of one master.
 pub(crate) struct RevocationsService {
     pub api: Arc<Api>,
-    pub context: ProcessContext,
+    pub local: LocalMachine,
+    pub has_wireguard: bool,
 }
 
 impl RevocationsService {
@@ -222,7 +136,7 @@ impl revocations_server::Revocations for RevocationsService {
         if let Name::User(user) = &name
             && let Some(node) = user.strip_prefix(revocation::NODE_USER)
         {
-            revoked_nodes::remove_wireguard_key(&self.context, node).await.map_err(|error| {
+            revoked_nodes::remove_wireguard_key(&self.local, node, self.has_wireguard).await.map_err(|error| {
                 Status::unavailable(format!(
                     "{name} is revoked, but other nodes may still accept its WireGuard key: {error:#}; repeat the command, or delete the node"
                 ))
@@ -243,24 +157,34 @@ impl revocations_server::Revocations for RevocationsService {
 }
 
 /// Replaces each revoked certificate that this machine has issued to itself, so that a master never locks itself out.
-pub(crate) async fn replace_revoked(context: &ProcessContext, api: &Api) -> Infallible {
+pub(crate) async fn replace_revoked(
+    local: &LocalMachine,
+    api: &Api,
+    names: &Live<ServerNames>,
+    lifetime: Duration,
+) -> Infallible {
     let mut changes = api.revocations().changes();
     loop {
         // A change or the time: both are a reason to look.
         let _ = tokio::time::timeout(CHECK_INTERVAL, changes.changed()).await;
-        if let Err(error) = replace_revoked_once(context, api).await {
+        if let Err(error) = replace_revoked_once(local, api, names, lifetime).await {
             warn!(error = format!("{error:#}"), "cannot replace a revoked certificate of this master; retrying");
         }
         tokio::time::sleep(CHECK_PAUSE).await;
     }
 }
 
-async fn replace_revoked_once(context: &ProcessContext, api: &Api) -> Result<()> {
-    let (certificates, revocations) = (context.certificates(), api.revocations());
+async fn replace_revoked_once(
+    local: &LocalMachine,
+    api: &Api,
+    names: &Live<ServerNames>,
+    lifetime: Duration,
+) -> Result<()> {
+    let (certificates, revocations) = (local.certificates(), api.revocations());
     if revocations.page(None, 1).is_empty() {
         return Ok(());
     }
-    let (servers, lifetime) = (context.settings.server_names(), context.settings.certificate_lifetime());
+    let servers = names();
     for holder in certificates.clients()? {
         if !revocations.may_concern(&holder.subject(&servers).common_name) {
             continue;

@@ -9,18 +9,18 @@ use objects::annotation::WIREGUARD_KEY;
 use proto::{Kind as _, k8s::core::v1::Node};
 use tracing::info;
 
-use crate::{certificates::Holder, role::ProcessContext};
+use crate::{certificates::Holder, local_machine::LocalMachine};
 
 /// Longer than API servers leave the connections of a revoked certificate open.
 const CONNECTIONS_CLOSED: Duration = Duration::from_secs(3);
 
 /// To be called once the revocation is stored.
-pub(crate) async fn remove_wireguard_key(context: &ProcessContext, node: &str) -> Result<()> {
+pub(crate) async fn remove_wireguard_key(local: &LocalMachine, node: &str, has_wireguard: bool) -> Result<()> {
     if !objects::validate::dns_subdomain(node).is_empty() {
         return Ok(());
     }
-    let client = context.client_as(&Holder::Admin)?;
-    if remove_once(&client, node).await? || context.settings.remote.wireguard {
+    let client = local.client_as(&Holder::Admin)?;
+    if remove_once(&client, node).await? || has_wireguard {
         // A request that began before the revocation may still write a key.
         tokio::time::sleep(CONNECTIONS_CLOSED).await;
         remove_once(&client, node).await?;

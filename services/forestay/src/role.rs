@@ -1,9 +1,10 @@
-//! The roles of the server: their ports, certificates and options, and how each is run.
+//! Runs each role of the server, with the state that the roles of a process share.
+
+pub mod options;
 
 use std::{
     net::{IpAddr, SocketAddr},
     ops::ControlFlow,
-    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -17,7 +18,7 @@ use apiserver::{
 use futures::future::{BoxFuture, select};
 use kubelet::runtime::fake::Fake;
 use process_runtime::{
-    ports_and_paths::{self, Port},
+    ports_and_paths,
     shutdown::Shutdown,
     tls::{self, ClientAuth, ClientTls, Identity, Servers},
 };
@@ -36,93 +37,24 @@ use crate::{
     certificates::{Certificates, Holder},
     console_routes,
     diagnostics::DiagnosticsService,
-    host, join, keys,
+    host,
+    join::service::ClusterService,
+    keys,
+    kubelet_options::{hollow_options, kubelet_options},
     local_api::LocalApi,
+    local_machine::LocalMachine,
+    recovery::unfinished,
     revocations::{self, RevocationsService},
+    roles::Role,
     settings::{ProxyChoice, RuntimeChoice, Settings},
     shared_settings::{self, Saved},
-    store::InProcessStore,
+    store::{InProcessStore, answer_other_servers, store_failed},
+    tunnels,
+    upgrade::UpgradesService,
 };
 
 /// Largest request of `forestay.cluster.v1`, which machines call before they have a certificate.
 const CLUSTER_REQUEST_BYTES_MAX: usize = 64 << 10;
-/// The API server limits an object to etcd's request size. The transaction around it, with its key, needs more.
-pub(crate) const STORE_REQUEST_BYTES_MAX: usize = 2 << 20;
-/// Where device plugins and CSI drivers look for the kubelet.
-const PLUGIN_ROOT: &str = "/var/lib/kubelet";
-/// How often a node renews its lease within the lease's duration.
-const LEASE_RENEWALS: u32 = 4;
-
-/// A component that can run as a process of its own.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Role {
-    RaftStore,
-    Apiserver,
-    Controllers,
-    Scheduler,
-    Kubelet,
-    Proxy,
-    /// A kubelet on the fake runtime, for load tests; has the name of its node.
-    HollowKubelet(String),
-}
-
-impl Role {
-    pub fn name(&self) -> &str {
-        match self {
-            Self::RaftStore => "raft-store",
-            Self::Apiserver => "apiserver",
-            Self::Controllers => "controllers",
-            Self::Scheduler => "scheduler",
-            Self::Kubelet => "kubelet",
-            Self::Proxy => "proxy",
-            Self::HollowKubelet(node) => node,
-        }
-    }
-
-    /// The name under which its writes stand in managedFields: that of Kubernetes' component.
-    pub(crate) fn field_manager(&self) -> &'static str {
-        match self {
-            Self::RaftStore | Self::Apiserver => "kube-apiserver",
-            Self::Controllers => "kube-controller-manager",
-            Self::Scheduler => "kube-scheduler",
-            Self::Kubelet | Self::HollowKubelet(_) => "kubelet",
-            Self::Proxy => "kube-proxy",
-        }
-    }
-
-    /// Every port this role listens on.
-    pub fn ports(&self, settings: &Settings) -> Vec<(Port, u16)> {
-        let health = (ports_and_paths::PROXY_HEALTH, settings.ports.proxy_health_port);
-        self.port(settings).into_iter().chain((*self == Self::Proxy).then_some(health)).collect()
-    }
-
-    /// The port of this role's gRPC service.
-    pub fn port(&self, settings: &Settings) -> Option<(Port, u16)> {
-        let ports = &settings.ports;
-        match self {
-            Self::RaftStore => Some((ports_and_paths::STORE_CLIENT, ports.store_port)),
-            Self::Apiserver => Some((ports_and_paths::API, ports.api_port)),
-            Self::Controllers => Some((ports_and_paths::CONTROLLERS, ports.controllers_port)),
-            Self::Scheduler => Some((ports_and_paths::SCHEDULER, ports.scheduler_port)),
-            Self::Kubelet => Some((ports_and_paths::KUBELET, ports.kubelet_port)),
-            Self::Proxy => Some((ports_and_paths::PROXY, ports.proxy_port)),
-            Self::HollowKubelet(_) => None,
-        }
-    }
-
-    /// The holder of the certificate this role uses.
-    pub fn holder(&self, settings: &Settings) -> Holder {
-        match self {
-            Self::RaftStore => Holder::Store,
-            Self::Apiserver => Holder::ApiServer,
-            Self::Controllers => Holder::Controllers,
-            Self::Scheduler => Holder::Scheduler,
-            Self::Kubelet => Holder::Node(settings.node_name()),
-            Self::Proxy => Holder::Proxy,
-            Self::HollowKubelet(node) => Holder::Node(node.clone()),
-        }
-    }
-}
 
 /// What the roles of one process share: settings, certificates, and connections to the masters.
 #[derive(Clone)]
@@ -175,6 +107,15 @@ impl ProcessContext {
         self.current.borrow().clone()
     }
 
+    pub fn local(&self) -> LocalMachine {
+        LocalMachine {
+            known_servers: self.servers.clone(),
+            store: self.store.clone(),
+            is_supervised: self.is_supervised,
+            ..self.settings.local()
+        }
+    }
+
     pub fn certificates(&self) -> Certificates {
         Certificates::of(&self.settings.directories())
     }
@@ -204,26 +145,11 @@ impl ProcessContext {
     /// # Errors
     /// Where its files are in use, damaged, or of a format this build does not know.
     pub async fn open_store(&self) -> Result<raft_store::Member> {
-        raft_store::Member::start(self.store_options()).await.context("cannot open the store")
-    }
-
-    /// Options of a store with a single member.
-    pub fn store_options(&self) -> raft_store::Options {
-        let defaults = raft_store::Options::default();
-        raft_store::Options {
-            machine_version_max: self.settings.machine_version_max.unwrap_or(defaults.machine_version_max),
-            finalize_upgrade_after: self.settings.finalize_upgrade_after,
-            name: self.settings.node_name(),
-            data_dir: self.settings.directories().store(),
-            engine: raft_store::Engine::RocksDb,
-            request_bytes_max: STORE_REQUEST_BYTES_MAX,
-            txn_ops_max: apiserver::storage::staging::OPERATIONS_MAX,
-            ..defaults
-        }
+        raft_store::Member::start(self.settings.store_options()).await.context("cannot open the store")
     }
 
     async fn raft_store(&self, shutdown: Shutdown) -> Result<()> {
-        crate::recovery::unfinished::check_complete_or_new(&self.settings.data_dir)?;
+        unfinished::check_complete_or_new(&self.settings.data_dir)?;
         let node = self.open_store().await?;
         let listener = self.listen(&Role::RaftStore).await?;
         let certificates = self.certificates();
@@ -259,7 +185,8 @@ impl ProcessContext {
                 Arc::new(EtcdStore::new(members?))
             }
         };
-        let encrypted = keys::master::encrypted(self, store)?;
+        let (local, key_options) = (self.local(), self.key_options());
+        let encrypted = keys::master::encrypted(&local, &key_options, store)?;
         let store: Arc<dyn Store> = encrypted.clone();
         let cluster_ca = certificates.cluster_ca()?;
         let kubelets = certificates.identity(&Holder::ApiServerClient)?;
@@ -272,7 +199,7 @@ impl ProcessContext {
                 service_cidr: settings.service_cidr,
                 node_ports: settings.service_node_port_range.ports(),
                 cluster_dns: settings.own_dns(),
-                advertise: Some((settings.advertise_address(), settings.ports.api_port)),
+                advertise: Some((settings.local().advertise_address(), settings.ports.api_port)),
                 compaction_interval: settings.compaction_interval(),
                 heartbeats: self.heartbeats.clone(),
                 history: settings.history()?,
@@ -296,32 +223,35 @@ impl ProcessContext {
         let signing_keys = SigningKeys::new(store.clone());
         let server = apiserver::Server::new(options, store);
         let api = server.api().clone();
-        let cluster = ClusterServer::new(join::ClusterService::new(self.clone(), signing_keys, api.clone()))
+        let cluster =
+            ClusterServer::new(ClusterService::new(local.clone(), self.service_options(), signing_keys, api.clone()))
+                .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
+        let diagnostics = DiagnosticsServer::new(DiagnosticsService(local.clone()))
             .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
-        let diagnostics = DiagnosticsServer::new(DiagnosticsService(self.clone()))
-            .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
-        let upgrades = crate::upgrade::UpgradesService::new(self.clone(), api.shutdown.clone());
-        let revoking = RevocationsServer::new(RevocationsService { api: api.clone(), context: self.clone() })
-            .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
+        let upgrades = UpgradesService::new(local.clone(), settings.upgrades.allow_upgrades, api.shutdown.clone());
+        let revoking =
+            RevocationsService { api: api.clone(), local: local.clone(), has_wireguard: settings.remote.wireguard };
+        let revoking = RevocationsServer::new(revoking).max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX);
         let server = server.with_services(
             Routes::new(cluster)
                 .add_service(revoking)
-                .add_service(crate::tunnels::service::server(api.clone()))
+                .add_service(tunnels::service::server(api.clone()))
                 .add_service(upgrades.server())
-                .add_service(shared_settings::server(self))
+                .add_service(shared_settings::server(local.clone(), self.current.subscribe()))
                 .add_service(diagnostics),
         );
-        let routes = console_routes::routes(self.clone(), server.downgrade());
+        let routes = console_routes::routes(local.clone(), server.downgrade());
         let server = server.with_routes(routes);
         self.local_api.set(server.downgrade());
+        let names = self.live(Settings::server_names);
         let served = tokio::select! {
             served = server.serve(listener, tls, shutdown) => served,
             never = upgrades.run() => match never {},
             never = Box::pin(self.heartbeats.run(&api.objects)) => match never {},
-            never = crate::store::answer_other_servers(self.store.as_ref(), &self.heartbeats) => match never {},
-            never = settings.on_each_address(|| api.advertise(settings.advertise_address())) => match never {},
-            never = Box::pin(keys::master::follow(self, &api, &encrypted)) => match never {},
-            never = revocations::replace_revoked(self, &api) => match never {},
+            never = answer_other_servers(self.store.as_ref(), &self.heartbeats) => match never {},
+            never = local.on_each_address(|| api.advertise(local.advertise_address())) => match never {},
+            never = Box::pin(keys::master::follow(&local, &key_options, &api, &encrypted)) => match never {},
+            never = revocations::replace_revoked(&local, &api, &names, settings.certificate_lifetime()) => match never {},
         };
         Box::pin(self.heartbeats.stop(&api.objects)).await;
         served
@@ -337,7 +267,7 @@ impl ProcessContext {
                     let _ = changes.changed().await;
                 }
             };
-            let (moved, stop) = (self.settings.until_moved(), shutdown.child());
+            let (moved, stop) = (self.settings.local().until_moved(), shutdown.child());
             let reserved = control_plane::in_pool(self);
             let moved = select(Box::pin(moved), Box::pin(control_plane::until_changed_in_pool(self, &reserved)));
             let outdated = select(Box::pin(rotated), moved);
@@ -362,7 +292,7 @@ impl ProcessContext {
             eviction_after: Duration::from_secs(settings.eviction_seconds),
             root_ca_pem: self.certificates().cluster_ca()?,
             authority: self.certificates().cluster_authority()?.map(Arc::new),
-            listen: Some(settings.listen(settings.ports.controllers_port)),
+            listen: Some(settings.local().listen(settings.ports.controllers_port)),
             tls: Some(self.server_tls(&Role::Controllers)?),
             identity: Some(self.candidate(&Role::Controllers)),
             ..controllers::Options::default()
@@ -375,7 +305,7 @@ impl ProcessContext {
         let configuration = self.settings.scheduler_config.as_deref().map(scheduler::Configuration::read);
         let configuration = configuration.transpose()?.unwrap_or_default();
         while !shutdown.is_triggered() {
-            let (moved, stop) = (self.settings.until_moved(), shutdown.child());
+            let (moved, stop) = (self.settings.local().until_moved(), shutdown.child());
             if run_until(moved, &stop, self.run_scheduler(configuration.clone(), stop.clone())).await?.is_break() {
                 break;
             }
@@ -386,7 +316,7 @@ impl ProcessContext {
     async fn run_scheduler(&self, configuration: scheduler::Configuration, shutdown: Shutdown) -> Result<()> {
         let options = scheduler::Options {
             configuration,
-            listen: Some(self.settings.listen(self.settings.ports.scheduler_port)),
+            listen: Some(self.settings.local().listen(self.settings.ports.scheduler_port)),
             tls: Some(self.server_tls(&Role::Scheduler)?),
             identity: Some(self.candidate(&Role::Scheduler)),
         };
@@ -400,7 +330,7 @@ impl ProcessContext {
         }
         let mut options = kubelet::Options {
             pause_binary: settings.pause_binary(),
-            listen: Some(settings.listen(settings.ports.kubelet_port)),
+            listen: Some(settings.local().listen(settings.ports.kubelet_port)),
             tls: Some(Arc::new(self.kubelet_tls(&Role::Kubelet)?)),
             is_beside_control_plane: self.store.is_some(),
             registration: settings.kubelet.registration.parse()?,
@@ -424,8 +354,8 @@ impl ProcessContext {
     async fn hollow_kubelet(&self, node: &str, shutdown: Shutdown) -> Result<()> {
         let role = Role::HollowKubelet(node.to_owned());
         let options = kubelet::Options {
-            node_ips: self.settings.advertise_addresses(),
-            node_ip_changes: self.settings.address_changes(),
+            node_ips: self.settings.local().advertise_addresses(),
+            node_ip_changes: self.settings.local().address_changes(),
             cluster_cidr: self.settings.pod_cidr,
             node_starts: Some(self.hollow_starts.clone()),
             ..hollow_options(node, Fake::default(), &self.settings.directories().root)
@@ -447,16 +377,16 @@ impl ProcessContext {
         let options = proxy::Options {
             control_plane,
             node_name: settings.node_name(),
-            node_ip: Some(settings.source_address()),
-            node_ip_changes: settings.address_changes(),
+            node_ip: Some(settings.local().source_address()),
+            node_ip_changes: settings.local().address_changes(),
             mode,
             service_cidr: settings.service_cidr,
             cluster_cidr: Some(settings.pod_cidr),
             state_dir: settings.directories().proxy(),
             cleanup_on_exit: !settings.keep_rules,
             network_policies: settings.network_policies,
-            listen: Some(settings.listen(settings.ports.proxy_port)),
-            health: Some(settings.listen(settings.ports.proxy_health_port)),
+            listen: Some(settings.local().listen(settings.ports.proxy_port)),
+            health: Some(settings.local().listen(settings.ports.proxy_health_port)),
             tls: Some(self.server_tls(&Role::Proxy)?),
             dns: settings.own_dns().map(|address| proxy::dns::Options {
                 address,
@@ -486,26 +416,16 @@ impl ProcessContext {
         Ok(client)
     }
 
-    /// A client of the API server with the certificate of `holder`.
-    ///
     /// # Errors
-    /// Where the certificate is missing.
+    /// Returns an error if the holder's certificate cannot be read.
     pub fn client_as(&self, holder: &Holder) -> Result<Client> {
-        Ok(Client::from_channel(self.channel_as(holder)?))
+        self.local().client_as(holder)
     }
 
-    /// A connection to the masters with the certificate of `holder`.
-    ///
     /// # Errors
-    /// Where the certificate is missing.
+    /// Returns an error if the holder's certificate cannot be read.
     pub fn channel_as(&self, holder: &Holder) -> Result<Channel> {
-        let certificates = self.certificates();
-        let tls = ClientTls { ca_pem: certificates.cluster_ca()?, identity: Some(certificates.identity(holder)?) };
-        let servers = match &self.servers {
-            Some(servers) => servers.clone(),
-            None => Servers::new(&self.settings.servers())?,
-        };
-        Ok(tls::channel_to(&servers, &tls)?)
+        self.local().channel_as(holder)
     }
 
     /// The identity of a role in leader election: node name and listen address.
@@ -514,7 +434,7 @@ impl ProcessContext {
     /// instead of waiting for it to expire. The lease also shows where the leader is reached.
     fn candidate(&self, role: &Role) -> String {
         let port = role.port(&self.settings).map_or(0, |(_, number)| number);
-        let place = SocketAddr::new(self.settings.advertise_address(), port);
+        let place = SocketAddr::new(self.settings.local().advertise_address(), port);
         let name = format!("{}_{place}", self.settings.node_name());
         // With port 0 a restart may get the port of another process.
         if port == 0 { format!("{name}_{}", std::process::id()) } else { name }
@@ -539,7 +459,7 @@ impl ProcessContext {
 
     async fn listen(&self, role: &Role) -> Result<TcpListener> {
         let (port, number) = role.port(&self.settings).context("this role has no port")?;
-        let address = self.settings.listen(number);
+        let address = self.settings.local().listen(number);
         TcpListener::bind(address).await.with_context(|| {
             format!(
                 "cannot listen on {address} for the {}: free the port, or choose another with {}",
@@ -571,25 +491,6 @@ fn without_resumption(config: Arc<ServerConfig>) -> Arc<ServerConfig> {
     Arc::new(config)
 }
 
-/// The error for a store that stopped by itself. The state on disk is unknown then: only a restart can recover it.
-pub fn store_failed(failure: Option<String>) -> anyhow::Error {
-    anyhow::anyhow!("the store stopped: {}", failure.as_deref().unwrap_or("no reason given"))
-}
-
-/// A node that has room for many pods, and runs none. Its files are below `folder`.
-pub(crate) fn hollow_options(node: &str, runtime: Fake, folder: &Path) -> kubelet::Options {
-    let capacity = [("cpu", "64"), ("memory", "256Gi"), ("pods", "1000")];
-    kubelet::Options {
-        node_name: node.to_owned(),
-        runtime: kubelet::RuntimeChoice::Fake(runtime),
-        root_dir: folder.join("hollow").join(node),
-        capacity: capacity.map(|(name, quantity)| (name.to_owned(), quantity.to_owned())).into(),
-        pods_max: 1000,
-        labels: [("forestay.dev/hollow".to_owned(), "true".to_owned())].into(),
-        ..kubelet::Options::default()
-    }
-}
-
 /// A node beside a master has its data directory inside the master's, so a machine that was reset and joins in another
 /// role has its volumes in the other place.
 fn take_over_volumes(settings: &Settings) {
@@ -602,44 +503,5 @@ fn take_over_volumes(settings: &Settings) {
             let (from, to) = (former.join("volumes"), own.kubelet().join("volumes"));
             tracing::error!(%error, ?from, ?to, "cannot move the volumes that a reset kept: move them manually");
         }
-    }
-}
-
-/// Kubelet options that `forestay reset` needs too, to find what the kubelet created.
-pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
-    let lease = Duration::from_secs(settings.node_grace_seconds.max(1));
-    kubelet::Options {
-        node_name: settings.node_name(),
-        runtime: crate::runtime_flags::choose(settings),
-        pod_network: settings.kubelet.runtime_flags.pod_network(),
-        cni: settings.kubelet.runtime_flags.cni_folders(),
-        root_dir: settings.directories().kubelet(),
-        node_ips: settings.advertise_addresses(),
-        node_ip_changes: settings.address_changes(),
-        cluster_cidr: settings.pod_cidr,
-        cluster_dns: settings.cluster_dns(),
-        cluster_domain: settings.cluster_domain.clone(),
-        resolv_conf: settings.resolv_conf.clone().unwrap_or_else(host::resolv_conf_for_pods),
-        service_cidr: Some(settings.service_cidr),
-        always_tunnel: settings.always_tunnel,
-        wireguard: settings.remote.wireguard,
-        behind_nat: settings.remote.behind_nat,
-        lease_duration: lease,
-        lease_interval: lease / LEASE_RENEWALS,
-        plugin_root: (settings.runtime.runs_containers()).then(|| PLUGIN_ROOT.into()),
-        manifests: settings.kubelet.pod_manifest_path.clone(),
-        pods_max: settings.kubelet.max_pods,
-        images: settings.kubelet.images(),
-        deleted_volume_retention: settings.kubelet.deleted_volume_retention,
-        eviction: settings.kubelet.eviction().unwrap_or_default(),
-        reserved: settings.kubelet.reserved().unwrap_or_default(),
-        allowed_unsafe_sysctls: settings.kubelet.allowed_unsafe_sysctls.clone(),
-        single_process_oom_kill: settings.kubelet.single_process_oom_kill,
-        pod_pids_max: settings.kubelet.pod_max_pids,
-        log_driver: settings.kubelet.log_driver(),
-        image_dir: settings.kubelet.image_fs_dir.clone(),
-        pod_logs: settings.kubelet.pod_logs(),
-        system_logs: settings.kubelet.system_logs().filter(|_| settings.runtime.runs_containers()),
-        ..kubelet::Options::default()
     }
 }

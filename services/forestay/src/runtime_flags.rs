@@ -1,18 +1,18 @@
 //! The choice of a runtime, and the flags for containerd, for the built-in runtime and for CNI plugins.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use kubelet::{
-    PodNetwork, RuntimeKind,
-    runtime::{builtin, cni::CniFolders, fake::Fake},
+    PodNetwork,
+    runtime::{builtin, cni::CniFolders},
 };
 
-use crate::settings::{RuntimeChoice, Settings, absolute};
+use crate::path_flag::absolute;
 
 pub const DOCKER_SOCKET: &str = "/var/run/docker.sock";
-const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
+pub(crate) const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
 /// Where the authorities of registries are looked for.
 const CERTIFICATE_FOLDERS: [&str; 2] = ["/etc/forestay/certs.d", "/etc/docker/certs.d"];
 
@@ -74,43 +74,6 @@ fn oci_runtime(text: &str) -> Result<(String, PathBuf), String> {
     }
 }
 
-/// The runtime of this machine's kubelet.
-pub fn choose(settings: &Settings) -> kubelet::RuntimeChoice {
-    let remembered = kubelet::remembered_runtime(&settings.directories().kubelet());
-    decide(settings, remembered, kubelet::has_docker(&settings.docker_socket))
-}
-
-/// Pure.
-fn decide(
-    settings: &Settings,
-    remembered: Option<(RuntimeKind, Option<PathBuf>)>,
-    has_docker: bool,
-) -> kubelet::RuntimeChoice {
-    let (flags, docker_socket) = (&settings.kubelet.runtime_flags, settings.docker_socket.clone());
-    // Such a Docker may start later, and a master may have the configuration file of its nodes.
-    let is_docker_meant =
-        has_docker || docker_socket != Path::new(DOCKER_SOCKET) || !settings.flags_only_for_docker().is_empty();
-    let (kind, last_socket) = match settings.runtime {
-        RuntimeChoice::Auto => {
-            remembered.unwrap_or((if is_docker_meant { RuntimeKind::Docker } else { RuntimeKind::Builtin }, None))
-        }
-        RuntimeChoice::Docker => (RuntimeKind::Docker, None),
-        RuntimeChoice::Cri => (RuntimeKind::Cri, None),
-        RuntimeChoice::Builtin => (RuntimeKind::Builtin, None),
-        RuntimeChoice::Fake | RuntimeChoice::None => return kubelet::RuntimeChoice::Fake(Fake::default()),
-    };
-    match kind {
-        RuntimeKind::Docker => kubelet::RuntimeChoice::Docker { socket: docker_socket },
-        RuntimeKind::Cri => {
-            let socket = flags.container_runtime_endpoint.clone().or(last_socket);
-            kubelet::RuntimeChoice::Cri { socket: socket.unwrap_or_else(|| CONTAINERD_SOCKET.into()) }
-        }
-        RuntimeKind::Builtin => {
-            kubelet::RuntimeChoice::Builtin(builtin::Settings { docker_socket: Some(docker_socket), ..flags.builtin() })
-        }
-    }
-}
-
 /// The other flags that these depend on: each list has the names of those that are given.
 pub struct Beside<'a> {
     pub is_cri: bool,
@@ -154,7 +117,7 @@ impl RuntimeFlags {
         Ok(())
     }
 
-    fn builtin(&self) -> builtin::Settings {
+    pub(crate) fn builtin(&self) -> builtin::Settings {
         let certificate_folders = self
             .registry_certs_dir
             .clone()
@@ -199,8 +162,10 @@ impl RuntimeFlags {
 
 #[cfg(test)]
 mod tests {
+    use kubelet::RuntimeKind;
+
     use super::*;
-    use crate::settings::tests::settings;
+    use crate::settings::{decide_runtime, tests::settings};
 
     #[test]
     fn a_node_keeps_its_runtime_and_a_new_one_takes_docker_if_it_is_installed() {
@@ -217,7 +182,7 @@ mod tests {
             (&["--runtime=cri"], had(RuntimeKind::Docker), true, r#"Cri { socket: "/run/containerd/"#),
             (&["--runtime=docker"], had(RuntimeKind::Builtin), false, "Docker"),
         ] {
-            let chosen = format!("{:?}", decide(&settings(given), remembered, has_docker));
+            let chosen = format!("{:?}", decide_runtime(&settings(given), remembered, has_docker));
             assert!(chosen.starts_with(expected), "{given:?}: {chosen}");
         }
     }

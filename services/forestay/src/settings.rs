@@ -1,28 +1,38 @@
 //! The flags that all roles share. Each role uses those that concern it, which [`crate::help`] lists.
 
 use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    path::PathBuf,
-    str::FromStr,
+    net::{IpAddr, Ipv4Addr},
+    path::{Path, PathBuf},
     time::Duration,
 };
 
 use anyhow::{Result, ensure};
-use clap::{
-    Args, ValueEnum,
-    builder::{PathBufValueParser, TypedValueParser},
-};
+use clap::{Args, ValueEnum};
 use controllers::{AddressRange, Family};
+use kubelet::{
+    RuntimeKind,
+    runtime::{builtin, fake::Fake},
+};
 use objects::ip_family::{Cidrs, nth_address};
 use process_runtime::ports_and_paths::{self, Directories, Port};
 use tokio::sync::watch;
-use tracing::{info, warn};
+use tracing::warn;
 use user_time::duration;
 
 use crate::{
-    address_flags::AddressFlags, authentication_flags::AuthenticationFlags, backup::flags::ScheduleFlags,
-    certificates::ServerNames, host, key_flags::KeyFlags, kubelet_flags::KubeletFlags, node_name,
-    port_range::PortRange, remote_node_flags::RemoteNodeFlags, request_flags::RequestFlags, runtime_flags,
+    address_flags::AddressFlags,
+    authentication_flags::AuthenticationFlags,
+    backup::flags::ScheduleFlags,
+    certificates::ServerNames,
+    host,
+    key_flags::KeyFlags,
+    kubelet_flags::KubeletFlags,
+    local_machine::{LocalMachine, NodeAddresses},
+    path_flag::absolute,
+    port_range::PortRange,
+    remote_node_flags::RemoteNodeFlags,
+    request_flags::RequestFlags,
+    runtime_flags::{self, CONTAINERD_SOCKET, DOCKER_SOCKET},
     upgrade_flags::UpgradeFlags,
 };
 
@@ -110,7 +120,7 @@ pub struct Settings {
     pub runtime: RuntimeChoice,
 
     /// Docker's socket. The built-in runtime looks there for images
-    #[arg(long, value_name = "PATH", default_value = runtime_flags::DOCKER_SOCKET, value_parser = absolute())]
+    #[arg(long, value_name = "PATH", default_value = DOCKER_SOCKET, value_parser = absolute())]
     pub docker_socket: PathBuf,
 
     /// Static binary that holds a pod's namespaces open, instead of the built-in one
@@ -269,141 +279,43 @@ pub enum ProxyChoice {
     None,
 }
 
-/// A machine's address, or one of each IP family.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeAddresses(Vec<IpAddr>);
-
-impl FromStr for NodeAddresses {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let mut addresses: Vec<IpAddr> = Vec::new();
-        for part in text.split(',') {
-            let address = part.parse().map_err(|_| format!("{part:?} is not an IP address such as 10.0.0.7"))?;
-            if let Some(other) = addresses.iter().find(|other| Family::of(**other) == Family::of(address)) {
-                return Err(format!("{other} and {address} are of the same IP family: use one of each"));
-            }
-            addresses.push(address);
-        }
-        Ok(Self(addresses))
-    }
-}
-
-impl From<IpAddr> for NodeAddresses {
-    fn from(address: IpAddr) -> Self {
-        Self(vec![address])
-    }
-}
-
 impl Settings {
     pub fn directories(&self) -> Directories {
         Directories::below(&self.data_dir)
     }
 
     pub fn node_name(&self) -> String {
-        self.node_name.clone().unwrap_or_else(|| node_name::of(&self.directories()))
+        self.local().node_name()
+    }
+
+    pub fn local(&self) -> LocalMachine {
+        LocalMachine {
+            data_dir: self.data_dir.clone(),
+            node_name: self.node_name.clone(),
+            bind_address: self.bind_address,
+            advertise_address: self.advertise_address.clone(),
+            detected_address: self.detected_address.clone(),
+            service_cidr: self.service_cidr,
+            api_port: self.ports.api_port,
+            store_peer_port: self.ports.store_peer_port,
+            servers: self.servers.clone(),
+            known_servers: None,
+            store: None,
+            is_supervised: false,
+        }
     }
 
     /// The same, with node name and address as detected now, so that child processes use the same.
     #[must_use]
     pub fn with_resolved_identity(mut self) -> Self {
         self.node_name = Some(self.node_name());
-        self.advertise_address = Some(NodeAddresses(self.advertise_addresses()));
+        self.advertise_address = Some(NodeAddresses(self.local().advertise_addresses()));
         self
-    }
-
-    /// The address by which other machines reach this one, of the cluster's default IP family if possible.
-    pub fn advertise_address(&self) -> IpAddr {
-        self.advertise_addresses()[0]
-    }
-
-    /// The same, and the address of the other IP family if it was given.
-    pub fn advertise_addresses(&self) -> Vec<IpAddr> {
-        let default = Family::of_network(self.service_cidr.first());
-        let mut addresses = self.advertise_address.clone().map(|given| given.0).unwrap_or_default();
-        if addresses.is_empty() {
-            let bound = (!self.bind_address.is_unspecified()).then_some(self.bind_address);
-            let detected = self.detected_address.as_ref().map(|detected| *detected.borrow());
-            addresses.push(bound.or(detected).unwrap_or_else(|| host::advertised_address(default)));
-        }
-        addresses.sort_by_key(|address| Family::of(*address) != default);
-        addresses
-    }
-
-    /// The advertised address as it changes; `None` if a flag pins it.
-    pub fn address_changes(&self) -> Option<watch::Receiver<IpAddr>> {
-        self.detected_address.as_ref().filter(|_| self.advertise_address.is_none()).map(watch::Sender::subscribe)
-    }
-
-    /// Waits until the advertised address is another one than it is at this call.
-    pub fn until_moved(&self) -> impl Future<Output = ()> + use<> {
-        let changes = self.address_changes();
-        async move {
-            if let Some(mut changes) = changes
-                && changes.changed().await.is_ok()
-            {
-                return;
-            }
-            std::future::pending().await
-        }
-    }
-
-    /// Calls `take` now, and whenever the advertised address has changed.
-    pub async fn on_each_address(&self, take: impl Fn()) -> std::convert::Infallible {
-        loop {
-            let moved = self.until_moved();
-            take();
-            moved.await;
-        }
-    }
-
-    /// What the certificates of this machine name, if it has joined as a node.
-    pub fn certified_host(&self) -> String {
-        match self.remote.behind_nat {
-            true => apiserver::tunnels::SERVER_NAME.to_owned(),
-            false => self.advertise_address().to_string(),
-        }
-    }
-
-    /// The source address of this machine's own connections to Services. Pods cannot answer to loopback.
-    pub fn source_address(&self) -> IpAddr {
-        let advertised = self.advertise_address();
-        match advertised.is_loopback() {
-            true => host::advertised_address(Family::of_network(self.service_cidr.first())),
-            false => advertised,
-        }
-    }
-
-    /// Logs the advertised address if it was not given.
-    pub fn report_address(&self) {
-        let advertised = self.advertise_address();
-        if advertised.is_loopback() {
-            info!(address = %advertised, "listening on loopback: other machines cannot join or reach this one");
-        } else if self.advertise_address.is_none() {
-            info!(address = %advertised, "other machines reach this one at this address; --advertise-address changes it");
-        }
     }
 
     /// The names of the hollow nodes.
     pub fn hollow_names(&self) -> Vec<String> {
         (0..self.hollow_nodes).map(|index| format!("hollow-{index}")).collect()
-    }
-
-    /// The API servers that this machine's roles connect to.
-    pub fn servers(&self) -> Vec<String> {
-        if self.servers.is_empty() { vec![self.local_server()] } else { self.servers.clone() }
-    }
-
-    /// The URL at which other masters reach this machine's store.
-    pub fn peer_url(&self) -> String {
-        format!("https://{}", SocketAddr::new(self.advertise_address(), self.ports.store_peer_port))
-    }
-
-    /// The URL of this machine's API server.
-    pub fn local_server(&self) -> String {
-        let address =
-            if self.bind_address.is_unspecified() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { self.bind_address };
-        format!("https://{}", SocketAddr::new(address, self.ports.api_port))
     }
 
     /// DNS servers for pods; empty: none of the cluster.
@@ -424,7 +336,7 @@ impl Settings {
     /// The names and addresses for this machine's certificates.
     pub fn server_names(&self) -> ServerNames {
         let mut addresses = host::addresses();
-        for address in self.advertise_addresses().into_iter().chain([self.bind_address]) {
+        for address in self.local().advertise_addresses().into_iter().chain([self.bind_address]) {
             if !address.is_unspecified() && !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -451,7 +363,7 @@ impl Settings {
         for &(port, number) in ports.iter().filter(|(_, number)| *number != 0) {
             // The API proxy listens on loopback. After a restart in place this process has its port for pods already.
             let is_api_proxy = port.flag == ports_and_paths::API_PROXY.flag;
-            let address = if is_api_proxy { Ipv4Addr::LOCALHOST.into() } else { self.listen(number).ip() };
+            let address = if is_api_proxy { Ipv4Addr::LOCALHOST.into() } else { self.local().listen(number).ip() };
             ports_and_paths::check_free(port, address, number)?;
         }
         let (services, pods) = (self.service_cidr, self.pod_cidr);
@@ -519,7 +431,7 @@ impl Settings {
                 ("--service-cidr", services.contains(address)),
                 ("--pod-cidr", pods.contains(address)),
                 ("--load-balancer-addresses", self.load_balancer_addresses.iter().any(|range| range.contains(address))),
-                ("this machine", self.advertise_addresses().contains(&address)),
+                ("this machine", self.local().advertise_addresses().contains(&address)),
             ];
             for (owner, has_it) in owners {
                 ensure!(
@@ -543,7 +455,7 @@ impl Settings {
     /// # Errors
     /// A flag is for another runtime, or for another pod network.
     pub fn check_runtime(&self) -> Result<()> {
-        let runtime = runtime_flags::choose(self);
+        let runtime = choose_runtime(self);
         self.kubelet.runtime_flags.check(&runtime_flags::Beside {
             is_cri: matches!(runtime, kubelet::RuntimeChoice::Cri { .. }),
             is_builtin: matches!(runtime, kubelet::RuntimeChoice::Builtin(_)),
@@ -558,13 +470,6 @@ impl Settings {
     pub(crate) fn flags_only_for_docker(&self) -> Vec<&'static str> {
         let has_log_driver = self.kubelet.log_driver() != Default::default();
         given(&[("--pause-binary", self.pause_binary.is_some()), ("--container-log-driver", has_log_driver)])
-    }
-
-    /// Where to listen. On 0.0.0.0 no client of IPv6 would be heard.
-    pub fn listen(&self, port: u16) -> SocketAddr {
-        let is_any = self.bind_address == IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-        let has_ipv6 = self.service_cidr.of(Family::IPv6).is_some() && host::hears_both_families();
-        SocketAddr::new(if is_any && has_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { self.bind_address }, port)
     }
 
     pub fn certificate_lifetime(&self) -> Duration {
@@ -586,6 +491,43 @@ impl Settings {
     }
 }
 
+/// The runtime of this machine's kubelet.
+pub fn choose_runtime(settings: &Settings) -> kubelet::RuntimeChoice {
+    let remembered = kubelet::remembered_runtime(&settings.directories().kubelet());
+    decide_runtime(settings, remembered, kubelet::has_docker(&settings.docker_socket))
+}
+
+/// Pure.
+pub(crate) fn decide_runtime(
+    settings: &Settings,
+    remembered: Option<(RuntimeKind, Option<PathBuf>)>,
+    has_docker: bool,
+) -> kubelet::RuntimeChoice {
+    let (flags, docker_socket) = (&settings.kubelet.runtime_flags, settings.docker_socket.clone());
+    // Such a Docker may start later, and a master may have the configuration file of its nodes.
+    let is_docker_meant =
+        has_docker || docker_socket != Path::new(DOCKER_SOCKET) || !settings.flags_only_for_docker().is_empty();
+    let (kind, last_socket) = match settings.runtime {
+        RuntimeChoice::Auto => {
+            remembered.unwrap_or((if is_docker_meant { RuntimeKind::Docker } else { RuntimeKind::Builtin }, None))
+        }
+        RuntimeChoice::Docker => (RuntimeKind::Docker, None),
+        RuntimeChoice::Cri => (RuntimeKind::Cri, None),
+        RuntimeChoice::Builtin => (RuntimeKind::Builtin, None),
+        RuntimeChoice::Fake | RuntimeChoice::None => return kubelet::RuntimeChoice::Fake(Fake::default()),
+    };
+    match kind {
+        RuntimeKind::Docker => kubelet::RuntimeChoice::Docker { socket: docker_socket },
+        RuntimeKind::Cri => {
+            let socket = flags.container_runtime_endpoint.clone().or(last_socket);
+            kubelet::RuntimeChoice::Cri { socket: socket.unwrap_or_else(|| CONTAINERD_SOCKET.into()) }
+        }
+        RuntimeKind::Builtin => {
+            kubelet::RuntimeChoice::Builtin(builtin::Settings { docker_socket: Some(docker_socket), ..flags.builtin() })
+        }
+    }
+}
+
 /// Parses `--store-election-timeout`. Requests to the store wait for 7 s: an election should end within a few of them.
 ///
 /// # Errors
@@ -594,11 +536,6 @@ pub fn election_timeout(text: &str) -> Result<Duration, String> {
     let allowed = raft_store::consensus::Timing::default().election_max..=Duration::from_secs(5);
     let timeout = duration::parse(text).map_err(|error| error.to_string())?;
     if allowed.contains(&timeout) { Ok(timeout) } else { Err("must be between 320ms and 5s".to_owned()) }
-}
-
-/// Makes a path absolute. Docker and child processes, which have other working directories, get it too.
-pub fn absolute() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().try_map(std::path::absolute)
 }
 
 fn given(flags: &[(&'static str, bool)]) -> Vec<&'static str> {
@@ -623,25 +560,28 @@ pub mod tests {
 
     #[test]
     fn others_are_told_the_address_that_this_machine_listens_on() {
-        let advertised = |flags: &[&str]| settings(flags).advertise_address().to_string();
+        let advertised = |flags: &[&str]| settings(flags).local().advertise_address().to_string();
         assert_eq!(advertised(&["--bind-address=127.0.0.1"]), "127.0.0.1");
         assert_eq!(advertised(&["--bind-address=192.0.2.7"]), "192.0.2.7");
         assert_eq!(advertised(&["--bind-address=192.0.2.7", "--advertise-address=192.0.2.8"]), "192.0.2.8");
         assert_eq!(advertised(&["--bind-address=0.0.0.0"]), host::advertised_address(Family::IPv4).to_string());
         // Pods cannot answer to loopback.
-        assert_eq!(settings(&["--bind-address=127.0.0.1"]).source_address(), host::advertised_address(Family::IPv4));
+        assert_eq!(
+            settings(&["--bind-address=127.0.0.1"]).local().source_address(),
+            host::advertised_address(Family::IPv4)
+        );
     }
 
     #[test]
     fn a_machine_can_have_an_address_of_each_ip_family() {
         let both = "--advertise-address=192.0.2.8,2001:db8::8";
-        let given = settings(&[both]).advertise_addresses();
+        let given = settings(&[both]).local().advertise_addresses();
         assert_eq!(given, ["192.0.2.8".parse::<IpAddr>().unwrap(), "2001:db8::8".parse().unwrap()]);
         assert!(given.iter().all(|address| settings(&[both]).server_names().addresses.contains(address)));
         // The first is of the cluster's default family.
         let ranges = ["--service-cidr=fd00:10:96::/112,10.96.0.0/16", "--pod-cidr=fd00:10:244::/56,10.244.0.0/16"];
         let ipv6_first = settings(&[&ranges[..], &[both]].concat());
-        assert_eq!(ipv6_first.advertise_address(), given[1]);
+        assert_eq!(ipv6_first.local().advertise_address(), given[1]);
         assert!(ipv6_first.check(&[]).is_ok());
         let same = "192.0.2.8,192.0.2.9".parse::<NodeAddresses>().unwrap_err();
         assert!(same.contains("use one of each"), "{same}");
@@ -649,7 +589,7 @@ pub mod tests {
 
     #[test]
     fn clients_of_ipv6_are_heard_where_services_have_such_addresses() {
-        let listens = |flags: &[&str]| settings(flags).listen(6443).to_string();
+        let listens = |flags: &[&str]| settings(flags).local().listen(6443).to_string();
         assert_eq!(listens(&[]), "0.0.0.0:6443");
         let both = "--service-cidr=10.96.0.0/16,fd00:10:96::/112";
         assert_eq!(listens(&[both]), if host::hears_both_families() { "[::]:6443" } else { "0.0.0.0:6443" });

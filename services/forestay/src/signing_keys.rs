@@ -2,63 +2,11 @@
 
 use anyhow::Result;
 use apiserver::{StatusError, auth::tokens::signing_keys::SigningKeys};
-use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use proto::forestay::cluster::v1::{
-    SigningKey, SigningKeysRequest, SigningKeysResponse, cluster_client::ClusterClient, signing_keys_request::Change,
-};
+use proto::forestay::cluster::v1::{SigningKey, SigningKeysRequest, SigningKeysResponse, signing_keys_request::Change};
 use tonic::Status;
 
-use crate::{certificates::Holder, join, role::ProcessContext, settings::Settings};
-
-/// The flags of `forestay signing-keys`.
-#[derive(Clone, Debug, Args)]
-pub struct SigningKeysFlags {
-    #[command(subcommand)]
-    pub action: SigningKeysAction,
-}
-
-#[derive(Clone, Debug, Subcommand)]
-pub enum SigningKeysAction {
-    /// List the keys, starting with the current signing key
-    List {
-        #[command(flatten)]
-        settings: Settings,
-    },
-    /// Sign with a new key from now on; tokens signed with the old keys stay valid
-    Rotate {
-        #[command(flatten)]
-        settings: Settings,
-    },
-    /// Remove a key that no longer signs. Its tokens become invalid immediately
-    Remove {
-        #[command(flatten)]
-        settings: Settings,
-
-        /// ID of the key
-        #[arg(value_name = "ID")]
-        id: String,
-    },
-}
-
-/// Asks a master to list or change the keys. Returns the text to print.
-///
-/// # Errors
-/// Where no master answers, or the change is refused.
-pub async fn run(flags: SigningKeysFlags) -> Result<String> {
-    let (settings, change) = match flags.action {
-        SigningKeysAction::List { settings } => (settings, None),
-        SigningKeysAction::Rotate { settings } => (settings, Some(Change::Rotate(true))),
-        SigningKeysAction::Remove { settings, id } => (settings, Some(Change::Remove(id))),
-    };
-    let mut master = ClusterClient::new(ProcessContext::new(settings).channel_as(&Holder::Admin)?);
-    let answer = master.signing_keys(SigningKeysRequest { change }).await;
-    let answer =
-        answer.map_err(|status| anyhow::anyhow!("request to the master failed: {}", join::status_text(&status)))?;
-    Ok(table(&answer.into_inner().keys))
-}
-
-fn table(keys: &[SigningKey]) -> String {
+pub(crate) fn table(keys: &[SigningKey]) -> String {
     let lines = keys.iter().enumerate().map(|(index, key)| {
         let part = if index == 0 { "signs" } else { "verifies" };
         let created = Timestamp::from_second(key.created).unwrap_or(Timestamp::UNIX_EPOCH);

@@ -11,10 +11,11 @@ use raft_store::{Peering, membership_requests};
 use tonic::Status;
 
 use crate::{
+    calls::{self, status_text},
     certificates::{Certificates, Holder},
-    host, join, membership,
+    host,
+    local_machine::LocalMachine,
     recovery::replaced,
-    role::ProcessContext,
     witness,
 };
 
@@ -23,25 +24,24 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// # Errors
 /// Where the store cannot read its data.
-pub async fn master_status(context: &ProcessContext) -> Result<StatusResponse, Status> {
-    let peering = membership::peering(&context.settings).ok();
-    let store = OptionFuture::from(context.store.as_ref().map(|store| store_status(store, peering.clone())));
+pub async fn master_status(local: &LocalMachine) -> Result<StatusResponse, Status> {
+    let peering = calls::peering(local).ok();
+    let store = OptionFuture::from(local.store.as_ref().map(|store| store_status(store, peering.clone())));
     let old_masters = async {
-        let (store, peering) = context.store.as_ref().zip(peering.as_ref())?;
+        let (store, peering) = local.store.as_ref().zip(peering.as_ref())?;
         let revision = store.status().await.ok()?.header?.revision;
-        Some(replaced::old_masters(&context.settings, store, revision, peering).await)
+        Some(replaced::old_masters(local, store, revision, peering).await)
     };
-    let foreign_masters = OptionFuture::from(
-        context.store.as_ref().map(|store| Box::pin(replaced::foreign_masters(&context.settings, store))),
-    );
+    let foreign_masters =
+        OptionFuture::from(local.store.as_ref().map(|store| Box::pin(replaced::foreign_masters(local, store))));
     let (store, old_masters, foreign_masters, witness) =
-        tokio::join!(store, old_masters, foreign_masters, Box::pin(witness::on_master::status(context)));
+        tokio::join!(store, old_masters, foreign_masters, Box::pin(witness::on_master::status(local)));
     Ok(StatusResponse {
-        name: context.settings.node_name(),
+        name: local.node_name(),
         version: build(),
         kernel: host::kernel_release(),
         store: store.transpose()?.map(|store| Store { witness, ..store }),
-        certificates: certificate_status(&context.certificates()),
+        certificates: certificate_status(&local.certificates()),
         old_masters: old_masters.unwrap_or_default(),
         foreign_masters: foreign_masters.unwrap_or_default(),
         ..StatusResponse::default()
@@ -89,7 +89,7 @@ async fn member_status(member: etcdserverpb::Member, leads: bool, peering: Optio
         (Some(peering), Some(url)) => {
             match tokio::time::timeout(MEMBER_TIMEOUT, membership_requests::list(url, peering)).await {
                 Ok(Ok(_)) => String::new(),
-                Ok(Err(status)) => join::status_text(&status),
+                Ok(Err(status)) => status_text(&status),
                 Err(_) => format!("no response within {} s", MEMBER_TIMEOUT.as_secs()),
             }
         }

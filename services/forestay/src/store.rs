@@ -12,6 +12,9 @@ use proto::etcdserverpb::{
 use raft_store::{Member, Question};
 use tonic::{Code, Status};
 
+/// The API server limits an object to etcd's request size. The transaction around it, with its key, needs more.
+pub(crate) const STORE_REQUEST_BYTES_MAX: usize = 2 << 20;
+
 /// A store member that runs in this process.
 pub struct InProcessStore(pub Member);
 
@@ -85,4 +88,9 @@ impl Store for InProcessStore {
     async fn metrics_text(&self) -> String {
         self.0.metrics_text_of_store().await
     }
+}
+
+/// The error for a store that stopped by itself. The state on disk is unknown then: only a restart can recover it.
+pub fn store_failed(failure: Option<String>) -> anyhow::Error {
+    anyhow::anyhow!("the store stopped: {}", failure.as_deref().unwrap_or("no reason given"))
 }

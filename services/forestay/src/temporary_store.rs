@@ -15,7 +15,7 @@ use proto::{
 };
 use raft_store::{Cluster, Member, Options, Restore, RevisionBump, engine::TempDir, state_machine::next_key};
 
-use crate::{role::STORE_REQUEST_BYTES_MAX, store::InProcessStore};
+use crate::store::{InProcessStore, STORE_REQUEST_BYTES_MAX};
 
 /// Keys that are read at a time.
 const PAGE: i64 = 100;

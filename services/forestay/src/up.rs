@@ -1,42 +1,36 @@
 //! `forestay up`: all roles in one process. The store starts first, then the API server, then the others; they stop
 //! in reverse order.
 
-use std::{
-    convert::Infallible,
-    fs::{self, File},
-    io,
-    path::Path,
-    time::Duration,
-};
+use std::{convert::Infallible, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use nix::fcntl::{Flock, FlockArg};
 use process_runtime::{
-    api_proxy, permissions,
+    api_proxy,
     ports_and_paths::Port,
     sd_notify,
     shutdown::{Shutdown, Tasks},
-    tls::{ClientTls, Servers, write_private},
+    tls::{ClientTls, Servers},
 };
-use proto::k8s::core::v1::Namespace;
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use crate::{
-    addresses::{
-        follow::{OwnAddress, ProcessKind},
-        virtual_address,
-    },
-    certificate_rotation,
-    certificates::{Certificates, Holder},
+    addresses::{follow::ProcessKind, virtual_address},
+    calls::apiserver_ready,
+    certificates::Holder,
     hollow::HollowThreads,
-    keyring, keys, kubeconfig, manifests, node, node_name,
+    keys, manifests, node_name, node_roles,
+    own_keys::{self, make_certificates, node_names, write_kubeconfig},
     recovery::unfinished::{self, Operation},
     reset,
-    role::{ProcessContext, Role, store_failed},
+    role::ProcessContext,
+    roles::Role,
     settings::Settings,
     shared_settings::{self, Machine, Saved},
+    store::store_failed,
+    upgrade,
+    witness::files::Files,
 };
 
 /// How long a single master's API server may take to become ready.
@@ -49,41 +43,11 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// # Errors
 /// Where the directory cannot be written.
 pub fn init(settings: &Settings) -> Result<()> {
-    let context = ProcessContext::new(settings.clone());
-    let certificates = context.certificates();
+    let certificates = settings.local().certificates();
     // No key by default: separate API servers cannot distribute or rotate one.
     settings.create_keyring_with(settings.keys.secrets_encryption)?;
     certificates.issue_all(&settings.server_names(), &node_names(settings), settings.certificate_lifetime())?;
-    write_kubeconfig(&context)
-}
-
-/// Creates missing certificate authorities, and issues the certificates of this machine unless those that it has still fit.
-///
-/// # Errors
-/// Where the directory cannot be written.
-pub(crate) fn make_certificates(settings: &Settings) -> Result<()> {
-    let certificates = Certificates::of(&settings.directories());
-    certificates.keep_or_issue_all(&settings.server_names(), &node_names(settings), settings.certificate_lifetime())
-}
-
-/// Replaces the certificates of this master that do not fit its keyring any more.
-pub(crate) fn follow_keyring(context: &ProcessContext) -> Result<()> {
-    let settings = context.latest();
-    if context.is_supervised {
-        // The parent process follows with the nodes and the kubeconfig.
-        return context.certificates().keep_or_issue_all(
-            &settings.server_names(),
-            &[],
-            settings.certificate_lifetime(),
-        );
-    }
-    make_certificates(&settings)?;
-    // The first one says that the API is ready.
-    if settings.directories().admin_kubeconfig().exists() { write_kubeconfig(context) } else { Ok(()) }
-}
-
-fn node_names(settings: &Settings) -> Vec<String> {
-    [settings.hollow_names(), vec![settings.node_name()]].concat()
+    write_kubeconfig(settings)
 }
 
 /// Certificate rotation: issues new certificates before the old ones expire. New connections use them at once.
@@ -92,8 +56,8 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
         // The parent process renews them.
         return std::future::pending().await;
     }
-    let renew = || make_certificates(&context.latest()).and_then(|()| write_kubeconfig(context));
-    certificate_rotation::keep_issued(|| context.latest(), &[context.settings.node_name()], renew).await
+    let renew = || make_certificates(&context.latest()).and_then(|()| write_kubeconfig(&context.settings));
+    own_keys::keep_issued(|| context.latest(), &[context.settings.node_name()], renew).await
 }
 
 /// Runs a one-node cluster until `shutdown`.
@@ -102,21 +66,21 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
 /// Where a role cannot start, or exits by itself.
 pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Result<()>> {
     Box::pin(async move {
-        node_name::settle(&mut settings)?;
-        node_name::check_for_kubelet(&settings)?;
+        settings.settle_name_of_node()?;
         let _lock = reset::lock_to_run(&settings)?;
         prepare_data_dir(&mut settings)?;
         let saved = Saved::start(&mut settings, Machine::Up)?;
-        let own_address = OwnAddress::settle(&mut settings);
+        let own_address = settings.settle_address();
         let roles = roles(&settings);
         settings.check(&ports(&settings))?;
-        settings.report_address();
+        settings.local().report_address();
 
         settings.create_keyring()?;
         make_certificates(&settings)?;
-        node_name::remember(&settings)?;
+        node_name::remember(&settings.directories(), &settings.node_name())?;
         let mut context = ProcessContext::new(settings);
-        let _following = own_address.follow(context.current.subscribe(), ProcessKind::ControlPlane);
+        let _following =
+            context.follow_address(own_address, ProcessKind::ControlPlane(context.live(make_certificates)));
         context.saved_settings = Some(saved.into());
         let store = context.open_store().await?;
         let masters = store.members()?.into_iter().map(|member| member.name);
@@ -133,7 +97,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         context.store = Some(store.clone());
         let api_proxy_shutdown = Shutdown::new();
         let tasks = Tasks::of(&api_proxy_shutdown);
-        if context.settings.advertise_address().is_loopback() {
+        if context.settings.local().advertise_address().is_loopback() {
             start_pod_api_proxy(&mut context, &roles, &tasks, &api_proxy_shutdown)?;
         }
 
@@ -151,9 +115,9 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
 
 /// Checks that `up` may run in the data directory, and applies the fixed settings of the cluster in it.
 pub(crate) fn prepare_data_dir(settings: &mut Settings) -> Result<()> {
-    crate::witness::Files::of(settings).check_not_joined()?;
+    Files::in_data_dir(&settings.data_dir).check_not_joined()?;
     unfinished::check_complete_or_new(&settings.data_dir)?;
-    crate::migration::check_not_imported(settings)?;
+    crate::migration::check_not_imported(&settings.local())?;
     settings.load_fixed_flags().map(drop)
 }
 
@@ -169,9 +133,9 @@ pub(crate) async fn save_cluster_flags(settings: &Settings, store: &raft_store::
 
 /// Starts an API proxy for pods if the API server listens on loopback only, which pods cannot reach.
 fn start_pod_api_proxy(context: &mut ProcessContext, roles: &[Role], tasks: &Tasks, shutdown: &Shutdown) -> Result<()> {
-    let Some((listener, address)) = node::bind_pod_api_proxy(&context.settings, roles) else { return Ok(()) };
+    let Some((listener, address)) = node_roles::bind_pod_api_proxy(&context.settings, roles) else { return Ok(()) };
     context.pod_api_proxy = Some(address);
-    let (certificates, servers) = (context.certificates(), Servers::new(&[context.settings.local_server()])?);
+    let (certificates, servers) = (context.certificates(), Servers::new(&[context.settings.local().local_server()])?);
     let tls = ClientTls { ca_pem: certificates.cluster_ca()?, identity: Some(certificates.identity(&Holder::Admin)?) };
     let shutdown = shutdown.clone();
     tasks.spawn("API proxy for pods", async move {
@@ -184,7 +148,7 @@ fn start_pod_api_proxy(context: &mut ProcessContext, roles: &[Role], tasks: &Tas
 
 /// The roles of this machine, except the store, which is open already.
 fn roles(settings: &Settings) -> Vec<Role> {
-    [vec![Role::Apiserver, Role::Controllers, Role::Scheduler], node::roles(settings)].concat()
+    [vec![Role::Apiserver, Role::Controllers, Role::Scheduler], node_roles::roles(settings)].concat()
 }
 
 /// Every port that a one-node cluster listens on.
@@ -231,28 +195,28 @@ async fn run_others(
     ready_within: Duration,
     shutdown: &Shutdown,
 ) -> Result<()> {
-    let started = jiff::Timestamp::now();
+    let (started, local) = (jiff::Timestamp::now(), context.local());
     tokio::select! {
-        ready = tokio::time::timeout(ready_within, apiserver_ready(context)) => {
+        ready = tokio::time::timeout(ready_within, apiserver_ready(&local)) => {
             ready.context("the API server did not become ready")??;
         }
         () = shutdown.triggered() => return Ok(()),
     }
     unfinished::finish(&context.settings.data_dir, Operation::Join)?;
     if context.is_supervised {
-        info!(server = context.settings.local_server(), "the API answers");
+        info!(server = local.local_server(), "the API answers");
     } else {
-        write_kubeconfig(context)?;
+        write_kubeconfig(&context.settings)?;
         let kubeconfig = context.settings.directories().admin_kubeconfig();
-        info!(server = context.settings.local_server(), kubeconfig = %kubeconfig.display(), "the API answers");
+        info!(server = local.local_server(), kubeconfig = %kubeconfig.display(), "the API answers");
         sd_notify::ready();
     }
 
     // Aborted when it is dropped.
     let mut chores = JoinSet::new();
-    chores.spawn(crate::backup::schedule::run(context.clone(), shutdown.clone()));
+    chores.spawn(crate::backup::schedule::run(context.backup_options(), shutdown.clone()));
     if !context.is_supervised {
-        chores.spawn(crate::role_label::add(context.clone(), roles.contains(&Role::Kubelet), started));
+        chores.spawn(crate::role_label::add(local.clone(), roles.contains(&Role::Kubelet), started));
     }
     let stop = shutdown.child();
     let running = async {
@@ -260,7 +224,9 @@ async fn run_others(
         stop.trigger();
         ended
     };
-    tokio::join!(running, virtual_address::hold(context, &stop)).0
+    let holding =
+        virtual_address::hold(&local, context.current.subscribe(), |now| now.addresses.virtual_address, &stop);
+    tokio::join!(running, holding).0
 }
 
 /// Runs roles until `shutdown`. When one exits, all others are stopped too.
@@ -275,7 +241,7 @@ pub(crate) async fn run_until_first_exit(
     let stop = shutdown.child();
     // Aborted when it is dropped.
     let mut upgrades = tokio::task::JoinSet::new();
-    upgrades.spawn(crate::upgrade::follow(context, &roles));
+    upgrades.spawn(upgrade::follow(&context.local(), context.agent_options(&roles)));
     let is_node = roles.iter().any(|role| matches!(role, Role::Kubelet | Role::Proxy));
     let is_hollow = |role: &Role| matches!(role, Role::HollowKubelet(_));
     let hollow = roles.iter().any(is_hollow).then(HollowThreads::start).transpose();
@@ -298,8 +264,8 @@ pub(crate) async fn run_until_first_exit(
     let mut following = JoinSet::new();
     following.spawn(follow_configuration(context.clone(), stop.clone()));
     if is_node {
-        let (context, stop) = (context.clone(), stop.clone());
-        following.spawn(async move { keys::node::follow(&context, &stop).await });
+        let (node, stop) = (context.node_options(), stop.clone());
+        following.spawn(async move { keys::node::follow(&node, &stop).await });
     }
     let mut failure = None;
     while let Some((role, ended)) = running.next().await {
@@ -321,56 +287,28 @@ pub(crate) async fn run_until_first_exit(
 }
 
 async fn follow_configuration(context: ProcessContext, shutdown: Shutdown) {
+    let (local, saved) = (context.local(), context.saved_settings.as_deref());
     tokio::select! {
         biased;
         () = shutdown.triggered() => {}
-        never = shared_settings::follow(&context) => match never {},
-        never = manifests::keep_applied(&context, &shutdown) => match never {},
+        never = shared_settings::follow(&local, saved, context.current.clone()) => match never {},
+        never = manifests::keep_applied(&local, context.settings.manifests_dir.as_deref(), &shutdown) => match never {},
     }
 }
 
-/// Waits until the API server is ready and has created the initial namespaces, of which this is the last.
-pub(crate) async fn apiserver_ready(context: &ProcessContext) -> Result<()> {
-    let client = context.client_as(&Holder::Admin)?;
-    while client.get::<Namespace>("", "kube-node-lease").await.is_err() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{keyring::Keyring, test_settings::settings};
+
+    #[test]
+    fn separate_roles_get_no_key_by_default() {
+        let directory = tempfile::tempdir().unwrap();
+        let settings = Settings { data_dir: directory.path().to_owned(), ..settings(&[]) };
+        init(&settings).unwrap();
+        settings.create_keyring().unwrap();
+        make_certificates(&settings).unwrap();
+        assert!(Keyring::load(&settings.directories().pki()).unwrap().active_key().is_none());
+        assert!(!settings.history().unwrap().keeps_secret_values);
     }
-    Ok(())
-}
-
-fn write_kubeconfig(context: &ProcessContext) -> Result<()> {
-    let _lock = keyring::lock(&context.settings.directories().pki())?;
-    let certificates = context.certificates();
-    let admin = certificates.identity(&Holder::Admin)?;
-    let text = kubeconfig::render(&context.settings.local_server(), &[], &certificates.cluster_ca()?, &admin);
-    Ok(write_private(&context.settings.directories().admin_kubeconfig(), &text)?)
-}
-
-/// Creates the data directory with access for its owner only. A directory of an earlier build is restricted too. One
-/// that held other files before, such as /srv, keeps its mode: the secrets in it have directories of their own.
-fn make_private(data_dir: &Path, lock: &Path) -> io::Result<()> {
-    permissions::create_private_dir(data_dir)?;
-    let is_own = lock.exists() || fs::read_dir(data_dir)?.next().is_none();
-    if is_own { permissions::make_private(data_dir) } else { Ok(()) }
-}
-
-/// Locks the data directory against a second process for as long as the returned file is open.
-///
-/// # Errors
-/// Where another process holds the lock, or the directory cannot be created.
-pub fn lock_data_dir(settings: &Settings) -> Result<Flock<File>> {
-    let path = settings.directories().lock();
-    make_private(&settings.data_dir, &path)
-        .with_context(|| format!("cannot restrict {} to this user", settings.data_dir.display()))?;
-    let file = File::options()
-        .create(true)
-        .append(true)
-        .open(&path)
-        .with_context(|| format!("cannot open {}", path.display()))?;
-    Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| {
-        anyhow::anyhow!(
-            "{} is in use by another forestay process: stop it, or choose another --data-dir",
-            settings.data_dir.display()
-        )
-    })
 }

@@ -87,7 +87,7 @@ pub fn arguments(role: &str, settings: &Settings, more: &[&str]) -> Vec<String> 
         role.to_owned(),
         format!("--data-dir={}", settings.data_dir.display()),
         format!("--bind-address={}", settings.bind_address),
-        format!("--advertise-address={}", settings.advertise_address()),
+        format!("--advertise-address={}", settings.local().advertise_address()),
         format!("--node-name={}", settings.node_name()),
         format!("--api-port={}", ports.api_port),
         format!("--failover-port={}", ports.failover_port),

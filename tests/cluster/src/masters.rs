@@ -326,6 +326,6 @@ impl Master {
     }
 
     pub fn server(&self) -> String {
-        self.settings.local_server()
+        self.settings.local().local_server()
     }
 }

@@ -217,7 +217,7 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     let (mut master, mut node) = (Machine::new("m1"), Machine::new("w1"));
     let client = master.start(&format!("master --init {OFTEN} --backup-keep=1 --backup-claims")).await;
     let token = eventually("a token is created", || async { master.run("token create").ok() }).await;
-    node.spawn(&format!("node --join={} --token={token}", master.settings.local_server()));
+    node.spawn(&format!("node --join={} --token={token}", master.settings.local().local_server()));
     let folder = claim(&master, &client, &node).await;
     let rows = || fs::read_to_string(folder.join("rows")).unwrap();
     fs::write(folder.join("rows"), "saved").unwrap();

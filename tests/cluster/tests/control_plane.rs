@@ -12,7 +12,8 @@ use std::{
 use api_client::{Client, PatchKind, Selection, WatchRequest, WatchSet, target};
 use forestay::{
     certificates::{Certificates, Holder},
-    role::{ProcessContext, Role},
+    role::ProcessContext,
+    roles::Role,
     settings::Settings,
     up,
 };

@@ -296,7 +296,7 @@ async fn masters_join_and_leave_while_clients_write() {
     let mut first = Master::create_cluster(folder.path(), "a", &[]).await;
     let config = Config::from_kubeconfig(first.settings.directories().admin_kubeconfig()).unwrap();
     let second = settings_on(&folder.path().join("b"), spaced_free_ports(), &FAKE_NODE);
-    let servers = vec![first.server(), second.local_server()];
+    let servers = vec![first.server(), second.local().local_server()];
     let client = Client::from_channel(Config { servers, ..config.clone() }.channel().unwrap());
     let (stop, count) = (Shutdown::new(), Arc::new(AtomicUsize::new(0)));
     let writing = tokio::spawn(write_maps(client.clone(), count.clone(), stop.clone()));

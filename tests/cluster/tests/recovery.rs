@@ -228,7 +228,7 @@ async fn the_last_copy_is_not_reset_and_is_backed_up_and_recovered_without_a_quo
     a.run(&["recover"]);
     // The state after a crash that follows the exchange of the stores.
     fs::write(a.settings.directories().known_stores(), known_stores).unwrap();
-    fs::write(a.settings.directories().joined(), b.settings.peer_url()).unwrap();
+    fs::write(a.settings.directories().joined(), b.settings.local().peer_url()).unwrap();
     restart(folder, &mut a);
     let first = assert_has_all(&a.settings, &written).await;
     // The old and the new store then have directories of the same names.

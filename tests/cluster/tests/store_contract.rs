@@ -10,11 +10,7 @@ use apiserver::{
     storage::{EtcdStore, Store},
 };
 use bytes::Bytes;
-use forestay::{
-    certificates::Holder,
-    role::{ProcessContext, Role},
-    up,
-};
+use forestay::{certificates::Holder, role::ProcessContext, roles::Role, up};
 use futures::{StreamExt, future::join_all, stream::BoxStream};
 use process_runtime::{
     shutdown::Shutdown,

@@ -100,7 +100,9 @@ fn refusal(machine: &Master, words: &[&str]) -> String {
 async fn is_answered(master: &Master, certificate: &Path) -> bool {
     let authority_pem = fs::read_to_string(certificate.with_file_name("store-ca.crt")).unwrap();
     let tls = Some(PeerTls { identity: Identity::read(certificate, certificate).unwrap(), authority_pem });
-    membership_requests::list(&master.settings.peer_url(), &Peering { listen_urls: Vec::new(), tls }).await.is_ok()
+    membership_requests::list(&master.settings.local().peer_url(), &Peering { listen_urls: Vec::new(), tls })
+        .await
+        .is_ok()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

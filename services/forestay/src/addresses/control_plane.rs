@@ -52,7 +52,7 @@ pub(crate) fn in_pool(context: &ProcessContext) -> BTreeSet<IpAddr> {
         return BTreeSet::new();
     }
     let addresses = hosts(context).into_iter().filter_map(|(host, _)| host.parse().ok());
-    let addresses = addresses.chain(context.settings.advertise_addresses());
+    let addresses = addresses.chain(context.settings.local().advertise_addresses());
     addresses.filter(|address| pool.iter().any(|range| range.contains(*address))).collect()
 }
 
@@ -72,7 +72,7 @@ fn hosts(context: &ProcessContext) -> Hosts {
     hosts.extend(settings.addresses.virtual_address.map(|address| (address.to_string(), settings.ports.api_port)));
     if let Some(store) = &context.store {
         let peers = store.members().unwrap_or_default().into_iter().flat_map(|member| member.peer_ur_ls);
-        for (host, peer_port) in peers.chain([settings.peer_url()]).flat_map(|url| parse(&[url])) {
+        for (host, peer_port) in peers.chain([settings.local().peer_url()]).flat_map(|url| parse(&[url])) {
             hosts.extend([(host.clone(), peer_port), (host, settings.ports.api_port)]);
         }
         hosts.extend(store.witness().into_iter().flat_map(|witness| parse(&[witness.url])));

@@ -4,13 +4,21 @@
 use std::net::IpAddr;
 
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags};
-use objects::ip_family::Family;
+use objects::ip_family::{Cidrs, Family};
 
-use crate::{host, settings::Settings};
+use crate::host;
 
 /// Interfaces whose names begin so lead to containers and guests of this machine.
 const INNER_INTERFACES: [&str; 11] =
     ["docker", "br-", "virbr", "cni", "veth", "forestay", "flannel", "cali", "vxlan.calico", "tunl", "cilium_"];
+
+/// Addresses that the cluster assigns. A machine can have them on an interface without owning them.
+pub struct ClusterRanges {
+    pub service_cidr: Cidrs,
+    pub pod_cidr: Cidrs,
+    pub virtual_address: Option<IpAddr>,
+    pub is_for_load_balancers: Box<dyn Fn(IpAddr) -> bool + Send + Sync>,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
@@ -48,14 +56,14 @@ impl Network {
     }
 
     /// The address for a process that starts now; `None` on a machine without a network.
-    pub fn best(&self, settings: &Settings) -> Option<&Address> {
+    pub fn best(&self, ranges: &ClusterRanges) -> Option<&Address> {
         let is_inner = |address: &Address| {
-            settings.pod_cidr.contains(address.ip)
+            ranges.pod_cidr.contains(address.ip)
                 || INNER_INTERFACES.iter().any(|name| address.interface.starts_with(name))
         };
         let usable = self.0.iter().filter(|address| address.is_lasting && (address.is_routed || !is_inner(address)));
         usable.min_by_key(|address| {
-            (!is_of_default_family(settings, address.ip), !address.is_routed, is_shared(settings, address.ip))
+            (!is_of_default_family(ranges, address.ip), !address.is_routed, is_shared(ranges, address.ip))
         })
     }
 
@@ -63,31 +71,38 @@ impl Network {
     ///
     /// A machine keeps its address while it has it, whatever becomes of its routes. It does not leave a lost one for
     /// another network that it had all along, unless the default route leads there.
-    pub fn successor(&self, settings: &Settings, own: Option<&Address>) -> Option<IpAddr> {
-        let best = self.best(settings).filter(|best| !is_shared(settings, best.ip))?;
+    pub fn successor(&self, ranges: &ClusterRanges, own: Option<&Address>) -> Option<IpAddr> {
+        let best = self.best(ranges).filter(|best| !is_shared(ranges, best.ip))?;
         let moves = own.is_none_or(|own| match Family::of(own.ip) == Family::of(best.ip) {
             true => !self.has(own.ip) && (best.is_routed || best.interface == own.interface),
-            false => is_of_default_family(settings, best.ip),
+            false => is_of_default_family(ranges, best.ip),
         });
         moves.then_some(best.ip)
     }
 }
 
 /// Whether the address stands for a Service or the API, on whichever machine.
-fn is_shared(settings: &Settings, ip: IpAddr) -> bool {
-    settings.addresses.virtual_address == Some(ip)
-        || settings.service_cidr.contains(ip)
-        || settings.load_balancer_addresses.iter().any(|range| range.contains(ip))
+fn is_shared(ranges: &ClusterRanges, ip: IpAddr) -> bool {
+    ranges.virtual_address == Some(ip) || ranges.service_cidr.contains(ip) || (ranges.is_for_load_balancers)(ip)
 }
 
-fn is_of_default_family(settings: &Settings, ip: IpAddr) -> bool {
-    Family::of(ip) == Family::of_network(settings.service_cidr.first())
+fn is_of_default_family(ranges: &ClusterRanges, ip: IpAddr) -> bool {
+    Family::of(ip) == Family::of_network(ranges.service_cidr.first())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::tests::settings;
+
+    fn ranges(virtual_address: Option<IpAddr>) -> ClusterRanges {
+        let pool = IpAddr::from([10, 0, 0, 240])..=IpAddr::from([10, 0, 0, 250]);
+        ClusterRanges {
+            service_cidr: "10.96.0.0/16".parse().unwrap(),
+            pod_cidr: "10.244.0.0/16".parse().unwrap(),
+            virtual_address,
+            is_for_load_balancers: Box::new(move |ip| pool.contains(&ip)),
+        }
+    }
 
     /// A star marks the source of the default route.
     fn network(text: &str) -> Network {
@@ -105,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_machine_moves_only_from_a_lost_address_to_one_of_its_own() {
-        let settings = settings(&["--virtual-address=10.0.0.100", "--load-balancer-addresses=10.0.0.240-10.0.0.250"]);
+        let ranges = ranges("10.0.0.100".parse().ok());
         for (before, after, expected) in [
             ("eth0=10.0.0.1*", "eth0=10.0.0.2*", "10.0.0.2"),
             ("eth0=10.0.0.1*", "wlan0=10.1.0.1*", "10.1.0.1"),
@@ -118,22 +133,22 @@ mod tests {
             ("eth0=10.0.0.1* eth0=fd00::1*", "eth0=fd00::1*", ""),
             ("eth0=10.0.0.1*", "eth0=10.0.0.100* eth0=10.0.0.241 eth0=10.96.0.7", ""),
         ] {
-            let moved = network(after).successor(&settings, network(before).best(&settings));
+            let moved = network(after).successor(&ranges, network(before).best(&ranges));
             assert_eq!(moved, expected.parse::<IpAddr>().ok(), "{before} -> {after}");
-            let again = network(after).successor(&settings, network(after).best(&settings));
+            let again = network(after).successor(&ranges, network(after).best(&ranges));
             assert_eq!(again, None, "a process that starts with {after} would restart");
         }
     }
 
     #[test]
     fn a_machine_whose_address_is_also_for_load_balancers_starts_with_it() {
-        let settings = settings(&["--load-balancer-addresses=10.0.0.240-10.0.0.250"]);
+        let ranges = ranges(None);
         for (addresses, expected) in [
             ("eth0=10.0.0.241* eth1=10.1.0.1", "10.0.0.241"),
             ("eth0=10.0.0.241", "10.0.0.241"),
             ("eth0=10.0.0.241 eth0=10.0.0.1", "10.0.0.1"),
         ] {
-            assert_eq!(network(addresses).best(&settings).unwrap().ip.to_string(), expected);
+            assert_eq!(network(addresses).best(&ranges).unwrap().ip.to_string(), expected);
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Notices that the machine has another address, and gives that to the roles of this process (design 0026).
 
-use std::{fs, net::IpAddr, sync::Arc, time::Duration};
+use std::{fs, net::IpAddr, time::Duration};
 
+use anyhow::Result;
 use api_client::Client;
 use objects::{annotation::LOST_ADDRESS, ip_family::Family};
 use process_runtime::tls::write_private;
@@ -12,10 +13,13 @@ use tracing::{debug, info, warn};
 
 use super::{
     connections,
-    detect::{Address, Network},
+    detect::{Address, ClusterRanges, Network},
     problems, reconnect,
 };
-use crate::{restart, settings::Settings, up};
+use crate::{
+    local_machine::{Live, LocalMachine},
+    restart,
+};
 
 /// File with the last advertised address that an interface had. It tells a lost address from one of NAT.
 const ADDRESS: &str = "address";
@@ -36,8 +40,8 @@ pub enum OwnAddress {
 
 /// What a process has to do at a new address depends on this.
 pub enum ProcessKind {
-    /// It issues its own certificates.
-    ControlPlane,
+    /// It issues its own certificates, with this function.
+    ControlPlane(Live<Result<()>>),
     /// With a kubelet's client, a loss of the address is noted on its Node.
     Node(Option<Box<Client>>),
     /// The masters issue its certificate once they have found it.
@@ -48,21 +52,21 @@ pub enum ProcessKind {
 
 impl OwnAddress {
     /// Decides the address of this process.
-    pub fn settle(settings: &mut Settings) -> Self {
-        if pinning_flag(settings).is_some() {
+    pub fn settle(local: &mut LocalMachine, ranges: &ClusterRanges) -> Self {
+        if pinning_flag(local).is_some() {
             return Self::Flag;
         }
-        let best = Network::read().and_then(|network| network.best(settings).cloned());
-        let own = best.as_ref().map_or_else(|| settings.advertise_address(), |best| best.ip);
-        settings.detected_address = Some(watch::Sender::new(own));
+        let best = Network::read().and_then(|network| network.best(ranges).cloned());
+        let own = best.as_ref().map_or_else(|| local.advertise_address(), |best| best.ip);
+        local.detected_address = Some(watch::Sender::new(own));
         Self::Detected(best)
     }
 
     /// Watches the machine's addresses until the result is dropped.
-    pub fn follow(self, current: watch::Receiver<Arc<Settings>>, kind: ProcessKind) -> JoinSet<()> {
+    pub fn follow(self, current: Live<(LocalMachine, ClusterRanges)>, kind: ProcessKind) -> JoinSet<()> {
         let (mut tasks, lost) = (JoinSet::new(), watch::Sender::new(None));
         if let ProcessKind::Node(Some(client)) = &kind {
-            tasks.spawn(annotate(Client::clone(client), current.borrow().node_name(), lost.subscribe()));
+            tasks.spawn(annotate(Client::clone(client), current().0.node_name(), lost.subscribe()));
         }
         tasks.spawn(self.watch(current, lost, kind));
         tasks
@@ -70,26 +74,26 @@ impl OwnAddress {
 
     async fn watch(
         mut self,
-        current: watch::Receiver<Arc<Settings>>,
+        current: Live<(LocalMachine, ClusterRanges)>,
         lost: watch::Sender<Option<IpAddr>>,
         kind: ProcessKind,
     ) {
         let (mut changes, mut candidate, mut looks) = (AddressChanges::open().ok(), None, 0);
         loop {
-            let settings = current.borrow().clone();
-            let own = settings.advertise_address();
+            let (local, ranges) = current();
+            let own = local.advertise_address();
             if let Some(network) = Network::read() {
-                record(&settings, &network);
-                let now_lost = is_lost(&settings, &network).then_some(own);
+                record(&local, &network);
+                let now_lost = is_lost(&local, &network).then_some(own);
                 if lost.send_if_modified(|was| std::mem::replace(was, now_lost) != now_lost) {
                     match now_lost {
-                        Some(_) => warn!("{}", problems::lost(&settings)),
+                        Some(_) => warn!("{}", problems::lost(&local)),
                         None => info!(address = %own, "this machine has regained its address"),
                     }
                 }
                 let next = match &self {
                     Self::Flag => None,
-                    Self::Detected(best) => network.successor(&settings, best.as_ref()).filter(|next| *next != own),
+                    Self::Detected(best) => network.successor(&ranges, best.as_ref()).filter(|next| *next != own),
                 };
                 (looks, candidate) = (if next == candidate { looks + 1 } else { 1 }, next);
                 if let Some(next) = next.filter(|_| looks >= STEADY_LOOKS) {
@@ -97,8 +101,8 @@ impl OwnAddress {
                     if matches!(kind, ProcessKind::Supervisor) || Family::of(next) != Family::of(own) {
                         return restart::request(&format!("this machine's address has changed from {own} to {next}"));
                     }
-                    move_to(next, &settings, &kind);
-                    self = Self::Detected(network.best(&settings).cloned());
+                    move_to(next, &local, &kind);
+                    self = Self::Detected(network.best(&ranges).cloned());
                     lost.send_replace(None);
                     continue;
                 }
@@ -113,48 +117,48 @@ impl OwnAddress {
 }
 
 /// Makes `next` the address of this process.
-fn move_to(next: IpAddr, settings: &Settings, kind: &ProcessKind) {
-    let before = settings.advertise_address();
+fn move_to(next: IpAddr, local: &LocalMachine, kind: &ProcessKind) {
+    let before = local.advertise_address();
     // They name all addresses of the machine. A failure is retried with the other renewals.
-    if matches!(kind, ProcessKind::ControlPlane)
-        && let Err(error) = up::make_certificates(settings)
+    if let ProcessKind::ControlPlane(issue_certificates) = kind
+        && let Err(error) = issue_certificates()
     {
         warn!(error = format!("{error:#}"), "cannot issue certificates for the new address");
     }
     // Those at the new address began with a certificate that lacks it.
     let ended: Vec<IpAddr> = [before, next].into_iter().filter(|ip| !ip.is_loopback()).collect();
     let connections = connections::end_at(&ended);
-    if let Some(detected) = &settings.detected_address {
+    if let Some(detected) = &local.detected_address {
         detected.send_replace(next);
     }
     if matches!(kind, ProcessKind::Node(_)) {
-        reconnect::follow_master_beside(settings);
+        reconnect::follow_master_beside(local);
     }
     info!(%before, now = %next, connections, "this machine has a new address; closed the connections on the old address");
 }
 
 /// The flag that fixes this machine's address.
-pub fn pinning_flag(settings: &Settings) -> Option<&'static str> {
-    let bound = (!settings.bind_address.is_unspecified()).then_some("--bind-address");
-    settings.advertise_address.as_ref().map(|_| "--advertise-address").or(bound)
+pub fn pinning_flag(local: &LocalMachine) -> Option<&'static str> {
+    let bound = (!local.bind_address.is_unspecified()).then_some("--bind-address");
+    local.advertise_address.as_ref().map(|_| "--advertise-address").or(bound)
 }
 
 /// Whether the machine had the address that it advertises, and has it no longer.
-pub fn is_lost(settings: &Settings, network: &Network) -> bool {
-    let own = settings.advertise_address();
-    !network.has(own) && (pinning_flag(settings).is_none() || recorded(settings) == Some(own))
+pub fn is_lost(local: &LocalMachine, network: &Network) -> bool {
+    let own = local.advertise_address();
+    !network.has(own) && (pinning_flag(local).is_none() || recorded(local) == Some(own))
 }
 
-pub fn recorded(settings: &Settings) -> Option<IpAddr> {
-    fs::read_to_string(settings.data_dir.join(ADDRESS)).ok()?.trim().parse().ok()
+pub fn recorded(local: &LocalMachine) -> Option<IpAddr> {
+    fs::read_to_string(local.data_dir.join(ADDRESS)).ok()?.trim().parse().ok()
 }
 
-fn record(settings: &Settings, network: &Network) {
-    let own = settings.advertise_address();
+fn record(local: &LocalMachine, network: &Network) {
+    let own = local.advertise_address();
     if !own.is_loopback()
         && network.has(own)
-        && recorded(settings) != Some(own)
-        && let Err(error) = write_private(&settings.data_dir.join(ADDRESS), &format!("{own}\n"))
+        && recorded(local) != Some(own)
+        && let Err(error) = write_private(&local.data_dir.join(ADDRESS), &format!("{own}\n"))
     {
         warn!(%error, "cannot save this machine's address");
     }

@@ -11,7 +11,10 @@ use raft_store::Member;
 use tracing::warn;
 
 use super::follow;
-use crate::{address_flags::alternative_name, join::master_url, known_masters::Master, settings::Settings, witness};
+use crate::{
+    address_flags::alternative_name, calls::master_url, local_machine::LocalMachine, master_list::Master,
+    witness::files::Files,
+};
 
 /// File with the URLs of API servers, one per line.
 const MOVED_MASTERS: &str = "moved-masters";
@@ -19,9 +22,6 @@ const MOVED_MASTERS: &str = "moved-masters";
 /// The flags of `forestay reconnect`.
 #[derive(Clone, Debug, Args)]
 pub struct ReconnectFlags {
-    #[command(flatten)]
-    pub settings: Settings,
-
     /// The masters' new addresses, in the same format as --join
     #[arg(value_name = "ADDRESS", required = true, value_delimiter = ',')]
     pub masters: Vec<String>,
@@ -31,21 +31,17 @@ pub struct ReconnectFlags {
 ///
 /// # Errors
 /// Where one is no address, or the machine belongs to no cluster.
-pub fn run(ReconnectFlags { settings, masters }: &ReconnectFlags) -> Result<String> {
-    let masters: Vec<Master> =
-        masters.iter().map(|text| parse(text, settings.ports.api_port)).collect::<Result<_>>()?;
-    let mut folders = vec![settings.directories(), settings.directories().node_beside_master()];
+pub fn run(local: &LocalMachine, ReconnectFlags { masters }: &ReconnectFlags) -> Result<String> {
+    let masters: Vec<Master> = masters.iter().map(|text| parse(text, local.api_port)).collect::<Result<_>>()?;
+    let mut folders = vec![local.directories(), local.directories().node_beside_master()];
     folders.retain(|folder| folder.pki().exists());
-    let witness = Some(witness::Files::of(settings)).filter(witness::Files::has_joined);
-    let folders: Vec<&Path> = folders
-        .iter()
-        .map(|folder| folder.root.as_path())
-        .chain(witness.as_ref().map(witness::Files::folder))
-        .collect();
+    let witness = Some(Files::in_data_dir(&local.data_dir)).filter(Files::has_joined);
+    let folders: Vec<&Path> =
+        folders.iter().map(|folder| folder.root.as_path()).chain(witness.as_ref().map(Files::folder)).collect();
     ensure!(
         !folders.is_empty(),
         "{} contains no master, node or witness, or is not readable: run this command as root with the correct --data-dir",
-        settings.data_dir.display()
+        local.data_dir.display()
     );
     for folder in folders {
         save(folder, &masters)?;
@@ -91,42 +87,39 @@ pub(crate) fn forget(data_dir: &Path) {
 }
 
 /// For a node at a new address: a master that had its old one is on this machine, and has moved along.
-pub(crate) fn follow_master_beside(settings: &Settings) {
-    let own = settings.advertise_address();
-    let Some(before) = follow::recorded(settings).filter(|before| *before != own) else { return };
-    let (mut masters, before) = (saved(&settings.data_dir), before.to_string());
-    let known = [masters_in(&settings.directories().known_masters()), masters.clone()].concat();
+pub(crate) fn follow_master_beside(local: &LocalMachine) {
+    let own = local.advertise_address();
+    let Some(before) = follow::recorded(local).filter(|before| *before != own) else { return };
+    let (mut masters, before) = (saved(&local.data_dir), before.to_string());
+    let known = [masters_in(&local.directories().known_masters()), masters.clone()].concat();
     let Some((_, port)) = known.into_iter().find(|(host, _)| *host == before) else { return };
     masters.push((own.to_string(), port));
-    if let Err(error) = save(&settings.data_dir, &masters) {
+    if let Err(error) = save(&local.data_dir, &masters) {
         warn!(error = format!("{error:#}"), "cannot save the new address of this machine's master");
     }
 }
 
 /// Where a master looks for the others' stores: at the given hosts and its own, with the ports that members have.
-pub(crate) fn peer_urls(settings: &Settings, store: &Member) -> Vec<String> {
+pub(crate) fn peer_urls(local: &LocalMachine, store: &Member) -> Vec<String> {
     let urls: Vec<String> =
         store.members().unwrap_or_default().into_iter().flat_map(|member| member.peer_ur_ls).collect();
     let members = endpoints(&urls).unwrap_or_default();
-    let hosts = saved(&settings.data_dir).into_iter().map(|(host, _)| host);
-    let hosts = hosts.chain([settings.advertise_address().to_string()]);
+    let hosts = saved(&local.data_dir).into_iter().map(|(host, _)| host);
+    let hosts = hosts.chain([local.advertise_address().to_string()]);
     hosts.flat_map(|host| members.iter().map(move |(_, port)| url_of(&host, *port))).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::tests::settings;
 
     #[test]
     fn a_bad_address_or_folder_changes_nothing() {
         let folder = tempfile::tempdir().unwrap();
-        let settings = settings(&[&format!("--data-dir={}", folder.path().display())]);
-        let tell = |second: &str| {
-            run(&ReconnectFlags { settings: settings.clone(), masters: vec!["10.0.0.1".into(), second.into()] })
-        };
+        let local = LocalMachine::on_loopback(folder.path());
+        let tell = |second: &str| run(&local, &ReconnectFlags { masters: vec!["10.0.0.1".into(), second.into()] });
         assert!(tell("m2").unwrap_err().to_string().contains("contains no master, node or witness"));
-        let node = settings.directories().node_beside_master();
+        let node = local.directories().node_beside_master();
         fs::create_dir_all(node.pki()).unwrap();
         for bad in ["", "10.0.0.256", "http://a", "a:port", "a:1/b", "10.0.0.0/24"] {
             assert!(tell(bad).is_err() && saved(&node.root).is_empty(), "{bad}");

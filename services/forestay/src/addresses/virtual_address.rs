@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use super::problems::Problem;
-use crate::{certificates::Holder, node::NAMESPACE, recovery::control::has_quorum, role::ProcessContext};
+use crate::{calls::has_quorum, certificates::Holder, local_machine::LocalMachine, master_list::NAMESPACE};
 
 /// How often a master checks that it can serve, and tries again after a fault.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -30,17 +30,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Takes part in holding the address that the settings name, until `shutdown`. A fault does not stop the master.
-pub async fn hold(context: &ProcessContext, shutdown: &Shutdown) {
-    let Some(store) = &context.store else { return };
-    let mut current = context.current.subscribe();
+pub async fn hold<T>(
+    local: &LocalMachine,
+    mut current: watch::Receiver<T>,
+    address_in: fn(&T) -> Option<IpAddr>,
+    shutdown: &Shutdown,
+) {
+    let Some(store) = &local.store else { return };
     while !shutdown.is_triggered() {
-        let address = current.borrow_and_update().addresses.virtual_address;
-        let changed = async { drop(current.wait_for(|now| now.addresses.virtual_address != address).await) };
+        let address = address_in(&current.borrow_and_update());
+        let changed = async { drop(current.wait_for(|now| address_in(now) != address).await) };
         tokio::select! {
             () = shutdown.triggered() => {}
             () = changed => {}
-            () = context.settings.until_moved() => {}
-            never = stand_by(context, store, address) => match never {},
+            () = local.until_moved() => {}
+            never = stand_by(local, store, address) => match never {},
         }
         if address.is_some() {
             give_up().await;
@@ -48,13 +52,13 @@ pub async fn hold(context: &ProcessContext, shutdown: &Shutdown) {
     }
 }
 
-async fn stand_by(context: &ProcessContext, store: &Member, address: Option<IpAddr>) -> Infallible {
+async fn stand_by(local: &LocalMachine, store: &Member, address: Option<IpAddr>) -> Infallible {
     let Some(address) = address else { return std::future::pending().await };
     let mut logged = String::new();
     loop {
         let rank = watch::Sender::new(None);
         let ended = tokio::select! {
-            ended = async { candidate(context, address).await?.run(rank.subscribe()).await } => ended,
+            ended = async { candidate(local, address).await?.run(rank.subscribe()).await } => ended,
             never = follow_rank(store, &rank) => match never {},
         };
         let reason = ended.err().map(|error| format!("{error:#}")).unwrap_or_default();
@@ -67,12 +71,11 @@ async fn stand_by(context: &ProcessContext, store: &Member, address: Option<IpAd
     }
 }
 
-async fn candidate(context: &ProcessContext, address: IpAddr) -> Result<Candidate> {
-    let settings = &context.settings;
-    ensure!(!context.is_supervised, "the masters of `up --masters` share one machine");
-    let own = settings.advertise_addresses().into_iter().find(|own| own.is_ipv4() == address.is_ipv4());
+async fn candidate(local: &LocalMachine, address: IpAddr) -> Result<Candidate> {
+    ensure!(!local.is_supervised, "the masters of `up --masters` share one machine");
+    let own = local.advertise_addresses().into_iter().find(|own| own.is_ipv4() == address.is_ipv4());
     let own = own.context("the master advertises no address of this IP family")?;
-    Candidate::new(address, SocketAddr::new(own, settings.ports.api_port)).await
+    Candidate::new(address, SocketAddr::new(own, local.api_port)).await
 }
 
 /// A master without a quorum is no candidate. The others stand by in the order of their ids.
@@ -92,14 +95,14 @@ async fn give_up() {
 }
 
 /// Refuses the address of a master or node, which could not start with that setting.
-pub async fn check_is_free(context: &ProcessContext, address: IpAddr) -> Result<()> {
+pub async fn check_is_free(local: &LocalMachine, address: IpAddr) -> Result<()> {
     const REMEDY: &str = "choose a free address on the masters' network";
     let text = address.to_string();
-    for member in context.store.as_ref().map(Member::members).transpose()?.unwrap_or_default() {
+    for member in local.store.as_ref().map(Member::members).transpose()?.unwrap_or_default() {
         let has_it = endpoints(&member.peer_ur_ls).unwrap_or_default().iter().any(|(host, _)| *host == text);
         ensure!(!has_it, "--virtual-address {address} belongs to master {}: {REMEDY}", member.name);
     }
-    let client = context.client_as(&Holder::Admin)?;
+    let client = local.client_as(&Holder::Admin)?;
     let (nodes, _) = client.list::<Node>("", Selection::default()).await.context("cannot list the nodes")?;
     for node in nodes {
         let has_it = node.status.iter().flat_map(|status| &status.addresses).any(|known| known.address == text);
@@ -109,19 +112,19 @@ pub async fn check_is_free(context: &ProcessContext, address: IpAddr) -> Result<
 }
 
 /// Whether this master could hold the address, and whether the API answers there.
-pub async fn problem(context: &ProcessContext) -> Option<Problem> {
-    let (address, name) = (context.latest().addresses.virtual_address?, context.settings.node_name());
-    if let Err(error) = candidate(context, address).await {
+pub async fn problem(local: &LocalMachine, address: IpAddr) -> Option<Problem> {
+    let name = local.node_name();
+    if let Err(error) = candidate(local, address).await {
         return Some(Problem {
             what: format!("master {name} cannot hold the virtual address {address}: {error:#}"),
             remedy: "the master needs an address on that network segment, the nft command, and the capabilities listed in docs/operate/addresses.md".to_owned(),
         });
     }
-    let (mut through, servers) = (context.clone(), Servers::default());
-    servers.set(vec![(address.to_string(), context.settings.ports.api_port)]);
-    through.servers = Some(servers);
+    let (mut through, servers) = (local.clone(), Servers::default());
+    servers.set(vec![(address.to_string(), local.api_port)]);
+    through.known_servers = Some(servers);
     // If the API answers nowhere, the address is not the cause.
-    let (there, here) = tokio::join!(answers(&through), answers(context));
+    let (there, here) = tokio::join!(answers(&through), answers(local));
     (here && !there).then(|| Problem {
         what: format!("master {name} cannot reach the API at the virtual address {address}"),
         remedy:
@@ -130,7 +133,7 @@ pub async fn problem(context: &ProcessContext) -> Option<Problem> {
     })
 }
 
-async fn answers(context: &ProcessContext) -> bool {
-    let Ok(client) = context.client_as(&Holder::Admin) else { return false };
+async fn answers(local: &LocalMachine) -> bool {
+    let Ok(client) = local.client_as(&Holder::Admin) else { return false };
     matches!(tokio::time::timeout(ANSWER_TIMEOUT, client.get::<Namespace>("", NAMESPACE)).await, Ok(Ok(_)))
 }

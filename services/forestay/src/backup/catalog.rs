@@ -7,45 +7,38 @@ use jiff::Timestamp;
 use tracing::warn;
 
 use super::{
-    blocking, copy_time,
+    entry::{Entry, size},
     flags::{ListFlags, Location, S3Flags},
     last_copies::Release,
-    manifest::{MANIFEST, Manifest},
+    manifest::{MANIFEST, Manifest, copy_time},
+    options::BackupOptions,
     remote::{self, Remote},
     report,
     retention::Name,
     s3::Bucket,
     shared_directory,
+    transfer::blocking,
 };
-use crate::{certificates::Holder, role::ProcessContext, settings::Settings};
+use crate::certificates::Holder;
 
 /// The list shows the claims of this many backups in S3, at one request each.
 const COUNTED_MAX: usize = 100;
-
-#[derive(Clone, Debug)]
-pub struct Entry {
-    pub name: Name,
-    pub bytes: u64,
-    /// The number of copies of volumes, if the manifest was read.
-    pub claims: Option<usize>,
-    pub location: Location,
-}
 
 /// Returns the table to print.
 ///
 /// # Errors
 /// Where the folder or bucket cannot be read.
-pub async fn list(ListFlags { settings, from, give_up_volume }: ListFlags) -> Result<String> {
-    let place = from.unwrap_or_else(|| Location::Folder(settings.backups.folder(&settings.data_dir)));
+pub async fn list(options: BackupOptions, ListFlags { from, give_up_volume }: ListFlags) -> Result<String> {
+    let place = from.unwrap_or_else(|| Location::Folder(options.flags.folder(&options.local.data_dir)));
     if let Some(uid) = give_up_volume {
-        return give_up(settings, place, uid).await;
+        return give_up(options, place, uid).await;
     }
     let none = format!("No backups in {place}.\n");
     let entries = blocking(move || {
-        let mut entries = entries(&place, &settings.backups.s3)?;
+        let mut entries = entries(&place, &options.flags.s3)?;
         // Listing S3 works without the key.
         if let Location::S3(prefix) = &place
-            && let Ok(remote) = Remote::open(prefix, &settings.backups.s3)
+            && let Ok(remote) = Remote::open(prefix, &options.flags.s3)
         {
             for entry in entries.iter_mut().rev().take(COUNTED_MAX) {
                 let Location::S3(object) = &entry.location else { continue };
@@ -71,8 +64,8 @@ pub async fn list(ListFlags { settings, from, give_up_volume }: ListFlags) -> Re
 }
 
 /// Tells all masters to stop keeping the last copy of a volume.
-async fn give_up(settings: Settings, place: Location, uid: String) -> Result<String> {
-    let (s3, wanted) = (settings.backups.s3.clone(), uid.clone());
+async fn give_up(options: BackupOptions, place: Location, uid: String) -> Result<String> {
+    let (s3, wanted) = (options.flags.s3.clone(), uid.clone());
     let copy = blocking(move || {
         let manifests = entries(&place, &s3)?.into_iter().rev().filter_map(|entry| manifest(&entry.location, &s3).ok());
         let copy = manifests.flat_map(|manifest| manifest.last_copies).find(|copy| copy.volume.uid == wanted);
@@ -82,7 +75,7 @@ async fn give_up(settings: Settings, place: Location, uid: String) -> Result<Str
     })
     .await?;
     let release = Release { time: copy_time(), copy_time: copy_time(), restored_to: None };
-    report::release(&ProcessContext::new(settings).client_as(&Holder::Admin)?, &uid, &release).await?;
+    report::release(&options.local.client_as(&Holder::Admin)?, &uid, &release).await?;
     Ok(format!(
         "Stopped retaining volume {uid} of {}. Its copy is deleted when the existing backups expire.\n",
         copy.claim
@@ -149,12 +142,6 @@ fn in_folder(folder: &Path) -> Result<Vec<Entry>> {
         }
     }
     Ok(entries)
-}
-
-/// Of the files of a backup.
-pub fn size(folder: &Path) -> u64 {
-    let files = fs::read_dir(folder).into_iter().flatten().flatten();
-    files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
 }
 
 /// The newest of sorted `entries` that is not later than `time`.

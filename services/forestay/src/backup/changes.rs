@@ -8,8 +8,7 @@ use raft_store::Member;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
-use super::{CHUNK_TIMEOUT, encryption::Key, files};
-use crate::role::ProcessContext;
+use super::{contents::files, encryption::Key, options::BackupOptions, transfer::CHUNK_TIMEOUT};
 
 const PAGE_KEYS: i64 = 10_000;
 const PAGE_NODES: i64 = 200;
@@ -24,13 +23,13 @@ const IGNORED_KEYS: [&str; 2] = ["/registry/configmaps/kube-system/last-backup",
 ///
 /// # Errors
 /// Without a quorum: a master that is cut off would take its old state for the present one.
-pub async fn fingerprint(context: &ProcessContext, store: &Member) -> Result<String> {
+pub async fn fingerprint(options: &BackupOptions, store: &Member) -> Result<String> {
     let mut hasher = Sha256::new();
-    for (_, text) in files(context)? {
+    for (_, text) in files(options)? {
         hasher.update(text);
     }
     // After a change of the key, S3 needs a backup that the new one opens.
-    if let Ok(key) = Key::read(context.settings.backups.s3.backup_key_file.as_deref()) {
+    if let Ok(key) = Key::read(options.flags.s3.backup_key_file.as_deref()) {
         hasher.update(key.id());
     }
     let keys = RangeRequest { keys_only: true, limit: PAGE_KEYS, ..RangeRequest::default() };

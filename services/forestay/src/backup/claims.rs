@@ -20,13 +20,13 @@ use tokio::{
 use tonic::{Code, Status};
 
 use super::{
-    CHUNK_TIMEOUT, blocking,
     inventory::{Inventory, Volume},
     manifest::{Manifest, VolumeCopy},
     shared_directory,
     space::Reserve,
+    transfer::{CHUNK_TIMEOUT, blocking},
 };
-use crate::{certificates::Holder, role::ProcessContext};
+use crate::{certificates::Holder, local_machine::LocalMachine};
 
 pub const CHUNK_BYTES: usize = 256 << 10;
 /// A copy fails once it is [`CHUNK_TIMEOUT`] behind this rate.
@@ -61,15 +61,15 @@ pub fn namespace(claim: &str) -> &str {
 
 /// Copies all claims into a backup within `time_max`. One that fails is noted in the manifest.
 pub async fn export(
-    context: &ProcessContext,
+    local: &LocalMachine,
     folder: &Path,
     reserve: &Reserve,
     share: &Share,
     time_max: Duration,
     manifest: &mut Manifest,
 ) -> Result<()> {
-    let inventory = Inventory::read(&context.client_as(&Holder::Admin)?).await?;
-    let nodes = VolumesClient::new(context.channel_as(&Holder::Admin)?);
+    let inventory = Inventory::read(&local.client_as(&Holder::Admin)?).await?;
+    let nodes = VolumesClient::new(local.channel_as(&Holder::Admin)?);
     let request = |request: ExportVolumeRequest| {
         let mut nodes = nodes.clone();
         async move { nodes.export(request).await.map(tonic::Response::into_inner) }.boxed()
@@ -222,11 +222,12 @@ mod tests {
     use futures::stream;
 
     use super::*;
+    use crate::backup::options::tests::options;
 
     #[tokio::test]
     async fn an_archive_that_a_restore_would_refuse_is_no_copy() {
         let folder = tempfile::tempdir().unwrap();
-        let reserve = Reserve::minimal(folder.path(), &crate::settings::tests::settings(&[])).unwrap();
+        let reserve = Reserve::minimal(folder.path(), &options(&[])).unwrap();
         std::fs::write(folder.path().join("rows"), [1; 2000]).unwrap();
         let mut whole = Vec::new();
         archive::pack(folder.path(), &mut whole).unwrap();
@@ -245,7 +246,7 @@ mod tests {
         let mut out = File::create(folder.path().join("claim")).await.unwrap();
         let chunk = ExportVolumeResponse { chunk: vec![0; CHUNK_BYTES].into(), ..ExportVolumeResponse::default() };
         let chunks = || stream::repeat(chunk.clone()).map(Ok).take(100);
-        let reserve = Reserve::minimal(folder.path(), &crate::settings::tests::settings(&[])).unwrap();
+        let reserve = Reserve::minimal(folder.path(), &options(&[])).unwrap();
         let refused = receive(chunks(), &mut out, &reserve, 2 << 20).await;
         assert!(refused.unwrap_err().to_string().starts_with("the volume exceeds 2 MiB"));
         let refused = receive(chunks(), &mut out, &reserve.raised_by(u64::MAX), u64::MAX).await;
@@ -269,7 +270,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn slow_claims_use_only_the_time_of_their_namespace() {
         let directory = tempfile::tempdir().unwrap();
-        let reserve = Reserve::minimal(directory.path(), &crate::settings::tests::settings(&[])).unwrap();
+        let reserve = Reserve::minimal(directory.path(), &options(&[])).unwrap();
         let mut whole = Vec::new();
         archive::pack(directory.path(), &mut whole).unwrap();
         let whole = ExportVolumeResponse { sha256: Sha256::digest(&whole).to_vec().into(), chunk: whole.into() };

@@ -13,7 +13,7 @@ use http_client::Url;
 use jiff::Timestamp;
 use user_time::duration;
 
-use crate::settings::{Settings, absolute};
+use crate::path_flag::absolute;
 
 /// The folder of scheduled backups in the data directory, which `forestay reset` leaves.
 pub const DEFAULT_FOLDER: &str = "backups";
@@ -99,9 +99,6 @@ pub struct S3Flags {
 /// The flags of `forestay backup`.
 #[derive(Clone, Debug, Args)]
 pub struct BackupFlags {
-    #[command(flatten)]
-    pub settings: Settings,
-
     /// The directory to create, which will hold secret keys; or s3://BUCKET/PREFIX
     #[arg(long, value_name = "FOLDER")]
     pub to: Location,
@@ -110,9 +107,6 @@ pub struct BackupFlags {
 /// The flags of `forestay backups`.
 #[derive(Clone, Debug, Args)]
 pub struct ListFlags {
-    #[command(flatten)]
-    pub settings: Settings,
-
     /// A directory of backups, or s3://BUCKET/PREFIX [default: --backup-dir]
     #[arg(long, value_name = "FOLDER")]
     pub from: Option<Location>,
@@ -125,9 +119,6 @@ pub struct ListFlags {
 /// The flags of `forestay restore`.
 #[derive(Clone, Debug, Args)]
 pub struct RestoreFlags {
-    #[command(flatten)]
-    pub settings: Settings,
-
     /// A backup: its directory, or s3://BUCKET/PREFIX/NAME. With --to-time: the directory or prefix of the backups [default:
     /// --backup-dir]
     #[arg(long, value_name = "FOLDER", required_unless_present = "to_time")]
@@ -308,20 +299,7 @@ fn time(text: &str) -> Result<Timestamp, user_time::time::Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::tests::settings;
-
-    #[test]
-    fn supervised_masters_get_every_flag_and_nodes_none() {
-        let line = "--backup-interval=2h --backup-dir=/b --backup-keep=2 --backup-keep-daily=1 --backup-free-percent=3 \
-                    --backup-claims --backup-s3=s3://b --s3-endpoint=http://127.0.0.1:1 --s3-region=r \
-                    --s3-instance-metadata=http://127.0.0.1:1 --s3-virtual-hosted --s3-retry-timeout=7s \
-                    --s3-credentials-file=/c --s3-ca-file=/a --backup-claims-timeout=5m --backup-key-file=/k";
-        let given = settings(&line.split(' ').collect::<Vec<_>>());
-        let flags = given.backups.to_flags(&given.data_dir);
-        let passed = settings(&flags.iter().map(String::as_str).collect::<Vec<_>>());
-        assert_eq!(format!("{:?}", passed.backups), format!("{:?}", given.backups));
-        assert_eq!(given.cluster_flags(), settings(&[]).cluster_flags());
-    }
+    use crate::backup::options::tests::options;
 
     #[test]
     fn bad_places_and_times_are_refused() {
@@ -329,7 +307,7 @@ mod tests {
             assert!(text.parse::<Location>().is_err(), "{text}");
         }
         assert!(time("2027-03-01T14:00Z").is_ok() && time("2027-03-01 14:00 CST").is_err() && interval("5ms").is_err());
-        let is_safe = |flag: &str| settings(&[flag]).backups.check(Path::new("/d")).is_ok();
+        let is_safe = |flag: &str| options(&[flag]).flags.check(Path::new("/d")).is_ok();
         assert!(is_safe("--backup-dir=/d/backups") && is_safe("--backup-dir=/d2") && !is_safe("--backup-dir=/d/b"));
         assert!(
             is_safe("--backup-key-file=/k") && !is_safe("--backup-key-file=/d/k") && !is_safe("--backup-dir=s3://b")

@@ -19,7 +19,7 @@ use proto::{
 };
 use tokio::time::timeout;
 
-use super::{CHUNK_TIMEOUT, manifest::VolumeId};
+use super::{manifest::VolumeId, transfer::CHUNK_TIMEOUT};
 
 /// The built-in volume of a claim.
 #[derive(Clone, Default)]

@@ -10,12 +10,12 @@ use proto::forestay::node::v1::{ListVolumeDirectoriesRequest, volume_directories
 use tonic::Code;
 
 use super::inventory::Inventory;
-use crate::{certificates::Holder, role::ProcessContext};
+use crate::{certificates::Holder, local_machine::LocalMachine};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-pub async fn wait_for(context: &ProcessContext, node: &str) -> Result<()> {
-    let mut client = VolumeDirectoriesClient::new(context.channel_as(&Holder::Admin)?);
+pub async fn wait_for(local: &LocalMachine, node: &str) -> Result<()> {
+    let mut client = VolumeDirectoriesClient::new(local.channel_as(&Holder::Admin)?);
     let request = ListVolumeDirectoriesRequest { node: node.to_owned() };
     while client.list(request.clone()).await.is_err_and(|status| status.code() != Code::Unimplemented) {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -24,10 +24,10 @@ pub async fn wait_for(context: &ProcessContext, node: &str) -> Result<()> {
 }
 
 /// Waits for each ready node that has a built-in volume.
-pub async fn wait_for_all(context: &ProcessContext) -> Result<()> {
-    let inventory = Inventory::read(&context.client_as(&Holder::Admin)?).await?;
+pub async fn wait_for_all(local: &LocalMachine) -> Result<()> {
+    let inventory = Inventory::read(&local.client_as(&Holder::Admin)?).await?;
     let volumes = inventory.claims.values().filter(|volume| inventory.ready_nodes.contains(&volume.id.node_uid));
     let nodes: BTreeSet<_> = volumes.map(|volume| volume.node.as_str()).collect();
-    let waits: Vec<_> = nodes.into_iter().map(|node| wait_for(context, node)).collect();
+    let waits: Vec<_> = nodes.into_iter().map(|node| wait_for(local, node)).collect();
     try_join_all(waits).await.map(drop)
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
+    fs::{self, File},
     io::{self, Read},
     path::Path,
 };
@@ -111,7 +111,7 @@ impl Manifest {
         }
         self.files.remove(MANIFEST);
         write_private(&folder.join(MANIFEST), &serde_json::to_string_pretty(&self)?)?;
-        super::sync(Some(folder))?;
+        sync(Some(folder))?;
         Ok(self)
     }
 
@@ -179,6 +179,17 @@ pub fn checksum(folder: &Path, name: &str) -> Result<String> {
         .and_then(|file| io::copy(&mut (&file).take(file.metadata()?.len()), &mut hasher));
     read.with_context(|| format!("cannot read {name}"))?;
     Ok(hex::encode(hasher.finalize()))
+}
+
+/// See [`Manifest::time`].
+pub(crate) fn copy_time() -> Timestamp {
+    let now = Timestamp::now();
+    Timestamp::from_second(now.as_second() + 1).unwrap_or(now)
+}
+
+pub(crate) fn sync(folder: Option<&Path>) -> Result<()> {
+    let folder = folder.filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
+    File::open(folder).and_then(|folder| folder.sync_all()).with_context(|| format!("cannot sync {}", folder.display()))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::{
     manifest::Manifest,
     report::{self, Record},
 };
-use crate::{certificates::Holder, role::ProcessContext};
+use crate::{certificates::Holder, local_machine::LocalMachine};
 
 /// In the data directory.
 const FILE: &str = "restored-from.json";
@@ -22,8 +22,8 @@ pub fn save(data_dir: &Path, manifest: &Manifest, location: &str) -> Result<()> 
 }
 
 /// Does nothing unless a restore came before this start. The states of the earlier masters' schedules are dropped.
-pub async fn record(context: &ProcessContext) -> Result<()> {
-    let file = context.settings.data_dir.join(FILE);
+pub async fn record(local: &LocalMachine) -> Result<()> {
+    let file = local.data_dir.join(FILE);
     if !file.exists() {
         return Ok(());
     }
@@ -31,5 +31,5 @@ pub async fn record(context: &ProcessContext) -> Result<()> {
     // First: at a later start it would replace a newer record.
     fs::remove_file(&file)?;
     let saved: Record = serde_json::from_slice(&text).with_context(|| format!("cannot read {}", file.display()))?;
-    report::edit(&context.client_as(&Holder::Admin)?, |record| record.clone_from(&saved)).await.map(drop)
+    report::edit(&local.client_as(&Holder::Admin)?, |record| record.clone_from(&saved)).await.map(drop)
 }

@@ -25,7 +25,7 @@ use proto::{
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::{certificates::Holder, role::ProcessContext};
+use crate::{certificates::Holder, local_machine::LocalMachine};
 
 /// For the API requests before the upload, and for those after it.
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
@@ -53,12 +53,12 @@ struct Move {
 /// # Errors
 /// Returns an error if the claim has no built-in volume, a ready node still has its files, or a step fails.
 pub async fn relocate<F: Future<Output = Result<()>>>(
-    context: &ProcessContext,
+    local: &LocalMachine,
     request: Request<'_>,
     upload: impl FnOnce(ImportVolumeRequest) -> F,
 ) -> Result<String> {
-    let (client, node) = (context.client_as(&Holder::Admin)?, request.node);
-    let planned = timeout(TIMEOUT, begin(context, &client, &request)).await.context("the API is not responding")??;
+    let (client, node) = (local.client_as(&Holder::Admin)?, request.node);
+    let planned = timeout(TIMEOUT, begin(local, &client, &request)).await.context("the API is not responding")??;
     if planned.needs_upload {
         upload(ImportVolumeRequest {
             node: node.to_owned(),
@@ -70,7 +70,7 @@ pub async fn relocate<F: Future<Output = Result<()>>>(
         })
         .await?;
     }
-    let finished = timeout(TIMEOUT, finish(context, &client, &request, &planned)).await;
+    let finished = timeout(TIMEOUT, finish(local, &client, &request, &planned)).await;
     let pods = finished
         .context("the API is not responding")
         .and_then(|finished| finished)
@@ -84,7 +84,7 @@ pub async fn relocate<F: Future<Output = Result<()>>>(
     })
 }
 
-async fn begin(context: &ProcessContext, client: &Client, request: &Request<'_>) -> Result<Move> {
+async fn begin(local: &LocalMachine, client: &Client, request: &Request<'_>) -> Result<Move> {
     let Request { namespace, claim, node, overwrite } = *request;
     let mut volume = bound_volume(client, request).await?;
     let directory = local::directory(&volume).context("its volume has no directory")?.to_owned();
@@ -92,11 +92,11 @@ async fn begin(context: &ProcessContext, client: &Client, request: &Request<'_>)
     ensure!(is_ready(&target), "node {node} is not ready: choose another --to-node");
     let root = target.meta().annotations.get(local::FOLDERS).cloned();
     let root = root.with_context(|| format!("node {node} has no built-in volumes: choose another --to-node"))?;
-    check_source_is_lost(context, client, &volume, node).await?;
+    check_source_is_lost(local, client, &volume, node).await?;
 
     let is_moved = local::node(&volume) == Some(node);
     let is_resumed = volume.meta().annotations.get(RESTORING_TO_NODE).is_some_and(|target| target == node);
-    let exists = has_directory(context, node, &directory).await?;
+    let exists = has_directory(local, node, &directory).await?;
     ensure!(
         !exists || is_moved || is_resumed || overwrite,
         "node {node} already has a copy of this volume, which may be older or newer than the backup: use it with \
@@ -110,14 +110,14 @@ async fn begin(context: &ProcessContext, client: &Client, request: &Request<'_>)
     Ok(Move { volume, target, root, directory, needs_upload: !exists || overwrite })
 }
 
-async fn finish(context: &ProcessContext, client: &Client, request: &Request<'_>, planned: &Move) -> Result<String> {
+async fn finish(local: &LocalMachine, client: &Client, request: &Request<'_>, planned: &Move) -> Result<String> {
     let mut volume = bound_volume(client, request).await?;
     ensure!(
         volume.meta().uid == planned.volume.meta().uid && local::directory(&volume) == Some(&planned.directory),
         "the claim was bound to another volume during the upload"
     );
     // The old node may have returned during the upload.
-    check_source_is_lost(context, client, &volume, request.node).await?;
+    check_source_is_lost(local, client, &volume, request.node).await?;
     local::set_existing_location(&mut volume, &planned.target, format!("{}/{}", planned.root, planned.directory));
     volume.meta_mut().annotations.remove(RESTORING_TO_NODE);
     client.update(&volume).await.context("cannot update the volume")?;
@@ -140,7 +140,7 @@ async fn bound_volume(client: &Client, request: &Request<'_>) -> Result<Persiste
 
 /// A backup must not take the place of newer files that are still available.
 async fn check_source_is_lost(
-    context: &ProcessContext,
+    local: &LocalMachine,
     client: &Client,
     volume: &PersistentVolume,
     target: &str,
@@ -151,7 +151,7 @@ async fn check_source_is_lost(
         node => is_ready(&node.with_context(|| format!("cannot get node {source}"))?),
     };
     ensure!(
-        !is_up || !has_directory(context, source, local::directory(volume).unwrap_or_default()).await?,
+        !is_up || !has_directory(local, source, local::directory(volume).unwrap_or_default()).await?,
         "node {source} is ready and still has the claim's files: restore without --to-node, or stop that node first"
     );
     Ok(())
@@ -161,8 +161,8 @@ fn is_ready(node: &Node) -> bool {
     node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY))
 }
 
-async fn has_directory(context: &ProcessContext, node: &str, name: &str) -> Result<bool> {
-    let mut nodes = VolumeDirectoriesClient::new(context.channel_as(&Holder::Admin)?);
+async fn has_directory(local: &LocalMachine, node: &str, name: &str) -> Result<bool> {
+    let mut nodes = VolumeDirectoriesClient::new(local.channel_as(&Holder::Admin)?);
     let listed = match nodes.list(ListVolumeDirectoriesRequest { node: node.to_owned() }).await {
         Ok(listed) => listed.into_inner().directories,
         Err(status) if status.code() == Code::Unimplemented => {

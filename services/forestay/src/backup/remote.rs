@@ -11,8 +11,8 @@ use sha2::{Digest, Sha256};
 use tracing::{info, warn};
 
 use super::{
-    catalog::{self, Entry},
     encryption::{Decryptor, Encryptor, Key},
+    entry::{self, Entry},
     flags::{Location, S3Flags, S3Path},
     manifest::{MANIFEST, Manifest},
     retention::Name,
@@ -58,7 +58,7 @@ impl Remote {
     }
 
     fn write(&self, folder: &Path, manifest: &Manifest, object: &S3Path) -> Result<()> {
-        self.bucket.upload(&object.key, catalog::size(folder), |out| {
+        self.bucket.upload(&object.key, entry::size(folder), |out| {
             let mut archive = tar::Builder::new(Encryptor::new(&self.key, out)?);
             for file in [MANIFEST.to_owned()].into_iter().chain(manifest.all_files()) {
                 let (opened, mut header) = (shared_directory::open(&folder.join(&file))?, tar::Header::new_gnu());

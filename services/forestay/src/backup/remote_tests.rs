@@ -25,13 +25,14 @@ use super::{
         tests::{CLAIM, bound_to, copied, failed},
     },
     manifest::Manifest,
+    options::{BackupOptions, tests::options},
     remote::Remote,
     s3::Bucket,
     series::Series,
     series_claims,
     space::Reserve,
 };
-use crate::settings::{Settings, tests::settings};
+use crate::local_machine::LocalMachine;
 
 #[derive(Default)]
 struct FakeS3 {
@@ -129,7 +130,7 @@ impl Fixture {
             fs::write(folder.path().join(flag), text).unwrap();
             format!("--{flag}={}", folder.path().join(flag).display())
         };
-        let given = settings(&[
+        let given = options(&[
             &format!("--backup-keep={backups}"),
             "--backup-keep-daily=0",
             &format!("--s3-endpoint=http://{}", listener.local_addr().unwrap()),
@@ -138,9 +139,9 @@ impl Fixture {
         ]);
         let router: Router = Router::new().fallback(answer).with_state(s3.clone());
         tokio::spawn(async move { axum::serve(listener, router).await });
-        let remote = Remote::open(&"s3://bucket".parse().unwrap(), &given.backups.s3).unwrap();
-        let flags = given.backups.s3.clone();
-        let series = Series::open(&Settings { data_dir: folder.path().to_owned(), ..given }).unwrap();
+        let remote = Remote::open(&"s3://bucket".parse().unwrap(), &given.flags.s3).unwrap();
+        let flags = given.flags.s3.clone();
+        let series = Series::open(&BackupOptions { local: LocalMachine::on_loopback(folder.path()), ..given }).unwrap();
         tokio::task::spawn_blocking(move || test(&Self { s3, flags, remote, series, _folder: folder })).await.unwrap();
     }
 
@@ -157,7 +158,7 @@ impl Fixture {
         fs::write(folder.join("rows"), manifest.time.to_string()).unwrap();
         if !manifest.claims_pending {
             let planned = last_copies::plan(&earlier, &manifest, &inventory, &Releases::default());
-            let reserve = Reserve::minimal(&folder, &settings(&[])).unwrap();
+            let reserve = Reserve::minimal(&folder, &options(&[])).unwrap();
             series_claims::inherit(&self.series, planned, &folder, &reserve, &mut manifest);
         }
         let manifest = manifest.write(&folder).unwrap();

@@ -15,23 +15,24 @@ use tokio::{fs::File, io::AsyncReadExt, sync::Notify, time::timeout};
 use tracing::warn;
 
 use super::{
-    blocking, catalog,
+    catalog,
     claims::{CHUNK_BYTES, refused},
     copy_choice::{self, Choice},
-    copy_time,
     flags::{Location, RestoreFlags},
     inventory::Inventory,
     kubelets,
     last_copies::Release,
-    manifest::{Manifest, VolumeCopy},
+    manifest::{Manifest, VolumeCopy, copy_time},
+    options::BackupOptions,
     relocate,
     remote::Remote,
     report,
     scratch::Scratch,
     shared_directory,
     space::Reserve,
+    transfer::blocking,
 };
-use crate::{certificates::Holder, recovery::unfinished::RESTORE_SCRATCH, role::ProcessContext, settings::Settings};
+use crate::{certificates::Holder, local_machine::LocalMachine, recovery::unfinished::RESTORE_SCRATCH};
 
 /// How long a node may take for a chunk of an import; after the last it syncs its disk and deletes the old files.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -46,17 +47,16 @@ struct Backups {
 }
 
 /// Restores each claim completely or not at all. Returns the message to print.
-pub async fn restore(flags: RestoreFlags) -> Result<String> {
+pub async fn restore(options: &BackupOptions, flags: RestoreFlags) -> Result<String> {
     let is_all = flags.claims == ["all"];
     ensure!(
         flags.volume.is_none() || (flags.claims.len() == 1 && !is_all),
         "--volume needs exactly one claim in --claims"
     );
     ensure!(flags.to_node.is_none() || !is_all, "--to-node cannot be used with --claims all: name the claims to move");
-    let (own, time) = (flags.clone(), flags.to_time.unwrap_or(Timestamp::MAX));
-    let backups = blocking(move || Backups::read(&own)).await?;
-    let context = ProcessContext::new(flags.settings.clone());
-    let client = context.client_as(&Holder::Admin)?;
+    let (own, time) = ((options.clone(), flags.clone()), flags.to_time.unwrap_or(Timestamp::MAX));
+    let backups = blocking(move || Backups::read(&own.0, &own.1)).await?;
+    let client = options.local.client_as(&Holder::Admin)?;
     let (inventory, releases) = (Inventory::read(&client).await?, report::releases(&client).await?);
     let candidates = copy_choice::candidates(&backups.readable, time);
     let names = if is_all { backups.all_claims(time, &inventory) } else { flags.claims.iter().cloned().collect() };
@@ -77,10 +77,10 @@ pub async fn restore(flags: RestoreFlags) -> Result<String> {
     ensure!(is_all || failed.is_empty(), "no claim was restored\n{}", failed.trim_end());
     for (backup, manifest) in backups.readable {
         let Some(choices) = by_backup.remove(&backup) else { continue };
-        let scratch = Scratch::create(&flags.settings.data_dir.join(RESTORE_SCRATCH))?;
+        let scratch = Scratch::create(&options.local.data_dir.join(RESTORE_SCRATCH))?;
         let copies: Vec<_> = choices.iter().map(|choice| choice.chosen.copy.clone()).collect();
-        let (from, settings, to) = (backup.clone(), flags.settings.clone(), scratch.path().to_owned());
-        let archives = match blocking(move || fetch(&from, &manifest, &copies, &settings, &to)).await {
+        let (from, own, to) = (backup.clone(), options.clone(), scratch.path().to_owned());
+        let archives = match blocking(move || fetch(&from, &manifest, &copies, &own, &to)).await {
             Ok(archives) => archives,
             Err(error) => {
                 failed += &format!("{backup}: {error:#}\n");
@@ -89,7 +89,7 @@ pub async fn restore(flags: RestoreFlags) -> Result<String> {
         };
         for (Choice { chosen, note }, archive) in choices.into_iter().zip(archives) {
             let claim = &chosen.copy.claim;
-            match import(&context, &flags, &inventory, &chosen.copy, archive).await {
+            match import(&options.local, &flags, &inventory, &chosen.copy, archive).await {
                 Ok(line) => restored += &format!("{claim}: {line}{note}\n"),
                 Err(error) => failed += &format!("{claim}: {error:#}\n"),
             }
@@ -102,9 +102,9 @@ pub async fn restore(flags: RestoreFlags) -> Result<String> {
 
 impl Backups {
     /// Blocks.
-    fn read(RestoreFlags { settings, from, to_time, .. }: &RestoreFlags) -> Result<Self> {
-        let place = from.clone().unwrap_or_else(|| Location::Folder(settings.backups.folder(&settings.data_dir)));
-        let (s3, mut backups) = (&settings.backups.s3, Self::default());
+    fn read(options: &BackupOptions, RestoreFlags { from, to_time, .. }: &RestoreFlags) -> Result<Self> {
+        let place = from.clone().unwrap_or_else(|| Location::Folder(options.flags.folder(&options.local.data_dir)));
+        let (s3, mut backups) = (&options.flags.s3, Self::default());
         let Some(time) = *to_time else {
             backups.readable.push((place.clone(), catalog::manifest(&place, s3)?));
             return Ok(backups);
@@ -158,7 +158,7 @@ fn fetch(
     backup: &Location,
     manifest: &Manifest,
     copies: &[VolumeCopy],
-    settings: &Settings,
+    options: &BackupOptions,
     scratch: &Path,
 ) -> Result<Vec<Archive>> {
     let files: Vec<_> = copies.iter().map(|copy| copy.file.clone()).collect();
@@ -168,8 +168,8 @@ fn fetch(
         Location::Folder(from) if files.iter().all(|file| link(&from.join(file), file)) => scratch,
         Location::Folder(from) => from,
         Location::S3(object) => {
-            let reserve = Reserve::configured(&settings.data_dir, settings)?;
-            Remote::open(object, &settings.backups.s3)?.download(scratch, &reserve, |_| Ok(files.clone()))?;
+            let reserve = Reserve::configured(&options.local.data_dir, options)?;
+            Remote::open(object, &options.flags.s3)?.download(scratch, &reserve, |_| Ok(files.clone()))?;
             scratch
         }
     };
@@ -180,13 +180,13 @@ fn fetch(
 
 /// Returns the line to print.
 async fn import(
-    context: &ProcessContext,
+    local: &LocalMachine,
     flags: &RestoreFlags,
     inventory: &Inventory,
     copy: &VolumeCopy,
     archive: Archive,
 ) -> Result<String> {
-    let (claim, client) = (&copy.claim, context.client_as(&Holder::Admin)?);
+    let (claim, client) = (&copy.claim, local.client_as(&Holder::Admin)?);
     let (namespace, name) = claim.split_once('/').context("the backup does not name the claim's namespace")?;
     let file = shared_directory::open(&archive.directory.join(&copy.file))
         .with_context(|| format!("cannot read {}", copy.file))?;
@@ -196,11 +196,11 @@ async fn import(
     let mut is_sent = false;
     let upload = |first| {
         is_sent = true;
-        send(context, ImportVolumeRequest { sha256: archive.sha256.into(), ..first }, file.into())
+        send(local, ImportVolumeRequest { sha256: archive.sha256.into(), ..first }, file.into())
     };
     let line = if let Some(node) = &flags.to_node {
         relocate::relocate(
-            context,
+            local,
             relocate::Request { namespace, claim: name, node, overwrite: flags.overwrite },
             upload,
         )
@@ -217,7 +217,7 @@ async fn import(
         let is_ready = inventory.ready_nodes.contains(&volume.id.node_uid);
         let hint = if is_ready { "" } else { " is not ready (if it is lost, add --to-node NODE)" };
         if is_ready {
-            _ = timeout(KUBELET_TIMEOUT, kubelets::wait_for(context, &volume.node)).await;
+            _ = timeout(KUBELET_TIMEOUT, kubelets::wait_for(local, &volume.node)).await;
         }
         upload(first).await.with_context(|| format!("node {}{hint}", volume.node))?;
         format!("restored on node {}", volume.node)
@@ -235,7 +235,7 @@ async fn import(
     Ok(format!("{line}\n  from the copy of {}", copy.time))
 }
 
-async fn send(context: &ProcessContext, first: ImportVolumeRequest, archive: File) -> Result<()> {
+async fn send(local: &LocalMachine, first: ImportVolumeRequest, archive: File) -> Result<()> {
     let progress = Arc::new(Notify::new());
     let chunks = stream::unfold((archive, progress.clone()), |(mut file, progress)| async move {
         let mut chunk: Vec<u8> = Vec::with_capacity(CHUNK_BYTES);
@@ -244,7 +244,7 @@ async fn send(context: &ProcessContext, first: ImportVolumeRequest, archive: Fil
         progress.notify_one();
         Some((ImportVolumeRequest { chunk: chunk.into(), ..ImportVolumeRequest::default() }, (file, progress)))
     });
-    let mut nodes = VolumesClient::new(context.channel_as(&Holder::Admin)?);
+    let mut nodes = VolumesClient::new(local.channel_as(&Holder::Admin)?);
     let stalled = async { while timeout(IMPORT_TIMEOUT, progress.notified()).await.is_ok() {} };
     tokio::select! {
         answer = nodes.import(stream::iter([first]).chain(chunks)) => answer.map(drop).map_err(refused),

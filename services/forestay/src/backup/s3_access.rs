@@ -93,19 +93,18 @@ fn default_profile(text: &str) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::tests::settings;
+    use crate::backup::options::tests::options;
 
     #[test]
     fn virtual_hosted_bucket_is_part_of_a_dns_name() {
-        let bucket =
-            |endpoint: &str| settings(&["--s3-virtual-hosted", "--s3-endpoint", endpoint]).backups.s3.bucket("b");
+        let bucket = |endpoint: &str| options(&["--s3-virtual-hosted", "--s3-endpoint", endpoint]).flags.s3.bucket("b");
         assert_eq!(bucket("https://s3.test:9000").unwrap().base_url().as_str(), "https://b.s3.test:9000/");
         assert!(bucket("https://127.0.0.1").unwrap_err().to_string().contains("needs a DNS name"));
     }
 
     #[test]
     fn instance_role_is_not_a_fallback() {
-        assert!(!matches!(settings(&[]).backups.s3.credential_source(), Ok(CredentialSource::Role(_))));
+        assert!(!matches!(options(&[]).flags.s3.credential_source(), Ok(CredentialSource::Role(_))));
     }
 
     #[test]

@@ -12,17 +12,19 @@ use proto::k8s::core::v1::ConfigMap;
 use tracing::{error, warn};
 
 use super::{
-    blocking, changes,
+    changes,
     inventory::Inventory,
     manifest::Manifest,
+    options::BackupOptions,
     origin,
     remote::Remote,
     report::{self, Outcome},
     retention::Name,
     series::Series,
     series_claims,
+    transfer::blocking,
 };
-use crate::{certificates::Holder, role::ProcessContext};
+use crate::certificates::Holder;
 
 /// No backup competes with the start.
 const START_DELAY: Duration = Duration::from_secs(300);
@@ -33,30 +35,30 @@ const OVERDUE_HOURS: u64 = 3;
 const MESSAGE_CHARS_MAX: usize = 900;
 
 /// Backs up for as long as it is polled. The API must serve.
-pub async fn run(context: ProcessContext, shutdown: Shutdown) {
-    if let Err(error) = Box::pin(origin::record(&context)).await {
+pub async fn run(options: BackupOptions, shutdown: Shutdown) {
+    if let Err(error) = Box::pin(origin::record(&options.local)).await {
         warn!(error = format!("{error:#}"), "cannot record the backup from which the cluster was restored");
     }
-    if let Err(error) = Box::pin(keep_backed_up(&context, &shutdown)).await {
+    if let Err(error) = Box::pin(keep_backed_up(&options, &shutdown)).await {
         error!(error = format!("{error:#}"), "scheduled backups are not running on this master");
     }
 }
 
-async fn keep_backed_up(context: &ProcessContext, shutdown: &Shutdown) -> Result<()> {
-    let (flags, master) = (&context.settings.backups, context.settings.node_name());
+async fn keep_backed_up(options: &BackupOptions, shutdown: &Shutdown) -> Result<()> {
+    let (flags, master) = (&options.flags, options.local.node_name());
     let (interval, key) = (flags.backup_interval, report::schedule_key(&master));
     if interval.is_zero() {
         if flags.backup_s3.is_some() || flags.backup_claims {
             warn!("--backup-s3 and --backup-claims have no effect on a master with --backup-interval 0s");
         }
-        let client = context.client_as(&Holder::Admin)?;
+        let client = options.local.client_as(&Holder::Admin)?;
         return report::edit(&client, |record| drop(record.remove(&key))).await.map(drop);
     }
     if let Some(Err(error)) = flags.backup_s3.as_ref().map(|prefix| Remote::open(prefix, &flags.s3)) {
         error!(error = format!("{error:#}"), "backups to S3 will fail");
     }
     tokio::time::sleep(interval.min(START_DELAY)).await;
-    let (client, tasks) = (context.client_as(&Holder::Admin)?, Tasks::new());
+    let (client, tasks) = (options.local.client_as(&Holder::Admin)?, Tasks::new());
     let events = Recorder::start(client.clone(), "backup", &master, &tasks, shutdown.clone());
     // Restarts must not use up the backups that are kept.
     let mut age_min = interval;
@@ -75,7 +77,7 @@ async fn keep_backed_up(context: &ProcessContext, shutdown: &Shutdown) -> Result
             let recorded = report::edit(&client, |record| drop(record.insert(key.clone(), failure.clone()))).await;
             announce(&recorded.unwrap_or_else(|_| report::empty_record()), &failure);
         };
-        let ended = watched(Box::pin(run.back_up(context, std::mem::take(&mut age_min))), overdue).await;
+        let ended = watched(Box::pin(run.back_up(options, std::mem::take(&mut age_min))), overdue).await;
         in_s3 = run.in_s3.take();
         let failure = ended.err().map(|error| format!("{error:#}").chars().take(MESSAGE_CHARS_MAX).collect::<String>());
         let recorded = report::edit(&client, |record| {
@@ -125,18 +127,18 @@ struct Run {
 
 impl Run {
     /// Makes a backup unless the last one is current or younger than `age_min`, and sees to it that S3 has it.
-    async fn back_up(&mut self, context: &ProcessContext, age_min: Duration) -> Result<()> {
-        let flags = context.settings.backups.clone();
-        let store = context.store.as_ref().context("the store runs in another process")?;
-        let settings = context.settings.clone();
-        let series = blocking(move || Series::open(&settings)).await?;
+    async fn back_up(&mut self, options: &BackupOptions, age_min: Duration) -> Result<()> {
+        let flags = options.flags.clone();
+        let store = options.local.store.as_ref().context("the store runs in another process")?;
+        let own = options.clone();
+        let series = blocking(move || Series::open(&own)).await?;
         let own = series.clone();
         // Before the space is needed: `--backup-keep` may have been lowered to make room.
         let last = blocking(move || own.verify_and_prune()).await?;
         // Before the snapshot: a write between the two causes one backup too many, not one too few.
-        let fingerprint = changes::fingerprint(context, store).await?;
+        let fingerprint = changes::fingerprint(options, store).await?;
         // The store does not show changes of their data.
-        let client = context.client_as(&Holder::Admin)?;
+        let client = options.local.client_as(&Holder::Admin)?;
         let has_claims =
             flags.backup_claims && !Inventory::read(&client).await.is_ok_and(|found| found.claims.is_empty());
         let age = |last: &Manifest| Duration::try_from(Timestamp::now().duration_since(last.time)).unwrap_or_default();
@@ -148,10 +150,10 @@ impl Run {
             }
             Some(last) if last.fingerprint == fingerprint && !has_claims && last.last_copies.is_empty() => last,
             _ => {
-                let mut made = series.add(context, fingerprint, has_claims).await?;
+                let mut made = series.add(options, fingerprint, has_claims).await?;
                 self.is_new = true;
                 if made.claims_pending {
-                    claims_added = series_claims::add(context, &series, made.clone()).await.map(|whole| made = whole);
+                    claims_added = series_claims::add(options, &series, made.clone()).await.map(|whole| made = whole);
                 }
                 made
             }

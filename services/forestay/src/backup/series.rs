@@ -16,17 +16,18 @@ use tokio::{process::Command, time::timeout};
 use tracing::{info, warn};
 
 use super::{
-    STORE, blocking, cluster_id, copy_time, download, files,
-    manifest::Manifest,
+    contents::{STORE, cluster_id, download, files, snapshot_error, write_files},
+    manifest::{Manifest, copy_time, sync},
+    options::BackupOptions,
     pruning,
     retention::{Name, Retention},
     sandbox,
     scratch::Scratch,
-    shared_directory, snapshot_error,
+    shared_directory,
     space::Reserve,
-    sync, write_files,
+    transfer::blocking,
 };
-use crate::{restart, role::ProcessContext, settings::Settings};
+use crate::restart;
 
 /// File in the data directory with the series' id. It is in no backup: a master that was reset or restored begins a new
 /// series, and deletes nothing from before.
@@ -47,7 +48,8 @@ pub struct Series {
 }
 
 impl Series {
-    pub fn open(Settings { data_dir, backups, .. }: &Settings) -> Result<Self> {
+    pub fn open(options: &BackupOptions) -> Result<Self> {
+        let (data_dir, backups) = (&options.local.data_dir, &options.flags);
         backups.backup_dir.as_deref().map_or(Ok(()), sandbox::check)?;
         let file = data_dir.join(ID);
         if !file.exists() {
@@ -118,9 +120,9 @@ impl Series {
         Ok((unreadable.map(|name| name.time).chain(previous.gaps.iter().copied()).collect(), has_copies))
     }
 
-    pub fn reserve_for_claims(&self, settings: &Settings, backup: &Path) -> Result<Reserve> {
+    pub fn reserve_for_claims(&self, options: &BackupOptions, backup: &Path) -> Result<Reserve> {
         let snapshots = fs::metadata(backup.join(STORE))?.len().saturating_mul(SNAPSHOTS_RESERVED);
-        Ok(Reserve::configured(&self.folder, settings)?.raised_by(snapshots).raised_by(TRIAL_BYTES))
+        Ok(Reserve::configured(&self.folder, options)?.raised_by(snapshots).raised_by(TRIAL_BYTES))
     }
 
     pub fn scratch(&self) -> Result<Scratch> {
@@ -162,18 +164,18 @@ impl Series {
     }
 
     /// Backs up the store, and publishes the backup once a trial restore has succeeded. Its claims may be pending.
-    pub async fn add(&self, context: &ProcessContext, fingerprint: String, has_claims: bool) -> Result<Manifest> {
-        let (settings, own) = (&context.settings, self.clone());
+    pub async fn add(&self, options: &BackupOptions, fingerprint: String, has_claims: bool) -> Result<Manifest> {
+        let own = self.clone();
         let scratch = blocking(move || own.scratch()).await?;
         let unfinished = scratch.path().join("backup");
         process_runtime::permissions::create_private_dir(&unfinished)?;
-        let reserve = Reserve::configured(&self.folder, settings)?;
+        let reserve = Reserve::configured(&self.folder, options)?;
         reserve.check(TRIAL_BYTES)?;
 
-        let (master, cluster) = (settings.node_name(), cluster_id(context).await?);
-        let (before, snapshot) = (files(context)?, unfinished.join(STORE));
-        let revision = download(context, &fs::File::create_new(&snapshot)?, &reserve).await;
-        let revision = revision.map_err(|error| snapshot_error(settings, error))?;
+        let (master, cluster) = (options.local.node_name(), cluster_id(&options.local).await?);
+        let (before, snapshot) = (files(options)?, unfinished.join(STORE));
+        let revision = download(&options.local, &fs::File::create_new(&snapshot)?, &reserve).await;
+        let revision = revision.map_err(|error| snapshot_error(&options.local, error))?;
         let mut manifest = Manifest {
             time: copy_time(),
             master,
@@ -183,7 +185,7 @@ impl Series {
             series: self.id.clone(),
             ..Manifest::default()
         };
-        let (own, to) = (context.clone(), unfinished.clone());
+        let (own, to) = (options.clone(), unfinished.clone());
         blocking(move || write_files(&own, &to, &before)).await?;
         let snapshot_bytes = fs::metadata(snapshot)?.len();
         reserve.check(snapshot_bytes + TRIAL_BYTES)?;

@@ -12,35 +12,36 @@ use anyhow::{Result, ensure};
 use tracing::warn;
 
 use super::{
-    blocking,
     claims::{self, Share},
     inventory::Inventory,
     last_copies,
-    manifest::{Manifest, VolumeCopy, checksum},
+    manifest::{Manifest, VolumeCopy, checksum, sync},
+    options::BackupOptions,
     report,
     series::Series,
     shared_directory::{self, PrivateDirectory},
     space::Reserve,
-    sync,
+    transfer::blocking,
 };
-use crate::{certificates::Holder, role::ProcessContext};
+use crate::certificates::Holder;
 
 /// The default of `--backup-claims-timeout` if the interval is shorter.
 const TIMEOUT_MIN: Duration = Duration::from_secs(600);
 
 /// Completes a published backup whose claims are pending. Its snapshot can be restored whenever this is interrupted.
-pub async fn add(context: &ProcessContext, series: &Series, mut manifest: Manifest) -> Result<Manifest> {
-    let (flags, client) = (&context.settings.backups, context.client_as(&Holder::Admin)?);
+pub async fn add(options: &BackupOptions, series: &Series, mut manifest: Manifest) -> Result<Manifest> {
+    let (flags, client) = (&options.flags, options.local.client_as(&Holder::Admin)?);
     let (own, published) = (series.clone(), series.path(&series.name(&manifest)));
     let (scratch, held_bytes, earlier) = blocking(move || {
         let earlier = own.finished()?;
         Ok((own.scratch()?, held_bytes(&own, &earlier), earlier))
     })
     .await?;
-    let reserve = series.reserve_for_claims(&context.settings, &published)?;
+    let reserve = series.reserve_for_claims(options, &published)?;
     if flags.backup_claims {
         let timeout = flags.backup_claims_timeout.unwrap_or(flags.backup_interval.max(TIMEOUT_MIN));
-        claims::export(context, scratch.path(), &reserve, &Share::Fair { held_bytes }, timeout, &mut manifest).await?;
+        claims::export(&options.local, scratch.path(), &reserve, &Share::Fair { held_bytes }, timeout, &mut manifest)
+            .await?;
     }
     // Read after the export, so that a claim that was deleted meanwhile does not count as lost.
     let (inventory, releases) = (Inventory::read(&client).await?, report::releases(&client).await?);

@@ -7,10 +7,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use kubelet::eviction::headroom;
 use nix::sys::statvfs::statvfs;
 
-use crate::settings::Settings;
+use super::options::BackupOptions;
 
 /// Twice the space below which the store refuses writes.
 const STORE_BYTES_MIN: u64 = 256 << 20;
@@ -37,26 +36,25 @@ pub struct Reserve {
 
 impl Reserve {
     /// So much that no pod of this machine is evicted, or `--backup-free-percent`. On any disk: it may be Docker's.
-    pub fn configured(folder: &Path, settings: &Settings) -> Result<Self> {
-        let thresholds = settings.kubelet.eviction()?.thresholds;
-        Self::of(folder, settings, |capacity| match settings.backups.backup_free_percent {
-            Some(percent) => capacity / 100 * u64::from(percent),
-            None => headroom::bytes(&thresholds, capacity),
+    pub fn configured(folder: &Path, options: &BackupOptions) -> Result<Self> {
+        Self::of(folder, options, |capacity| {
+            let headroom = (options.eviction_headroom)(capacity)?;
+            Ok(options.flags.backup_free_percent.map_or(headroom, |percent| capacity / 100 * u64::from(percent)))
         })
     }
 
     /// Only what the store needs, if it is on that disk: for commands that save a cluster.
-    pub fn minimal(folder: &Path, settings: &Settings) -> Result<Self> {
-        Self::of(folder, settings, |_| 0)
+    pub fn minimal(folder: &Path, options: &BackupOptions) -> Result<Self> {
+        Self::of(folder, options, |_| Ok(0))
     }
 
-    fn of(folder: &Path, settings: &Settings, share_of: impl Fn(u64) -> u64) -> Result<Self> {
-        let store = &settings.directories().store();
+    fn of(folder: &Path, options: &BackupOptions, share_of: impl Fn(u64) -> Result<u64>) -> Result<Self> {
+        let store = &options.local.directories().store();
         let disk = statvfs(folder).with_context(|| format!("cannot find the disk that holds {}", folder.display()))?;
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
         // Subvolumes of one file system have device numbers of their own, and its size.
         let is_shared = device(folder) == device(store) || statvfs(store).is_ok_and(|it| it.blocks() == disk.blocks());
-        let share = share_of(disk.blocks().saturating_mul(disk.fragment_size()));
+        let share = share_of(disk.blocks().saturating_mul(disk.fragment_size()))?;
         Ok(Self { folder: folder.to_owned(), bytes: if is_shared { share.max(STORE_BYTES_MIN) } else { share } })
     }
 
@@ -87,18 +85,13 @@ impl Reserve {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backup::options::tests::options;
 
     #[test]
     fn the_reserve_follows_the_eviction_thresholds_on_any_disk_unless_it_is_given() {
         let folder = tempfile::tempdir().unwrap();
-        let reserve = |flags: &[&str]| {
-            let without_store =
-                Settings { data_dir: folder.path().join("none"), ..crate::settings::tests::settings(flags) };
-            Reserve::configured(folder.path(), &without_store).unwrap()
-        };
-        assert!((1..=6 << 30).contains(&reserve(&[]).bytes));
-        let high = "--eviction-hard=nodefs.available<1Pi";
-        assert!(reserve(&[high]).bytes > 1 << 50 && reserve(&[high]).check(0).is_err());
-        assert!(reserve(&[high, "--backup-free-percent=0"]).check(1).is_ok());
+        let reserve = |flags: &[&str]| Reserve::configured(folder.path(), &options(flags)).unwrap();
+        assert!(reserve(&[]).bytes == 1 << 50 && reserve(&[]).check(0).is_err());
+        assert!(reserve(&["--backup-free-percent=0"]).check(1).is_ok());
     }
 }

@@ -3,7 +3,7 @@
 //! Entries become arguments that the command line lacks, so a flag needs no code of its own here.
 
 mod entries;
-pub(crate) mod handover;
+pub mod handover;
 mod show;
 #[cfg(test)]
 mod tests;
@@ -23,9 +23,9 @@ use clap::{Arg, ArgMatches, Args, Command, parser::ValueSource};
 use user_files::path::{self, Selection};
 
 use self::entries::{Entry, Keys};
-pub use self::show::ConfigFlags;
-pub(crate) use self::show::from_cluster;
 use crate::flag_values;
+
+pub use self::show::{ConfigFlags, from_cluster};
 
 const DEFAULT_PATH: &str = "/etc/forestay/config.yaml";
 const FILE_BYTES_MAX: u64 = 256 << 10;

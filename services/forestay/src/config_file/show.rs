@@ -10,7 +10,8 @@ use crate::{
     command_flags::{MasterFlags, NodeFlags, UpFlags},
     flag_values, help,
     settings::Settings,
-    shared_settings::{self, Machine, Saved},
+    shared_settings::{Machine, Saved},
+    table::table,
 };
 
 const DEFAULT: &str = "default";
@@ -62,7 +63,7 @@ impl ConfigFlags {
             }
         }
         rows.sort_by_key(|[key, source, _]| (source == DEFAULT, key.clone()));
-        Ok(shared_settings::table(["KEY", "SOURCE", "VALUE"], rows))
+        Ok(table(["KEY", "SOURCE", "VALUE"], rows))
     }
 }
 
@@ -80,7 +81,7 @@ fn from_machine(flag: &Arg, matches: &ArgMatches, place: Option<&String>) -> (St
 }
 
 /// Applies what this machine has received from its cluster. Returns value and source of each such flag.
-pub(crate) fn from_cluster(settings: &mut Settings, machine: Machine) -> Result<BTreeMap<String, (String, String)>> {
+pub fn from_cluster(settings: &mut Settings, machine: Machine) -> Result<BTreeMap<String, (String, String)>> {
     let (path, mut sources) = (settings.directories().cluster_flags(), BTreeMap::new());
     let text = match fs::read_to_string(&path) {
         _ if machine == Machine::Up => settings.load_fixed_flags()?.join("\n"),

@@ -2,14 +2,15 @@
 
 use tracing::warn;
 
-use crate::{command_flags::JoinFlags, settings::Settings};
+use super::options::JoinFlags;
+use crate::local_machine::LocalMachine;
 
 const WAYS_ON: &str =
     "if the masters have moved, run `forestay reconnect ADDRESS`; to join another cluster, run `forestay reset` first";
 
 /// For a master that has a store.
-pub fn on_master(settings: &Settings, init: bool, flags: &JoinFlags) {
-    let data = settings.data_dir.display();
+pub fn on_master(local: &LocalMachine, init: bool, flags: &JoinFlags) {
+    let data = local.data_dir.display();
     if init {
         warn!(%data, "ignoring --init: this master already has a cluster; `forestay reset` deletes it");
     }

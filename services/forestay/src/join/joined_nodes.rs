@@ -19,7 +19,7 @@ use crate::{revocations::grpc_status, server_chain::split_pem, store_records};
 const PREFIX: &str = "joined-nodes/";
 const ATTEMPTS_MAX: usize = 8;
 /// Reason of a revocation that is only a precaution: versions before 0.4 issued certificates without a record.
-pub(crate) const FIRST_JOIN: &str = "issued before the node first joined";
+pub const FIRST_JOIN: &str = "issued before the node first joined";
 const REPLACED: &str = "superseded by a join with a token";
 
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -35,12 +35,12 @@ struct Record {
 }
 
 /// How a machine authenticated its request for certificates.
-pub(super) enum Credential<'a> {
+pub(crate) enum Credential<'a> {
     Token { id: &'a str },
     Certificate(&'a PeerCertificate),
 }
 
-pub(super) struct JoinedNodes<'a> {
+pub(crate) struct JoinedNodes<'a> {
     pub store: &'a dyn Store,
     pub revocations: &'a Revocations,
 }

@@ -10,22 +10,17 @@ use anyhow::Result;
 use process_runtime::tls::{fingerprint, is_signed_by, write_private};
 
 use super::token::Token;
-use crate::{
-    certificates::{Certificates, Holder},
-    server_chain::ServerChain,
-    settings::Settings,
-};
+use crate::{certificates::Holder, local_machine::LocalMachine, server_chain::ServerChain};
 
 /// Whether the node should use `token` at the master `url` although it has a certificate.
-pub(super) async fn is_needed(settings: &Settings, url: &str, token: &Token) -> bool {
-    let certificates = Certificates::of(&settings.directories());
-    let (Ok(ca), Ok(own)) = (certificates.cluster_ca(), certificates.identity(&Holder::Node(settings.node_name())))
-    else {
+pub(super) async fn is_needed(local: &LocalMachine, url: &str, token: &Token) -> bool {
+    let certificates = local.certificates();
+    let (Ok(ca), Ok(own)) = (certificates.cluster_ca(), certificates.identity(&Holder::Node(local.node_name()))) else {
         return false;
     };
     let is_current = fingerprint(&ca).is_ok_and(|signer| signer == token.authority) && is_signed_by(&own.cert_pem, &ca);
     // A master that shares the data directory manages the CA files itself.
-    if is_current || is_used(settings, token) || certificates.cluster_key().is_ok() {
+    if is_current || is_used(local, token) || certificates.cluster_key().is_ok() {
         return false;
     }
     let Some(master) = ServerChain::fetch(url).await else { return false };
@@ -34,18 +29,18 @@ pub(super) async fn is_needed(settings: &Settings, url: &str, token: &Token) -> 
 }
 
 /// Records that the node was a member of the cluster while it had this token.
-pub(super) fn mark_used(settings: &Settings, token: &Token) -> Result<()> {
-    if !is_used(settings, token) {
-        let path = used_tokens_file(settings);
+pub(super) fn mark_used(local: &LocalMachine, token: &Token) -> Result<()> {
+    if !is_used(local, token) {
+        let path = used_tokens_file(local);
         write_private(&path, &format!("{}{}\n", fs::read_to_string(&path).unwrap_or_default(), token.id))?;
     }
     Ok(())
 }
 
-fn is_used(settings: &Settings, token: &Token) -> bool {
-    fs::read_to_string(used_tokens_file(settings)).is_ok_and(|ids| ids.lines().any(|id| id == token.id))
+fn is_used(local: &LocalMachine, token: &Token) -> bool {
+    fs::read_to_string(used_tokens_file(local)).is_ok_and(|ids| ids.lines().any(|id| id == token.id))
 }
 
-fn used_tokens_file(settings: &Settings) -> PathBuf {
-    settings.directories().pki().join("used-token-ids")
+fn used_tokens_file(local: &LocalMachine) -> PathBuf {
+    local.directories().pki().join("used-token-ids")
 }

@@ -15,12 +15,17 @@ use raft_store::state_machine::EtcdError;
 use tonic::{Code, Status, transport::Channel};
 use tracing::info;
 
-use super::{MASTER, rejoin, token::Token};
+use super::{
+    MASTER,
+    options::{JoinFlags, NodeOptions},
+    rejoin,
+    token::Token,
+};
 use crate::{
+    calls::{master_url, status_text},
     certificates::{Certificates, Holder},
-    command_flags::JoinFlags,
+    local_machine::LocalMachine,
     recovery::unfinished,
-    settings::Settings,
 };
 
 /// How long to retry: the master may be starting too.
@@ -40,34 +45,39 @@ pub(super) enum IfNodeIsReady {
 ///
 /// # Errors
 /// Where no master answers, or it rejects the request; says what to do.
-pub async fn as_node(settings: &mut Settings, flags: &JoinFlags) -> Result<()> {
-    let certificates = Certificates::of(&settings.directories());
-    let holder = Holder::Node(settings.node_name());
+pub async fn as_node(
+    node: &NodeOptions,
+    flags: &JoinFlags,
+    mut load_cluster_flags: impl FnMut() -> Result<()>,
+) -> Result<()> {
+    let certificates = node.local.certificates();
+    let holder = Holder::Node(node.local.node_name());
     if let Some((address, token)) = flags.target()?
-        && (rejoin::is_needed(settings, &master_url(address, API.default), token).await
+        && (rejoin::is_needed(&node.local, &master_url(address, API.default), token).await
             || !has_joined(&certificates, &holder, token)?)
     {
         let if_ready = if certificates.identity(&holder).is_ok() { IfNodeIsReady::Wait } else { IfNodeIsReady::Fail };
-        let (answer, keys) = request_certificates(settings, address, token, if_ready).await?;
+        let (answer, keys) = request_certificates(node, address, token, if_ready).await?;
         let terms = verified_terms(answer.terms, token)?;
-        save_terms(settings, &terms)?;
-        keys.save(&certificates, &settings.node_name(), [answer.kubelet_certificate, answer.proxy_certificate])?;
-        rejoin::mark_used(settings, token)?;
-        info!(node = settings.node_name(), masters = ?terms.masters, "joined the cluster");
+        save_terms(&node.local, &terms)?;
+        load_cluster_flags()?;
+        keys.save(&certificates, &node.local.node_name(), [answer.kubelet_certificate, answer.proxy_certificate])?;
+        rejoin::mark_used(&node.local, token)?;
+        info!(node = node.local.node_name(), masters = ?terms.masters, "joined the cluster");
     } else if certificates.identity(&holder).is_ok() {
         super::ignored::on_node(flags);
     }
-    settings.load_cluster_flags()
+    load_cluster_flags()
 }
 
 /// Asks for a node's certificates by the token alone.
 pub(super) async fn request_certificates(
-    settings: &Settings,
+    node: &NodeOptions,
     address: &str,
     token: &Token,
     if_ready: IfNodeIsReady,
 ) -> Result<(JoinNodeResponse, NodeKeys)> {
-    let (request, keys) = request_of(settings, Some(token_message(token)))?;
+    let (request, keys) = request_of(node, Some(token_message(token)))?;
     let ask = |mut client: ClusterClient<Channel>| {
         let request = request.clone();
         async move {
@@ -86,19 +96,19 @@ pub(super) async fn request_certificates(
 ///
 /// # Errors
 /// As [`as_node`].
-pub async fn as_master(settings: &mut Settings, address: &str, token: &Token) -> Result<Vec<String>> {
+pub async fn as_master(local: &LocalMachine, address: &str, token: &Token) -> Result<Vec<String>> {
     let ask = |mut client: ClusterClient<Channel>| async move {
         client.join_master(JoinMasterRequest { token: Some(token_message(token)) }).await
     };
     let answer = call_master(address, token, ask).await?;
-    unfinished::begin(&settings.data_dir, unfinished::Operation::Join)?;
-    Certificates::of(&settings.directories()).import_bundle(&answer.authorities)?;
-    save_terms(settings, &verified_terms(answer.terms, token)?)?;
+    unfinished::begin(&local.data_dir, unfinished::Operation::Join)?;
+    local.certificates().import_bundle(&answer.authorities)?;
+    save_terms(local, &verified_terms(answer.terms, token)?)?;
     Ok(answer.stores)
 }
 
 /// Has the cluster add a witness.
-pub(crate) async fn as_witness(
+pub async fn as_witness(
     request: api::JoinWitnessRequest,
     address: &str,
     token: &Token,
@@ -134,15 +144,15 @@ fn has_joined(certificates: &Certificates, holder: &Holder, token: &Token) -> Re
 /// The keys of the node's kubelet and proxy. They never leave the machine.
 pub(super) struct NodeKeys([Request; 2]);
 
-pub(super) fn request_of(settings: &Settings, token: Option<api::Token>) -> Result<(JoinNodeRequest, NodeKeys)> {
+pub(super) fn request_of(node: &NodeOptions, token: Option<api::Token>) -> Result<(JoinNodeRequest, NodeKeys)> {
     let [kubelet, proxy] = [Request::create()?, Request::create()?];
     let request = JoinNodeRequest {
         token,
-        name: settings.node_name(),
-        address: settings.advertise_address().to_string(),
+        name: node.local.node_name(),
+        address: node.local.advertise_address().to_string(),
         kubelet_request: kubelet.request_pem.clone(),
         proxy_request: proxy.request_pem.clone(),
-        behind_nat: settings.remote.behind_nat,
+        behind_nat: node.behind_nat,
     };
     Ok((request, NodeKeys([kubelet, proxy])))
 }
@@ -171,13 +181,13 @@ fn verified_terms(answered: Option<Terms>, token: &Token) -> Result<Terms> {
     Ok(terms)
 }
 
-fn save_terms(settings: &mut Settings, terms: &Terms) -> Result<()> {
-    let directories = settings.directories();
+fn save_terms(local: &LocalMachine, terms: &Terms) -> Result<()> {
+    let directories = local.directories();
     Certificates::of(&directories).write_cluster_ca(&terms.authority)?;
     let lines = |lines: &[String]| lines.iter().map(|line| format!("{line}\n")).collect::<String>();
     write_private(&directories.cluster_flags(), &lines(&terms.flags))?;
     write_private(&directories.known_masters(), &lines(&terms.masters))?;
-    settings.load_cluster_flags()
+    Ok(())
 }
 
 /// Calls the master at `address`, after its certificate has matched the token's CA fingerprint.
@@ -249,49 +259,4 @@ fn is_untrusted_server(status: &Status) -> bool {
         cause = error.source();
     }
     false
-}
-
-/// A status's message with its causes.
-pub fn status_text(status: &Status) -> String {
-    let mut text = status.message().to_owned();
-    let mut cause = status.source();
-    while let Some(error) = cause {
-        let reason = error.to_string();
-        if !text.contains(&reason) {
-            text.push_str(&format!(": {reason}"));
-        }
-        cause = error.source();
-    }
-    text
-}
-
-/// A full URL from a short one: `10.0.0.1`, `10.0.0.1:6443` and `https://10.0.0.1:6443` are the same.
-pub fn master_url(text: &str, port: u16) -> String {
-    let host = text.strip_prefix("https://").unwrap_or(text).trim_end_matches('/');
-    let (bare, has_port) = match host.rsplit_once(':') {
-        // An IPv6 address without a port.
-        Some((before, _)) if before.contains(':') && !before.ends_with(']') => (format!("[{host}]"), false),
-        Some(_) => (host.to_owned(), !host.ends_with(']')),
-        None => (host.to_owned(), false),
-    };
-    if has_port { format!("https://{bare}") } else { format!("https://{bare}:{port}") }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_to_join_may_be_short() {
-        for (text, expected) in [
-            ("10.0.0.1", "https://10.0.0.1:6443"),
-            ("10.0.0.1:99", "https://10.0.0.1:99"),
-            ("m1.example:99", "https://m1.example:99"),
-            ("https://m1/", "https://m1:6443"),
-            ("fd00::1", "https://[fd00::1]:6443"),
-            ("[fd00::1]:99", "https://[fd00::1]:99"),
-        ] {
-            assert_eq!(master_url(text, 6443), expected, "{text}");
-        }
-    }
 }

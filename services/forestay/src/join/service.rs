@@ -3,6 +3,7 @@
 use std::{
     net::IpAddr,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use api_client::{Client, Error};
@@ -35,20 +36,32 @@ use super::{
     token_hmac::HmacKey,
 };
 use crate::{
+    address_flags::AddressFlags,
     addresses::problems,
+    callers::require_administrator,
     certificates::{Holder, NODES, node_subjects},
-    node,
+    local_machine::{Live, LocalMachine},
+    master_list,
     revocations::grpc_status,
-    role::ProcessContext,
-    signing_keys, status, witness,
+    signing_keys, status,
+    witness::{self, on_master::WitnessOptions},
 };
 
 const JOIN_AGAIN: &str =
     "run `forestay token create --print-join-command` on a master, then run the printed command on the node";
 
+/// The settings that apply to joining machines.
+pub struct ServiceOptions {
+    pub certificate_lifetime: Duration,
+    pub cluster_flags: Live<Vec<String>>,
+    pub api_addresses: Live<AddressFlags>,
+    pub witness: WitnessOptions,
+}
+
 /// The cluster service of one master.
 pub struct ClusterService {
-    context: ProcessContext,
+    local: LocalMachine,
+    options: ServiceOptions,
     signing_keys: SigningKeys,
     api: Arc<Api>,
     /// Created once, at the first request.
@@ -56,15 +69,15 @@ pub struct ClusterService {
 }
 
 impl ClusterService {
-    pub fn new(context: ProcessContext, signing_keys: SigningKeys, api: Arc<Api>) -> Self {
-        Self { context, signing_keys, api, admin_client: OnceLock::new() }
+    pub fn new(local: LocalMachine, options: ServiceOptions, signing_keys: SigningKeys, api: Arc<Api>) -> Self {
+        Self { local, options, signing_keys, api, admin_client: OnceLock::new() }
     }
 
     fn admin_client(&self) -> Result<Client, Status> {
         if let Some(client) = self.admin_client.get() {
             return Ok(client.clone());
         }
-        let client = self.context.client_as(&Holder::Admin).map_err(internal)?;
+        let client = self.local.client_as(&Holder::Admin).map_err(internal)?;
         Ok(self.admin_client.get_or_init(|| client).clone())
     }
 
@@ -82,12 +95,12 @@ impl ClusterService {
         let (record, secret) = kept.ok_or_else(|| rejected(TokenError::Unknown(kind)))?;
         record.validate(&token.secret, kind, Timestamp::now()).map_err(rejected)?;
         let trusted =
-            self.context.certificates().cluster_ca().and_then(|pem| Ok(fingerprints(&pem)?)).map_err(internal)?;
+            self.local.certificates().cluster_ca().and_then(|pem| Ok(fingerprints(&pem)?)).map_err(internal)?;
         if record.ca.is_some_and(|ca| !trusted.contains(&ca)) {
             return Err(rejected(TokenError::RotatedCa(token.id.clone(), kind)));
         }
         if kind != MachineKind::Node {
-            let key = self.context.certificates().cluster_key().map_err(internal)?;
+            let key = self.local.certificates().cluster_key().map_err(internal)?;
             if !HmacKey::of(&key).has_signed(&secret) {
                 return Err(rejected(TokenError::Unsealed(token.id.clone(), kind)));
             }
@@ -132,31 +145,31 @@ impl ClusterService {
 
     /// The peer URLs of all masters' stores, including masters that are down.
     fn store_peer_urls(&self) -> Result<Vec<String>, Status> {
-        let members = self.context.store.as_ref().map(|store| store.members()).transpose()?.unwrap_or_default();
+        let members = self.local.store.as_ref().map(|store| store.members()).transpose()?.unwrap_or_default();
         Ok(members.into_iter().flat_map(|member| member.peer_ur_ls).collect())
     }
 
     async fn cluster_terms(&self, client: &Client) -> Result<Terms, Status> {
-        let settings = &self.context.settings;
-        let own = (settings.advertise_address().to_string(), settings.ports.api_port);
-        let masters = node::merge_masters(&[own], master_addresses(client).await?);
+        let local = &self.local;
+        let own = (local.advertise_address().to_string(), local.api_port);
+        let masters = master_list::merge_masters(&[own], master_addresses(client).await?);
         Ok(Terms {
-            authority: self.context.certificates().cluster_ca().map_err(internal)?,
+            authority: self.local.certificates().cluster_ca().map_err(internal)?,
             masters: masters
                 .iter()
                 .map(|(host, port)| format!("https://{}", process_runtime::tls::authority(host, *port)))
                 .collect(),
-            flags: self.context.current.borrow().cluster_flags(),
+            flags: (self.options.cluster_flags)(),
         })
     }
 
     /// With a certificate for an address of the API a node could pose as the API. That it connects from there proves
     /// nothing, except for a node on a master's own machine.
     fn check_is_not_of_api(&self, address: IpAddr, source: IpAddr) -> Result<(), Status> {
-        let (settings, text) = (self.context.latest(), address.to_string());
+        let (local, text) = (&self.local, address.to_string());
         let masters = process_runtime::tls::endpoints(&self.store_peer_urls()?).unwrap_or_default();
-        let is_of_master = address == settings.advertise_address() || masters.iter().any(|(host, _)| *host == text);
-        if !settings.addresses.api_names().contains(&text) || (is_of_master && address == source) {
+        let is_of_master = address == local.advertise_address() || masters.iter().any(|(host, _)| *host == text);
+        if !(self.options.api_addresses)().api_names().contains(&text) || (is_of_master && address == source) {
             return Ok(());
         }
         Err(Status::permission_denied(format!(
@@ -175,14 +188,14 @@ impl ClusterService {
                 && !meta.labels.contains_key(objects::label::BEHIND_NAT)
                 && addresses.into_iter().any(|known| known.address == text)
         };
-        let masters = node::merge_masters(
+        let masters = master_list::merge_masters(
             &process_runtime::tls::endpoints(&self.store_peer_urls()?).unwrap_or_default(),
             master_addresses(client).await?,
         );
         let owner = match nodes.iter().find(is_other) {
             Some(node) => format!("of the node {}", proto::Kind::meta(node).name),
             None if masters.iter().any(|(host, _)| *host == text) => "of a master".to_owned(),
-            None if self.context.settings.service_cidr.contains(address) => "of a Service".to_owned(),
+            None if self.local.service_cidr.contains(address) => "of a Service".to_owned(),
             None => return Ok(()),
         };
         Err(Status::permission_denied(format!(
@@ -217,8 +230,8 @@ fn is_own_address(address: IpAddr, source: IpAddr, renewed: Option<&PeerCertific
 }
 
 async fn master_addresses(client: &Client) -> Result<Vec<(String, u16)>, Status> {
-    match client.get::<Endpoints>(node::NAMESPACE, node::API_SERVICE).await {
-        Ok(endpoints) => Ok(node::addresses_in(&endpoints)),
+    match client.get::<Endpoints>(master_list::NAMESPACE, master_list::API_SERVICE).await {
+        Ok(endpoints) => Ok(master_list::addresses_in(&endpoints)),
         // API servers on loopback are not listed.
         Err(Error::NotFound(_)) => Ok(Vec::new()),
         Err(error) => Err(api_unavailable(error)),
@@ -250,17 +263,6 @@ fn internal(error: anyhow::Error) -> Status {
 
 fn api_unavailable(error: Error) -> Status {
     Status::unavailable(format!("cannot call the API server: {error}"))
-}
-
-/// # Errors
-/// Where the caller is no administrator.
-pub(crate) fn require_administrator<T>(request: &Request<T>) -> Result<(), Status> {
-    let info = request.extensions().get::<ConnectInfo>();
-    let groups = info.and_then(|info| info.peer.as_ref()).map(|peer| peer.organizations.as_slice()).unwrap_or_default();
-    if groups.iter().any(|group| group == process_runtime::grpc::SYSTEM_MASTERS) {
-        return Ok(());
-    }
-    Err(Status::permission_denied(format!("only the group {} may do this", process_runtime::grpc::SYSTEM_MASTERS)))
 }
 
 #[tonic::async_trait]
@@ -304,10 +306,10 @@ impl Cluster for ClusterService {
         if !behind_nat && !is_own_address(address, source, credential.certificate())? {
             self.check_address(&client, &name, address, source).await?;
         }
-        let authority = self.context.certificates().cluster_authority().map_err(internal)?;
+        let authority = self.local.certificates().cluster_authority().map_err(internal)?;
         let authority = authority
             .ok_or_else(|| Status::unimplemented("this API server has no CA key: send the request to a master"))?;
-        let lifetime = self.context.settings.certificate_lifetime();
+        let lifetime = self.options.certificate_lifetime;
         // Other machines, masters too, may have the address of a node behind NAT.
         let host = if behind_nat { apiserver::tunnels::SERVER_NAME.to_owned() } else { address.to_string() };
         let [kubelet, proxy] = node_subjects(&name, &host, is_registered);
@@ -326,7 +328,7 @@ impl Cluster for ClusterService {
         request: Request<api::ListJoinedNodesRequest>,
     ) -> Result<Response<api::ListJoinedNodesResponse>, Status> {
         require_administrator(&request)?;
-        let trusted = self.context.certificates().cluster_ca().map_err(internal)?;
+        let trusted = self.local.certificates().cluster_ca().map_err(internal)?;
         let nodes = self.joined_nodes().list(&trusted, Timestamp::now().as_second()).await?;
         Ok(Response::new(api::ListJoinedNodesResponse { nodes }))
     }
@@ -334,16 +336,16 @@ impl Cluster for ClusterService {
     async fn join_master(&self, request: Request<JoinMasterRequest>) -> Result<Response<JoinMasterResponse>, Status> {
         let client = self.admin_client()?;
         self.check_token(&client, &request.into_inner().token.unwrap_or_default(), MachineKind::Master).await?;
-        let store = self.context.store.as_ref().filter(|store| store.options().peering.is_some());
+        let store = self.local.store.as_ref().filter(|store| store.options().peering.is_some());
         store.ok_or_else(|| {
             Status::unimplemented(
                 "this cluster has a single master without a peer port: stop `forestay up`, and start it as `forestay master`",
             )
         })?;
-        let mut stores = vec![self.context.settings.peer_url()];
+        let mut stores = vec![self.local.peer_url()];
         stores.extend(self.store_peer_urls()?);
         stores.dedup();
-        let authorities = self.context.certificates().export_bundle().map_err(internal)?;
+        let authorities = self.local.certificates().export_bundle().map_err(internal)?;
         info!("sent the CA keys to a new master");
         Ok(Response::new(JoinMasterResponse { terms: Some(self.cluster_terms(&client).await?), authorities, stores }))
     }
@@ -360,14 +362,16 @@ impl Cluster for ClusterService {
         let address = address
             .parse()
             .map_err(|_| Status::invalid_argument(format!("{address:?} is not an IP address with a port")))?;
-        witness::on_master::admit(&self.context, &name, (address, source), &signing_request).await.map(Response::new)
+        witness::on_master::admit(&self.options.witness, &name, (address, source), &signing_request)
+            .await
+            .map(Response::new)
     }
 
     async fn announce_witness(
         &self,
         request: Request<api::AnnounceWitnessRequest>,
     ) -> Result<Response<api::AnnounceWitnessResponse>, Status> {
-        witness::search::note(&self.context, request.get_ref())?;
+        witness::search::note(&self.options.witness, request.get_ref())?;
         Ok(Response::new(api::AnnounceWitnessResponse {}))
     }
 
@@ -375,7 +379,7 @@ impl Cluster for ClusterService {
         &self,
         request: Request<api::FetchKeyringRequest>,
     ) -> Result<Response<api::FetchKeyringResponse>, Status> {
-        let keyring = self.context.certificates().keyring().ok();
+        let keyring = self.local.certificates().keyring().ok();
         let keyring = keyring.filter(|keyring| keyring.accepts(&request.get_ref().credential));
         let keyring =
             keyring.ok_or_else(|| Status::unauthenticated("only masters of this cluster may fetch its keyring"))?;
@@ -386,7 +390,9 @@ impl Cluster for ClusterService {
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         require_administrator(&request)?;
-        let (status, problem) = tokio::join!(status::master_status(&self.context), problems::of_master(&self.context));
+        let virtual_address = (self.options.api_addresses)().virtual_address;
+        let (status, problem) =
+            tokio::join!(status::master_status(&self.local), problems::of_master(&self.local, virtual_address));
         Ok(Response::new(StatusResponse { address_problem: problem.map(Into::into), ..status? }))
     }
 
@@ -402,7 +408,7 @@ impl Cluster for ClusterService {
 
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         require_administrator(&request)?;
-        let store = self.context.store.as_ref().ok_or_else(|| {
+        let store = self.local.store.as_ref().ok_or_else(|| {
             Status::unimplemented("the store runs in another process: use `etcdctl snapshot save` there")
         })?;
         let pieces = store.snapshot().await?.map_ok(|sent| SnapshotResponse {
@@ -416,8 +422,6 @@ impl Cluster for ClusterService {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use process_runtime::tls::{Ca, Subject};
 
     use super::*;

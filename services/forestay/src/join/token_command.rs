@@ -12,61 +12,24 @@ use super::{
     token::{self, MachineKind, Token, TokenRecord},
     token_hmac::HmacKey,
 };
-use crate::{
-    certificates::Holder,
-    command_flags::{TokenAction, TokenFlags},
-    keyring::Keyring,
-    role::ProcessContext,
-    settings::Settings,
-};
+use crate::{certificates::Holder, keyring::Keyring, local_machine::LocalMachine};
 
 /// Default lifetime of a node's token; the same as kubeadm's.
 const NODE_HOURS: i64 = 24;
 /// Default lifetime of the other tokens. They give the CA keys or a vote, so it is shorter.
 const MASTER_HOURS: i64 = 2;
 
-/// Runs `forestay token`. Returns what to print.
-///
-/// # Errors
-/// Where this machine is no master, its API server does not answer, or a token does not exist.
-pub async fn run(flags: TokenFlags) -> Result<String> {
-    match flags.action {
-        TokenAction::Create { mut settings, kind, ttl, description, print_join_command } => {
-            // They say which IP family this machine's address has.
-            settings.load_cluster_flags()?;
-            let context = ProcessContext::new(settings);
-            let token = create(&context, kind, ttl, description).await?;
-            Ok(if print_join_command { join_command(&context.settings, kind, &token) } else { format!("{token}\n") })
-        }
-        TokenAction::List { settings } => {
-            let (tokens, now) = (list(&admin_client(&ProcessContext::new(settings))?).await?, Timestamp::now());
-            Ok(table(&tokens, now))
-        }
-        TokenAction::Delete { settings, ids } => {
-            let client = admin_client(&ProcessContext::new(settings))?;
-            let mut text = String::new();
-            for id in ids {
-                // Accept the whole token too.
-                let id = id.split('.').next().unwrap_or_default();
-                remove(&client, id).await.with_context(|| format!("cannot delete the token {id}"))?;
-                writeln!(text, "token {id} deleted")?;
-            }
-            Ok(text)
-        }
-    }
-}
-
 /// Creates a token, and deletes expired ones.
 ///
 /// # Errors
-/// As [`run`].
+/// Returns an error if this machine is not a master, or its API server does not respond.
 pub async fn create(
-    context: &ProcessContext,
+    local: &LocalMachine,
     kind: MachineKind,
     ttl: Option<SignedDuration>,
     description: String,
 ) -> Result<Token> {
-    let (client, now) = (admin_client(context)?, Timestamp::now());
+    let (client, now) = (admin_client(local)?, Timestamp::now());
     let hours = if kind == MachineKind::Node { NODE_HOURS } else { MASTER_HOURS };
     let ttl = ttl.unwrap_or(SignedDuration::from_hours(hours));
     ensure!(
@@ -74,13 +37,13 @@ pub async fn create(
         "--ttl {ttl:#} is negative: specify the token's lifetime, such as 24h, or 0s for no expiration"
     );
     let expires = if ttl.is_zero() { None } else { Some(now.checked_add(ttl).context("--ttl is too long")?) };
-    let authority = match Keyring::saved(&context.settings.directories().pki())? {
+    let authority = match Keyring::saved(&local.directories().pki())? {
         Some(keyring) => keyring.api_authority().certificate.clone(),
-        None => context.certificates().cluster_ca()?,
+        None => local.certificates().cluster_ca()?,
     };
     let token = Token::create(fingerprint(&authority)?);
     let record = TokenRecord::of(&token, kind, expires, description);
-    let key = (kind != MachineKind::Node).then(|| context.certificates().cluster_key()).transpose()?;
+    let key = (kind != MachineKind::Node).then(|| local.certificates().cluster_key()).transpose()?;
     let created = client.create(&record.to_secret()).await.context("cannot store the token")?;
     if let Some(key) = key {
         // The data as it was sent: a webhook may have changed what was stored.
@@ -98,25 +61,21 @@ pub async fn create(
 /// The commands with which other machines join a new cluster, each with a new token.
 ///
 /// # Errors
-/// As [`run`].
-pub async fn join_commands(context: &ProcessContext) -> Result<String> {
+/// Returns an error if this machine is not a master, or its API server does not respond.
+pub async fn join_commands(local: &LocalMachine) -> Result<String> {
     let mut text = String::from("The cluster is ready.\n");
     for (machine, kind, hours) in
         [("further master", MachineKind::Master, MASTER_HOURS), ("node", MachineKind::Node, NODE_HOURS)]
     {
-        let token = create(context, kind, None, "created with the cluster".to_owned()).await?;
-        write!(
-            text,
-            "\nOn each {machine}, within {hours} hours:\n\n    {}",
-            join_command(&context.settings, kind, &token)
-        )?;
+        let token = create(local, kind, None, "created with the cluster".to_owned()).await?;
+        write!(text, "\nOn each {machine}, within {hours} hours:\n\n    {}", join_command(local, kind, &token))?;
     }
     text.push_str("\nRun `forestay token create` to create more tokens.\n");
     Ok(text)
 }
 
 /// Deletes the tokens that do not name one of the trusted CAs, including those that name none.
-pub(crate) async fn delete_untrusted_tokens(client: &Client, trusted_pem: &str) -> Result<()> {
+pub async fn delete_untrusted_tokens(client: &Client, trusted_pem: &str) -> Result<()> {
     let trusted = fingerprints(trusted_pem)?;
     for record in list(client).await?.iter().filter(|record| record.ca.is_none_or(|ca| !trusted.contains(&ca))) {
         match remove(client, &record.id).await {
@@ -127,27 +86,27 @@ pub(crate) async fn delete_untrusted_tokens(client: &Client, trusted_pem: &str) 
     Ok(())
 }
 
-fn join_command(settings: &Settings, kind: MachineKind, token: &Token) -> String {
-    let master = process_runtime::tls::authority(&settings.advertise_address().to_string(), settings.ports.api_port);
+pub(crate) fn join_command(local: &LocalMachine, kind: MachineKind, token: &Token) -> String {
+    let master = process_runtime::tls::authority(&local.advertise_address().to_string(), local.api_port);
     format!("forestay {kind} --join {master} --token {token}\n")
 }
 
-fn admin_client(context: &ProcessContext) -> Result<Client> {
-    context.client_as(&Holder::Admin).context("only a master can manage tokens")
+pub(crate) fn admin_client(local: &LocalMachine) -> Result<Client> {
+    local.client_as(&Holder::Admin).context("only a master can manage tokens")
 }
 
-async fn list(client: &Client) -> Result<Vec<TokenRecord>> {
+pub(crate) async fn list(client: &Client) -> Result<Vec<TokenRecord>> {
     let all = client.list::<Secret>(token::NAMESPACE, Selection::default());
     let (secrets, _) = all.await.context("cannot list the tokens")?;
     Ok(secrets.iter().filter_map(TokenRecord::read).collect())
 }
 
-async fn remove(client: &Client, id: &str) -> Result<(), Error> {
+pub(crate) async fn remove(client: &Client, id: &str) -> Result<(), Error> {
     client.delete::<Secret>(token::NAMESPACE, &token::object_name(id), DeleteOptions::default()).await?;
     Ok(())
 }
 
-fn table(tokens: &[TokenRecord], now: Timestamp) -> String {
+pub(crate) fn table(tokens: &[TokenRecord], now: Timestamp) -> String {
     let mut text = format!("{:<8}{:<8}{:<28}{}\n", "ID", "FOR", "EXPIRES", "DESCRIPTION");
     for TokenRecord { id, kind, expires, description, .. } in tokens {
         let expires = match expires {

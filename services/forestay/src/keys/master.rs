@@ -1,6 +1,6 @@
 //! A master adopts each new keyring, and reports it once it is on disk and in use.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use api_client::PatchKind;
@@ -18,6 +18,7 @@ use proto::{
 use raft_store::Member;
 use serde_json::json;
 use tokio::{
+    sync::watch,
     task::spawn_blocking,
     time::{sleep, timeout},
 };
@@ -28,12 +29,12 @@ use super::{
     rotation::{self, Goal},
 };
 use crate::{
+    calls::status_text,
     certificates::Holder,
     join,
     keyring::{self, Keyring, Rotation, Stage},
+    local_machine::{Live, LocalMachine},
     restart,
-    role::ProcessContext,
-    up,
 };
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -45,19 +46,28 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Secrets that are rewritten at once, and share a sync of the store.
 const REWRITES_MAX: usize = 32;
 
+/// How a master encrypts Secrets, and what it does with a new keyring.
+pub struct KeyOptions {
+    pub secrets_encryption: bool,
+    pub encryption_provider_config: Option<PathBuf>,
+    /// Issues this master's certificates with the keyring on disk.
+    pub issue_certificates: Live<Result<()>>,
+    /// Notified once a new keyring is in use.
+    pub keyring_changes: watch::Sender<()>,
+}
+
 /// Encrypts what is written to `store` with the keyring's keys, and as `--encryption-provider-config` says.
 ///
 /// # Errors
 /// Where either cannot be read.
-pub fn encrypted(context: &ProcessContext, store: Arc<dyn Store>) -> Result<Arc<EncryptedStore>> {
-    let settings = &context.settings;
-    let own = Keyring::saved(&settings.directories().pki())?.map(|saved| saved.storage_keys()).unwrap_or_default();
+pub fn encrypted(local: &LocalMachine, options: &KeyOptions, store: Arc<dyn Store>) -> Result<Arc<EncryptedStore>> {
+    let own = Keyring::saved(&local.directories().pki())?.map(|saved| saved.storage_keys()).unwrap_or_default();
     ensure!(
-        !settings.keys.secrets_encryption || context.store.is_some() || own.active.is_some(),
+        !options.secrets_encryption || local.store.is_some() || own.active.is_some(),
         "--secrets-encryption needs `forestay up` or `forestay master`: for a separate API server, use --encryption-provider-config"
     );
-    let file = settings.requests.encryption_provider_config.clone();
-    if file.is_some() && (settings.keys.secrets_encryption || own.active.is_some()) {
+    let file = options.encryption_provider_config.clone();
+    if file.is_some() && (options.secrets_encryption || own.active.is_some()) {
         warn!(
             "Secrets are written with the cluster's own key: the providers of --encryption-provider-config only read them"
         );
@@ -68,9 +78,9 @@ pub fn encrypted(context: &ProcessContext, store: Arc<dyn Store>) -> Result<Arc<
 }
 
 /// Follows the cluster's keyring. It reads the store directly: the API is not ready while it lacks a key.
-pub async fn follow(context: &ProcessContext, api: &Api, store: &EncryptedStore) -> Infallible {
-    let Some(member) = &context.store else { return std::future::pending().await };
-    let follower = Follower { context, api, store, member };
+pub async fn follow(local: &LocalMachine, options: &KeyOptions, api: &Api, store: &EncryptedStore) -> Infallible {
+    let Some(member) = &local.store else { return std::future::pending().await };
+    let follower = Follower { local, options, api, store, member };
     let following = async {
         let mut failures = 0_u32;
         loop {
@@ -84,7 +94,9 @@ pub async fn follow(context: &ProcessContext, api: &Api, store: &EncryptedStore)
         }
     };
     let turning_on = async {
-        Box::pin(turn_encryption_on(context)).await;
+        if options.secrets_encryption {
+            Box::pin(turn_encryption_on(local)).await;
+        }
         std::future::pending().await
     };
     tokio::select! {
@@ -94,15 +106,15 @@ pub async fn follow(context: &ProcessContext, api: &Api, store: &EncryptedStore)
 }
 
 /// For `--secrets-encryption` on a cluster that exists.
-async fn turn_encryption_on(context: &ProcessContext) {
+async fn turn_encryption_on(local: &LocalMachine) {
     let is_on = |keyring: Keyring| match keyring.secrets_keys.len() {
         0 => false,
         1 => keyring.stage.rotation() != Some(Rotation::Encryption),
         _ => true,
     };
-    while context.settings.keys.secrets_encryption && !context.certificates().keyring().is_ok_and(is_on) {
+    while !local.certificates().keyring().is_ok_and(is_on) {
         let log = |step: &str| info!(step, "enabling Secret encryption");
-        if let Err(error) = rotation::run(context, &Goal::FirstKey, WARNING_INTERVAL, &log).await {
+        if let Err(error) = rotation::run(local, &Goal::FirstKey, WARNING_INTERVAL, &log).await {
             warn!(error = format!("{error:#}"), "--secrets-encryption has not taken effect yet; retrying");
             sleep(WARNING_INTERVAL).await;
         }
@@ -110,7 +122,8 @@ async fn turn_encryption_on(context: &ProcessContext) {
 }
 
 struct Follower<'a> {
-    context: &'a ProcessContext,
+    local: &'a LocalMachine,
+    options: &'a KeyOptions,
     api: &'a Api,
     store: &'a EncryptedStore,
     member: &'a Member,
@@ -137,20 +150,20 @@ impl Follower<'_> {
         let own = others.iter().position(|member| member.id == self.member.member_id());
         let name = others.remove(own.context("this master is not a member of the store yet")?).name;
         let reports = others.iter().filter_map(|other| progress.report(&other.name)).collect();
-        let mut keyring = self.context.certificates().keyring()?;
+        let mut keyring = self.local.certificates().keyring()?;
         if let Some(newer) = self.newer(&keyring, progress, reports).await? {
             self.adopt(&keyring, &newer).await?;
             keyring = newer;
         }
-        let settings = self.context.latest();
-        let server = format!("https://{}", SocketAddr::new(settings.advertise_address(), settings.ports.api_port));
+        let local = self.local;
+        let server = format!("https://{}", SocketAddr::new(local.advertise_address(), local.api_port));
         let report = Report::new(&keyring, &name, server);
         if progress.report(&name).as_ref() == Some(&report) {
             return Ok(());
         }
         self.apply(&keyring).await?;
         let patch = json!({"data": {Report::key(&name): serde_json::to_string(&report)?}}).to_string();
-        let client = self.context.client_as(&Holder::Admin)?;
+        let client = self.local.client_as(&Holder::Admin)?;
         client.patch::<ConfigMap>(NAMESPACE, NAME, "", PatchKind::Merge, patch.as_bytes()).await?;
         Ok(())
     }
@@ -158,7 +171,7 @@ impl Follower<'_> {
     /// The keyring that this machine has proposed with success, or a later one of another master.
     async fn newer(&self, own: &Keyring, progress: &Progress, reports: Vec<Report>) -> Result<Option<Keyring>> {
         if let Some(proposal) = progress.proposal_after(own)
-            && let Some(proposed) = Keyring::proposed(&self.context.settings.directories().pki())
+            && let Some(proposed) = Keyring::proposed(&self.local.directories().pki())
             && proposal.is_of(&proposed)
         {
             return Ok(Some(proposed));
@@ -182,7 +195,7 @@ impl Follower<'_> {
             own.active_key().is_none_or(|key| newer.secrets_keys.contains(key)),
             "another master's keyring is missing this master's current encryption key"
         );
-        let (folder, saved) = (self.context.settings.directories().pki(), newer.clone());
+        let (folder, saved) = (self.local.directories().pki(), newer.clone());
         spawn_blocking(move || keyring::lock(&folder).and_then(|_lock| saved.save(&folder))).await??;
         info!(generation = newer.generation, stage = newer.stage.describe(), "adopted a new keyring");
         // It was no member yet when the others began to use the key. Its caches may lack Secrets.
@@ -195,9 +208,9 @@ impl Follower<'_> {
     async fn apply(&self, keyring: &Keyring) -> Result<()> {
         self.store.set_keys(keyring.storage_keys());
         // It syncs many files, and this task also accepts the API's connections.
-        let context = self.context.clone();
-        spawn_blocking(move || up::follow_keyring(&context)).await??;
-        self.context.keyring_changes.send_replace(());
+        let issue_certificates = self.options.issue_certificates.clone();
+        spawn_blocking(move || issue_certificates()).await??;
+        self.options.keyring_changes.send_replace(());
         let step = match keyring.stage {
             Stage::BothTrusted => FrontProxyStep::TrustNew,
             Stage::NewSigns => FrontProxyStep::SignWithNew,
@@ -236,7 +249,7 @@ async fn fetch(own: &Keyring, server: &str) -> Result<Keyring> {
         let request = FetchKeyringRequest { credential: own.credential() };
         match timeout(FETCH_TIMEOUT, master.fetch_keyring(request)).await.context("no response")? {
             Ok(answer) => return Keyring::from_json(&answer.into_inner().keyring),
-            Err(status) => failure = join::status_text(&status),
+            Err(status) => failure = status_text(&status),
         }
     }
     Err(anyhow!(failure))

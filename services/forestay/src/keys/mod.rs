@@ -3,15 +3,13 @@
 //! `rotation` proposes one generation of the keyring after the other. Each `master` adopts it and reports that in `progress`;
 //! each `node` renews its certificates. `dependents` finds who else must follow before the next stage.
 
-mod command;
+pub(crate) mod command;
 mod dependents;
 #[cfg(test)]
 mod fuzz_tests;
 pub(crate) mod master;
 pub(crate) mod node;
-mod node_list;
+pub(crate) mod node_list;
 mod progress;
-mod rotation;
+pub(crate) mod rotation;
 mod skipping;
-
-pub use command::{KeysFlags, run};

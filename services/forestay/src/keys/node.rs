@@ -19,7 +19,10 @@ use sha2::{Digest, Sha256};
 use tracing::warn;
 
 use super::progress::NAMESPACE;
-use crate::{certificates::Holder, join, role::ProcessContext, settings::RuntimeChoice};
+use crate::{
+    certificates::Holder,
+    join::{self, options::NodeOptions},
+};
 
 /// A [`digest`]. On the namespace `kube-system`, which every node may watch: what nodes should have. On a Node: what it has.
 pub const AUTHORITIES: &str = "forestay.dev/authorities";
@@ -38,8 +41,8 @@ pub fn annotation_patch(digest: &str) -> String {
 }
 
 /// For a process with the roles of a node.
-pub async fn follow(context: &ProcessContext, shutdown: &Shutdown) {
-    let Ok(client) = context.client_as(&Holder::Proxy) else { return };
+pub async fn follow(node: &NodeOptions, shutdown: &Shutdown) {
+    let Ok(client) = node.local.client_as(&Holder::Proxy) else { return };
     let selection = Selection { fields: format!("metadata.name={NAMESPACE}"), ..Selection::default() };
     let tasks = Tasks::of(shutdown);
     let reflector = Reflector::builder(client).watch::<Namespace>(selection).start(&tasks, shutdown.clone());
@@ -51,7 +54,7 @@ pub async fn follow(context: &ProcessContext, shutdown: &Shutdown) {
             namespaces.get("", NAMESPACE).and_then(|found| found.meta().annotations.get(AUTHORITIES).cloned());
         if announced != followed
             && let Some(wanted) = &announced
-            && let Err(error) = Box::pin(catch_up(context, wanted)).await
+            && let Err(error) = Box::pin(catch_up(node, wanted)).await
         {
             if delay == RETRY_DELAY_MAX {
                 warn!(error = format!("{error:#}"), "cannot sync the CA rotation state; retrying");
@@ -67,34 +70,32 @@ pub async fn follow(context: &ProcessContext, shutdown: &Shutdown) {
     }
 }
 
-async fn catch_up(context: &ProcessContext, wanted: &str) -> Result<()> {
-    let name = context.settings.node_name();
+async fn catch_up(node: &NodeOptions, wanted: &str) -> Result<()> {
+    let name = node.local.node_name();
     // Otherwise a master on this machine writes its files.
-    let has_joined = context.store.is_none() && !context.is_supervised;
-    if present(context)?.as_deref() != Some(wanted) {
+    let has_joined = node.local.store.is_none() && !node.local.is_supervised;
+    if present(node)?.as_deref() != Some(wanted) {
         ensure!(has_joined, "the master on this machine has not issued its certificates yet");
-        join::renew(context).await?;
+        join::renew(node).await?;
     }
     // It is ahead of the announcement if the rotation was interrupted before the next one.
-    let Some(has) = present(context)? else {
-        anyhow::bail!("the node's certificates were not issued by the current CA")
-    };
-    if context.settings.runtime != RuntimeChoice::None {
-        let client = context.client_as(&Holder::Node(name.clone()))?;
+    let Some(has) = present(node)? else { anyhow::bail!("the node's certificates were not issued by the current CA") };
+    if node.has_kubelet {
+        let client = node.local.client_as(&Holder::Node(name.clone()))?;
         client.patch::<Node>("", &name, "", PatchKind::Merge, annotation_patch(&has).as_bytes()).await?;
     }
     Ok(())
 }
 
 /// The digest of what this node trusts, if its certificates are of the authority that signs. They outlast a power cut.
-fn present(context: &ProcessContext) -> Result<Option<String>> {
-    let certificates = context.certificates();
+fn present(node: &NodeOptions) -> Result<Option<String>> {
+    let certificates = node.local.certificates();
     let trusted = certificates.cluster_ca()?;
-    for holder in [Holder::Node(context.settings.node_name()), Holder::Proxy] {
+    for holder in [Holder::Node(node.local.node_name()), Holder::Proxy] {
         if !is_signed_by(&certificates.identity(&holder)?.cert_pem, &trusted) {
             return Ok(None);
         }
     }
-    std::fs::File::open(context.settings.directories().pki())?.sync_all()?;
+    std::fs::File::open(node.local.directories().pki())?.sync_all()?;
     Ok(Some(digest(&trusted)))
 }

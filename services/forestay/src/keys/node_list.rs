@@ -11,16 +11,15 @@ use proto::{
     k8s::core::v1::Node,
 };
 
-use crate::{certificates::Holder, join, role::ProcessContext, shared_settings};
+use crate::{calls::status_text, certificates::Holder, local_machine::LocalMachine};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub async fn run(context: &ProcessContext) -> Result<String> {
-    let channel = context.channel_as(&Holder::Admin).context("run this command on a master")?;
+pub async fn run(local: &LocalMachine) -> Result<String> {
+    let channel = local.channel_as(&Holder::Admin).context("run this command on a master")?;
     let listing = async {
         let joined = ClusterClient::new(channel.clone()).list_joined_nodes(ListJoinedNodesRequest {}).await;
-        let joined =
-            joined.map_err(|status| anyhow!("cannot list the joined nodes: {}", join::status_text(&status)))?;
+        let joined = joined.map_err(|status| anyhow!("cannot list the joined nodes: {}", status_text(&status)))?;
         let (nodes, _) = Client::from_channel(channel).list::<Node>("", Selection::default()).await?;
         Ok(table(joined.into_inner().nodes, nodes.iter().map(|node| node.meta().name.as_str()).collect()))
     };
@@ -43,5 +42,5 @@ fn table(joined: Vec<JoinedNode>, mut registered: BTreeSet<&str>) -> String {
         registered.into_iter().map(|name| [name, "-", "-", "-", "no certificate on record"].map(str::to_owned)),
     );
     rows.sort();
-    shared_settings::table(["NAME", "ADDRESS", "TOKEN", "EXPIRES", "STATUS"], rows)
+    crate::table::table(["NAME", "ADDRESS", "TOKEN", "EXPIRES", "STATUS"], rows)
 }

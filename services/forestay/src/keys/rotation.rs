@@ -19,11 +19,11 @@ use super::{
     skipping::Skipping,
 };
 use crate::{
+    calls::status_text,
     certificates::Holder,
-    join,
-    key_flags::Given,
+    given_authorities::Given,
     keyring::{Keyring, Rotation, SecretsKey, Stage},
-    role::ProcessContext,
+    local_machine::LocalMachine,
 };
 
 /// The pause between two looks grows with the time that a stage has taken.
@@ -99,12 +99,12 @@ pub struct Masters {
 }
 
 impl Masters {
-    pub async fn ask(context: &ProcessContext) -> Result<Self> {
-        let mut master = ClusterClient::new(context.channel_as(&Holder::Admin)?);
+    pub async fn ask(local: &LocalMachine) -> Result<Self> {
+        let mut master = ClusterClient::new(local.channel_as(&Holder::Admin)?);
         let answer =
             timeout(STATUS_TIMEOUT, master.status(StatusRequest {})).await.context("cannot query the master")?;
         let status =
-            answer.map_err(|status| anyhow!("cannot query the master: {}", join::status_text(&status)))?.into_inner();
+            answer.map_err(|status| anyhow!("cannot query the master: {}", status_text(&status)))?.into_inner();
         let store = status
             .store
             .context("rotation needs `forestay up` or `forestay master`, not roles in separate processes")?;
@@ -139,11 +139,11 @@ impl Masters {
 ///
 /// # Errors
 /// Where a stage takes longer than `patience`, a given authority is unfit, or another rotation is unfinished.
-pub async fn run(context: &ProcessContext, goal: &Goal, patience: Duration, log: &(dyn Fn(&str) + Sync)) -> Result<()> {
-    let certificates = context.certificates();
-    let client = context.client_as(&Holder::Admin)?;
-    let _lock = lock(context)?;
-    let mut driver = Driver { context, client, skipping: Skipping::new(), log };
+pub async fn run(local: &LocalMachine, goal: &Goal, patience: Duration, log: &(dyn Fn(&str) + Sync)) -> Result<()> {
+    let certificates = local.certificates();
+    let client = local.client_as(&Holder::Admin)?;
+    let _lock = lock(local)?;
+    let mut driver = Driver { local, client, skipping: Skipping::new(), log };
     let mut is_begun = false;
     loop {
         let present = certificates.keyring()?;
@@ -194,15 +194,15 @@ pub fn listed(pending: &[Pending]) -> String {
 }
 
 /// This machine has one file for a proposal.
-fn lock(context: &ProcessContext) -> Result<Flock<File>> {
-    let path = context.settings.directories().pki().join("rotation.lock");
+fn lock(local: &LocalMachine) -> Result<Flock<File>> {
+    let path = local.directories().pki().join("rotation.lock");
     let file = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock)
         .map_err(|_| anyhow!("a rotation is running on this machine: `forestay keys status` shows its progress"))
 }
 
 struct Driver<'a> {
-    context: &'a ProcessContext,
+    local: &'a LocalMachine,
     client: Client,
     skipping: Skipping,
     log: &'a (dyn Fn(&str) + Sync),
@@ -215,7 +215,7 @@ impl Driver<'_> {
             Err(Error::NotFound(_)) => Progress(self.client.create(&Progress::empty().0).await?),
             found => Progress(found?),
         };
-        let (masters, folder) = (Masters::ask(self.context).await?, self.context.settings.directories().pki());
+        let (masters, folder) = (Masters::ask(self.local).await?, self.local.directories().pki());
         let mut pending = masters.pending(&progress, present);
         if pending.is_empty() && present.stage.rotation() == Some(Rotation::Authorities) {
             pending = dependents::announce(&self.client, present).await?;
@@ -251,7 +251,7 @@ impl Driver<'_> {
 
     /// The parent process of `up --masters` writes it, some time after its first master has reported.
     fn outdated_kubeconfig(&self, present: &Keyring) -> Option<Pending> {
-        let path = self.context.settings.directories().admin_kubeconfig();
+        let path = self.local.directories().admin_kubeconfig();
         let admin = Config::from_kubeconfig(&path).ok()?.identity?;
         let is_current = is_signed_by(&admin.cert_pem, &present.cluster.signer.certificate);
         (!is_current).then(|| Pending::optional(path.display().to_string(), "has not been rewritten yet"))

@@ -10,18 +10,16 @@ use std::{convert::Infallible, fs, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use process_runtime::{sd_notify, shutdown::Shutdown, tls::write_private};
-use tokio::sync::watch;
 use tracing::info;
 
-pub use self::supervisor::stop_when_parent_exits;
 use self::{plan::Plan, supervisor::Supervisor};
 use crate::{
-    addresses::follow::{OwnAddress, ProcessKind},
-    certificate_rotation,
+    addresses::follow::ProcessKind,
+    calls::apiserver_ready,
     certificates::{Certificates, Holder},
     command_flags::UpFlags,
     join::token::MachineKind,
-    kubeconfig, node_name, reset,
+    kubeconfig, node_name, own_keys, reset,
     role::ProcessContext,
     settings::Settings,
     shared_settings::{Machine, Saved},
@@ -37,20 +35,19 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Where the flags are invalid, a process cannot start, or too many exited.
 pub async fn up(flags: UpFlags, shutdown: Shutdown) -> Result<()> {
     let UpFlags { mut settings, masters, nodes } = flags;
-    node_name::settle(&mut settings)?;
-    node_name::check_for_kubelet(&settings)?;
+    settings.settle_name_of_node()?;
     up::prepare_data_dir(&mut settings)?;
-    let own_address = OwnAddress::settle(&mut settings);
-    settings.report_address();
-    let (_, unresolved) = watch::channel(Arc::new(settings.clone()));
+    let own_address = settings.settle_address();
+    settings.local().report_address();
+    let unresolved = ProcessContext::new(settings.clone());
     let settings = settings.with_resolved_identity();
     let plan = Plan::new(&settings, masters, nodes.unwrap_or(1))?;
     let _lock = reset::lock_to_run(&settings)?;
     settings.check(&plan.ports())?;
     settings.create_keyring()?;
     make_certificates(&latest(&settings), &plan)?;
-    let _following = own_address.follow(unresolved, ProcessKind::Supervisor);
-    node_name::remember(&settings)?;
+    let _following = unresolved.follow_address(own_address, ProcessKind::Supervisor);
+    node_name::remember(&settings.directories(), &settings.node_name())?;
 
     let mut supervisor = Supervisor::new()?;
     let ended = run(&settings, &plan, &mut supervisor, &shutdown).await;
@@ -85,7 +82,7 @@ async fn run(settings: &Settings, plan: &Plan, supervisor: &mut Supervisor, shut
 
 async fn renew_certificates(settings: &Settings, plan: &Plan) -> Infallible {
     let renew = || make_certificates(&latest(settings), plan).and_then(|()| write_kubeconfig(settings, plan));
-    certificate_rotation::keep_issued(|| latest(settings), &plan.node_names(), renew).await
+    own_keys::keep_issued(|| latest(settings), &plan.node_names(), renew).await
 }
 
 /// With the changes that the first master, which shares this directory, has taken from the cluster.
@@ -99,7 +96,7 @@ fn latest(settings: &Settings) -> Arc<Settings> {
 /// Waits until one master is ready.
 async fn answering(settings: &Settings, plan: &Plan) -> Result<()> {
     let settings = Settings { servers: plan.servers(), ..settings.clone() };
-    up::apiserver_ready(&ProcessContext::new(settings)).await
+    apiserver_ready(&settings.local()).await
 }
 
 /// Issues the certificates of all processes. They share the first master's CAs.

@@ -52,7 +52,7 @@ impl Plan {
             nodes <= 1 || !shares_kernel,
             "--nodes {nodes} would share one Docker and one packet filter: use --runtime fake with --proxy-mode recording, or one node per machine"
         );
-        let first_peer = settings.peer_url();
+        let first_peer = settings.local().peer_url();
         let all: Vec<Settings> = (0..masters).map(|index| master_settings(settings, index)).collect::<Result<_>>()?;
         let servers: Vec<String> = all.iter().map(api_url).collect();
         let mut processes: Vec<ProcessSpec> =
@@ -143,7 +143,7 @@ fn shift_ports(ports: &Ports, index: usize) -> Result<Ports> {
 
 /// The URL at which the other processes reach a master's API server.
 fn api_url(own: &Settings) -> String {
-    let address = if own.bind_address.is_unspecified() { own.advertise_address() } else { own.bind_address };
+    let address = if own.bind_address.is_unspecified() { own.local().advertise_address() } else { own.bind_address };
     // Without a network, loopback works within this machine.
     let address = if address.is_unspecified() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { address };
     format!("https://{}", SocketAddr::new(address, own.ports.api_port))
@@ -207,7 +207,7 @@ fn identity_flags(own: &Settings) -> Vec<String> {
 /// Flags that all processes of this cluster share: all but directory, name, ports and peers.
 fn shared_flags(own: &Settings) -> Vec<String> {
     let value = |choice: Option<PossibleValue>| choice.map(|value| value.get_name().to_owned()).unwrap_or_default();
-    let addresses: Vec<String> = own.advertise_addresses().iter().map(IpAddr::to_string).collect();
+    let addresses: Vec<String> = own.local().advertise_addresses().iter().map(IpAddr::to_string).collect();
     let mut flags = own.cluster_flags();
     flags.extend([
         format!("--bind-address={}", own.bind_address),

@@ -2,9 +2,7 @@
 
 use std::{
     env,
-    io::{self, Read},
     process::{ExitStatus, Stdio},
-    thread,
     time::Duration,
 };
 
@@ -14,7 +12,6 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use process_runtime::shutdown::Shutdown;
 use tokio::{
     process::{Child, ChildStdin, Command},
     signal::unix::{Signal as SignalStream, SignalKind, signal},
@@ -176,23 +173,6 @@ fn can_continue(kind: MachineKind, left: usize, all: usize) -> bool {
     match kind {
         MachineKind::Master | MachineKind::Witness => left * 2 > all,
         MachineKind::Node => left > 0,
-    }
-}
-
-/// Stops this process when its parent exits, which closes standard input.
-pub fn stop_when_parent_exits(shutdown: &Shutdown) {
-    let shutdown = shutdown.clone();
-    // In a thread, since a blocking read of standard input cannot be cancelled.
-    let reading = thread::Builder::new().name("keeper".to_owned()).spawn(move || {
-        let mut ignored = [0; 64];
-        while io::stdin().read(&mut ignored).is_ok_and(|count| count > 0) {}
-        if !shutdown.is_triggered() {
-            warn!("parent process exited; stopping");
-            shutdown.trigger();
-        }
-    });
-    if let Err(error) = reading {
-        warn!(%error, "cannot monitor the parent process");
     }
 }
 

@@ -18,7 +18,6 @@ use tonic::Status;
 use tracing::info;
 
 use super::{
-    COMPONENT,
     folder::{LABEL, Manifest},
     plan::key_of,
 };
@@ -26,6 +25,9 @@ use super::{
 const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
+
+/// The field manager of the objects, and the source of the events.
+pub(crate) const COMPONENT: &str = "forestay-manifests";
 
 pub(super) struct Applier {
     client: Client,

@@ -5,7 +5,12 @@ mod digest_key;
 mod folder;
 mod plan;
 
-use std::{collections::BTreeMap, convert::Infallible, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::Result;
 use api_client::{
@@ -22,15 +27,13 @@ use tonic::Status;
 use tracing::warn;
 
 use self::{
-    applier::Applier,
+    applier::{Applier, COMPONENT},
     digest_key::{DigestKey, is_secret},
     folder::{Content, Listing},
     plan::Folder,
 };
-use crate::{certificates::Holder, role::ProcessContext, store_records::Records};
+use crate::{certificates::Holder, local_machine::LocalMachine, store_records::Records};
 
-/// The field manager of the objects, and the source of the events.
-const COMPONENT: &str = "forestay-manifests";
 /// The prefix of each master's [`Folder`], by id.
 const FOLDERS: &str = "manifests/";
 /// Between two looks at the files' metadata, and at least between two repairs of an object.
@@ -57,12 +60,12 @@ struct Reconciler {
 }
 
 /// To be run while the API server is ready.
-pub(crate) async fn keep_applied(context: &ProcessContext, shutdown: &Shutdown) -> Infallible {
+pub(crate) async fn keep_applied(local: &LocalMachine, directory: Option<&Path>, shutdown: &Shutdown) -> Infallible {
     let mut backoff = Backoff::new(SETTLE, RETRY_MAX);
     loop {
         let began = Instant::now();
-        let Err(error) = run(context, shutdown).await else { return std::future::pending().await };
-        if context.settings.manifests_dir.is_some() {
+        let Err(error) = run(local, directory, shutdown).await else { return std::future::pending().await };
+        if directory.is_some() {
             warn!(error = format!("{error:#}"), "cannot apply --manifests-dir; retrying");
         }
         if began.elapsed() > RETRY_MAX {
@@ -103,19 +106,19 @@ async fn delete_orphaned(records: &Records) -> Result<(), Status> {
 }
 
 /// Returns if this master has no folder.
-async fn run(context: &ProcessContext, shutdown: &Shutdown) -> Result<()> {
-    let Some(records) = context.store.clone().map(Records) else { return Ok(()) };
+async fn run(local: &LocalMachine, directory: Option<&Path>, shutdown: &Shutdown) -> Result<()> {
+    let Some(records) = local.store.clone().map(Records) else { return Ok(()) };
     delete_orphaned(&records).await?;
-    let Some(root) = context.settings.manifests_dir.clone() else {
+    let Some(root) = directory.map(Path::to_owned) else {
         // It may have had one.
         return Ok(publish(&records, &Folder::default()).await?);
     };
-    let (client, tasks) = (context.client_as(&Holder::Admin)?.with_field_manager(COMPONENT), Tasks::new());
+    let (client, tasks) = (local.client_as(&Holder::Admin)?.with_field_manager(COMPONENT), Tasks::new());
     let mut changes = records.watch(FOLDERS).await?;
     let mut reconciler = Reconciler {
         root,
         records,
-        recorder: Recorder::start(client.clone(), COMPONENT, &context.settings.node_name(), &tasks, shutdown.clone()),
+        recorder: Recorder::start(client.clone(), COMPONENT, &local.node_name(), &tasks, shutdown.clone()),
         applier: Applier::new(client.clone()),
         client,
         digest_key: DigestKey(rand::random()),

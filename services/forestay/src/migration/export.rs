@@ -22,16 +22,14 @@ use serde_json::{Value, json};
 use tracing::warn;
 
 use super::{
-    EVENT_SECONDS,
-    layout::{StorageKey, is_record},
+    layout::{EVENT_SECONDS, StorageKey, is_record},
     objects,
 };
 use crate::{
-    backup::{self, scratch::Scratch},
+    backup::{contents, manual, options::BackupOptions, scratch::Scratch},
+    join::FIRST_JOIN,
     keyring::{Keyring, Stage},
     recovery::revisions,
-    role::ProcessContext,
-    settings::Settings,
     temporary_store::{Pages, TemporaryStore, put_all},
 };
 
@@ -41,9 +39,6 @@ const ENCRYPTION: &str = "encryption.yaml";
 /// The flags of `forestay export`.
 #[derive(Clone, Debug, Args)]
 pub struct ExportFlags {
-    #[command(flatten)]
-    pub settings: Settings,
-
     /// The directory to create, which will hold secret keys
     #[arg(long, value_name = "FOLDER")]
     pub to: PathBuf,
@@ -53,11 +48,15 @@ pub struct ExportFlags {
 ///
 /// # Errors
 /// This machine is no master, the directory exists, or an object cannot be read.
-pub async fn export(ExportFlags { mut settings, to }: ExportFlags) -> Result<String> {
+pub async fn export(
+    options: &BackupOptions,
+    ExportFlags { to }: ExportFlags,
+    providers: Option<PathBuf>,
+    kube_apiserver_flags: impl FnOnce() -> Result<Vec<String>>,
+) -> Result<String> {
     ensure!(!to.exists(), "--to {} exists: choose a new directory", to.display());
     let name = to.file_name().with_context(|| format!("--to {} is not a valid directory name", to.display()))?;
-    settings.load_cluster_flags()?;
-    let keyring = Keyring::load(&settings.directories().pki())?;
+    let keyring = Keyring::load(&options.local.directories().pki())?;
     ensure!(
         keyring.stage == Stage::Idle,
         "a key rotation is in progress ({}): finish it first",
@@ -66,16 +65,14 @@ pub async fn export(ExportFlags { mut settings, to }: ExportFlags) -> Result<Str
     let scratch = Scratch::create(&to.with_file_name(format!(".{}.exporting", name.to_string_lossy())))?;
     let (copy, out) = (scratch.path().join("backup"), scratch.path().join("out"));
     DirBuilder::new().mode(0o700).recursive(true).create(out.join("pki"))?;
-    let context = ProcessContext::new(settings);
-    if backup::write_unrecorded(&context, &copy).await? {
+    if manual::write_unrecorded(options, &copy).await? {
         warn!("the cluster is running, so the export will lack later writes: stop all masters for the final migration");
-    } else if fs::read_to_string(context.settings.directories().known_stores())
+    } else if fs::read_to_string(options.local.directories().known_stores())
         .is_ok_and(|known| known.lines().count() > 1)
     {
         warn!("the export has only the writes that reached this master: it must be the one that was stopped last");
     }
-    let (settings, backup) = (&context.settings, backup::open(&copy)?);
-    let providers = settings.requests.encryption_provider_config.clone();
+    let backup = contents::open(&copy)?;
     let encryption = encryption_configuration(&backup.keys, providers.as_deref())?;
     let converted = scratch.path().join("converted");
     let source = TemporaryStore::restore(&backup.snapshot, scratch.path().join("source"), 0).await?;
@@ -87,11 +84,7 @@ pub async fn export(ExportFlags { mut settings, to }: ExportFlags) -> Result<Str
     let authority = &keyring.cluster.signer;
     write_private(&out.join("pki/ca.crt"), &authority.certificate)?;
     write_private(&out.join("pki/ca.key"), &authority.key)?;
-    let options = settings.authentication.options(&settings.cluster_domain, "")?;
-    let mut flags = vec![format!("--service-cluster-ip-range={}", settings.service_cidr)];
-    flags.extend(settings.cluster_flags().into_iter().filter(|flag| flag.starts_with("--service-node-port-range=")));
-    flags.extend(options.issuers.iter().map(|issuer| format!("--service-account-issuer={issuer}")));
-    flags.push(format!("--api-audiences={}", options.audiences.join(",")));
+    let mut flags = kube_apiserver_flags()?;
     if let Some(clients) = &keyring.cluster.clients {
         // Its own certificate first, for the key. Certificates that Forestay has issued are of the other.
         write_private(&out.join("pki/client-ca.crt"), &(clients.certificate.clone() + &authority.certificate))?;
@@ -131,7 +124,7 @@ async fn copy(source: &EncryptedStore, target: &Member, pki: &Path) -> Result<us
             let key = String::from_utf8_lossy(&stored.key);
             if let Some(revoked) = key.strip_prefix(keys::REVOCATIONS)
                 && !serde_json::from_slice::<apiserver::auth::revocation::Revocation>(&stored.value)
-                    .is_ok_and(|revocation| revocation.reason == crate::join::FIRST_JOIN)
+                    .is_ok_and(|revocation| revocation.reason == FIRST_JOIN)
             {
                 warn!(
                     revoked,

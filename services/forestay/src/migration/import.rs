@@ -22,24 +22,24 @@ use raft_store::Member;
 use tracing::warn;
 
 use super::{
-    EVENT_SECONDS,
     installation::{Flags, KUBEADM, Keys},
     k3s, kine,
-    layout::{StorageKey, is_record},
+    layout::{EVENT_SECONDS, StorageKey, is_record},
     objects,
 };
 use crate::{
     backup::scratch::Scratch,
     keyring::{self, Authority, Keyring},
-    master,
+    local_machine::LocalMachine,
+    lock::lock_data_dir,
+    new_store,
     recovery::{
-        self, master_state, revisions,
+        master_state::{self, has_store},
+        revisions,
         unfinished::{self, IMPORT_SCRATCH, Operation},
     },
-    settings::Settings,
     store::InProcessStore,
     temporary_store::{Pages, TemporaryStore, put_all},
-    up,
 };
 
 /// More of them are counted.
@@ -47,15 +47,12 @@ const LISTED_MAX: usize = 100;
 /// An empty file in the data directory.
 const MARK: &str = "imported";
 /// The copy of the encryption configuration of k3s, in the data directory. `k3s-uninstall.sh` deletes the original.
-pub(crate) const ENCRYPTION_CONFIG: &str = "encryption-config.json";
+pub const ENCRYPTION_CONFIG: &str = "encryption-config.json";
 const DNS_SERVICE: &str = "/registry/services/kube-system/kube-dns";
 
 /// The flags of `forestay import`.
 #[derive(Clone, Debug, Args)]
 pub struct ImportFlags {
-    #[command(flatten)]
-    pub settings: Settings,
-
     /// A snapshot of the cluster's etcd, the data directory of a stopped member, or a k3s SQLite database
     #[arg(long, value_name = "PATH", required_unless_present = "k3s")]
     pub from: Option<PathBuf>,
@@ -81,18 +78,24 @@ pub struct ImportFlags {
     pub dry_run: bool,
 }
 
+/// The cluster-wide flags of the new master, which the import completes with what it finds.
+pub trait ImportedFlags {
+    /// This machine, with the flags that were adopted so far.
+    fn local(&self) -> LocalMachine;
+    /// Adopts the names in the API's certificate. Returns the cluster's domain.
+    fn adopt_names(&mut self, api_names: Vec<String>, domain: Option<String>) -> String;
+    fn adopt_flags(&mut self, flags: &[String]) -> Result<()>;
+    /// Uses `dns` unless a flag sets it, validates all flags, and returns them one per line.
+    fn finish(&mut self, dns: Vec<IpAddr>) -> Result<String>;
+}
+
 /// Makes this machine the first master of the cluster. Returns the message to print.
 ///
 /// # Errors
 /// This machine is a master already, a file cannot be used, or an object cannot be taken. Nothing is changed then.
-pub async fn import(flags: ImportFlags) -> Result<String> {
-    let ImportFlags { mut settings, from, k3s, pki, manifests, mut leave_out, dry_run } = flags;
-    ensure!(
-        !settings.keys.secrets_encryption
-            && settings.keys.cluster_ca_file.is_none()
-            && settings.keys.store_ca_file.is_none(),
-        "an import keeps the cluster's keys: pass --secrets-encryption to `forestay master`, and new CAs to `forestay keys rotate-authorities`"
-    );
+pub async fn import(mut cluster: impl ImportedFlags, flags: ImportFlags, providers: Option<PathBuf>) -> Result<String> {
+    let ImportFlags { from, k3s, pki, manifests, mut leave_out, dry_run } = flags;
+    let local = cluster.local();
     let from = from.or_else(|| k3s.as_deref().map(k3s::datastore)).context("--from is required")?;
     let theirs = match &k3s {
         Some(server) => Keys::read(&server.join("tls"), &k3s::KEY_FILES)?,
@@ -101,27 +104,23 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
     let keyring = Keyring::create(theirs.authority.into(), Authority::generate("forestay-store")?, None)?
         .with_client_authority(theirs.client_authority.map(Authority::from))?;
     if !dry_run {
-        check_is_free(&settings, &keyring.cluster.signer)?;
+        check_is_free(&local, &keyring.cluster.signer)?;
     }
-    settings.addresses.tls_san.extend(theirs.names);
-    settings.cluster_domain = theirs.cluster_domain.unwrap_or(settings.cluster_domain);
+    let domain = cluster.adopt_names(theirs.names, theirs.cluster_domain);
     leave_out.extend(k3s.iter().flat_map(|_| k3s::RECORDS.map(str::to_owned)));
-    let providers = settings.requests.encryption_provider_config.clone();
     let records = vec![
         (keys::SIGNING_KEYS.to_owned(), theirs.signing_keys.to_value().into()),
         (keys::FRONT_PROXY.to_owned(), theirs.front_proxy.to_stored().into()),
         // Its nodes could not make volumes of Forestay's class.
         (keys::STORAGE_CLASS_CREATED.to_owned(), Bytes::from_static(b"no")),
     ];
-    let scratch = Scratch::create(&settings.data_dir.join(IMPORT_SCRATCH))?;
+    let scratch = Scratch::create(&local.data_dir.join(IMPORT_SCRATCH))?;
     let snapshot = scratch.path().join("converted");
     let source = open_source(&from, scratch.path().join("source"), dry_run).await?;
     let converted = async {
         let cipher = source.encrypted(providers.clone(), SecretsKeys::default())?;
         let flags = match &k3s {
-            Some(server) => {
-                k3s::flags(server, &source, &cipher, &settings.node_name(), &settings.cluster_domain).await?
-            }
+            Some(server) => k3s::flags(server, &source, &cipher, &local.node_name(), &domain).await?,
             None => Flags::of_manifests(&manifests)?,
         };
         if let (None, Some(file)) = (&providers, flags.values("--encryption-provider-config").pop()) {
@@ -129,10 +128,10 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
                 "kube-apiserver has --encryption-provider-config={file}: pass that file here, and later to every master"
             );
         }
-        settings.apply_cluster_flags(flags.of_cluster().iter().map(String::as_str))?;
+        cluster.adopt_flags(&flags.of_cluster())?;
         let mut converter = Converter {
             catalog: Catalog::new((&ApiOptions::default()).into()),
-            primary: Family::of_network(settings.service_cidr.first()),
+            primary: Family::of_network(cluster.local().service_cidr.first()),
             leave_out,
             obsolete_finalizers: if k3s.is_some() { &finalizer::K3S } else { &[] },
             found: Found::default(),
@@ -144,18 +143,15 @@ pub async fn import(flags: ImportFlags) -> Result<String> {
     source.close().await?;
     let (found, mut flags) = converted?;
     let Found { objects, dns, .. } = found.checked()?;
-    if settings.cluster_dns.is_empty() {
-        settings.cluster_dns = dns;
-    }
-    settings.check(&[]).context("the cluster's flags are inconsistent")?;
+    let cluster_flags = cluster.finish(dns).context("the cluster's flags are inconsistent")?;
     if dry_run {
         return Ok(format!("All {objects} objects can be imported.\n"));
     }
     let providers = match providers {
-        Some(file) if k3s.is_some() => Some(copy_encryption_config(&file, &settings.data_dir)?),
+        Some(file) if k3s.is_some() => Some(copy_encryption_config(&file, &local.data_dir)?),
         other => other,
     };
-    create_master(&settings, &keyring, &snapshot)?;
+    create_master(&cluster.local(), &cluster_flags, &keyring, &snapshot)?;
     if k3s.is_some() {
         warn!(
             "do not run k3s-uninstall.sh: it deletes the local-path volumes in /var/lib/rancher/k3s/storage. \
@@ -194,46 +190,46 @@ async fn open_source(from: &Path, folder: PathBuf, is_trial: bool) -> Result<Tem
 ///
 /// # Errors
 /// The data directory is that of an imported cluster.
-pub(crate) fn check_not_imported(settings: &Settings) -> Result<()> {
+pub fn check_not_imported(local: &LocalMachine) -> Result<()> {
     ensure!(
-        !settings.data_dir.join(MARK).exists(),
+        !local.data_dir.join(MARK).exists(),
         "{} has an imported cluster: start it with `forestay master`",
-        settings.data_dir.display()
+        local.data_dir.display()
     );
     Ok(())
 }
 
 /// An import that was interrupted may be repeated. Version 0.3 left its keyring, but no marker.
-fn check_is_free(settings: &Settings, cluster: &Authority) -> Result<()> {
-    if unfinished::find(&settings.data_dir)? == Some(Operation::Import) {
+fn check_is_free(local: &LocalMachine, cluster: &Authority) -> Result<()> {
+    if unfinished::find(&local.data_dir)? == Some(Operation::Import) {
         return Ok(());
     }
-    unfinished::check_usable(&settings.data_dir)?;
-    let pki = settings.directories().pki();
+    unfinished::check_usable(&local.data_dir)?;
+    let pki = local.directories().pki();
     let is_of_other =
         pki.join("ca.crt").exists() && !Keyring::load(&pki).is_ok_and(|own| own.cluster.signer.key == cluster.key);
     ensure!(
-        !master::has_store(settings) && !is_of_other,
+        !has_store(&local.data_dir) && !is_of_other,
         "{} already belongs to a cluster: choose another --data-dir, or remove it with `forestay reset --force`",
-        settings.data_dir.display()
+        local.data_dir.display()
     );
     Ok(())
 }
 
-fn create_master(settings: &Settings, created: &Keyring, snapshot: &Path) -> Result<()> {
-    let (_lock, directories, name) = (up::lock_data_dir(settings)?, settings.directories(), settings.node_name());
-    check_is_free(settings, &created.cluster.signer)?;
-    if unfinished::find(&settings.data_dir)? == Some(Operation::Import) {
-        master_state::remove(settings)?;
+fn create_master(local: &LocalMachine, cluster_flags: &str, created: &Keyring, snapshot: &Path) -> Result<()> {
+    let (_lock, directories, name) = (lock_data_dir(&local.data_dir)?, local.directories(), local.node_name());
+    check_is_free(local, &created.cluster.signer)?;
+    if unfinished::find(&local.data_dir)? == Some(Operation::Import) {
+        master_state::remove(&local.data_dir)?;
     }
-    unfinished::begin(&settings.data_dir, Operation::Import)?;
-    write_private(&settings.data_dir.join(MARK), "")?;
-    recovery::forget_other_masters(settings, &name)?;
+    unfinished::begin(&local.data_dir, Operation::Import)?;
+    write_private(&local.data_dir.join(MARK), "")?;
+    new_store::forget_other_masters(local, &name)?;
     let _keys_lock = keyring::lock(&directories.pki())?;
     created.save(&directories.pki())?;
-    write_private(&directories.cluster_flags(), &settings.cluster_flags_text())?;
-    recovery::create_first_store(settings, &name, snapshot, &directories.store(), 0)?;
-    unfinished::finish(&settings.data_dir, Operation::Import)
+    write_private(&directories.cluster_flags(), cluster_flags)?;
+    new_store::create_first_store(local, &name, snapshot, &directories.store(), 0)?;
+    unfinished::finish(&local.data_dir, Operation::Import)
 }
 
 #[derive(Default)]

@@ -15,7 +15,7 @@ use proto::etcdserverpb::PutRequest;
 use rusqlite::{Connection, OpenFlags};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
-use super::EVENT_SECONDS;
+use super::layout::EVENT_SECONDS;
 use crate::temporary_store::{TemporaryStore, put_all};
 
 const MAGIC: [u8; 16] = *b"SQLite format 3\0";

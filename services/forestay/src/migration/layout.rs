@@ -20,6 +20,9 @@ const RENAMED: [(&str, &str, &str); 5] = [
 /// Below [`ROOT`]: what a control plane keeps for itself, and makes anew.
 const RECORDS: [&str; 4] = ["forestay/", "masterleases/", "peerserverleases/", "ranges/"];
 
+/// Events get a lease of this many seconds in the new store, as API servers give them.
+pub(crate) const EVENT_SECONDS: i64 = 3600;
+
 /// The parts of an object's key in either store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StorageKey<'a> {

@@ -14,7 +14,6 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use nix::unistd::geteuid;
-use proto::etcdserverpb::RangeRequest;
 use raft_store::Member;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -23,13 +22,15 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use crate::{role::ProcessContext, socket_path::at_socket, up};
+use crate::{
+    calls::{apiserver_ready, has_quorum},
+    local_machine::LocalMachine,
+    socket_path::at_socket,
+};
 
 const SOCKET: &str = "control.sock";
 const REQUEST_BYTES_MAX: u64 = 64;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// A read that takes longer has found no quorum.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long either side waits for the other one's next bytes. Applying a long log takes its time.
 const IO_TIMEOUT: Duration = Duration::from_secs(300);
@@ -66,10 +67,10 @@ impl ControlSocket {
     }
 
     /// Answers requests until one asks for a restart.
-    pub async fn serve_until_restart(&self, context: &ProcessContext) {
+    pub async fn serve_until_restart(&self, local: &LocalMachine) {
         let Some(listener) = &self.listener else { return std::future::pending().await };
         loop {
-            let answered = async { answer(listener.accept().await?.0, context).await };
+            let answered = async { answer(listener.accept().await?.0, local).await };
             match answered.await {
                 Ok(request) if request == RESTART => return,
                 Ok(_) => {}
@@ -90,7 +91,7 @@ impl Drop for ControlSocket {
 }
 
 /// Returns the request that was answered.
-async fn answer(mut stream: UnixStream, context: &ProcessContext) -> Result<String> {
+async fn answer(mut stream: UnixStream, local: &LocalMachine) -> Result<String> {
     let user = stream.peer_cred()?.uid();
     if user != 0 && user != geteuid().as_raw() {
         bail!("user {user} is neither root nor the user that runs this master");
@@ -99,7 +100,7 @@ async fn answer(mut stream: UnixStream, context: &ProcessContext) -> Result<Stri
     timeout(REQUEST_TIMEOUT, BufReader::new((&mut stream).take(REQUEST_BYTES_MAX)).read_line(&mut request)).await??;
     let request = request.trim_end().to_owned();
     info!(request, user, "request on the control socket");
-    let answer = match (request.as_str(), &context.store) {
+    let answer = match (request.as_str(), &local.store) {
         (EXPORT, None) => CLOSED,
         (EXPORT, Some(store)) if has_quorum(store).await => QUORUM,
         (EXPORT, Some(store)) => {
@@ -108,7 +109,7 @@ async fn answer(mut stream: UnixStream, context: &ProcessContext) -> Result<Stri
             return Ok(request);
         }
         (RESTART, _) => DONE,
-        (AWAIT_API, _) => match timeout(READY_TIMEOUT, up::apiserver_ready(context)).await {
+        (AWAIT_API, _) => match timeout(READY_TIMEOUT, apiserver_ready(local)).await {
             Ok(Ok(())) => DONE,
             Ok(Err(_)) | Err(_) => "its API is not responding",
         },
@@ -116,11 +117,6 @@ async fn answer(mut stream: UnixStream, context: &ProcessContext) -> Result<Stri
     };
     stream.write_all(format!("{answer}\n").as_bytes()).await?;
     Ok(request)
-}
-
-pub(crate) async fn has_quorum(store: &Member) -> bool {
-    let read = RangeRequest { key: b"\0".to_vec().into(), ..RangeRequest::default() };
-    timeout(QUORUM_TIMEOUT, store.range(read)).await.is_ok_and(|read| read.is_ok())
 }
 
 fn send_export(store: &Member, mut stream: net::UnixStream) -> io::Result<()> {

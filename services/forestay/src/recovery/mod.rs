@@ -13,28 +13,31 @@ pub(crate) mod unfinished;
 
 use std::{
     fs::{self, File},
-    io,
-    path::Path,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::future::join_all;
-use jiff::Timestamp;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
-use process_runtime::tls::write_private;
 use proto::forestay::raft::v1::{LogId, MembersResponse, Successor};
 use raft_store::{
-    Cluster, Restore, Restored, RevisionBump, StoppedMember, StoredMember,
+    Restored, StoppedMember, StoredMember,
     engine::{RocksDataDir, TempDir},
     membership_requests,
 };
 
-use self::unfinished::Operation;
-use crate::{command_flags::RecoverFlags, master, membership, settings::Settings, witness};
+use self::{
+    master_state::{STAGING, has_store},
+    unfinished::Operation,
+};
+use crate::{
+    calls,
+    local_machine::LocalMachine,
+    membership,
+    new_store::{create_store, forget_other_masters},
+    witness,
+};
 
-/// Directory of the unfinished work, in the data directory.
-const STAGING: &str = "recovering";
 /// How long a running master may take to close its store, and to open it again.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -43,32 +46,32 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// Where this machine is no master, other masters answer, or the disk fails; the store is unchanged then.
-pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<String> {
-    let (data_dir, store) = (&settings.data_dir, settings.directories().store());
+pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
+    let (data_dir, store) = (&local.data_dir, local.directories().store());
     unfinished::check_usable(data_dir)?;
     ensure!(
-        master::has_store(settings),
+        has_store(&local.data_dir),
         "{} holds no master: run this on a master that still has its data, or run `forestay restore` with a backup",
         data_dir.display()
     );
     let lock = maintenance::lock(data_dir).await?;
     ensure!(
-        *force || unfinished::find(data_dir)?.is_none(),
+        force || unfinished::find(data_dir)?.is_none(),
         "this master has not finished joining, and may have none of the cluster's data: recover on another master, or restore a backup; --force recovers anyway"
     );
     let own = StoredMember::read(&store)?;
-    let (name, stores) = membership::other_stores(settings, &own)?;
+    let (name, stores) = membership::other_stores(local, &own)?;
     for url in stores.iter().filter(|_| !force) {
         ensure!(
-            !replaced::has_foreign_ca(settings, url).await,
+            !replaced::has_foreign_ca(local, url).await,
             "the master at {url} is running with different CAs, so a recovery would leave two clusters: stop that master first, or reset this one with `forestay reset --master-only --force`; --force recovers anyway"
         );
     }
-    let others = Others::ask(settings, &own, &stores).await?;
+    let others = Others::ask(local, &own, &stores).await?;
     if !force && let Some(objection) = others.objection() {
         bail!("{objection}");
     }
-    let required = if *force { Required::UpTo(None) } else { ask_witness(settings, own.cluster_id).await? };
+    let required = if force { Required::UpTo(None) } else { ask_witness(local, own.cluster_id).await? };
 
     let was_running = control::request_restart(data_dir)?;
     if was_running {
@@ -81,7 +84,7 @@ pub async fn recover(RecoverFlags { settings, force }: &RecoverFlags) -> Result<
         store.display()
     );
     let (kept, restored) =
-        replace_store(settings, &name, others.successor.map_or(0, |successor| successor.revision), required)?;
+        replace_store(local, &name, others.successor.map_or(0, |successor| successor.revision), required)?;
     unfinished::finish(data_dir, Operation::Join)?;
     drop(lock);
 
@@ -121,8 +124,8 @@ impl Required {
     }
 }
 
-async fn ask_witness(settings: &Settings, cluster_id: u64) -> Result<Required> {
-    let Some(answer) = witness::on_master::describe_known(settings, cluster_id).await else {
+async fn ask_witness(local: &LocalMachine, cluster_id: u64) -> Result<Required> {
+    let Some(answer) = witness::on_master::describe_known(local, cluster_id).await else {
         return Ok(Required::Unknown);
     };
     ensure!(
@@ -151,12 +154,12 @@ struct Others {
 }
 
 impl Others {
-    async fn ask(settings: &Settings, own: &StoredMember, stores: &[String]) -> Result<Self> {
-        let mut others = Self { successor: replaced::recorded(settings), running: Vec::new() };
+    async fn ask(local: &LocalMachine, own: &StoredMember, stores: &[String]) -> Result<Self> {
+        let mut others = Self { successor: replaced::recorded(local), running: Vec::new() };
         if stores.is_empty() {
             return Ok(others);
         }
-        let peering = membership::peering(settings)?;
+        let peering = calls::peering(local)?;
         let answers = join_all(stores.iter().map(|url| membership_requests::describe(url, &peering))).await;
         for (url, answer) in stores.iter().zip(answers) {
             let Ok(answer) = answer else { continue };
@@ -190,8 +193,8 @@ impl Others {
 }
 
 /// Returns the last revision of the old store, and the new one.
-fn replace_store(settings: &Settings, name: &str, revision_seen: i64, required: Required) -> Result<(i64, Restored)> {
-    let (directories, staging) = (settings.directories(), settings.data_dir.join(STAGING));
+fn replace_store(local: &LocalMachine, name: &str, revision_seen: i64, required: Required) -> Result<(i64, Restored)> {
+    let (directories, staging) = (local.directories(), local.data_dir.join(STAGING));
     let (store, snapshot, new_store) = (directories.store(), staging.join("snapshot"), staging.join("store"));
     let old = StoppedMember::open(&store)?;
     // Of an interrupted run: a part of a new store, or the old one after the exchange.
@@ -203,7 +206,7 @@ fn replace_store(settings: &Settings, name: &str, revision_seen: i64, required: 
     let kept = export.revision;
     let written = File::create(&snapshot).and_then(|mut file| export.write_to(&mut file));
     written.with_context(|| format!("cannot write {}", snapshot.display()))?;
-    let restored = create_store(settings, name, &snapshot, &new_store, revision_seen)?;
+    let restored = create_store(local, name, &snapshot, &new_store, revision_seen)?;
     drop(StoppedMember::open(&new_store).context("cannot check the new store")?);
 
     // Closed before the exchange: RocksDB then deletes unknown files by their path, which would be the new store's.
@@ -216,65 +219,11 @@ fn replace_store(settings: &Settings, name: &str, revision_seen: i64, required: 
         )
     })?;
     // Both directories, before the old store is deleted.
-    for folder in [&settings.data_dir, &staging.path] {
+    for folder in [&local.data_dir, &staging.path] {
         File::open(folder)
             .and_then(|open| open.sync_all())
             .with_context(|| format!("cannot sync {}", folder.display()))?;
     }
-    forget_other_masters(settings, name)?;
+    forget_other_masters(local, name)?;
     Ok((kept, restored))
-}
-
-/// Creates the store of a cluster that continues a snapshot, with this master as its only member.
-///
-/// # Errors
-/// Where the snapshot is damaged, or the disk fails.
-pub(crate) fn create_store(
-    settings: &Settings,
-    name: &str,
-    snapshot: &Path,
-    store: &Path,
-    revision_seen: i64,
-) -> Result<Restored> {
-    let restored = create_first_store(settings, name, snapshot, store, revision_seen)?;
-    replaced::record_old_masters(settings, &restored.former_members)?;
-    Ok(restored)
-}
-
-/// As [`create_store`], for a snapshot whose members were no masters.
-pub(crate) fn create_first_store(
-    settings: &Settings,
-    name: &str,
-    snapshot: &Path,
-    store: &Path,
-    revision_seen: i64,
-) -> Result<Restored> {
-    let urls = vec![settings.peer_url()];
-    // Cluster and member id follow from it. They must differ from those of an earlier restore of the same snapshot.
-    let token = format!("{:x}", rand::random::<u64>());
-    let restore = Restore {
-        snapshot: snapshot.to_owned(),
-        data_dir: store.to_owned(),
-        name: name.to_owned(),
-        cluster: Cluster { token, members: [(name.to_owned(), urls.clone())].into() },
-        advertise_peer_urls: urls,
-        skip_checksum: false,
-        revision_bump: RevisionBump { bump_revision: revisions::SKIPPED, mark_compacted: true },
-    };
-    let restored = restore.run_at_least(revisions::after_recovery(revision_seen, Timestamp::now()));
-    restored.context("cannot create the store")
-}
-
-/// This master is the first of its cluster now, whether or not it had joined one before.
-///
-/// # Errors
-/// Where the data directory cannot be written.
-pub(crate) fn forget_other_masters(settings: &Settings, name: &str) -> Result<()> {
-    let directories = settings.directories();
-    write_private(&directories.known_stores(), &format!("{name}\n"))?;
-    ignore_missing(fs::remove_file(directories.joined())).context("cannot remove the record of the old cluster")
-}
-
-fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
-    removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

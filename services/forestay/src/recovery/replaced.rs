@@ -24,7 +24,7 @@ use process_runtime::{
 use prost::Message;
 use proto::forestay::{
     cluster::v1::{OtherMaster, StatusResponse},
-    raft::v1::{MembersResponse, Peer, Successor},
+    raft::v1::{MembersResponse, Successor},
 };
 use raft_store::{Member, Peering, StoredMember, membership_requests};
 use tokio::net::TcpListener;
@@ -33,17 +33,11 @@ use tracing::error;
 
 use super::{control::ControlSocket, revisions};
 use crate::{
-    certificates::{Certificates, Holder},
-    membership,
-    role::ProcessContext,
-    server_chain::ServerChain,
-    settings::Settings,
+    calls, certificates::Holder, local_machine::LocalMachine, new_store::OLD_MASTERS, server_chain::ServerChain,
 };
 
 /// File of a replaced master: its member id, and its successor's revision, name and peer URL.
 const REPLACED: &str = "replaced";
-/// File of a recovered or restored master: peer URL and name of each member from before, one per line.
-const OLD_MASTERS: &str = "old-masters";
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A master that is down must not delay a start or a status for long.
@@ -97,41 +91,24 @@ pub async fn until_replaced(store: &Member, peering: &Peering) -> Successor {
 ///
 /// # Errors
 /// Where the file cannot be written.
-pub fn record(settings: &Settings, member_id: u64, Successor { name, peer_url, revision }: &Successor) -> Result<()> {
-    Ok(write_private(&settings.data_dir.join(REPLACED), &format!("{member_id:x} {revision} {name} {peer_url}\n"))?)
+pub fn record(local: &LocalMachine, member_id: u64, Successor { name, peer_url, revision }: &Successor) -> Result<()> {
+    Ok(write_private(&local.data_dir.join(REPLACED), &format!("{member_id:x} {revision} {name} {peer_url}\n"))?)
 }
 
 /// The successor of this master, if it is known to have one.
-pub fn recorded(settings: &Settings) -> Option<Successor> {
-    let text = fs::read_to_string(settings.data_dir.join(REPLACED)).ok()?;
+pub fn recorded(local: &LocalMachine) -> Option<Successor> {
+    let text = fs::read_to_string(local.data_dir.join(REPLACED)).ok()?;
     let [member_id, revision, name, peer_url] =
         <[&str; 4]>::try_from(text.split_whitespace().collect::<Vec<_>>()).ok()?;
-    let own = raft_store::member_in(&settings.directories().store()).ok()?;
+    let own = raft_store::member_in(&local.directories().store()).ok()?;
     let successor =
         Successor { name: name.to_owned(), peer_url: peer_url.to_owned(), revision: revision.parse().ok()? };
     (member_id == format!("{own:x}")).then_some(successor)
 }
 
-/// Adds to the masters that [`old_masters`] looks for.
-///
-/// # Errors
-/// Where the file cannot be written.
-pub fn record_old_masters(settings: &Settings, members: &[Peer]) -> Result<()> {
-    let path = settings.data_dir.join(OLD_MASTERS);
-    let mut text = fs::read_to_string(&path).unwrap_or_default();
-    for Peer { name, peer_urls, .. } in members {
-        for url in peer_urls {
-            if !text.lines().any(|line| line.split(' ').next() == Some(url.as_str())) {
-                text.push_str(&format!("{url} {name}\n"));
-            }
-        }
-    }
-    Ok(write_private(&path, &text)?)
-}
-
 /// The masters from before this one's recovery or restore that run again.
-pub async fn old_masters(settings: &Settings, store: &Member, revision: i64, peering: &Peering) -> Vec<OtherMaster> {
-    let text = fs::read_to_string(settings.data_dir.join(OLD_MASTERS)).unwrap_or_default();
+pub async fn old_masters(local: &LocalMachine, store: &Member, revision: i64, peering: &Peering) -> Vec<OtherMaster> {
+    let text = fs::read_to_string(local.data_dir.join(OLD_MASTERS)).unwrap_or_default();
     let asked = text.lines().filter_map(|line| line.split_once(' ')).map(|(url, name)| async move {
         let answer = describe(url, peering).await?;
         if answer.cluster_id == store.cluster_id() || revisions::is_replaced(revision, answer.revision) {
@@ -144,8 +121,8 @@ pub async fn old_masters(settings: &Settings, store: &Member, revision: i64, pee
 
 /// Masters at the addresses of current or former members whose CA this master does not trust, as after restoring a backup from
 /// before a CA rotation. They are only reported: neither side can authenticate the other, so neither may stop it.
-pub async fn foreign_masters(settings: &Settings, store: &Member) -> Vec<OtherMaster> {
-    let text = fs::read_to_string(settings.data_dir.join(OLD_MASTERS)).unwrap_or_default();
+pub async fn foreign_masters(local: &LocalMachine, store: &Member) -> Vec<OtherMaster> {
+    let text = fs::read_to_string(local.data_dir.join(OLD_MASTERS)).unwrap_or_default();
     let mut names: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once(' ')).collect();
     let members = store.members().unwrap_or_default();
     for member in members.iter().filter(|member| member.id != store.member_id()) {
@@ -154,16 +131,16 @@ pub async fn foreign_masters(settings: &Settings, store: &Member) -> Vec<OtherMa
     let mut asked = Vec::new();
     for (url, name) in names {
         let master = OtherMaster { name: name.to_owned(), url: url.to_owned(), serves: true };
-        asked.push(async move { has_foreign_ca(settings, &master.url).await.then_some(master) });
+        asked.push(async move { has_foreign_ca(local, &master.url).await.then_some(master) });
     }
     join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// Whether the store at `url` uses an earlier or later CA of this cluster that this master does not trust. An unrelated
 /// cluster that reuses the address does not count.
-pub async fn has_foreign_ca(settings: &Settings, url: &str) -> bool {
+pub async fn has_foreign_ca(local: &LocalMachine, url: &str) -> bool {
     let Some(chain) = ServerChain::fetch(url).await else { return false };
-    Certificates::of(&settings.directories()).keyring().is_ok_and(|keyring| {
+    local.certificates().keyring().is_ok_and(|keyring| {
         let trusted = keyring.store.trusted_pem();
         !chain.is_issued_by(&trusted) && chain.descends_from(&(trusted + &keyring.store.dropped.concat()))
     })
@@ -173,34 +150,33 @@ pub async fn has_foreign_ca(settings: &Settings, url: &str) -> bool {
 ///
 /// # Errors
 /// Where a port is in use, or certificates are missing.
-pub async fn serve(context: &ProcessContext, successor: Successor, shutdown: &Shutdown) -> Result<()> {
-    let settings = &context.settings;
+pub async fn serve(local: &LocalMachine, successor: Successor, shutdown: &Shutdown) -> Result<()> {
     let text = format!(
         "{} is an old master and does not serve: the cluster was recovered or restored, and continues on {} ({}); stop this one, run `forestay reset --master-only`, and join it again",
-        settings.node_name(),
+        local.node_name(),
         successor.name,
         successor.peer_url
     );
     error!("{text}");
     let replaced_by = OtherMaster { name: successor.name.clone(), url: successor.peer_url.clone(), serves: true };
-    let status = StatusResponse { name: settings.node_name(), replaced_by: Some(replaced_by), ..Default::default() };
+    let status = StatusResponse { name: local.node_name(), replaced_by: Some(replaced_by), ..Default::default() };
     let status = Status::with_details(Code::Unavailable, text, status.encode_to_vec().into());
-    let cluster_id = StoredMember::read(&settings.directories().store())?.cluster_id;
-    let (peering, control) = (membership::peering(settings)?, ControlSocket::bind(&settings.data_dir));
+    let cluster_id = StoredMember::read(&local.directories().store())?.cluster_id;
+    let (peering, control) = (calls::peering(local)?, ControlSocket::bind(&local.data_dir));
     // Otherwise `systemctl start` would wait for ever.
     sd_notify::ready();
     tokio::select! {
         ended = raft_store::serve_as_replaced(&peering, cluster_id, successor, shutdown.clone()) => ended,
-        ended = refuse_requests(context, status, shutdown) => ended,
-        () = control.serve_until_restart(context) => Ok(()),
+        ended = refuse_requests(local, status, shutdown) => ended,
+        () = control.serve_until_restart(local) => Ok(()),
         () = shutdown.triggered() => Ok(()),
     }
 }
 
 /// Tells administrators on the API port why there is no API. Other connections are closed, which makes nodes of any
 /// version try the next master.
-pub(crate) async fn refuse_requests(context: &ProcessContext, status: Status, shutdown: &Shutdown) -> Result<()> {
-    let (certificates, address) = (context.certificates(), context.settings.listen(context.settings.ports.api_port));
+pub(crate) async fn refuse_requests(local: &LocalMachine, status: Status, shutdown: &Shutdown) -> Result<()> {
+    let (certificates, address) = (local.certificates(), local.listen(local.api_port));
     let (identity, authority) = (certificates.identity(&Holder::ApiServer)?, certificates.cluster_ca()?);
     let tls = tls::server_config(&identity, &authority, ClientAuth::Optional, &["h2"])?;
     let listener =

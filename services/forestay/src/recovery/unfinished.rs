@@ -70,7 +70,7 @@ pub fn finish(data_dir: &Path, operation: Operation) -> Result<()> {
     if !exists(&marker)? {
         return Ok(());
     }
-    super::ignore_missing(sync(&Directories::below(data_dir).pki()))
+    ignore_missing(sync(&Directories::below(data_dir).pki()))
         .and_then(|()| sync(data_dir))
         .and_then(|()| fs::remove_file(&marker))
         .and_then(|()| sync(data_dir))
@@ -130,6 +130,10 @@ fn exists(path: &Path) -> Result<bool> {
 
 fn sync(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
+}
+
+pub(crate) fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
+    removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use proto::forestay::cluster::v1::{
 use tonic::{Code, Response, Status};
 
 use super::values::Values;
-use crate::{join, revocations::Caller};
+use crate::{calls::status_text, commands::revocations::Caller, table::table};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -117,18 +117,6 @@ async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> R
     answered.map(Response::into_inner).map_err(|status| match status.code() {
         Code::InvalidArgument => anyhow!("nothing was changed: {}", status.message()),
         Code::Unimplemented if status.message().is_empty() => anyhow!("the master runs an older version: upgrade it"),
-        _ => anyhow!("request to the master failed: {}", join::status_text(&status)),
+        _ => anyhow!("request to the master failed: {}", status_text(&status)),
     })
-}
-
-/// Rows in aligned columns.
-pub(crate) fn table<const N: usize>(headings: [&str; N], mut rows: Vec<[String; N]>) -> String {
-    rows.insert(0, headings.map(str::to_owned));
-    let widths: [usize; N] = std::array::from_fn(|column| rows.iter().map(|row| row[column].len()).fold(0, usize::max));
-    let line = |row: &[String; N]| {
-        let cells: Vec<String> =
-            row.iter().zip(widths).map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.len())).collect();
-        format!("{}\n", cells.join("   ").trim_end())
-    };
-    rows.iter().map(line).collect()
 }

@@ -9,18 +9,18 @@ use tracing::{info, warn};
 
 use super::{
     Changed, Machine, Report, Saved,
-    values::{self, Values},
+    values::{self, SharedFlags, Values},
 };
-use crate::{config_file, help, restart, settings::Settings};
+use crate::restart;
 
 /// How long the roles must run with new settings until these count as working.
 const TRIAL: Duration = Duration::from_secs(3);
 /// How often a machine tries again while it does not run with the cluster's settings: a missing file may have come.
 pub(super) const RETRY: Duration = Duration::from_secs(3);
 
-pub(super) struct Follower {
+pub(super) struct Follower<F> {
     pub saved: Saved,
-    current: watch::Sender<Arc<Settings>>,
+    current: watch::Sender<Arc<F>>,
     /// The last refusal in the log.
     logged: Report,
 }
@@ -31,8 +31,8 @@ pub(super) enum Step {
     Restart(Changed),
 }
 
-impl Follower {
-    pub fn new(saved: Saved, current: watch::Sender<Arc<Settings>>) -> Self {
+impl<F: SharedFlags> Follower<F> {
+    pub fn new(saved: Saved, current: watch::Sender<Arc<F>>) -> Self {
         Self { saved, current, logged: Report::default() }
     }
 
@@ -54,7 +54,7 @@ impl Follower {
     /// Why this machine cannot run with them.
     pub fn take(&mut self, changed: &Changed) -> Result<Step> {
         let (running, machine) = (self.current.borrow().clone(), self.saved.machine);
-        let (present, original) = (values::of(&running), &mut self.saved.state.original);
+        let (present, original) = (running.values(), &mut self.saved.state.original);
         for name in changed.values.keys() {
             original.entry(name.clone()).or_insert_with(|| present.get(name).cloned().unwrap_or_default());
         }
@@ -63,8 +63,8 @@ impl Follower {
         if all.is_empty() {
             return Ok(Step::Done);
         }
-        let (wanted, used) = (values::applied(&running, &all)?, help::used_by(machine.command()));
-        let (at_restart, at_once): (Values, Values) = values::difference(&present, &values::of(&wanted))
+        let (wanted, used) = (running.applied(&all)?, F::used_by(machine));
+        let (at_restart, at_once): (Values, Values) = values::difference(&present, &wanted.values())
             .into_iter()
             .partition(|(name, _)| values::effect(name) != Effect::Live && used.contains(name));
         let published = self.publish(&at_once);
@@ -79,8 +79,8 @@ impl Follower {
                 "startup with the new settings failed, and is retried after the next `forestay settings set`: {failure}"
             );
         }
-        values::check_start(&wanted, machine)?;
-        config_file::check_again().context("a restart would fail")?;
+        wanted.check_start(machine)?;
+        F::check_config_files().context("a restart would fail")?;
         Ok(Step::Restart(trial))
     }
 
@@ -89,11 +89,10 @@ impl Follower {
             return Ok(());
         }
         let running = self.current.borrow().clone();
-        values::applied(&running, changes)?.check(&[])?;
+        running.applied(changes)?.check_values()?;
         // Applied again under the lock: others change their fields too.
-        self.current.send_if_modified(|current| {
-            values::applied(current, changes).map(|changed| *current = Arc::new(changed)).is_ok()
-        });
+        self.current
+            .send_if_modified(|current| current.applied(changes).map(|changed| *current = Arc::new(changed)).is_ok());
         info!(?changes, "applied changed settings from the cluster");
         Ok(())
     }
@@ -106,7 +105,7 @@ impl Follower {
         // For backups, other commands and earlier builds. A supervised node may share the file with a master.
         if is_new && self.saved.machine != Machine::SupervisedNode {
             let running = self.current.borrow().clone();
-            running.save_cluster_flags()?;
+            running.save()?;
         }
         Ok(())
     }
@@ -138,14 +137,65 @@ impl Follower {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, path::Path};
+    use std::{
+        fs,
+        path::{Path, PathBuf},
+    };
 
     use super::*;
-    use crate::{settings::tests::settings, shared_settings::values::tests::values};
 
-    fn start(folder: &Path, machine: Machine, flags: &[&str]) -> Follower {
-        let mut settings = settings(flags);
-        settings.data_dir = folder.to_owned();
+    /// A data directory and flags that accept any value. Only masters use `eviction-seconds`.
+    #[derive(Clone)]
+    struct Flags(PathBuf, Values);
+
+    impl SharedFlags for Flags {
+        fn values(&self) -> Values {
+            self.1.clone()
+        }
+        fn names(&self) -> Vec<&'static str> {
+            vec!["eviction-seconds"]
+        }
+        fn default_of(_: &str) -> String {
+            String::new()
+        }
+        fn applied(&self, values: &Values) -> Result<Self> {
+            Ok(Self(self.0.clone(), self.values().into_iter().chain(values.clone()).collect()))
+        }
+        fn normalized(values: Values) -> Values {
+            values
+        }
+        fn check_request(&self, _: &Values) -> Result<()> {
+            Ok(())
+        }
+        fn check_start(&self, _: Machine) -> Result<()> {
+            Ok(())
+        }
+        fn check_values(&self) -> Result<()> {
+            Ok(())
+        }
+        fn check_config_files() -> Result<()> {
+            Ok(())
+        }
+        fn used_by(machine: Machine) -> Vec<String> {
+            Vec::from_iter((!machine.is_node()).then(|| "eviction-seconds".to_owned()))
+        }
+        fn data_dir(&self) -> &Path {
+            &self.0
+        }
+        fn save(&self) -> Result<()> {
+            let lines: String = self.1.iter().map(|(name, value)| format!("--{name}={value}\n")).collect();
+            Ok(fs::write(self.0.join("cluster-flags"), lines)?)
+        }
+    }
+
+    fn values(pairs: &str) -> Values {
+        let pairs = pairs.split(' ').filter_map(|pair| pair.split_once('='));
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    fn start(folder: &Path, machine: Machine, flags: &[&str]) -> Follower<Flags> {
+        let given = values(&format!("eviction-seconds=300 {}", flags.join(" ").replace("--", "")));
+        let mut settings = Flags(folder.to_owned(), given);
         let saved = Saved::start(&mut settings, machine).unwrap();
         Follower::new(saved, watch::Sender::new(Arc::new(settings)))
     }
@@ -154,13 +204,13 @@ mod tests {
         Changed { generation, values: values(pairs) }
     }
 
-    fn plan(mut follower: Follower, changed: &Changed) {
+    fn plan(mut follower: Follower<Flags>, changed: &Changed) {
         let Step::Restart(trial) = follower.take(changed).unwrap() else { panic!("it needs a restart") };
         follower.plan_trial(trial).unwrap();
     }
 
-    fn eviction(follower: &Follower) -> u64 {
-        follower.current.borrow().eviction_seconds
+    fn eviction(follower: &Follower<Flags>) -> u64 {
+        follower.current.borrow().1["eviction-seconds"].parse().unwrap()
     }
 
     #[test]

@@ -3,24 +3,26 @@
 //! The store has the changes. Each machine follows them, keeps them in a file, and lays them over its flags at every
 //! start. A machine that cannot run with them keeps its earlier values, and reports why.
 
-mod command;
+pub mod command;
 mod follower;
 mod on_master;
 mod on_node;
 mod saved;
 mod service;
-mod values;
+pub(crate) mod values;
 
-use std::convert::Infallible;
+use std::{convert::Infallible, sync::Arc};
 
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
-pub(crate) use self::{command::table, service::server};
+use self::values::SharedFlags;
+use crate::{local_machine::LocalMachine, store_records::Records};
+
 pub use self::{
-    command::{SettingsFlags, run},
     saved::{Saved, end_trial},
+    service::server,
 };
-use crate::{role::ProcessContext, store_records::Records};
 
 /// The key of the [`Changed`] settings.
 const CHANGED: &str = "settings/changed";
@@ -54,7 +56,7 @@ impl Machine {
         }
     }
 
-    fn is_node(self) -> bool {
+    pub fn is_node(self) -> bool {
         matches!(self, Self::Node | Self::SupervisedNode)
     }
 }
@@ -78,11 +80,15 @@ struct Report {
 }
 
 /// Follows the changes. To be run for as long as all roles of the process run.
-pub(crate) async fn follow(context: &ProcessContext) -> Infallible {
-    let Some(saved) = context.saved_settings.as_deref() else { return std::future::pending().await };
-    let follower = follower::Follower::new(saved.clone(), context.current.clone());
-    match context.store.clone() {
+pub(crate) async fn follow(
+    local: &LocalMachine,
+    saved: Option<&Saved>,
+    current: watch::Sender<Arc<impl SharedFlags>>,
+) -> Infallible {
+    let Some(saved) = saved else { return std::future::pending().await };
+    let follower = follower::Follower::new(saved.clone(), current);
+    match local.store.clone() {
         Some(store) => on_master::run(Records(store), follower).await,
-        None => on_node::run(context, follower).await,
+        None => on_node::run(local, follower).await,
     }
 }

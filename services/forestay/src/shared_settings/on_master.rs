@@ -9,12 +9,13 @@ use tracing::debug;
 use super::{
     CHANGED, Changed, FOLLOWED, MASTER_REPORTS, RESTARTING, Report,
     follower::{Follower, RETRY, Step},
+    values::SharedFlags,
 };
 use crate::store_records::Records;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(records: Records, mut follower: Follower) -> Infallible {
+pub(super) async fn run(records: Records, mut follower: Follower<impl SharedFlags>) -> Infallible {
     loop {
         let Err(error) = follow(&records, &mut follower).await;
         debug!(error = format!("{error:#}"), "cannot sync the cluster's settings; retrying");
@@ -22,7 +23,7 @@ pub(super) async fn run(records: Records, mut follower: Follower) -> Infallible 
     }
 }
 
-async fn follow(records: &Records, follower: &mut Follower) -> Result<Infallible> {
+async fn follow(records: &Records, follower: &mut Follower<impl SharedFlags>) -> Result<Infallible> {
     store_newer_flags(records, follower).await?;
     follower.pass_trial().await?;
     let mut changes = records.watch(FOLLOWED).await?;
@@ -56,7 +57,7 @@ async fn follow(records: &Records, follower: &mut Follower) -> Result<Infallible
 }
 
 /// Makes changed flags of `up` the settings of the whole cluster.
-async fn store_newer_flags(records: &Records, follower: &mut Follower) -> Result<()> {
+async fn store_newer_flags(records: &Records, follower: &mut Follower<impl SharedFlags>) -> Result<()> {
     let newer = &mut follower.saved.newer_flags;
     while !newer.is_empty() {
         let (stored, revision) = records.get::<Changed>(CHANGED).await?;

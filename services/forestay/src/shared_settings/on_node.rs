@@ -13,25 +13,26 @@ use tracing::debug;
 use super::{
     Changed,
     follower::{Follower, RETRY, Step},
+    values::SharedFlags,
 };
-use crate::{certificates::Holder, role::ProcessContext};
+use crate::{certificates::Holder, local_machine::LocalMachine};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(context: &ProcessContext, mut follower: Follower) -> Infallible {
+pub(super) async fn run(local: &LocalMachine, mut follower: Follower<impl SharedFlags>) -> Infallible {
     let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(15));
     loop {
         // No warning: masters of earlier builds do not have the method.
-        if let Err(error) = follow(context, &mut follower, &mut backoff).await {
+        if let Err(error) = follow(local, &mut follower, &mut backoff).await {
             debug!(error = format!("{error:#}"), "cannot sync the cluster's settings; retrying");
         }
         tokio::time::sleep(backoff.wait()).await;
     }
 }
 
-async fn follow(context: &ProcessContext, follower: &mut Follower, backoff: &mut Backoff) -> Result<()> {
+async fn follow(local: &LocalMachine, follower: &mut Follower<impl SharedFlags>, backoff: &mut Backoff) -> Result<()> {
     follower.pass_trial().await?;
-    let mut masters = ConfigurationClient::new(context.channel_as(&Holder::Node(context.settings.node_name()))?);
+    let mut masters = ConfigurationClient::new(local.channel_as(&Holder::Node(local.node_name()))?);
     let mut stream = timeout(CALL_TIMEOUT, masters.watch_settings(WatchSettingsRequest {})).await??.into_inner();
     let (mut changed, mut reported) = (Changed::default(), ReportSettingsRequest::default());
     loop {

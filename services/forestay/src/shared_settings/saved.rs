@@ -13,9 +13,9 @@ use tracing::warn;
 
 use super::{
     Changed, Machine,
-    values::{self, Values},
+    values::{self, SharedFlags, Values},
 };
-use crate::{restart, settings::Settings};
+use crate::restart;
 
 /// The outcome of a trial while it lasts, and so of one that a crash has ended.
 const CUT_SHORT: &str = "the process exited unexpectedly";
@@ -56,7 +56,7 @@ impl Saved {
     ///
     /// # Errors
     /// Where the file cannot be read.
-    pub fn start(settings: &mut Settings, machine: Machine) -> Result<Self> {
+    pub fn start<F: SharedFlags>(settings: &mut F, machine: Machine) -> Result<Self> {
         let mut saved = Self::load(settings, machine)?;
         let mut changes = saved.state.accepted.clone();
         if let (Some(trial), None) = (&saved.state.trial, &saved.state.failure) {
@@ -67,12 +67,12 @@ impl Saved {
             saved.is_trial = true;
         }
         changes.extend(saved.newer_flags.clone());
-        let given = values::of(settings);
-        *settings = values::applied(settings, &changes).with_context(|| unreadable(&saved.path))?;
+        let given = settings.values();
+        *settings = settings.applied(&changes).with_context(|| unreadable(&saved.path))?;
         // The masters of `up` may be about to send a changed flag to its nodes.
         let is_final = !saved.is_trial && machine != Machine::SupervisedNode;
-        for (setting, used) in values::difference(&given, &values::of(settings)) {
-            let given = given.get(&setting).filter(|given| is_final && **given != values::default_of(&setting));
+        for (setting, used) in values::difference(&given, &settings.values()) {
+            let given = given.get(&setting).filter(|given| is_final && **given != F::default_of(&setting));
             if let Some(given) = given {
                 warn!(setting, given, used, "a flag has no effect because `forestay settings` overrides it");
             }
@@ -81,21 +81,21 @@ impl Saved {
     }
 
     /// As [`Saved::start`], without a trial or any other trace. Returns the values that come from the file.
-    pub(crate) fn preview(settings: &mut Settings, machine: Machine) -> Result<Values> {
+    pub(crate) fn preview<F: SharedFlags>(settings: &mut F, machine: Machine) -> Result<Values> {
         let Self { mut state, newer_flags, .. } = Self::load(settings, machine)?;
         state.accepted.retain(|name, _| !newer_flags.contains_key(name));
-        *settings = values::applied(settings, &state.accepted)?;
-        let mut used = values::of(settings);
+        *settings = settings.applied(&state.accepted)?;
+        let mut used = settings.values();
         Ok(state.accepted.into_keys().map(|name| used.remove_entry(&name).unwrap_or((name, String::new()))).collect())
     }
 
-    fn load(settings: &Settings, machine: Machine) -> Result<Self> {
+    fn load<F: SharedFlags>(settings: &F, machine: Machine) -> Result<Self> {
         // The first master and the first node of `up --masters` share a directory.
-        let path = settings.data_dir.join(if machine.is_node() { "node-settings.json" } else { "settings.json" });
+        let path = settings.data_dir().join(if machine.is_node() { "node-settings.json" } else { "settings.json" });
         let written = read(&path)?;
         let (mut state, mut newer_flags) = (written.clone(), Values::new());
         let is_of_up = matches!(machine, Machine::Up | Machine::SupervisedMaster);
-        state.given = if is_of_up { values::of(settings) } else { Values::new() };
+        state.given = if is_of_up { settings.values() } else { Values::new() };
         if is_of_up && !written.given.is_empty() {
             newer_flags = values::difference(&written.given, &state.given);
             newer_flags.retain(|name, _| state.accepted.contains_key(name));

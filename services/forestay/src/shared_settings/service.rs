@@ -1,5 +1,7 @@
 //! The gRPC service `forestay.cluster.v1.Configuration` of one master.
 
+use std::sync::Arc;
+
 use apiserver::auth::revocation::NODE_USER;
 use futures::{StreamExt, stream::BoxStream};
 use process_runtime::grpc::ConnectInfo;
@@ -7,15 +9,19 @@ use proto::forestay::cluster::v1::{
     self as wire,
     configuration_server::{Configuration, ConfigurationServer},
 };
+use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use super::{CHANGED, Changed, MASTER_REPORTS, Machine, NODE_REPORTS, RESTARTING, Report, values};
+use super::{
+    CHANGED, Changed, MASTER_REPORTS, Machine, NODE_REPORTS, RESTARTING, Report,
+    values::{self, SharedFlags},
+};
 use crate::{
+    addresses::virtual_address,
     callers::administrator,
+    local_machine::LocalMachine,
     manifests,
-    role::ProcessContext,
-    settings::Settings,
     store_records::{Changes, Records},
 };
 
@@ -25,22 +31,28 @@ const PROBLEM_CHARACTERS_MAX: usize = 1000;
 /// Nodes in one answer. More of them have the same reasons.
 const NODES_MAX: usize = 100;
 
-pub(crate) struct ConfigurationService(ProcessContext);
-
-pub(crate) fn server(context: &ProcessContext) -> ConfigurationServer<ConfigurationService> {
-    ConfigurationServer::new(ConfigurationService(context.clone())).max_decoding_message_size(REQUEST_BYTES_MAX)
+pub struct ConfigurationService<F> {
+    local: LocalMachine,
+    current: watch::Receiver<Arc<F>>,
 }
 
-impl ConfigurationService {
+pub fn server<F: SharedFlags>(
+    local: LocalMachine,
+    current: watch::Receiver<Arc<F>>,
+) -> ConfigurationServer<ConfigurationService<F>> {
+    ConfigurationServer::new(ConfigurationService { local, current }).max_decoding_message_size(REQUEST_BYTES_MAX)
+}
+
+impl<F: SharedFlags> ConfigurationService<F> {
     fn records(&self) -> Result<Records, Status> {
-        let store = self.0.store.clone().map(Records);
+        let store = self.local.store.clone().map(Records);
         store.ok_or_else(|| Status::unimplemented("the roles run as separate processes: change the flags of each"))
     }
 
     /// This master's settings once it has taken the changes.
-    fn settings_with(&self, changed: &Changed) -> Result<Settings, Status> {
-        let running = self.0.current.borrow().clone();
-        values::applied(&running, &changed.values).map_err(invalid)
+    fn settings_with(&self, changed: &Changed) -> Result<F, Status> {
+        let running = self.current.borrow().clone();
+        running.applied(&changed.values).map_err(invalid)
     }
 }
 
@@ -55,15 +67,15 @@ fn invalid(error: anyhow::Error) -> Status {
     Status::invalid_argument(format!("{error:#}"))
 }
 
-fn describe(settings: &Settings, changed: &Changed) -> Vec<wire::SharedSetting> {
-    let present = values::of(settings);
+fn describe<F: SharedFlags>(settings: &F, changed: &Changed) -> Vec<wire::SharedSetting> {
+    let present = settings.values();
     let setting = |name: &str| wire::SharedSetting {
         name: name.to_owned(),
-        value: present.get(name).cloned().unwrap_or_else(|| values::default_of(name)),
+        value: present.get(name).cloned().unwrap_or_else(|| F::default_of(name)),
         effect: values::effect(name).into(),
         changed: changed.values.contains_key(name),
     };
-    values::names(settings).into_iter().map(setting).collect()
+    settings.names().into_iter().map(setting).collect()
 }
 
 async fn pending(records: &Records, generation: u64) -> Result<Vec<wire::PendingMachine>, Status> {
@@ -103,7 +115,7 @@ async fn next_message((records, changes): Watching) -> Result<Option<(wire::Chan
 }
 
 #[tonic::async_trait]
-impl Configuration for ConfigurationService {
+impl<F: SharedFlags> Configuration for ConfigurationService<F> {
     async fn list_settings(
         &self,
         request: Request<wire::ListSettingsRequest>,
@@ -123,18 +135,19 @@ impl Configuration for ConfigurationService {
         request: Request<wire::ChangeSettingsRequest>,
     ) -> Result<Response<wire::ChangeSettingsResponse>, Status> {
         let (user, records) = (administrator(&request)?, self.records()?);
-        let changes = values::normalized(request.into_inner().values);
-        values::check_request(&self.0.settings, &changes).map_err(invalid)?;
+        let changes = F::normalized(request.into_inner().values);
+        let running = self.current.borrow().clone();
+        running.check_request(&changes).map_err(invalid)?;
         loop {
             let (mut changed, revision) = records.get::<Changed>(CHANGED).await?;
             // Also for the same values: machines that did not start with them try again.
             changed.generation += 1;
             changed.values.extend(changes.clone());
             let wanted = self.settings_with(&changed)?;
-            values::check_start(&wanted, Machine::Master).map_err(invalid)?;
-            if let Some(address) = wanted.addresses.virtual_address.filter(|_| changes.contains_key("virtual-address"))
-            {
-                crate::addresses::virtual_address::check_is_free(&self.0, address).await.map_err(invalid)?;
+            wanted.check_start(Machine::Master).map_err(invalid)?;
+            let address = wanted.values().get("virtual-address").and_then(|address| address.parse().ok());
+            if let Some(address) = address.filter(|_| changes.contains_key("virtual-address")) {
+                virtual_address::check_is_free(&self.local, address).await.map_err(invalid)?;
             }
             if records.replace(CHANGED, revision, &changed).await? {
                 info!(user, ?changes, "changed the cluster's settings");

@@ -24,7 +24,8 @@ use tokio::{net::TcpListener, sync::oneshot, task::JoinSet};
 
 use crate::{
     certificates::{Holder, ServerNames},
-    role::{Role, hollow_options},
+    kubelet_options::hollow_options,
+    roles::Role,
 };
 
 /// Of all certificates. They outlast all time that a sandbox can skip.

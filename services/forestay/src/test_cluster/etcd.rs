@@ -8,7 +8,7 @@ use process_runtime::shutdown::Shutdown;
 use raft_store::{Engine, Member, Options};
 use tokio::net::{TcpListener, lookup_host};
 
-use crate::role::store_failed;
+use crate::store::{STORE_REQUEST_BYTES_MAX, store_failed};
 
 /// How the names of the data directories begin that envtest makes itself, and removes when it stops.
 const TEMPORARY: &str = "k8s_test_framework_";
@@ -39,7 +39,7 @@ pub fn in_memory() -> Options {
     Options {
         engine: Engine::Memory,
         txn_ops_max: apiserver::storage::staging::OPERATIONS_MAX,
-        request_bytes_max: crate::role::STORE_REQUEST_BYTES_MAX,
+        request_bytes_max: STORE_REQUEST_BYTES_MAX,
         ..Options::default()
     }
 }

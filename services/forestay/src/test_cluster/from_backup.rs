@@ -16,7 +16,7 @@ use super::{
     copy::Findings,
 };
 use crate::{
-    backup,
+    backup::contents,
     temporary_store::{Pages, TemporaryStore, put_all},
 };
 
@@ -27,7 +27,7 @@ pub async fn load(
     folder: &Path,
     sandbox: &Member,
 ) -> Result<(Nodes, Option<Cidrs>)> {
-    let backup::Contents { snapshot, keys, cluster_flags } = backup::open(backup)?;
+    let contents::Contents { snapshot, keys, cluster_flags } = contents::open(backup)?;
     let store = TemporaryStore::restore(&snapshot, folder.join("backup"), 0).await?;
     let copied = async { copy(&store.encrypted(encryption, keys)?, sandbox).await }.await;
     store.close().await?;

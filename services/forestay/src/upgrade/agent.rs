@@ -30,15 +30,28 @@ use super::{
     record, staging, transfer,
 };
 use crate::{
+    calls::status_text,
     certificates::Holder,
-    join, restart,
-    role::{ProcessContext, Role},
+    local_machine::{Live, LocalMachine},
+    restart,
+    upgrade_flags::UpgradeFlags,
 };
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Well below the time in which a machine has to answer the checks.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 const DOWNLOAD_ATTEMPTS: u32 = 6;
+
+/// Which builds this process accepts, and what must be healthy after the switch.
+pub struct AgentOptions {
+    pub flags: UpgradeFlags,
+    pub finalization: staging::Finalization,
+    pub has_kubelet: bool,
+    /// `None` if this process has no service proxy.
+    pub proxy_health_port: Option<u16>,
+    /// Fails if this process could not start again with its configuration.
+    pub check_restart: Live<Result<()>>,
+}
 
 /// How tasks, builds and reports travel.
 enum Link {
@@ -47,33 +60,34 @@ enum Link {
 }
 
 struct Agent {
-    context: ProcessContext,
+    local: LocalMachine,
+    options: AgentOptions,
     machine: String,
     builds: Builds,
     link: Link,
-    has_kubelet: bool,
-    has_proxy: bool,
     started: Timestamp,
     own_sha256: OnceCell<Option<String>>,
 }
 
-/// Takes part in upgrades, for a process that is about to start these roles.
-pub fn follow(context: &ProcessContext, roles: &[Role]) -> BoxFuture<'static, Infallible> {
-    let (name, data_dir) = (context.settings.node_name(), &context.settings.data_dir);
-    let (machine, builds, holder) = match context.store {
+/// Takes part in upgrades, for a process that is about to start its roles.
+pub fn follow(local: &LocalMachine, options: AgentOptions) -> BoxFuture<'static, Infallible> {
+    let (name, data_dir) = (local.node_name(), &local.data_dir);
+    let (machine, builds, holder) = match local.store {
         Some(_) => (format!("{MASTER}{name}"), Builds::of_master(data_dir), Holder::Admin),
-        None if roles.contains(&Role::Kubelet) => {
-            (format!("{NODE}{name}"), Builds::of_node(data_dir), Holder::Node(name))
-        }
+        None if options.has_kubelet => (format!("{NODE}{name}"), Builds::of_node(data_dir), Holder::Node(name)),
         None => return Box::pin(pending()),
     };
-    run(context.channel_as(&holder).and_then(|channel| Agent::new(context, machine, builds, Link::Api(channel), roles)))
+    run(local.channel_as(&holder).and_then(|channel| Agent::new(local, machine, builds, Link::Api(channel), options)))
 }
 
-/// The data directory of `context` is the witness's folder.
-pub fn follow_as_witness(context: &ProcessContext, mailbox: Mailbox) -> BoxFuture<'static, Infallible> {
-    let (name, builds) = (context.settings.node_name(), Builds::of_witness(&context.settings.data_dir));
-    run(Agent::new(context, format!("{WITNESS}{name}"), builds, Link::Witness(mailbox), &[]))
+/// The data directory of `local` is the witness's folder.
+pub fn follow_as_witness(
+    local: &LocalMachine,
+    options: AgentOptions,
+    mailbox: Mailbox,
+) -> BoxFuture<'static, Infallible> {
+    let (name, builds) = (local.node_name(), Builds::of_witness(&local.data_dir));
+    run(Agent::new(local, format!("{WITNESS}{name}"), builds, Link::Witness(mailbox), options))
 }
 
 fn run(agent: Result<Agent>) -> BoxFuture<'static, Infallible> {
@@ -93,19 +107,18 @@ fn run(agent: Result<Agent>) -> BoxFuture<'static, Infallible> {
 }
 
 impl Agent {
-    fn new(context: &ProcessContext, machine: String, builds: Builds, link: Link, roles: &[Role]) -> Result<Self> {
+    fn new(local: &LocalMachine, machine: String, builds: Builds, link: Link, options: AgentOptions) -> Result<Self> {
         if launcher::is_superseded(&builds.read()?) {
             info!("another binary was installed: removing builds from earlier upgrades");
             builds.write(Selection::default())?;
             builds.prune();
         }
         Ok(Self {
-            context: context.clone(),
+            local: local.clone(),
             machine,
             builds,
             link,
-            has_kubelet: roles.contains(&Role::Kubelet),
-            has_proxy: roles.contains(&Role::Proxy),
+            options,
             started: Timestamp::now(),
             own_sha256: OnceCell::new(),
         })
@@ -191,14 +204,14 @@ impl Agent {
         let build = match task.action() {
             Action::Wait => return Ok(None),
             Action::Revert => return Ok(Some(State::Reverted)),
-            _ => staging::admit(&self.context.settings.upgrades, &spec)?,
+            _ => staging::admit(&self.options.flags, &spec)?,
         };
         if matches!(task.action(), Action::Check | Action::Switch) {
-            staging::check_restart(&self.context).context("it could not restart")?;
+            (self.options.check_restart)().context("it could not restart")?;
         }
         *is_up_to_date = self.runs(build).await;
         // Masters have the files of all architectures, for their nodes.
-        let files = match self.context.store {
+        let files = match self.local.store {
             Some(_) => spec.builds.as_slice(),
             None if *is_up_to_date => &[],
             None => slice::from_ref(build),
@@ -272,16 +285,16 @@ impl Agent {
             Link::Witness(mailbox) => {
                 return transfer::receive(&self.builds, build, mailbox.ask_for(build).await?).await;
             }
-            Link::Api(_) if self.context.store.is_some() => {
-                let mut source = self.context.clone();
-                source.servers = Some(Servers::new(slice::from_ref(&build.source))?);
+            Link::Api(_) if self.local.store.is_some() => {
+                let mut source = self.local.clone();
+                source.known_servers = Some(Servers::new(slice::from_ref(&build.source))?);
                 source.channel_as(&Holder::Admin)?
             }
             Link::Api(channel) => channel.clone(),
         };
         let request = DownloadBuildRequest { file_sha256: build.file_sha256.clone(), machine: self.machine.clone() };
         let response = UpgradesClient::new(channel).download(request).await;
-        let messages = response.map_err(|status| anyhow!(join::status_text(&status)))?.into_inner();
+        let messages = response.map_err(|status| anyhow!(status_text(&status)))?.into_inner();
         let pieces = messages.map_ok(|message| message.piece).boxed();
         transfer::receive(&self.builds, build, pieces).await
     }
@@ -290,8 +303,8 @@ impl Agent {
         let (builds, unpacked) = (self.builds.clone(), build.clone());
         spawn_blocking(move || staging::unpack(&builds, &unpacked)).await?.context("cannot unpack the build")?;
         let version = staging::probe(&self.builds.program(&build.program_sha256)).await?;
-        match self.context.store {
-            Some(_) => staging::check_finalization(&self.context.settings, version, duration_max),
+        match self.local.store {
+            Some(_) => staging::check_finalization(&self.options.finalization, version, duration_max),
             None => Ok(()),
         }
     }
@@ -304,9 +317,8 @@ impl Agent {
         let installed = spawn_blocking(identify).await??;
         let mut trial =
             Trial { upgrade: upgrade.to_owned(), build, timeout_seconds: spec.timeout_seconds, ..Trial::default() };
-        if let (Link::Api(channel), true) = (&self.link, self.has_kubelet) {
-            let pods =
-                health::pods_on(&Client::from_channel(channel.clone()), &self.context.settings.node_name()).await;
+        if let (Link::Api(channel), true) = (&self.link, self.options.has_kubelet) {
+            let pods = health::pods_on(&Client::from_channel(channel.clone()), &self.local.node_name()).await;
             let (pods, now) = (pods.context("cannot list the node's pods")?, Timestamp::now());
             (trial.pods, trial.long_ready_pods) = (health::stable(&pods, now), Some(health::long_ready(&pods, now)));
         }
@@ -353,20 +365,24 @@ impl Agent {
     }
 
     async fn check_health(&self, trial: &Trial) -> Result<()> {
-        let (settings, client) = match &self.link {
-            Link::Api(channel) => (&self.context.settings, Client::from_channel(channel.clone())),
+        let (local, client) = match &self.link {
+            Link::Api(channel) => (&self.local, Client::from_channel(channel.clone())),
             Link::Witness(mailbox) => return mailbox.check_health().await,
         };
-        if let Some(store) = &self.context.store {
+        if let Some(store) = &self.local.store {
             // A linearizable read: this member has caught up with a quorum.
             record::read(store).await.context("cannot read from the store")?;
-            health::pods_on(&client, &settings.node_name()).await.context("cannot query its API server")?;
+            health::pods_on(&client, &local.node_name()).await.context("cannot query its API server")?;
         }
-        if self.has_kubelet {
-            health::of_kubelet(&client, &settings.node_name(), self.started).await?;
-            let pods = health::pods_on(&client, &settings.node_name()).await?;
+        if self.options.has_kubelet {
+            health::of_kubelet(&client, &local.node_name(), self.started).await?;
+            let pods = health::pods_on(&client, &local.node_name()).await?;
             health::of_pods(&pods, &trial.pods, trial.long_ready_pods.as_ref(), self.started)?;
         }
-        if self.has_proxy { health::of_proxy(settings).await } else { Ok(()) }
+        if let Some(port) = self.options.proxy_health_port {
+            health::of_proxy(local.bind_address, port).await
+        } else {
+            Ok(())
+        }
     }
 }

@@ -4,7 +4,7 @@
 //! It reads `state.json` as later builds write it, so that format only ever gains fields.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     env,
     fs::{self, File},
     io,
@@ -20,14 +20,15 @@ use nix::{
 use process_runtime::{permissions, tls::write_private};
 use serde::{Deserialize, Serialize};
 
-use super::health::Restarts;
-
 /// In the environment of a build from the data directory: its digest, and the path of the installed program.
 pub const BUILD: &str = "FORESTAY_BUILD";
 pub const INSTALLED: &str = "FORESTAY_INSTALLED";
 const FORMAT: u32 = 1;
 /// What must stay free beside the builds, for the store.
 const RESERVE_BYTES: u64 = 256 << 20;
+
+/// The restart counts of pods, by uid.
+pub type Restarts = BTreeMap<String, i64>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Selection {
@@ -263,7 +264,7 @@ pub fn settle_for_reset(data_dir: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Whether it exists, and no other user can put something else in its place.
-pub(super) fn is_in_safe_place(path: &Path) -> bool {
+pub fn is_in_safe_place(path: &Path) -> bool {
     const STICKY: u32 = 0o1000;
     let is_safe = |it: fs::Metadata| {
         [0, geteuid().as_raw()].contains(&it.uid())

@@ -13,13 +13,13 @@ use super::{
     plan::{self, MASTER, Observed},
     record::{self, Record},
 };
-use crate::role::ProcessContext;
+use crate::local_machine::LocalMachine;
 
 /// Between two looks at the cluster's health, while an upgrade is in progress.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn run(
-    context: &ProcessContext,
+    local: &LocalMachine,
     store: &Member,
     client: &Client,
     view: &watch::Sender<Option<Record>>,
@@ -41,8 +41,8 @@ pub async fn run(
         }
         if leads {
             let waited = since.elapsed();
-            let problems = health::of_cluster(context, client, &record.upgrade.machines).await;
-            let leader = format!("{MASTER}{}", context.settings.node_name());
+            let problems = health::of_cluster(local, client, &record.upgrade.machines).await;
+            let leader = format!("{MASTER}{}", local.node_name());
             take_step(store, &record, &Observed { problems, leader, waited, now: jiff::Timestamp::now().as_second() })
                 .await;
         }

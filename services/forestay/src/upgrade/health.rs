@@ -1,8 +1,8 @@
 //! What "healthy" means during an upgrade, for the cluster and for a machine with the new build.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::{Ipv4Addr, SocketAddr},
+    collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     time::Duration,
 };
 
@@ -24,24 +24,24 @@ use tokio::{
     time::timeout,
 };
 
-use super::plan::{MASTER, NODE};
-use crate::{role::ProcessContext, settings::Settings, status};
+use super::{
+    builds::Restarts,
+    plan::{MASTER, NODE},
+};
+use crate::{local_machine::LocalMachine, status};
 
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// A pod that restarted or became unready more recently may do so again, whatever the build.
 const STABLE_AFTER_SECONDS: i64 = 600;
 
-/// The restart counts of pods, by uid.
-pub type Restarts = BTreeMap<String, i64>;
-
 /// Every member of the store answers and votes, the store has no alarm, and the nodes among `machines` are ready.
-pub async fn of_cluster(context: &ProcessContext, client: &Client, machines: &[String]) -> Vec<String> {
-    let problems = timeout(TIMEOUT, cluster_problems(context, client, machines)).await.context("no response");
+pub async fn of_cluster(local: &LocalMachine, client: &Client, machines: &[String]) -> Vec<String> {
+    let problems = timeout(TIMEOUT, cluster_problems(local, client, machines)).await.context("no response");
     problems.and_then(|found| found).unwrap_or_else(|error| vec![format!("cannot check the cluster: {error:#}")])
 }
 
-async fn cluster_problems(context: &ProcessContext, client: &Client, machines: &[String]) -> Result<Vec<String>> {
-    let store = status::master_status(context).await?.store.unwrap_or_default();
+async fn cluster_problems(local: &LocalMachine, client: &Client, machines: &[String]) -> Result<Vec<String>> {
+    let store = status::master_status(local).await?.store.unwrap_or_default();
     let mut problems: Vec<String> = store.errors.iter().map(|error| format!("the store reports: {error}")).collect();
     if let Some(witness) =
         store.witness.as_ref().filter(|witness| !witness.silence.is_empty() || !witness.disk_error.is_empty())
@@ -140,8 +140,7 @@ fn restarts(pod: &Pod) -> i64 {
 
 /// # Errors
 /// Where the rules of Services are not in force.
-pub async fn of_proxy(settings: &Settings) -> Result<()> {
-    let (address, port) = (settings.bind_address, settings.ports.proxy_health_port);
+pub async fn of_proxy(address: IpAddr, port: u16) -> Result<()> {
     if port == 0 {
         return Ok(());
     }

@@ -17,7 +17,7 @@ use super::{
     guard::{self, Ending},
     privilege::{self, Program},
 };
-use crate::{restart, witness};
+use crate::{restart, witness::files::Files};
 
 /// The argument at which a build that can take part in upgrades prints the version of its store's state machine.
 pub(super) const PROBE: &str = "--upgrade-probe";
@@ -73,7 +73,6 @@ pub fn data_dir(matches: &clap::ArgMatches) -> Option<&PathBuf> {
 /// # Errors
 /// Where the selected build cannot be started, or has failed under its guard after the upgrade.
 pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Result<()> {
-    proxy::handover::inherit();
     let builds = builds_for(purpose, data_dir);
     let selection = selected(&builds)?;
     match decide(&selection, builds::running().as_deref(), env::var_os(guard::GUARDED).is_some()) {
@@ -152,7 +151,7 @@ fn builds_for(purpose: Purpose, data_dir: &Path) -> Builds {
         Purpose::Master => of_master,
         Purpose::Tool if of_master.root.exists() => of_master,
         Purpose::Node | Purpose::Tool => Builds::of_node(data_dir),
-        Purpose::Witness => Builds::of_witness(witness::Files::in_data_dir(data_dir).folder()),
+        Purpose::Witness => Builds::of_witness(Files::in_data_dir(data_dir).folder()),
     }
 }
 

@@ -2,11 +2,11 @@
 //!
 //! The cluster's side: [`record`] keeps the upgrade in the store, [`plan`] decides its next step, [`coordinator`] takes it on
 //! the store's leader, and [`service`] is the API. A machine's side: [`agent`] does what its task says, with [`staging`] and
-//! [`health`]; [`builds`] has its files, [`launcher`] picks the program at each start, and [`guard`] watches a new one.
+//! [`health`]; `builds` has its files, [`launcher`] picks the program at each start, and [`guard`] watches a new one.
 //! Between the two sides stand, for a witness, [`relay`] on the masters and its [`mailbox`].
 
 mod agent;
-mod builds;
+pub(crate) mod builds;
 mod coordinator;
 mod guard;
 mod health;
@@ -22,9 +22,9 @@ mod service;
 mod staging;
 mod transfer;
 
-pub(crate) use self::{
-    agent::{follow, follow_as_witness},
-    builds::settle_for_reset,
+pub use self::{
+    agent::{AgentOptions, follow, follow_as_witness},
     mailbox::Mailbox,
     service::UpgradesService,
+    staging::Finalization,
 };

@@ -22,7 +22,7 @@ use super::{
     transfer,
 };
 use crate::{
-    role::ProcessContext,
+    local_machine::LocalMachine,
     witness::on_master::{Expect, answer, connect},
 };
 
@@ -30,13 +30,13 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// For a witness that is away after the upgrade has ended.
 const INTERVAL_AFTER_END: Duration = Duration::from_secs(10);
 
-pub async fn run(context: &ProcessContext, store: &Member, view: &watch::Sender<Option<Record>>) -> Infallible {
+pub async fn run(local: &LocalMachine, store: &Member, view: &watch::Sender<Option<Record>>) -> Infallible {
     let (mut changes, mut sending) = (view.subscribe(), JoinSet::new());
     loop {
         let upgrade = changes.borrow_and_update().as_ref().map(|record| record.upgrade.clone());
         let pause = match upgrade.filter(|upgrade| !upgrade.id.is_empty()) {
             None => Duration::MAX,
-            Some(upgrade) => match exchange(context, store, &mut sending).await {
+            Some(upgrade) => match exchange(local, store, &mut sending).await {
                 Ok(Action::Wait) => Duration::MAX,
                 Ok(_) => INTERVAL,
                 Err(error) => {
@@ -52,12 +52,12 @@ pub async fn run(context: &ProcessContext, store: &Member, view: &watch::Sender<
 }
 
 /// Returns what the witness is to do.
-async fn exchange(context: &ProcessContext, store: &Member, sending: &mut JoinSet<()>) -> Result<Action> {
+async fn exchange(local: &LocalMachine, store: &Member, sending: &mut JoinSet<()>) -> Result<Action> {
     let Some(witness) = store.witness() else { return Ok(Action::Wait) };
     let (Record { upgrade, revision }, machine) = (record::read(store).await?, format!("{WITNESS}{}", witness.name));
     let task = plan::task(&upgrade, &machine);
     let action = task.action();
-    let mut client = WitnessUpgradesClient::new(connect(&context.settings, &witness.url, Expect::ThisAddress)?);
+    let mut client = WitnessUpgradesClient::new(connect(local, &witness.url, Expect::ThisAddress)?);
     let answered = answer(client.assign(AssignWitnessRequest { task: Some(task), revision })).await?;
     if action == Action::Wait {
         return Ok(action);
@@ -72,22 +72,21 @@ async fn exchange(context: &ProcessContext, store: &Member, sending: &mut JoinSe
     if action != Action::Stage {
         sending.abort_all();
     } else if !answered.wanted_sha256.is_empty() && sending.is_empty() {
-        sending.spawn(send(context, client, &upgrade, &answered.wanted_sha256).await?);
+        sending.spawn(send(local, client, &upgrade, &answered.wanted_sha256).await?);
     }
     Ok(action)
 }
 
 async fn send(
-    context: &ProcessContext,
+    local: &LocalMachine,
     mut client: WitnessUpgradesClient<Channel>,
     upgrade: &Upgrade,
     sha256: &str,
 ) -> Result<impl Future<Output = ()> + use<>> {
     let mut builds = upgrade.spec.iter().flat_map(|spec| &spec.builds);
     ensure!(builds.any(|build| build.file_sha256 == sha256), "the upgrade has no such build");
-    let pieces = transfer::send(&Builds::of_master(&context.settings.data_dir).file(sha256))
-        .await
-        .context("cannot open the build")?;
+    let pieces =
+        transfer::send(&Builds::of_master(&local.data_dir).file(sha256)).await.context("cannot open the build")?;
     // A read that fails ends the stream, and the witness refuses the digest.
     let messages =
         pieces.scan((), |(), piece| std::future::ready(piece.ok().map(|piece| DownloadBuildResponse { piece })));

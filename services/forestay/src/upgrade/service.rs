@@ -42,7 +42,7 @@ use super::{
 use crate::{
     callers::{administrator, certified},
     certificates::{Holder, NODES},
-    role::ProcessContext,
+    local_machine::LocalMachine,
 };
 
 pub(super) const MESSAGE_BYTES_MAX: usize = (1 << 20) + 1024;
@@ -53,7 +53,8 @@ const STREAMS_MAX: usize = 8;
 
 #[derive(Clone)]
 pub struct UpgradesService {
-    context: ProcessContext,
+    local: LocalMachine,
+    allow_upgrades: bool,
     view: watch::Sender<Option<Record>>,
     /// Ends the streams.
     shutdown: Shutdown,
@@ -63,8 +64,15 @@ pub struct UpgradesService {
 }
 
 impl UpgradesService {
-    pub fn new(context: ProcessContext, shutdown: Shutdown) -> Self {
-        Self { context, view: watch::Sender::new(None), shutdown, uploading: Arc::default(), streams: Arc::default() }
+    pub fn new(local: LocalMachine, allow_upgrades: bool, shutdown: Shutdown) -> Self {
+        Self {
+            local,
+            allow_upgrades,
+            view: watch::Sender::new(None),
+            shutdown,
+            uploading: Arc::default(),
+            streams: Arc::default(),
+        }
     }
 
     pub fn server(&self) -> UpgradesServer<Self> {
@@ -78,23 +86,23 @@ impl UpgradesService {
             let (Ok(store), Ok(client)) = (self.store(), self.client()) else { return std::future::pending().await };
             tokio::select! {
                 never = record::follow(store, &self.view) => never,
-                never = coordinator::run(&self.context, store, &client, &self.view) => never,
-                never = relay::run(&self.context, store, &self.view) => never,
+                never = coordinator::run(&self.local, store, &client, &self.view) => never,
+                never = relay::run(&self.local, store, &self.view) => never,
             }
         })
     }
 
     fn store(&self) -> Result<&Member, Status> {
         let text = "roles that run as separate processes are upgraded with a package";
-        self.context.store.as_ref().ok_or_else(|| Status::failed_precondition(text))
+        self.local.store.as_ref().ok_or_else(|| Status::failed_precondition(text))
     }
 
     fn client(&self) -> Result<Client, Status> {
-        self.context.client_as(&Holder::Admin).map_err(refused)
+        self.local.client_as(&Holder::Admin).map_err(refused)
     }
 
     fn builds(&self) -> Builds {
-        Builds::of_master(&self.context.settings.data_dir)
+        Builds::of_master(&self.local.data_dir)
     }
 
     /// The last upgrade, which must have ended.
@@ -110,7 +118,7 @@ impl UpgradesService {
     }
 
     async fn machines(&self, skip: &[String]) -> Result<Vec<String>, Status> {
-        let (store, own) = (self.store()?, self.context.settings.node_name());
+        let (store, own) = (self.store()?, self.local.node_name());
         let listed = self.client()?.list::<Node>("", Selection::default()).await;
         let (nodes, _) = listed.map_err(|error| Status::unavailable(format!("cannot list the nodes: {error}")))?;
         // The node of `forestay up` is the same process as its master.
@@ -201,14 +209,14 @@ impl Upgrades for UpgradesService {
         request: Request<Streaming<wire::UploadBuildRequest>>,
     ) -> Result<Response<wire::UploadBuildResponse>, Status> {
         administrator(&request)?;
-        let (mut messages, settings) = (request.into_inner(), self.context.current.borrow().clone());
+        let (mut messages, local) = (request.into_inner(), &self.local);
         let first = messages.message().await?.unwrap_or_default();
         let (build, builds) = (first.build.unwrap_or_default(), self.builds());
         plan::validate_file(&build.file_sha256, build.file_bytes).map_err(invalid)?;
-        if !settings.upgrades.allow_upgrades {
+        if !self.allow_upgrades {
             return Err(Status::failed_precondition(format!(
                 "{MASTER}{} has --allow-upgrades=false",
-                settings.node_name()
+                local.node_name()
             )));
         }
         let _only = self.uploading.try_lock().map_err(|_| Status::already_exists("another upload is in progress"))?;
@@ -217,7 +225,7 @@ impl Upgrades for UpgradesService {
         builds.check_room(build.file_bytes).map_err(refused)?;
         let pieces = stream::iter([Ok(first.piece)]).chain(messages.map_ok(|message| message.piece)).boxed();
         transfer::receive(&builds, &build, pieces).await.map_err(refused)?;
-        let own = tls::authority(&settings.advertise_address().to_string(), settings.ports.api_port);
+        let own = tls::authority(&local.advertise_address().to_string(), local.api_port);
         Ok(Response::new(wire::UploadBuildResponse { source: format!("https://{own}") }))
     }
 

@@ -7,12 +7,10 @@ use std::{
     os::unix::fs::OpenOptionsExt,
     path::Path,
     process::Stdio,
-    sync::Arc,
     time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
-use apiserver::storage::EncryptedStore;
 use process_runtime::permissions;
 use proto::forestay::cluster::v1::{Build, UpgradeSpec};
 use raft_store::state_machine::MACHINE_VERSION;
@@ -24,11 +22,15 @@ use super::{
     privilege::{self, Program},
     transfer::Partial,
 };
-use crate::{
-    config_file, role::ProcessContext, settings::Settings, store::InProcessStore, upgrade_flags::UpgradeFlags,
-};
+use crate::upgrade_flags::UpgradeFlags;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// When the store switches to the state machine of a new build.
+pub struct Finalization {
+    pub version_max: Option<u32>,
+    pub after: Duration,
+}
 
 /// The build for this machine.
 ///
@@ -51,21 +53,6 @@ pub fn admit<'a>(flags: &UpgradeFlags, spec: &'a UpgradeSpec) -> Result<&'a Buil
         );
     }
     Ok(build)
-}
-
-/// # Errors
-/// Where a file that is read at a start has been damaged since. The previous build would not start either.
-pub fn check_restart(context: &ProcessContext) -> Result<()> {
-    config_file::check_again()?;
-    let settings = context.latest();
-    settings.check(&[])?;
-    if let Some(store) = context.store.clone() {
-        settings.authentication.options(&settings.cluster_domain, "")?;
-        settings.authentication.authorization_modes()?;
-        settings.requests.check_audit_files()?;
-        EncryptedStore::new(Arc::new(InProcessStore(store)), settings.requests.encryption_provider_config.clone())?;
-    }
-    Ok(())
 }
 
 /// Takes the program out of the build's file. Blocks.
@@ -123,10 +110,10 @@ pub async fn probe(program: &Path) -> Result<u32> {
 
 /// # Errors
 /// Where the store could switch to the state machine `version` within `duration`: no master could go back then.
-pub fn check_finalization(settings: &Settings, version: u32, duration: Duration) -> Result<()> {
-    let reached = settings.machine_version_max.map_or(version, |max| max.min(version));
+pub fn check_finalization(finalization: &Finalization, version: u32, duration: Duration) -> Result<()> {
+    let reached = finalization.version_max.map_or(version, |max| max.min(version));
     ensure!(
-        reached <= MACHINE_VERSION || settings.finalize_upgrade_after > duration,
+        reached <= MACHINE_VERSION || finalization.after > duration,
         "the store could switch to state machine {reached} during the upgrade, which would prevent a rollback: raise --finalize-upgrade-after above {}s, set --machine-version-max={MACHINE_VERSION}, or lower the upgrade's --timeout",
         duration.as_secs()
     );
@@ -136,14 +123,15 @@ pub fn check_finalization(settings: &Settings, version: u32, duration: Duration)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::tests::settings;
 
     #[test]
     fn a_new_state_machine_must_not_be_finalized_while_masters_may_go_back() {
-        let passes =
-            |flags: &[&str], version| check_finalization(&settings(flags), version, Duration::from_secs(600)).is_ok();
-        let (at_once, held) = ("--finalize-upgrade-after=0s", format!("--machine-version-max={MACHINE_VERSION}"));
-        assert!(passes(&[], MACHINE_VERSION + 1) && passes(&[at_once], MACHINE_VERSION));
-        assert!(!passes(&[at_once], MACHINE_VERSION + 1) && passes(&[at_once, &held], MACHINE_VERSION + 1));
+        let passes = |after, version_max, version| {
+            check_finalization(&Finalization { version_max, after }, version, Duration::from_secs(600)).is_ok()
+        };
+        let (at_once, day) = (Duration::ZERO, Duration::from_secs(24 * 3600));
+        assert!(passes(day, None, MACHINE_VERSION + 1) && passes(at_once, None, MACHINE_VERSION));
+        assert!(!passes(at_once, None, MACHINE_VERSION + 1));
+        assert!(passes(at_once, Some(MACHINE_VERSION), MACHINE_VERSION + 1));
     }
 }

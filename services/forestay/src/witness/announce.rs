@@ -11,15 +11,15 @@ use raft_store::witness::Witness;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
-use super::Files;
-use crate::{addresses::reconnect, join, settings::Settings};
+use super::files::Files;
+use crate::{addresses::reconnect, calls::status_text, local_machine::LocalMachine};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Without a leader for so long, it warns.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-pub async fn run(settings: &Settings, files: &Files, voter: &Witness) -> Infallible {
+pub async fn run(local: &LocalMachine, files: &Files, voter: &Witness) -> Infallible {
     let mut backoff = Backoff::new(CHECK_INTERVAL, RETRY_DELAY_MAX);
     let (started, mut has_warned) = (Instant::now(), false);
     let (mut last, mut due) = (None, started);
@@ -41,7 +41,7 @@ pub async fn run(settings: &Settings, files: &Files, voter: &Witness) -> Infalli
         let WitnessSettings { mut masters, api_authorities, .. } = files.settings().unwrap_or_default();
         let given = reconnect::saved(files.folder());
         masters.extend(given.iter().map(|(host, port)| format!("https://{}", tls::authority(host, *port))));
-        let address = SocketAddr::new(settings.advertise_address(), settings.ports.store_peer_port);
+        let address = SocketAddr::new(local.advertise_address(), local.store_peer_port);
         if last.replace((address, masters.clone())) != last {
             backoff.reset();
         } else if Instant::now() < due {
@@ -62,5 +62,5 @@ pub async fn run(settings: &Settings, files: &Files, voter: &Witness) -> Infalli
 async fn announce(master: &str, authorities: &str, request: AnnounceWitnessRequest) -> Result<()> {
     let channel = tls::channel(&[master.to_owned()], &ClientTls { ca_pem: authorities.to_owned(), identity: None })?;
     let answer = timeout(CHECK_INTERVAL, ClusterClient::new(channel).announce_witness(request)).await?;
-    answer.map(drop).map_err(|status| anyhow!("{}", join::status_text(&status)))
+    answer.map(drop).map_err(|status| anyhow!("{}", status_text(&status)))
 }

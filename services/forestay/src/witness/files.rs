@@ -15,7 +15,7 @@ use rustls::ServerConfig;
 use serde_json::json;
 use tracing::warn;
 
-use crate::{settings::Settings, up};
+use crate::lock::lock_data_dir;
 
 /// With its key, so that both change at once.
 const CERTIFICATE: &str = "witness.crt";
@@ -26,10 +26,6 @@ const SETTINGS: &str = "settings.json";
 pub struct Files(PathBuf);
 
 impl Files {
-    pub fn of(settings: &Settings) -> Self {
-        Self::in_data_dir(&settings.data_dir)
-    }
-
     pub fn in_data_dir(data_dir: &Path) -> Self {
         Self(data_dir.join("witness"))
     }
@@ -57,14 +53,14 @@ impl Files {
     }
 
     /// Creates the folder if it is missing.
-    pub fn lock(&self, settings: &Settings) -> Result<Flock<File>> {
-        up::lock_data_dir(&Settings { data_dir: self.0.clone(), ..settings.clone() })
+    pub fn lock(&self) -> Result<Flock<File>> {
+        lock_data_dir(&self.0)
     }
 
     /// # Errors
     /// Where the witness runs.
-    pub fn remove(&self, settings: &Settings) -> Result<()> {
-        let _lock = self.lock(settings)?;
+    pub fn remove(&self) -> Result<()> {
+        let _lock = self.lock()?;
         if self.has_joined() {
             // First, so that an interrupted removal leaves no vote without a certificate.
             fs::remove_file(self.vote().0)
@@ -76,23 +72,23 @@ impl Files {
         kubelet::file_tree::remove(&self.0).with_context(|| format!("cannot remove {}", self.0.display()))
     }
 
-    pub(super) fn vote(&self) -> WitnessFile {
+    pub fn vote(&self) -> WitnessFile {
         WitnessFile(self.0.join("vote"))
     }
 
     /// A server with it follows what [`Files::save`] writes.
-    pub(super) fn identity(&self) -> Result<Identity> {
+    pub fn identity(&self) -> Result<Identity> {
         let path = self.0.join(CERTIFICATE);
         Ok(Identity::read(&path, &path)?.with_trust_file(&self.0.join(AUTHORITIES)))
     }
 
-    pub(super) fn authorities(&self) -> Result<String> {
+    pub fn authorities(&self) -> Result<String> {
         let path = self.0.join(AUTHORITIES);
         fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
     }
 
     /// Empty until a master has brought them.
-    pub(super) fn settings(&self) -> Result<WitnessSettings> {
+    pub fn settings(&self) -> Result<WitnessSettings> {
         #[derive(serde::Deserialize)]
         struct Stored {
             flags: Vec<String>,
@@ -109,17 +105,14 @@ impl Files {
         Ok(WitnessSettings { flags, masters, api_authorities })
     }
 
-    pub(super) fn save_settings(
-        &self,
-        WitnessSettings { flags, masters, api_authorities }: &WitnessSettings,
-    ) -> Result<()> {
+    pub fn save_settings(&self, WitnessSettings { flags, masters, api_authorities }: &WitnessSettings) -> Result<()> {
         let stored = json!({"flags": flags, "masters": masters, "api_authorities": api_authorities});
         Ok(write_private(&self.0.join(SETTINGS), &stored.to_string())?)
     }
 
     /// # Errors
     /// Where the certificate is not for `key`; nothing is written then.
-    pub(super) fn save(
+    pub fn save(
         &self,
         WitnessCredentials { certificate, authorities }: &WitnessCredentials,
         key: &Request,
@@ -138,7 +131,7 @@ impl Files {
 }
 
 /// Only masters have client certificates of the store's authority.
-pub(super) fn server_config(identity: &Identity, authorities: &str) -> Result<Arc<ServerConfig>> {
+pub fn server_config(identity: &Identity, authorities: &str) -> Result<Arc<ServerConfig>> {
     tls::server_config(identity, authorities, ClientAuth::Required, &["h2"])
         .context("cannot use the witness's certificate")
 }

@@ -18,28 +18,39 @@ use tokio::{
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use super::{Files, LEADER_SILENCE_MAX, settings};
-use crate::{addresses::reconnect, settings::Settings};
+use super::{LEADER_SILENCE_MAX, files::Files};
+use crate::addresses::reconnect;
 
 /// Whoever polls the cluster's status must not wear out the disk.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-pub struct Maintenance {
+pub struct Maintenance<T> {
     files: Files,
     voter: Witness,
     /// Locked while it is replaced, with its file.
-    current: Arc<Mutex<watch::Sender<Arc<Settings>>>>,
+    current: Arc<Mutex<watch::Sender<Arc<T>>>>,
+    /// Applies the cluster's flags to the configuration `T` of this process.
+    apply: fn(&T, &WitnessSettings) -> anyhow::Result<T>,
+    election_timeout: fn(&T) -> Duration,
     /// Each renewal replaces it, so that one which a master began earlier fails, and brings back no older authorities.
     next_key: Arc<Mutex<tls::Request>>,
     disk_passed: Mutex<Option<Instant>>,
 }
 
-impl Maintenance {
-    pub fn new(files: Files, voter: Witness, current: watch::Sender<Arc<Settings>>) -> anyhow::Result<Self> {
+impl<T> Maintenance<T> {
+    pub fn new(
+        files: Files,
+        voter: Witness,
+        current: watch::Sender<Arc<T>>,
+        apply: fn(&T, &WitnessSettings) -> anyhow::Result<T>,
+        election_timeout: fn(&T) -> Duration,
+    ) -> anyhow::Result<Self> {
         Ok(Self {
             files,
             voter,
             current: Arc::new(Mutex::new(current)),
+            apply,
+            election_timeout,
             next_key: Arc::new(Mutex::new(tls::Request::create()?)),
             disk_passed: Mutex::default(),
         })
@@ -60,7 +71,7 @@ fn failed(error: anyhow::Error) -> Status {
 }
 
 #[tonic::async_trait]
-impl WitnessMaintenance for Maintenance {
+impl<T: Send + Sync + 'static> WitnessMaintenance for Maintenance<T> {
     async fn describe(
         &self,
         request: Request<DescribeWitnessRequest>,
@@ -85,12 +96,13 @@ impl WitnessMaintenance for Maintenance {
 
     async fn configure(&self, request: Request<WitnessSettings>) -> Result<Response<ConfigureWitnessResponse>, Status> {
         let (files, voter, current) = (self.files.clone(), self.voter.clone(), self.current.clone().lock_owned().await);
+        let (apply, election_timeout) = (self.apply, self.election_timeout);
         let saving = spawn_blocking(move || {
             let known = request.get_ref();
-            let changed = settings::applied(&current.borrow(), known)?;
+            let changed = apply(&current.borrow(), known)?;
             files.save_settings(known)?;
             reconnect::forget(files.folder());
-            voter.set_timing(&Timing::with_election_timeout(changed.store_election_timeout));
+            voter.set_timing(&Timing::with_election_timeout(election_timeout(&changed)));
             current.send_replace(changed.into());
             info!(flags = ?known.flags, masters = ?known.masters, "applied the cluster's settings");
             anyhow::Ok(())

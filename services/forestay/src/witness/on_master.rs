@@ -15,7 +15,10 @@ use raft_store::{
     Member,
     witness::{WitnessMember, server_name},
 };
-use tokio::time::{Instant, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 use tonic::{Response, Status, transport::Channel};
 use tracing::{debug, info, warn};
 
@@ -24,11 +27,10 @@ use super::{
     settings::{self, MasterView},
 };
 use crate::{
-    certificates::{Certificates, Holder},
-    join,
+    calls::status_text,
+    certificates::Holder,
     keyring::Authorities,
-    role::ProcessContext,
-    settings::Settings,
+    local_machine::{Live, LocalMachine},
 };
 
 /// File of a master: the URL of the witness, for `forestay recover`.
@@ -42,6 +44,18 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 type Client = WitnessMaintenanceClient<Channel>;
 
+/// What a master needs to admit and maintain the witness.
+pub struct WitnessOptions {
+    pub local: LocalMachine,
+    pub certificate_lifetime: Duration,
+    /// The cluster-wide flags that a witness uses.
+    pub flags: Live<Vec<String>>,
+    /// Signals that this master has adopted a new keyring.
+    pub keyring_changes: watch::Sender<()>,
+    /// The address that the witness last announced.
+    pub announced_witness: watch::Sender<Option<SocketAddr>>,
+}
+
 /// Which certificate the server must have.
 #[derive(Clone, Copy)]
 pub enum Expect {
@@ -52,12 +66,12 @@ pub enum Expect {
 
 /// Adds a witness whose token is valid, and which has connected from `source`.
 pub async fn admit(
-    context: &ProcessContext,
+    options: &WitnessOptions,
     name: &str,
     (address, source): (SocketAddr, SocketAddr),
     signing_request: &str,
 ) -> Result<JoinWitnessResponse, Status> {
-    let store = context.store.as_ref().filter(|store| store.options().peering.is_some());
+    let store = options.local.store.as_ref().filter(|store| store.options().peering.is_some());
     let store =
         store.ok_or_else(|| Status::unimplemented("a witness needs two machines that run `forestay master`"))?;
     let problems = objects::validate::dns_subdomain(name);
@@ -65,11 +79,11 @@ pub async fn admit(
         return Err(Status::invalid_argument(format!("invalid --node-name {name:?}: {}", problems.join("; "))));
     }
     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-    check_address(address, source, &master_endpoints(&context.settings, store))?;
-    let keyring = context.certificates().keyring().map_err(|error| Status::internal(format!("{error:#}")))?;
+    check_address(address, source, &master_endpoints(&options.local, store))?;
+    let keyring = options.local.certificates().keyring().map_err(|error| Status::internal(format!("{error:#}")))?;
     let url = format!("https://{address}");
     let issued = |id| {
-        let issued = issue(&keyring.store, (id, &url), signing_request, context.settings.certificate_lifetime());
+        let issued = issue(&keyring.store, (id, &url), signing_request, options.certificate_lifetime);
         issued.map_err(|error| Status::invalid_argument(format!("{error:#}")))
     };
     // A faulty request must add no member.
@@ -81,9 +95,9 @@ pub async fn admit(
 }
 
 /// This master is where it is now: without the witness it may lack the quorum to change the membership.
-pub(super) fn master_endpoints(settings: &Settings, store: &Member) -> Vec<(String, u16)> {
+pub(super) fn master_endpoints(local: &LocalMachine, store: &Member) -> Vec<(String, u16)> {
     let others = store.members().unwrap_or_default().into_iter().filter(|member| member.id != store.member_id());
-    let urls = others.flat_map(|member| member.peer_ur_ls).chain([settings.peer_url()]);
+    let urls = others.flat_map(|member| member.peer_ur_ls).chain([local.peer_url()]);
     urls.flat_map(|url| tls::endpoints(&[url]).unwrap_or_default()).collect()
 }
 
@@ -129,10 +143,10 @@ fn validity(credentials: &WitnessCredentials) -> Option<Validity> {
 }
 
 /// Every master does this, also without a quorum.
-pub async fn maintain(context: &ProcessContext, store: &Member) -> Infallible {
-    let (mut changes, path) = (context.keyring_changes.subscribe(), context.settings.data_dir.join(KNOWN_WITNESS));
+pub async fn maintain(options: &WitnessOptions, store: &Member) -> Infallible {
+    let (mut changes, path) = (options.keyring_changes.subscribe(), options.local.data_dir.join(KNOWN_WITNESS));
     let (mut announced, mut saved) =
-        (context.announced_witness.subscribe(), fs::read_to_string(&path).unwrap_or_default());
+        (options.announced_witness.subscribe(), fs::read_to_string(&path).unwrap_or_default());
     let (mut seen, mut due) = (None, Instant::now());
     loop {
         let has_new_keyring = timeout(RETRY_DELAY, changes.changed()).await.is_ok();
@@ -143,12 +157,12 @@ pub async fn maintain(context: &ProcessContext, store: &Member) -> Infallible {
                 warn!(%error, "cannot save the witness's address");
             }
         }
-        let view = view_of(context, store).await;
+        let view = view_of(options, store).await;
         let has_changed = seen.replace((witness.clone(), view.clone())) != seen;
         if has_new_keyring || has_changed || announced.borrow_and_update().has_changed() || due <= Instant::now() {
             due = Instant::now();
-            match Box::pin(look_after(context, store, &witness, &view)).await {
-                Ok(()) => due += CHECK_INTERVAL.min(context.settings.certificate_lifetime() / 20),
+            match Box::pin(look_after(options, store, &witness, &view)).await {
+                Ok(()) => due += CHECK_INTERVAL.min(options.certificate_lifetime / 20),
                 // The store logs that it is unreachable, and `stay doctor` that its certificate is overdue.
                 Err(error) => debug!(error = format!("{error:#}"), "cannot maintain the witness; retrying"),
             }
@@ -156,26 +170,25 @@ pub async fn maintain(context: &ProcessContext, store: &Member) -> Infallible {
     }
 }
 
-async fn view_of(context: &ProcessContext, store: &Member) -> MasterView {
-    let (latest, leads) =
-        (context.latest(), store.status().await.is_ok_and(|status| status.leader == store.member_id()));
+async fn view_of(options: &WitnessOptions, store: &Member) -> MasterView {
+    let leads = store.status().await.is_ok_and(|status| status.leader == store.member_id());
     MasterView {
-        api_url: format!("https://{}", SocketAddr::new(latest.advertise_address(), latest.ports.api_port)),
-        hosts: master_endpoints(&context.settings, store).into_iter().map(|(host, _)| host).collect(),
-        flags: leads.then(|| settings::flags(&latest)),
+        api_url: format!("https://{}", SocketAddr::new(options.local.advertise_address(), options.local.api_port)),
+        hosts: master_endpoints(&options.local, store).into_iter().map(|(host, _)| host).collect(),
+        flags: leads.then(|| (options.flags)()),
     }
 }
 
 async fn look_after(
-    context: &ProcessContext,
+    options: &WitnessOptions,
     store: &Member,
     witness: &WitnessMember,
     view: &MasterView,
 ) -> Result<()> {
-    let described = describe(&context.settings, witness, Expect::ThisAddress, DescribeWitnessRequest::default()).await;
+    let described = describe(&options.local, witness, Expect::ThisAddress, DescribeWitnessRequest::default()).await;
     let (mut client, described) = match described {
         Ok(described) => described,
-        Err(error) => return search::run(context, store, witness).await.with_context(|| format!("{error:#}")),
+        Err(error) => return search::run(options, store, witness).await.with_context(|| format!("{error:#}")),
     };
     if !described.has_leader && is_ahead(&described, store) {
         warn!(
@@ -183,18 +196,18 @@ async fn look_after(
         );
     }
     let (authorities, present) =
-        (context.certificates().keyring()?.store, described.credentials.clone().unwrap_or_default());
+        (options.local.certificates().keyring()?.store, described.credentials.clone().unwrap_or_default());
     if !is_current(witness.id, &present, &authorities)
         || validity(&present).is_none_or(|time| time.is_due(Timestamp::now()))
     {
-        renew(context, &mut client, witness, &described).await?;
+        renew(options, &mut client, witness, &described).await?;
     }
     if witness.url != witness.agreed_url {
         timeout(ANSWER_TIMEOUT, store.commit_witness_url(witness)).await.context("the store has no quorum")??;
         info!(witness = witness.name, url = witness.url, "updated the witness's address in the membership");
     }
     let present = described.settings.unwrap_or_default();
-    let wanted = settings::wanted(&present, view, &context.certificates().cluster_ca()?);
+    let wanted = settings::wanted(&present, view, &options.local.certificates().cluster_ca()?);
     if wanted != present {
         answer(client.configure(wanted)).await?;
         // The other master may have written at the same time.
@@ -204,13 +217,13 @@ async fn look_after(
 }
 
 pub(super) async fn renew(
-    context: &ProcessContext,
+    options: &WitnessOptions,
     client: &mut Client,
     witness: &WitnessMember,
     described: &DescribeWitnessResponse,
 ) -> Result<()> {
     // Read after the signing request: see `Maintenance::next_key`.
-    let (authorities, lifetime) = (context.certificates().keyring()?.store, context.settings.certificate_lifetime());
+    let (authorities, lifetime) = (options.local.certificates().keyring()?.store, options.certificate_lifetime);
     answer(client.renew(issue(&authorities, (witness.id, &witness.url), &described.signing_request, lifetime)?))
         .await?;
     info!(witness = witness.name, "renewed the witness's certificate");
@@ -222,11 +235,10 @@ fn is_ahead(described: &DescribeWitnessResponse, store: &Member) -> bool {
 }
 
 /// `None` if the cluster has no witness.
-pub async fn status(context: &ProcessContext) -> Option<WitnessStatus> {
-    let store = context.store.as_ref()?;
+pub async fn status(local: &LocalMachine) -> Option<WitnessStatus> {
+    let store = local.store.as_ref()?;
     let witness = store.witness()?;
-    let described =
-        describe(&context.settings, &witness, Expect::ThisAddress, DescribeWitnessRequest { check_disk: true }).await;
+    let described = describe(local, &witness, Expect::ThisAddress, DescribeWitnessRequest { check_disk: true }).await;
     let known =
         WitnessStatus { name: witness.name, url: witness.url, votes: witness.votes, ..WitnessStatus::default() };
     let described = match described {
@@ -234,7 +246,7 @@ pub async fn status(context: &ProcessContext) -> Option<WitnessStatus> {
         Err(error) => return Some(WitnessStatus { silence: format!("{error:#}"), ..known }),
     };
     let (is_ahead, credentials) = (is_ahead(&described, store), described.credentials.unwrap_or_default());
-    let keyring = context.certificates().keyring();
+    let keyring = local.certificates().keyring();
     Some(WitnessStatus {
         version: described.version,
         certificate: validity(&credentials).map(|Validity { issued, ends }| Certificate {
@@ -250,20 +262,20 @@ pub async fn status(context: &ProcessContext) -> Option<WitnessStatus> {
 }
 
 /// What the witness of this cluster says, if there is one and it answers. It needs no running store.
-pub async fn describe_known(settings: &Settings, cluster_id: u64) -> Option<DescribeWitnessResponse> {
-    let url = fs::read_to_string(settings.data_dir.join(KNOWN_WITNESS)).ok()?;
-    let mut client = Client::new(connect(settings, &url, Expect::ThisAddress).ok()?);
+pub async fn describe_known(local: &LocalMachine, cluster_id: u64) -> Option<DescribeWitnessResponse> {
+    let url = fs::read_to_string(local.data_dir.join(KNOWN_WITNESS)).ok()?;
+    let mut client = Client::new(connect(local, &url, Expect::ThisAddress).ok()?);
     let described = answer(client.describe(DescribeWitnessRequest::default())).await.ok()?;
     (described.state?.cluster_id == cluster_id).then_some(described)
 }
 
 pub(super) async fn describe(
-    settings: &Settings,
+    local: &LocalMachine,
     witness: &WitnessMember,
     expect: Expect,
     request: DescribeWitnessRequest,
 ) -> Result<(Client, DescribeWitnessResponse)> {
-    let mut client = Client::new(connect(settings, &witness.url, expect)?);
+    let mut client = Client::new(connect(local, &witness.url, expect)?);
     let described = answer(client.describe(request)).await?;
     ensure!(
         described.state.unwrap_or_default().member_id == witness.id,
@@ -274,8 +286,8 @@ pub(super) async fn describe(
 
 /// # Errors
 /// Where this master's certificates cannot be read.
-pub fn connect(settings: &Settings, url: &str, expect: Expect) -> Result<Channel> {
-    let certificates = Certificates::of(&settings.directories());
+pub fn connect(local: &LocalMachine, url: &str, expect: Expect) -> Result<Channel> {
+    let certificates = local.certificates();
     let server_name = if let Expect::Member(id) = expect { Some(server_name(id)) } else { None };
     let identity =
         certificates.identity(&Holder::Store)?.with_transport(Transport { server_name, ..Transport::default() });
@@ -287,7 +299,7 @@ pub fn connect(settings: &Settings, url: &str, expect: Expect) -> Result<Channel
 pub async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T> {
     let answer = timeout(ANSWER_TIMEOUT, call).await.ok();
     let answer = answer.with_context(|| format!("no response within {} s", ANSWER_TIMEOUT.as_secs()))?;
-    answer.map(Response::into_inner).map_err(|status| anyhow!("{}", join::status_text(&status)))
+    answer.map(Response::into_inner).map_err(|status| anyhow!("{}", status_text(&status)))
 }
 
 #[cfg(test)]

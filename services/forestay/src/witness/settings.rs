@@ -1,15 +1,14 @@
 //! What a witness knows of its cluster. The masters bring it, and it takes effect without a restart, which could cost the
 //! quorum while a master restarts for the same setting.
 
-use anyhow::{Result, ensure};
+use std::time::Duration;
+
 use process_runtime::tls::endpoints;
 use proto::forestay::cluster::v1::WitnessSettings;
 
-use crate::settings::Settings;
-
 /// They tell a machine's own address from those that stand for a Service or the API.
 const ADDRESS_FLAGS: [&str; 4] = ["--service-cidr", "--pod-cidr", "--load-balancer-addresses", "--virtual-address"];
-const MASTERS_MAX: usize = 16;
+pub(crate) const MASTERS_MAX: usize = 16;
 
 /// What one master knows.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,13 +21,12 @@ pub struct MasterView {
 }
 
 /// With a value for each, so that an earlier one does not stay.
-pub fn flags(settings: &Settings) -> Vec<String> {
-    let all = settings.cluster_flags();
+pub fn flags(all: &[String], election_timeout: Duration) -> Vec<String> {
     let flag = |name: &str| {
         let prefix = format!("{name}=");
         all.iter().find(|flag| flag.starts_with(&prefix)).cloned().unwrap_or(prefix)
     };
-    let timeout = format!("--store-election-timeout={}ms", settings.store_election_timeout.as_millis());
+    let timeout = format!("--store-election-timeout={}ms", election_timeout.as_millis());
     ADDRESS_FLAGS.into_iter().map(flag).chain([timeout]).collect()
 }
 
@@ -48,29 +46,9 @@ pub fn wanted(present: &WitnessSettings, view: &MasterView, api_authorities: &st
     }
 }
 
-/// # Errors
-/// Names the value that this build cannot read.
-pub fn applied(own: &Settings, known: &WitnessSettings) -> Result<Settings> {
-    ensure!(known.masters.len() <= MASTERS_MAX, "masters: more than {MASTERS_MAX}");
-    let mut settings = own.clone();
-    settings.apply_cluster_flags(known.flags.iter().map(String::as_str))?;
-    Ok(settings)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::tests::settings;
-
-    #[test]
-    fn a_flag_that_the_cluster_unsets_is_unset_at_the_witness() {
-        let plain = settings(&[]);
-        let set = settings(&["--store-election-timeout=3s", "--virtual-address=10.0.0.9", "--pod-cidr=10.7.0.0/16"]);
-        for (own, cluster) in [(&plain, &set), (&set, &plain)] {
-            let known = WitnessSettings { flags: flags(cluster), ..WitnessSettings::default() };
-            assert_eq!(applied(own, &known).unwrap().cluster_flags(), cluster.cluster_flags());
-        }
-    }
 
     #[test]
     fn two_masters_agree_on_what_the_witness_knows() {

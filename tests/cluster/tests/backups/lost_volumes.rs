@@ -53,7 +53,7 @@ async fn claim_of_a_lost_node_is_restored_elsewhere_from_the_newest_backup_that_
     let (mut master, mut lost, mut other) = (Machine::new("m1"), Machine::new("w1"), Machine::new("w2"));
     let client = master.start(&format!("master --init {OFTEN}")).await;
     let token = eventually("a token is created", || async { master.run("token create").ok() }).await;
-    let join = format!("node --join={} --token={token}", master.settings.local_server());
+    let join = format!("node --join={} --token={token}", master.settings.local().local_server());
     lost.spawn(&join);
     let directory = claim(&master, &client, &lost).await;
     other.spawn(&join);
@@ -88,7 +88,7 @@ async fn hanging_node_does_not_stall_backups() {
     let (mut master, mut node) = (Machine::new("m1"), Machine::new("w1"));
     let client = master.start(&format!("master --init {OFTEN} --backup-claims --backup-claims-timeout=2s")).await;
     let token = eventually("a token is created", || async { master.run("token create").ok() }).await;
-    node.spawn(&format!("node --join={} --token={token}", master.settings.local_server()));
+    node.spawn(&format!("node --join={} --token={token}", master.settings.local().local_server()));
     claim(&master, &client, &node).await;
     node.freeze();
     eventually("the snapshot is published before the claims", || async {

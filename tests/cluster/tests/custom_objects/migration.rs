@@ -4,12 +4,7 @@ use std::{collections::BTreeMap, fs, time::Duration};
 
 use api_client::{Client, DynamicObject, PatchKind, Selection, target_of};
 use apiserver::storage::{EtcdStore, Store};
-use forestay::{
-    certificates::Holder,
-    role::{ProcessContext, Role},
-    settings::Settings,
-    up,
-};
+use forestay::{certificates::Holder, role::ProcessContext, roles::Role, settings::Settings, up};
 use futures::future::join_all;
 use model::condition;
 use process_runtime::{

@@ -1,0 +1,39 @@
+//! The lock that keeps two processes from using one data directory.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::Path,
+};
+
+use anyhow::{Context, Result};
+use nix::fcntl::{Flock, FlockArg};
+use process_runtime::{permissions, ports_and_paths::Directories};
+
+/// Locks the data directory against a second process for as long as the returned file is open.
+///
+/// # Errors
+/// Where another process holds the lock, or the directory cannot be created.
+pub fn lock_data_dir(data_dir: &Path) -> Result<Flock<File>> {
+    let path = Directories::below(data_dir).lock();
+    make_private(data_dir, &path).with_context(|| format!("cannot restrict {} to this user", data_dir.display()))?;
+    let file = File::options()
+        .create(true)
+        .append(true)
+        .open(&path)
+        .with_context(|| format!("cannot open {}", path.display()))?;
+    Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| {
+        anyhow::anyhow!(
+            "{} is in use by another forestay process: stop it, or choose another --data-dir",
+            data_dir.display()
+        )
+    })
+}
+
+/// Creates the data directory with access for its owner only. A directory of an earlier build is restricted too. One
+/// that held other files before, such as /srv, keeps its mode: the secrets in it have directories of their own.
+fn make_private(data_dir: &Path, lock: &Path) -> io::Result<()> {
+    permissions::create_private_dir(data_dir)?;
+    let is_own = lock.exists() || fs::read_dir(data_dir)?.next().is_none();
+    if is_own { permissions::make_private(data_dir) } else { Ok(()) }
+}

@@ -1,0 +1,15 @@
+//! Parses flags for unit tests.
+
+use clap::Parser;
+
+use crate::settings::Settings;
+
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    settings: Settings,
+}
+
+pub fn settings(flags: &[&str]) -> Settings {
+    Flags::parse_from([&["forestay"], flags].concat()).settings
+}

@@ -3,10 +3,8 @@
 use std::{io, sync::Arc};
 
 use bytes::{Buf, Bytes, BytesMut};
-use forestay::{
-    certificates::{Certificates, Holder},
-    settings::Settings,
-};
+use forestay_config::settings::Settings;
+use forestay_pki::certificates::{Certificates, Holder};
 use http::{HeaderValue, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, client::conn::http2};

@@ -15,7 +15,8 @@ use std::{
 
 use api_client::{Client, Error, Selection, WatchRequest, WatchResponse, WatchSet};
 use clap::builder::PossibleValuesParser;
-use forestay::{certificates::Holder, role::ProcessContext};
+use forestay::role::ProcessContext;
+use forestay_pki::certificates::Holder;
 use futures::{Stream, StreamExt};
 use process_runtime::shutdown::Shutdown;
 use proto::{

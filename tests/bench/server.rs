@@ -7,7 +7,9 @@ use std::{
 };
 
 use api_client::Client;
-use forestay::{certificates::Holder, role::ProcessContext, settings::Settings};
+use forestay::role::ProcessContext;
+use forestay_config::settings::Settings;
+use forestay_pki::certificates::Holder;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use api_client::{Client, Selection, WatchRequest, WatchSet};
-use forestay::{certificates::Holder, role::ProcessContext};
+use forestay::role::ProcessContext;
+use forestay_pki::certificates::Holder;
 use futures::StreamExt;
 use proto::k8s::{
     coordination::v1::{Lease, LeaseSpec},

@@ -4,6 +4,12 @@ use std::{net::Ipv4Addr, path::Path};
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
+use forestay_config::{
+    command_flags::{MasterFlags, NodeFlags, WitnessFlags},
+    config_file,
+    settings::{ProxyChoice, Settings, choose_runtime},
+};
+use forestay_rollouts::shared_settings::Machine;
 use kubelet::{PodNetwork, RuntimeChoice};
 use objects::route_conflict::ClusterRange;
 use preflight::{
@@ -15,13 +21,7 @@ use preflight::{
 };
 use process_runtime::ports_and_paths::{self, Port};
 
-use crate::{
-    command_flags::{MasterFlags, NodeFlags, WitnessFlags},
-    config_file, master, node,
-    settings::{ProxyChoice, Settings, choose_runtime},
-    shared_settings::Machine,
-    up,
-};
+use crate::{master, node, up};
 
 /// The flags of `forestay check`.
 #[derive(Clone, Debug, Args)]

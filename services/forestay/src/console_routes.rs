@@ -9,6 +9,9 @@ use apiserver::{
     auth::authorization::{is_anonymous, is_superuser},
 };
 use axum::{Router, response::Response, routing::get};
+use forestay_machine::{calls::status_text, local_machine::LocalMachine};
+use forestay_membership::{master_list, status};
+use forestay_pki::certificates::Holder;
 use futures::future::join_all;
 use http::{Extensions, StatusCode};
 use process_runtime::{
@@ -20,8 +23,6 @@ use proto::{
     k8s::core::v1::Endpoints,
 };
 use serde_json::{Value, json};
-
-use crate::{calls::status_text, certificates::Holder, local_machine::LocalMachine, master_list, status};
 
 /// How long another master may take to tell its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);

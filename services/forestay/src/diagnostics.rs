@@ -1,6 +1,8 @@
 //! `forestay.cluster.v1.Diagnostics`: what `stay doctor` and `stay support-bundle` ask a master about its machine.
 
 use anyhow::{Context as _, Result, ensure};
+use forestay_machine::local_machine::LocalMachine;
+use forestay_pki::{callers::require_administrator, certificates::Holder};
 use jiff::Timestamp;
 use kubelet::inspection::{self, SyncProbe, TIMEOUT};
 use process_runtime::tls::{self, ClientTls};
@@ -14,8 +16,6 @@ use proto::{
 use raft_store::consensus::PUTS_MIN_BYTES;
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
-
-use crate::{callers::require_administrator, certificates::Holder, local_machine::LocalMachine};
 
 pub struct DiagnosticsService(pub LocalMachine);
 

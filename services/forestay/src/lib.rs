@@ -1,90 +1,30 @@
 //! The server binary: all roles of a cluster in one program.
 //!
-//! [`role`] runs each role and [`settings`] has their shared flags. [`up`] runs all roles in one process. [`master`]
+//! [`role`] runs each role; the features are in services/cluster. [`up`] runs all roles in one process. [`master`]
 //! and [`node`] run on the machines of a larger cluster, and [`local_cluster`] runs several of both on one machine.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+// Futures that call the store are nested more deeply than the default allows.
+#![recursion_limit = "256"]
 
-mod address_flags;
-pub mod addresses;
 pub mod async_runtime;
-mod authentication_flags;
-pub mod backup;
-mod callers;
-pub mod calls;
-mod certificate_rotation;
-pub mod certificates;
 pub mod check;
-mod cluster_flags;
-pub mod command_flags;
 pub mod commands;
-pub mod config_file;
 mod console_routes;
-mod cpu_flags;
 mod diagnostics;
-mod flag_values;
-pub mod given_authorities;
-pub mod help;
 mod hollow;
-pub mod host;
-pub mod join;
-mod key_flags;
-mod keyring;
-pub mod keys;
-mod known_masters;
-pub mod kubeconfig;
-mod kubelet_flags;
-pub mod kubelet_options;
 mod local_api;
 pub mod local_cluster;
-pub mod local_machine;
-pub mod lock;
-mod manifests;
 pub mod master;
-pub mod master_list;
-pub mod membership;
-pub mod migration;
-pub mod new_store;
 pub mod node;
-mod node_name;
-pub mod node_roles;
+mod node_roles;
 pub mod one_shot;
-pub mod options;
-pub mod own_keys;
-pub mod path_flag;
-mod port_range;
-pub mod recovery;
-mod registration_flags;
-mod remote_node_flags;
-mod request_flags;
 pub mod reset;
-pub mod restart;
-pub mod revocations;
 mod revocations_at_nodes;
-mod revoked_nodes;
 pub mod role;
 mod role_label;
-pub mod roles;
-mod runtime_flags;
-mod server_chain;
-pub mod settings;
-pub mod shared_flags;
-pub mod shared_settings;
-pub mod signing_keys;
-mod socket_path;
-mod status;
-pub mod store;
-mod store_records;
-pub mod supervised;
-pub mod table;
-mod temporary_store;
-pub mod test_cluster;
+mod supervised;
 #[cfg(test)]
 mod test_settings;
-mod tunnels;
 pub mod up;
-pub mod upgrade;
-mod upgrade_flags;
-mod webhook_file;
 pub mod witness;
-pub mod witness_process;

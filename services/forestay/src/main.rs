@@ -8,46 +8,47 @@ mod c_allocator;
 use anyhow::Result;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use forestay::{
-    addresses::reconnect::{self, ReconnectFlags},
-    backup::{
-        self,
-        flags::{BackupFlags, ListFlags, RestoreFlags},
-        manual::backup,
-        restore::restore,
-    },
     check::{self, CheckFlags},
-    command_flags::{
-        MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, TokenFlags, UpFlags, WithSettings, WitnessFlags,
-    },
     commands::{
         self,
         keys::{self, KeysFlags},
         revocations::{self, RevocationsFlags},
+        settings::{self, SettingsFlags},
         signing_keys::{self, SigningKeysFlags},
         token,
     },
-    config_file::{self, CommandLine, ConfigFileFlag, ConfigFlags},
-    help, local_cluster,
-    local_machine::LocalMachine,
-    master,
-    membership::members,
-    migration::{ExportFlags, ImportFlags},
-    node, one_shot,
-    recovery::recover,
+    local_cluster, master, node, one_shot,
     reset::reset,
-    restart,
     role::ProcessContext,
+    up, witness,
+};
+use forestay_backup::{
+    flags::{BackupFlags, ListFlags, RestoreFlags},
+    manual::backup,
+    recovery::recover,
+    restore::restore,
+};
+use forestay_config::{
+    command_flags::{
+        MasterFlags, MembersFlags, NodeFlags, RecoverFlags, ResetFlags, TokenFlags, UpFlags, WithSettings, WitnessFlags,
+    },
+    config_file::{self, CommandLine, ConfigFileFlag, ConfigFlags},
+    help,
     roles::Role,
     settings::Settings,
-    shared_settings::{
-        self,
-        command::{self, SettingsFlags},
-    },
-    test_cluster::{self, TestCommand},
-    up,
-    upgrade::launcher::{self, Purpose},
-    witness_process,
 };
+use forestay_machine::local_machine::LocalMachine;
+use forestay_membership::{
+    addresses::reconnect::{self, ReconnectFlags},
+    members::members,
+};
+use forestay_migration::{ExportFlags, ImportFlags};
+use forestay_operations::restart;
+use forestay_rollouts::{
+    shared_settings,
+    upgrade::launcher::{self, Purpose},
+};
+use forestay_sandbox::TestCommand;
 use futures::FutureExt as _;
 use mimalloc::MiMalloc;
 use process_runtime::{
@@ -159,7 +160,7 @@ async fn run() -> Result<()> {
     c_allocator::configure();
     name_service::configure(cfg!(target_feature = "crt-static"));
     // Before the umask and the limits change: the command of a sandbox inherits them.
-    if let Some(code) = test_cluster::run_if_asked(grammar).await {
+    if let Some(code) = forestay_sandbox::run_if_asked(grammar).await {
         shutdown::exit_with(code?);
     }
     permissions::keep_files_private();
@@ -236,16 +237,18 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         Command::Up(flags) => return local_cluster::up(*flags, shutdown).await,
         Command::Master(flags) => return master::master(*flags, shutdown).await,
         Command::Node(flags) => return node::node(*flags, shutdown).await,
-        Command::Witness(flags) => return witness_process::witness(*flags, shutdown).await,
+        Command::Witness(flags) => return witness::witness(*flags, shutdown).await,
         Command::Check(flags) => return Box::pin(check::run(*flags)).await,
         Command::Token(flags) => return print(token::run(*flags).await),
         Command::Config(flags) => return print(flags.run(line)),
-        Command::Settings(flags) => return print(command::run(*flags).await),
+        Command::Settings(flags) => return print(settings::run(*flags).await),
         Command::Keys(flags) => return print(keys::run(*flags).await),
         Command::Revocations(flags) => return print(revocations::run(*flags).await),
         Command::SigningKeys(flags) => return print(signing_keys::run(*flags).await),
         Command::Backup(flags) => return print(backup(&flags.settings.backup_options(), flags.flags).await),
-        Command::Backups(flags) => return print(backup::list(flags.settings.backup_options(), flags.flags).await),
+        Command::Backups(flags) => {
+            return print(forestay_backup::list(flags.settings.backup_options(), flags.flags).await);
+        }
         Command::Recover(flags) => return print(recover(&flags.settings.local(), flags.force).await),
         Command::Restore(flags) => {
             let WithSettings { settings, flags } = *flags;

@@ -5,6 +5,23 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use forestay_config::{command_flags::MasterFlags, own_keys::make_certificates, roles::Role, settings::Settings};
+use forestay_data_dir::{
+    control::ControlSocket, lock::lock_data_dir, maintenance, master_state::has_store, store::store_failed, unfinished,
+    witness_files::Files,
+};
+use forestay_machine::{
+    calls::{self, apiserver_ready},
+    local_machine::LocalMachine,
+    node_name,
+};
+use forestay_membership::{
+    addresses::{follow::ProcessKind, problems, reconnect},
+    join::{self, options::JoinFlags},
+    members, replaced, witness,
+};
+use forestay_operations::restart;
+use forestay_rollouts::shared_settings::{Machine, Saved};
 use futures::future::LocalBoxFuture;
 use process_runtime::{
     ports_and_paths::{self, Port},
@@ -15,26 +32,7 @@ use raft_store::{Bootstrap, Cluster, Member, consensus::Timing, membership_reque
 use tonic::Status;
 use tracing::{info, warn};
 
-use crate::{
-    addresses::{follow::ProcessKind, problems, reconnect},
-    calls::{self, apiserver_ready},
-    command_flags::MasterFlags,
-    join::{self, options::JoinFlags},
-    local_machine::LocalMachine,
-    lock::lock_data_dir,
-    membership, node_name,
-    own_keys::make_certificates,
-    recovery::{control::ControlSocket, maintenance, master_state::has_store, replaced, unfinished},
-    restart,
-    role::ProcessContext,
-    roles::Role,
-    settings::Settings,
-    shared_settings::{Machine, Saved},
-    store::store_failed,
-    supervised::stop_when_parent_exits,
-    up,
-    witness::{self, files::Files},
-};
+use crate::{role::ProcessContext, supervised::stop_when_parent_exits, up};
 
 /// A master may wait long for the others to form a quorum.
 const READY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -154,7 +152,7 @@ async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, 
             ended = serving => return ended.map(|()| Ending::Exit),
             failure = store.stopped() => return Err(store_failed(failure)),
             never = witness::on_master::maintain(&witness, store) => match never {},
-            never = membership::follow_peers(store, &known_stores) => match never {},
+            never = members::follow_peers(store, &known_stores) => match never {},
             never = local.on_each_address(|| store.move_to(vec![local.peer_url()])) => match never {},
             never = store.follow_moves(|| reconnect::peer_urls(local, store)) => match never {},
             () = store.until_removed() => {

@@ -7,6 +7,19 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use api_client::Client;
+use forestay_config::{command_flags::NodeFlags, roles::Role, settings::Settings};
+use forestay_machine::node_name;
+use forestay_membership::{
+    addresses::{follow::ProcessKind, reconnect},
+    join::{
+        self,
+        options::{JoinFlags, NodeOptions},
+    },
+    known_masters::KnownMasters,
+    tunnels::client::TunnelClient,
+};
+use forestay_pki::certificates::Holder;
+use forestay_rollouts::shared_settings::{Machine, Saved};
 use futures::future::LocalBoxFuture;
 use objects::condition;
 use process_runtime::{
@@ -21,23 +34,10 @@ use tokio::net::TcpListener;
 use tracing::info;
 
 use crate::{
-    addresses::{follow::ProcessKind, reconnect},
-    certificates::Holder,
-    command_flags::NodeFlags,
-    join::{
-        self,
-        options::{JoinFlags, NodeOptions},
-    },
-    known_masters::KnownMasters,
-    node_name,
     node_roles::{bind_pod_api_proxy, roles},
     reset,
     role::ProcessContext,
-    roles::Role,
-    settings::Settings,
-    shared_settings::{Machine, Saved},
     supervised::stop_when_parent_exits,
-    tunnels::client::TunnelClient,
     up,
 };
 

@@ -2,14 +2,13 @@
 
 use std::net::SocketAddr;
 
-use process_runtime::ports_and_paths;
-use tokio::net::TcpListener;
-use tracing::warn;
-
-use crate::{
+use forestay_config::{
     roles::Role,
     settings::{ProxyChoice, RuntimeChoice, Settings},
 };
+use process_runtime::ports_and_paths;
+use tokio::net::TcpListener;
+use tracing::warn;
 
 /// The roles of a node.
 pub fn roles(settings: &Settings) -> Vec<Role> {

@@ -7,6 +7,24 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use forestay_backup::{flags::DEFAULT_FOLDER, saved_master};
+use forestay_config::{
+    command_flags::ResetFlags,
+    kubelet_options::kubelet_options,
+    settings::{ProxyChoice, Settings},
+};
+use forestay_data_dir::{
+    builds,
+    lock::lock_data_dir,
+    maintenance,
+    master_state::{self, has_store},
+    unfinished::{self, Operation},
+    witness_files::Files,
+};
+use forestay_membership::{
+    members::{self, Copies},
+    replaced,
+};
 use kubelet::{
     UnreachableRuntime,
     volume_data::{self, OnReset},
@@ -14,23 +32,6 @@ use kubelet::{
 use nix::fcntl::Flock;
 use process_runtime::ports_and_paths::Directories;
 use tracing::{info, warn};
-
-use crate::{
-    backup::{flags::DEFAULT_FOLDER, saved_master},
-    command_flags::ResetFlags,
-    kubelet_options::kubelet_options,
-    lock::lock_data_dir,
-    membership::{self, Copies},
-    recovery::{
-        maintenance,
-        master_state::{self, has_store},
-        replaced,
-        unfinished::{self, Operation},
-    },
-    settings::{ProxyChoice, Settings},
-    upgrade::builds,
-    witness::files::Files,
-};
 
 /// File in a data directory whose processes have never had containers or service rules on this machine. Those that are
 /// here belong to another cluster.
@@ -126,7 +127,7 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     }
     let _maintenance = maintenance::lock(folder).await?;
     if membership == Membership::Member {
-        membership::leave(&settings.local()).await.context("cannot remove this master from the cluster")?;
+        members::leave(&settings.local()).await.context("cannot remove this master from the cluster")?;
     }
     let directories = settings.directories();
     if let Some(kubelet) = &kubelet {
@@ -162,7 +163,7 @@ async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
     master_state::check_stopped(&settings.data_dir)?;
     let membership = find_membership(settings, force).await?;
     if membership == Membership::Member {
-        membership::leave(&settings.local()).await.context("cannot remove this master from the cluster")?;
+        members::leave(&settings.local()).await.context("cannot remove this master from the cluster")?;
     }
     save_master(settings, membership).await?;
     let _maintenance = maintenance::lock(data_dir).await?;
@@ -203,7 +204,7 @@ fn remove_data(settings: &Settings, volumes: OnReset) -> Result<()> {
         warn!(folder = %backups.display(), "removed everything except the backups, which contain the cluster's keys and Secrets: delete them when they are no longer needed");
         kept.push(backups);
     }
-    let encryption = folder.join(crate::migration::ENCRYPTION_CONFIG);
+    let encryption = folder.join(forestay_migration::ENCRYPTION_CONFIG);
     if encryption.exists() {
         warn!(file = %encryption.display(), "kept the imported encryption keys: delete them once no backup needs them");
         kept.push(encryption);
@@ -219,7 +220,7 @@ fn remove_data(settings: &Settings, volumes: OnReset) -> Result<()> {
     if is_anything_kept {
         return Ok(());
     }
-    match kubelet::file_tree::remove(folder) {
+    match files::file_tree::remove(folder) {
         // A mount point cannot be removed, but is empty now.
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy && fs::read_dir(folder)?.next().is_none() => {}
         removed => removed.with_context(|| format!("cannot remove {}", folder.display()))?,
@@ -254,7 +255,7 @@ fn remove_except(directory: &Path, kept: &[PathBuf]) -> Result<()> {
     for entry in fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))? {
         let path = entry?.path();
         if !kept.iter().any(|kept| kept.starts_with(&path)) {
-            kubelet::file_tree::remove(&path).with_context(|| format!("cannot remove {}", path.display()))?;
+            files::file_tree::remove(&path).with_context(|| format!("cannot remove {}", path.display()))?;
         } else if !kept.contains(&path) && !path.is_symlink() {
             remove_except(&path, kept)?;
         }
@@ -282,7 +283,7 @@ async fn find_membership(settings: &Settings, force: bool) -> Result<Membership>
         });
     }
     master_state::check_stopped(&settings.data_dir)?;
-    let copies = membership::other_copies(&settings.local()).await;
+    let copies = members::other_copies(&settings.local()).await;
     match copies.context("cannot query the other masters (--force resets this one without them)")? {
         Copies::NoOtherMembers => Ok(Membership::None),
         Copies::Replaced => Ok(Membership::Replaced),

@@ -4,14 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use apiserver::auth::revocation::{Certificate, List, Revocation};
+use forestay_membership::revocations;
 use futures::FutureExt;
 use process_runtime::tls::{KUBELET_CLIENT, PeerCertificate};
 use proto::forestay::cluster::v1::revocations_client::RevocationsClient;
 use tokio::{sync::Mutex, time::Instant};
 use tonic::transport::Channel;
 use tracing::debug;
-
-use crate::revocations;
 
 /// How long a list is used, or the last one after a failure.
 const KEPT: Duration = Duration::from_secs(10);

@@ -1,6 +1,7 @@
 //! Runs each role of the server, with the state that the roles of a process share.
 
-pub mod options;
+mod control_plane;
+mod options;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -14,6 +15,27 @@ use api_client::Client;
 use apiserver::{
     auth::tokens::signing_keys::SigningKeys,
     storage::{EtcdStore, Store},
+};
+use forestay_config::{
+    kubelet_options::{hollow_options, kubelet_options},
+    roles::Role,
+    settings::{ProxyChoice, RuntimeChoice, Settings},
+};
+use forestay_data_dir::{
+    store::{InProcessStore, answer_other_servers, store_failed},
+    unfinished,
+};
+use forestay_machine::{host, local_machine::LocalMachine};
+use forestay_membership::{
+    cluster_service::ClusterService,
+    revocations::{self, RevocationsService},
+    tunnels,
+};
+use forestay_pki::certificates::{Certificates, Holder};
+use forestay_rollouts::{
+    keys,
+    shared_settings::{self, Saved},
+    upgrade::UpgradesService,
 };
 use futures::future::{BoxFuture, select};
 use kubelet::runtime::fake::Fake;
@@ -32,26 +54,7 @@ use tokio::{
 };
 use tonic::{service::Routes, transport::Channel};
 
-use crate::{
-    addresses::control_plane,
-    certificates::{Certificates, Holder},
-    console_routes,
-    diagnostics::DiagnosticsService,
-    host,
-    join::service::ClusterService,
-    keys,
-    kubelet_options::{hollow_options, kubelet_options},
-    local_api::LocalApi,
-    local_machine::LocalMachine,
-    recovery::unfinished,
-    revocations::{self, RevocationsService},
-    roles::Role,
-    settings::{ProxyChoice, RuntimeChoice, Settings},
-    shared_settings::{self, Saved},
-    store::{InProcessStore, answer_other_servers, store_failed},
-    tunnels,
-    upgrade::UpgradesService,
-};
+use crate::{console_routes, diagnostics::DiagnosticsService, local_api::LocalApi};
 
 /// Largest request of `forestay.cluster.v1`, which machines call before they have a certificate.
 const CLUSTER_REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -210,7 +213,7 @@ impl ProcessContext {
                 authentication: settings.authentication.options(&settings.cluster_domain, &cluster_ca)?,
                 authorization_modes: settings.authentication.authorization_modes()?,
                 denies_external_ips: settings.requests.denies_external_ips(),
-                other_metrics: || controllers::metrics_text() + &crate::backup::metrics_text(),
+                other_metrics: || controllers::metrics_text() + &forestay_backup::metrics_text(),
                 ..Default::default()
             },
             requests_max: settings.requests.max_requests_inflight,

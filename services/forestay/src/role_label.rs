@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api_client::{Backoff, PatchKind};
+use forestay_machine::{local_machine::LocalMachine, node_name};
+use forestay_pki::certificates::Holder;
 use jiff::Timestamp;
 use objects::label::CONTROL_PLANE_ROLE;
 use proto::{Kind, k8s::core::v1::Node};
 use serde_json::json;
 use tracing::debug;
-
-use crate::{certificates::Holder, local_machine::LocalMachine, node_name};
 
 /// Waits for the node, which is in this process or beside it. Only one that is new `since` then gets the label: on another one it
 /// could move pods, or undo what an administrator has decided.

@@ -1,8 +1,7 @@
 //! Parses flags for unit tests.
 
 use clap::Parser;
-
-use crate::settings::Settings;
+use forestay_config::settings::Settings;
 
 #[derive(Parser)]
 struct Flags {

@@ -4,6 +4,24 @@
 use std::{convert::Infallible, time::Duration};
 
 use anyhow::{Context, Result, bail};
+use forestay_config::{
+    own_keys::{self, make_certificates, node_names, write_kubeconfig},
+    roles::Role,
+    settings::Settings,
+};
+use forestay_data_dir::{
+    store::store_failed,
+    unfinished::{self, Operation},
+    witness_files::Files,
+};
+use forestay_machine::{calls::apiserver_ready, node_name};
+use forestay_membership::addresses::{follow::ProcessKind, virtual_address};
+use forestay_pki::certificates::Holder;
+use forestay_rollouts::{
+    keys,
+    shared_settings::{self, Machine, Saved},
+    upgrade,
+};
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use process_runtime::{
     api_proxy,
@@ -15,23 +33,7 @@ use process_runtime::{
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
-use crate::{
-    addresses::{follow::ProcessKind, virtual_address},
-    calls::apiserver_ready,
-    certificates::Holder,
-    hollow::HollowThreads,
-    keys, manifests, node_name, node_roles,
-    own_keys::{self, make_certificates, node_names, write_kubeconfig},
-    recovery::unfinished::{self, Operation},
-    reset,
-    role::ProcessContext,
-    roles::Role,
-    settings::Settings,
-    shared_settings::{self, Machine, Saved},
-    store::store_failed,
-    upgrade,
-    witness::files::Files,
-};
+use crate::{hollow::HollowThreads, node_roles, reset, role::ProcessContext};
 
 /// How long a single master's API server may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -117,7 +119,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
 pub(crate) fn prepare_data_dir(settings: &mut Settings) -> Result<()> {
     Files::in_data_dir(&settings.data_dir).check_not_joined()?;
     unfinished::check_complete_or_new(&settings.data_dir)?;
-    crate::migration::check_not_imported(&settings.local())?;
+    forestay_migration::check_not_imported(&settings.local())?;
     settings.load_fixed_flags().map(drop)
 }
 
@@ -214,7 +216,7 @@ async fn run_others(
 
     // Aborted when it is dropped.
     let mut chores = JoinSet::new();
-    chores.spawn(crate::backup::schedule::run(context.backup_options(), shutdown.clone()));
+    chores.spawn(forestay_backup::schedule::run(context.backup_options(), shutdown.clone()));
     if !context.is_supervised {
         chores.spawn(crate::role_label::add(local.clone(), roles.contains(&Role::Kubelet), started));
     }
@@ -292,14 +294,16 @@ async fn follow_configuration(context: ProcessContext, shutdown: Shutdown) {
         biased;
         () = shutdown.triggered() => {}
         never = shared_settings::follow(&local, saved, context.current.clone()) => match never {},
-        never = manifests::keep_applied(&local, context.settings.manifests_dir.as_deref(), &shutdown) => match never {},
+        never = forestay_manifests::keep_applied(&local, context.settings.manifests_dir.as_deref(), &shutdown) => match never {},
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use forestay_pki::keyring::Keyring;
+
     use super::*;
-    use crate::{keyring::Keyring, test_settings::settings};
+    use crate::test_settings::settings;
 
     #[test]
     fn separate_roles_get_no_key_by_default() {

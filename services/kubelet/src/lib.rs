@@ -41,8 +41,7 @@ mod start;
 pub mod static_pods;
 
 pub use clean_up::{UnreachableRuntime, clean_up, find_runtime, remove_containers};
-pub use files::file_tree;
-pub use kubelet_host::{machine_info::lasting_ipv6_addresses, plugin_api, plugin_registration};
+pub use kubelet_host::{plugin_api, plugin_registration};
 pub use kubelet_network::{self as network, node_ips::NodeIps};
 pub use kubelet_runtime as runtime;
 pub use kubelet_volume::{self as volume, volume_data};

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use forestay::kubeconfig;
+use forestay_pki::kubeconfig;
 use process_runtime::tls::{self, Ca, Subject};
 use proto::k8s::core::v1::ServiceAccount;
 use tempfile::TempDir;

@@ -9,7 +9,9 @@ use std::{
 
 use api_client::Client;
 use clap::Parser;
-use forestay::{certificates::Holder, role::ProcessContext, settings::Settings, up};
+use forestay::{role::ProcessContext, up};
+use forestay_config::settings::Settings;
+use forestay_pki::certificates::Holder;
 use process_runtime::shutdown::Shutdown;
 use proto::k8s::core::v1::Namespace;
 use tempfile::TempDir;

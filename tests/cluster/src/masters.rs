@@ -11,7 +11,7 @@ use std::{
 };
 
 use api_client::{Client, Config};
-use forestay::settings::Settings;
+use forestay_config::settings::Settings;
 use proto::k8s::core::v1::Node;
 use tempfile::TempDir;
 

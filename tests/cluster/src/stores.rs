@@ -9,7 +9,7 @@ use std::{
 };
 
 use apiserver::storage::{EtcdStore, Store};
-use forestay::store::InProcessStore;
+use forestay_data_dir::store::InProcessStore;
 use proto::etcdserverpb::RangeRequest;
 use raft_store::{Engine, Member, Options};
 use tempfile::TempDir;

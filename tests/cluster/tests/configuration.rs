@@ -7,7 +7,7 @@ use std::{
 };
 
 use api_client::{Client, PatchKind, Selection};
-use forestay::settings::Settings;
+use forestay_config::settings::Settings;
 use proto::{
     Kind,
     k8s::{

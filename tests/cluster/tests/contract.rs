@@ -4,7 +4,8 @@
 use std::collections::HashMap;
 
 use api_client::{Client, Error, PatchKind, Selection, Target};
-use forestay::{certificates::Holder, role::ProcessContext};
+use forestay::role::ProcessContext;
+use forestay_pki::certificates::Holder;
 use proto::{
     Object,
     codec::{self, ResourceInfo},

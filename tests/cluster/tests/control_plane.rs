@@ -10,13 +10,9 @@ use std::{
 };
 
 use api_client::{Client, PatchKind, Selection, WatchRequest, WatchSet, target};
-use forestay::{
-    certificates::{Certificates, Holder},
-    role::ProcessContext,
-    roles::Role,
-    settings::Settings,
-    up,
-};
+use forestay::{role::ProcessContext, up};
+use forestay_config::{roles::Role, settings::Settings};
+use forestay_pki::certificates::{Certificates, Holder};
 use futures::StreamExt;
 use process_runtime::{
     ports_and_paths::Directories,
@@ -375,7 +371,7 @@ fn join(cluster: &Settings, folder: &Path, node: &str) -> Settings {
     let machine = Settings {
         data_dir: folder.to_owned(),
         node_name: Some(node.to_owned()),
-        ports: forestay::settings::Ports { kubelet_port: free_port(), ..cluster.ports.clone() },
+        ports: forestay_config::settings::Ports { kubelet_port: free_port(), ..cluster.ports.clone() },
         ..cluster.clone()
     };
     let pki = machine.directories().pki();
@@ -569,7 +565,7 @@ async fn the_second_scheduler_takes_over_when_the_leader_is_killed() {
         ["raft-store", "apiserver", "controllers", "kubelet"].map(|name| role(name, &settings, folder.path()));
     let client = admin_client(&settings).await;
     let second = Settings {
-        ports: forestay::settings::Ports { scheduler_port: free_port(), ..settings.ports.clone() },
+        ports: forestay_config::settings::Ports { scheduler_port: free_port(), ..settings.ports.clone() },
         ..settings.clone()
     };
     let mut processes = [&settings, &second].map(|settings| (settings, role("scheduler", settings, folder.path())));

@@ -3,12 +3,10 @@
 use std::{fs, path::Path};
 
 use api_client::{Client, Config, Error, PatchKind, Selection, Target, target};
-use forestay::{
-    certificates::{Certificates, Holder},
-    join::token::{MachineKind, NAMESPACE, Token, TokenRecord, object_name},
-    role::ProcessContext,
-    settings::Settings,
-};
+use forestay::role::ProcessContext;
+use forestay_config::settings::Settings;
+use forestay_membership::join::token::{MachineKind, NAMESPACE, Token, TokenRecord, object_name};
+use forestay_pki::certificates::{Certificates, Holder};
 use process_runtime::tls::{ClientTls, Identity, Request, channel};
 use proto::{
     Kind, Object,

@@ -10,11 +10,11 @@ use std::{
 };
 
 use api_client::Config;
-use forestay::{
+use forestay::up;
+use forestay_config::settings::Settings;
+use forestay_pki::{
     certificates::{Certificates, Holder},
     kubeconfig,
-    settings::Settings,
-    up,
 };
 use nix::{
     mount::{MntFlags, umount2},

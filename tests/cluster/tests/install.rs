@@ -8,7 +8,8 @@ use std::{
 };
 
 use api_client::{Client, Config};
-use forestay::{certificates::Holder, role::ProcessContext};
+use forestay::role::ProcessContext;
+use forestay_pki::certificates::Holder;
 use jiff::{SignedDuration, Timestamp};
 use process_runtime::tls::Identity;
 use proto::k8s::{

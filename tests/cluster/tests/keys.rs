@@ -9,7 +9,7 @@ use std::{
 };
 
 use api_client::{Client, Config};
-use forestay::settings::Settings;
+use forestay_config::settings::Settings;
 use process_runtime::tls::{Request, is_signed_by};
 use proto::{
     Kind,

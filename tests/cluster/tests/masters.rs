@@ -13,7 +13,7 @@ use std::{
 };
 
 use api_client::{Client, Config, Selection};
-use forestay::certificates::{Certificates, Holder};
+use forestay_pki::certificates::{Certificates, Holder};
 use process_runtime::{
     shutdown::Shutdown,
     tls::{ClientTls, channel},

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, fs, future::poll_fn, path::Path, time::Duration
 use api_client::Client;
 use bytes::Bytes;
 use expect_test::expect_file;
-use forestay::certificates::{Certificates, Holder};
+use forestay_pki::certificates::{Certificates, Holder};
 use http::Request;
 use http_body_util::{BodyExt, Full};
 use process_runtime::tls::{self, ClientTls, Identity, Subject};

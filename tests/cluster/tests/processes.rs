@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use api_client::{Client, Selection};
-use forestay::{settings::Settings, up};
+use forestay::up;
+use forestay_config::settings::Settings;
 use proto::{
     Kind,
     k8s::{

@@ -14,7 +14,7 @@ use std::{
 };
 
 use api_client::Client;
-use forestay::settings::Settings;
+use forestay_config::settings::Settings;
 use jiff::Timestamp;
 use process_runtime::shutdown::Shutdown;
 use proto::{

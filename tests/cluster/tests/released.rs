@@ -8,7 +8,7 @@ use std::{
 };
 
 use api_client::{Client, Config};
-use forestay::settings::Settings;
+use forestay_config::settings::Settings;
 use proto::{
     Kind,
     etcdserverpb::{

@@ -10,7 +10,9 @@ use apiserver::{
     storage::{EtcdStore, Store},
 };
 use bytes::Bytes;
-use forestay::{certificates::Holder, role::ProcessContext, roles::Role, up};
+use forestay::{role::ProcessContext, up};
+use forestay_config::roles::Role;
+use forestay_pki::certificates::Holder;
 use futures::{StreamExt, future::join_all, stream::BoxStream};
 use process_runtime::{
     shutdown::Shutdown,

@@ -6,7 +6,9 @@ use std::{
     process::{Command, Stdio},
 };
 
-use forestay::{certificates::Holder, role::ProcessContext, settings::Settings};
+use forestay::role::ProcessContext;
+use forestay_config::settings::Settings;
+use forestay_pki::certificates::Holder;
 use proto::{
     forestay::cluster::v1::{self as wire, upgrades_client::UpgradesClient},
     k8s::core::v1::{Node, Pod},

@@ -4,16 +4,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use user_time::duration;
-
-use crate::{
-    keys::{
-        command::{rotate, status},
-        node_list,
-        rotation::{Ending, Goal},
-    },
-    settings::Settings,
+use forestay_config::settings::Settings;
+use forestay_rollouts::keys::{
+    command::{rotate, status},
+    node_list,
+    rotation::{Ending, Goal},
 };
+use user_time::duration;
 
 /// The flags of `forestay keys`.
 #[derive(Clone, Debug, Args)]

@@ -5,15 +5,12 @@ use std::{path::PathBuf, time::Duration};
 use anyhow::{Context, Result, anyhow};
 use apiserver::auth::revocation::Name;
 use clap::{Args, Subcommand};
+use forestay_config::settings::Settings;
+use forestay_machine::calls::status_text;
+use forestay_membership::revocations::{list, name_of, table};
+use forestay_pki::certificates::Holder;
 use proto::forestay::cluster::v1::{self as wire, revocations_client::RevocationsClient};
 use tonic::{Status, transport::Channel};
-
-use crate::{
-    calls::status_text,
-    certificates::Holder,
-    revocations::{list, name_of, table},
-    settings::Settings,
-};
 
 /// The flags of `forestay revocations`.
 #[derive(Clone, Debug, Args)]

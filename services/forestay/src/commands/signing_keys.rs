@@ -2,9 +2,11 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use forestay_config::settings::Settings;
+use forestay_machine::calls::status_text;
+use forestay_membership::signing_keys::table;
+use forestay_pki::certificates::Holder;
 use proto::forestay::cluster::v1::{SigningKeysRequest, cluster_client::ClusterClient, signing_keys_request::Change};
-
-use crate::{calls::status_text, certificates::Holder, settings::Settings, signing_keys::table};
 
 /// The flags of `forestay signing-keys`.
 #[derive(Clone, Debug, Args)]

@@ -3,12 +3,9 @@
 use std::fmt::Write;
 
 use anyhow::{Context, Result};
+use forestay_config::command_flags::{TokenAction, TokenFlags};
+use forestay_membership::join::token_command::{admin_client, create, join_command, list, remove, table};
 use jiff::Timestamp;
-
-use crate::{
-    command_flags::{TokenAction, TokenFlags},
-    join::token_command::{admin_client, create, join_command, list, remove, table},
-};
 
 /// Runs `forestay token`. Returns what to print.
 ///

@@ -9,22 +9,19 @@ mod supervisor;
 use std::{convert::Infallible, fs, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
+use forestay_config::{command_flags::UpFlags, own_keys, settings::Settings};
+use forestay_machine::{calls::apiserver_ready, node_name};
+use forestay_membership::{addresses::follow::ProcessKind, join::token::MachineKind};
+use forestay_pki::{
+    certificates::{Certificates, Holder},
+    kubeconfig,
+};
+use forestay_rollouts::shared_settings::{Machine, Saved};
 use process_runtime::{sd_notify, shutdown::Shutdown, tls::write_private};
 use tracing::info;
 
 use self::{plan::Plan, supervisor::Supervisor};
-use crate::{
-    addresses::follow::ProcessKind,
-    calls::apiserver_ready,
-    certificates::{Certificates, Holder},
-    command_flags::UpFlags,
-    join::token::MachineKind,
-    kubeconfig, node_name, own_keys, reset,
-    role::ProcessContext,
-    settings::Settings,
-    shared_settings::{Machine, Saved},
-    up,
-};
+use crate::{reset, role::ProcessContext, up};
 
 /// How long to wait for the first master to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);

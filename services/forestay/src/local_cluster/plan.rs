@@ -4,13 +4,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use anyhow::{Result, ensure};
 use clap::{ValueEnum, builder::PossibleValue};
+use forestay_config::settings::{Ports, ProxyChoice, RuntimeChoice, Settings};
+use forestay_membership::join::token::MachineKind;
 use process_runtime::ports_and_paths::{Directories, Port};
 
-use crate::{
-    join::token::MachineKind,
-    master, node,
-    settings::{Ports, ProxyChoice, RuntimeChoice, Settings},
-};
+use crate::{master, node};
 
 /// Distance between the ports of one process and the next of the same kind.
 const PORT_STRIDE: u16 = 100;
@@ -236,10 +234,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     use clap::Parser;
+    use forestay_config::command_flags::{MasterFlags, NodeFlags};
     use process_runtime::ports_and_paths::check_distinct;
 
     use super::*;
-    use crate::command_flags::{MasterFlags, NodeFlags};
 
     #[derive(Parser)]
     struct Parsed<F: clap::Args> {

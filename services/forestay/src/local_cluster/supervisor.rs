@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use forestay_membership::join::token::MachineKind;
 use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use nix::{
     sys::signal::{Signal, kill},
@@ -19,7 +20,6 @@ use tokio::{
 use tracing::{error, info, warn};
 
 use super::plan::ProcessSpec;
-use crate::join::token::MachineKind;
 
 /// How long a process may take to stop before it is killed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);

@@ -4,23 +4,28 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use apiserver::storage::EncryptedStore;
-use tokio::task::JoinSet;
-
-use super::ProcessContext;
-use crate::{
-    addresses::follow::{OwnAddress, ProcessKind},
-    backup::options::BackupOptions,
+use forestay_backup::options::BackupOptions;
+use forestay_config::{
     config_file,
-    join::{options::NodeOptions, service::ServiceOptions},
-    keys::master::KeyOptions,
-    local_machine::Live,
     own_keys::{make_certificates, write_kubeconfig},
     roles::Role,
     settings::Settings,
-    store::InProcessStore,
-    upgrade::{AgentOptions, Finalization},
+};
+use forestay_data_dir::store::InProcessStore;
+use forestay_machine::local_machine::Live;
+use forestay_membership::{
+    addresses::follow::{OwnAddress, ProcessKind},
+    cluster_service::ServiceOptions,
+    join::options::NodeOptions,
     witness::on_master::WitnessOptions,
 };
+use forestay_rollouts::{
+    keys::master::KeyOptions,
+    upgrade::{AgentOptions, Finalization},
+};
+use tokio::task::JoinSet;
+
+use super::ProcessContext;
 
 impl ProcessContext {
     /// Evaluates `read` with the latest settings at each call.

@@ -3,7 +3,7 @@
 use std::{fs, future::poll_fn, path::PathBuf, process::Command};
 
 use api_client::{Client, Config};
-use forestay::settings::Settings;
+use forestay_config::settings::Settings;
 use http::Request;
 use http_body_util::BodyExt;
 use proto::k8s::core::v1::ConfigMap;

@@ -4,7 +4,9 @@ use std::{collections::BTreeMap, fs, time::Duration};
 
 use api_client::{Client, DynamicObject, PatchKind, Selection, target_of};
 use apiserver::storage::{EtcdStore, Store};
-use forestay::{certificates::Holder, role::ProcessContext, roles::Role, settings::Settings, up};
+use forestay::{role::ProcessContext, up};
+use forestay_config::{roles::Role, settings::Settings};
+use forestay_pki::certificates::Holder;
 use futures::future::join_all;
 use model::condition;
 use process_runtime::{

@@ -38,7 +38,7 @@ fn a_pod_that_waits_for_its_lost_folder_gets_its_files_with_their_owner() {
         until_stay_says(&cluster, "delete pod db -n default", &["deleted"]).await;
         let volume = cluster.client.list::<PersistentVolume>("", Default::default()).await.unwrap().0.remove(0);
         let folder = volume.spec.unwrap().persistent_volume_source.unwrap().local.unwrap().path;
-        kubelet::file_tree::remove(&node.path(&folder)).unwrap();
+        files::file_tree::remove(&node.path(&folder)).unwrap();
         until_stay_says(&cluster, apply, &["pod/db created"]).await;
         until_stay_says(&cluster, "get events -n default", &["Restore it from a backup"]).await;
         master.run(binary("forestay"), &["restore", "--claims=all", "--from=/run/backup"]);

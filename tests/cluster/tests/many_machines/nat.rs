@@ -7,7 +7,7 @@ use std::{
 };
 
 use api_client::{Client, Config};
-use forestay::certificates::{Certificates, Holder};
+use forestay_pki::certificates::{Certificates, Holder};
 use futures::{StreamExt, stream};
 use objects::annotation::WIREGUARD_KEY;
 use process_runtime::{

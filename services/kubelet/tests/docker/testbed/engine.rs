@@ -118,7 +118,7 @@ impl Drop for Engine {
                 let _ = nix::mount::umount2(path, nix::mount::MntFlags::MNT_DETACH);
             }
         }
-        let _ = kubelet::file_tree::remove(&self.dir);
+        let _ = files::file_tree::remove(&self.dir);
     }
 }
 

@@ -437,7 +437,7 @@ pub fn busybox(dir: &Path) -> Vec<u8> {
     }
     let archive = Command::new("tar").arg("-C").arg(&root).args(["-c", "."]).output().unwrap();
     assert!(archive.status.success(), "{}", String::from_utf8_lossy(&archive.stderr));
-    kubelet::file_tree::remove(&root).unwrap();
+    files::file_tree::remove(&root).unwrap();
     archive.stdout
 }
 

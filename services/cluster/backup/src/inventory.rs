@@ -1,0 +1,93 @@
+//! The built-in volumes that the cluster has now.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
+
+use anyhow::{Context, Result};
+use api_client::{Client, Selection};
+use jiff::Timestamp;
+use objects::{
+    condition,
+    meta::{has_finalizer, key},
+    volume::{local, requested},
+};
+use proto::{
+    Kind,
+    k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim},
+};
+use tokio::time::timeout;
+
+use crate::{manifest::VolumeId, transfer::CHUNK_TIMEOUT};
+
+/// The built-in volume of a claim.
+#[derive(Clone, Default)]
+pub struct Volume {
+    pub id: VolumeId,
+    pub created: Timestamp,
+    pub node: String,
+    pub directory: String,
+    /// False until a pod has used the volume.
+    pub has_directory: bool,
+    /// The claim's size, which nothing enforces.
+    pub requested_bytes: u64,
+}
+
+#[derive(Default)]
+pub struct Inventory {
+    /// By `NAMESPACE/NAME` of the claim.
+    pub claims: BTreeMap<String, Volume>,
+    /// The uids of volumes whose claim was deleted.
+    pub unclaimed: BTreeSet<String>,
+    /// The uids of the nodes that are ready.
+    pub ready_nodes: BTreeSet<String>,
+}
+
+impl Inventory {
+    pub async fn read(client: &Client) -> Result<Self> {
+        let lists = futures::future::try_join3(
+            client.list::<PersistentVolumeClaim>("", Selection::default()),
+            client.list::<PersistentVolume>("", Selection::default()),
+            client.list::<Node>("", Selection::default()),
+        );
+        let lists = timeout(CHUNK_TIMEOUT, lists).await.context("the API is not responding")?;
+        let ((claims, _), (volumes, _), (nodes, _)) =
+            lists.context("cannot list the claims, which requires a running API")?;
+        Ok(Self::of(&claims, &volumes, &nodes))
+    }
+
+    fn of(claims: &[PersistentVolumeClaim], volumes: &[PersistentVolume], nodes: &[Node]) -> Self {
+        let claims: BTreeMap<_, _> = claims.iter().map(|claim| (&claim.meta().uid, claim)).collect();
+        let node_uids: BTreeMap<_, _> = nodes.iter().map(|node| (&node.meta().name, node.meta().uid.clone())).collect();
+        let with_claim = |volume: &PersistentVolume| {
+            // By the claim that a volume names: any claim can name any volume.
+            let claim = *claims.get(&volume.spec.as_ref()?.claim_ref.as_ref()?.uid)?;
+            let (meta, node) = (volume.meta(), local::node(volume)?.to_owned());
+            let found = Volume {
+                id: VolumeId { uid: meta.uid.clone(), node_uid: node_uids.get(&node).cloned().unwrap_or_default() },
+                created: Timestamp::from_second(meta.creation_timestamp.as_ref()?.seconds).ok()?,
+                node,
+                directory: local::folder(volume, Path::new(""))?.to_str()?.to_owned(),
+                has_directory: has_finalizer(meta, local::FOLDER),
+                requested_bytes: u64::try_from(requested(claim).value()).unwrap_or(0),
+            };
+            Some((key(claim.meta()), found))
+        };
+        let unclaimed = volumes.iter().filter(|volume| with_claim(volume).is_none());
+        Self {
+            claims: volumes.iter().filter_map(with_claim).collect(),
+            unclaimed: unclaimed.map(|volume| volume.meta().uid.clone()).collect(),
+            ready_nodes: nodes.iter().filter(|node| is_ready(node)).map(|node| node.meta().uid.clone()).collect(),
+        }
+    }
+
+    /// Whether the volume with this uid is the current one of `claim`.
+    pub fn is_bound(&self, claim: &str, uid: &str) -> bool {
+        self.claims.get(claim).is_some_and(|volume| volume.id.uid == uid)
+    }
+}
+
+fn is_ready(node: &Node) -> bool {
+    node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY))
+}

@@ -1,0 +1,288 @@
+//! `forestay restore`: chooses a backup, fetches and verifies it, and only then changes this machine or a claim.
+
+use std::{
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, ensure};
+use forestay_data_dir::{
+    lock::lock_data_dir,
+    maintenance,
+    master_state::{self, has_store},
+    new_store,
+    scratch::Scratch,
+    shared_directory,
+    unfinished::{self, Operation, RESTORE_SCRATCH},
+};
+use forestay_machine::{local_machine::LocalMachine, node_name};
+use forestay_pki::certificates::Certificates;
+use jiff::Timestamp;
+use process_runtime::tls::write_private;
+use proto::etcdserverpb::{HashKvRequest, RangeRequest};
+use raft_store::{Member, StoredMember};
+use tracing::warn;
+
+use crate::{
+    catalog, claims,
+    contents::{AUTHORITIES, FLAGS, STORE, verify_checksum},
+    flags::{Location, RestoreFlags},
+    manifest::{MANIFEST, Manifest},
+    options::BackupOptions,
+    origin,
+    remote::Remote,
+    restore_claims,
+    retention::Name,
+    saved_master,
+    series::Series,
+    space::Reserve,
+    transfer::blocking,
+};
+
+/// Applies the cluster-wide flags of a backup, one per line, to a machine.
+pub type Configure<'a> = &'a dyn Fn(&LocalMachine, &str) -> Result<RestoredMaster>;
+
+/// A master with the cluster-wide flags of a backup, which can change the IP family of its address.
+pub struct RestoredMaster {
+    pub local: LocalMachine,
+    pub flags_with_missing_files: Vec<String>,
+    /// Issues the master's certificates, and returns the options of its store.
+    pub prepare_start: Box<dyn FnOnce() -> Result<raft_store::Options>>,
+}
+
+/// Makes this machine the first master of a restored cluster, or restores claims. Returns the message to print.
+///
+/// # Errors
+/// Returns an error if this machine is a master and `--replace` is not given, or if the backup is damaged, incomplete or out of reach.
+pub async fn restore(options: BackupOptions, flags: RestoreFlags, configure: Configure<'_>) -> Result<String> {
+    if !flags.claims.is_empty() {
+        return restore_claims::restore(&options, flags).await;
+    }
+    if !flags.dry_run {
+        replaces_master(&options.local, flags.replace)?;
+    }
+    let own = (options.clone(), flags.clone());
+    let backup = blocking(move || choose(&own.0, &own.1)).await?;
+    let message =
+        restore_from(&backup, options, flags, configure).await.with_context(|| format!("cannot restore {backup}"))?;
+    Ok(format!("{message}The backup: {backup}\n"))
+}
+
+/// Whether the data directory has files of a master that the restore replaces. Returns an error if that needs `--replace`.
+fn replaces_master(local: &LocalMachine, replace: bool) -> Result<bool> {
+    if unfinished::find(&local.data_dir)?.is_some_and(|operation| operation != Operation::Join) {
+        return Ok(true);
+    }
+    ensure!(
+        replace || !has_store(&local.data_dir),
+        "{} already holds a master, whose data may be newer than the backup: `forestay recover` continues the cluster with it; to roll back to the backup, stop the master and add --replace, which saves its current state first",
+        local.data_dir.display()
+    );
+    Ok(replace && master_state::exists(&local.data_dir))
+}
+
+fn choose(options: &BackupOptions, RestoreFlags { from, to_time, .. }: &RestoreFlags) -> Result<Location> {
+    let place = from.clone().unwrap_or_else(|| Location::Folder(options.flags.folder(&options.local.data_dir)));
+    let Some(time) = to_time else { return Ok(place) };
+    let entries = catalog::candidates(&place, &options.flags.s3)?;
+    let chosen =
+        catalog::choose(&entries, *time).with_context(|| format!("cannot choose among the backups in {place}"))?;
+    Ok(chosen.location.clone())
+}
+
+async fn restore_from(
+    backup: &Location,
+    mut options: BackupOptions,
+    flags: RestoreFlags,
+    configure: Configure<'_>,
+) -> Result<String> {
+    let RestoreFlags { replace, dry_run, .. } = flags;
+    let scratch = Scratch::create(&options.local.data_dir.join(RESTORE_SCRATCH))?;
+    let (location, own, download) = (backup.clone(), (options.clone(), flags.clone()), scratch.path().join("download"));
+    let (folder, manifest) = blocking(move || fetch(&location, &own.0, &own.1, download)).await?;
+    let reserve = reserve(&options, &flags)?;
+    let bytes = verify_checksum(&folder.join(STORE))?;
+    reserve.check(bytes)?;
+    // First into a folder of its own: what fails there has changed nothing.
+    let trial = LocalMachine { data_dir: scratch.path().join("trial"), ..options.local.clone() };
+    fs::create_dir(&trial.data_dir)?;
+    let (_, restored) = create_master(&trial, &folder, 0, configure)?;
+    let missing_files = describe_missing_files(&restored);
+    if dry_run {
+        let keys = start_and_read(restored).await.context("cannot start the restored store")?;
+        let claims = manifest.copies().len();
+        blocking(move || claims::verify(&folder, &manifest)).await?;
+        return Ok(format!(
+            "The backup can be restored: {keys} keys, and the data of {claims} claims.\n{missing_files}"
+        ));
+    }
+    let is_of_other_cluster = has_other_cas(&options.local, &trial);
+    files::file_tree::remove(&trial.data_dir)?;
+    let _lock = lock_data_dir(&options.local.data_dir)?;
+    let (mut message, previous) = (String::new(), StoredMember::read(&options.local.directories().store()).ok());
+    let is_replacing = replaces_master(&options.local, replace)?;
+    if is_replacing && previous.is_some() {
+        // Versions before 0.3 recorded the name only in files that are about to be removed.
+        node_name::settle(&options.local.directories(), &mut options.local.node_name)?;
+        node_name::remember(&options.local.directories(), &options.local.node_name())?;
+    }
+    if is_replacing {
+        check_is_replaceable(&options.local)?;
+        message = saved_master::save(&options).await?;
+    } else {
+        ensure!(
+            !is_of_other_cluster,
+            "{} belongs to a different cluster than the backup, or has different CAs: choose another --data-dir, or add --replace if it was a master's",
+            options.local.data_dir.display()
+        );
+    }
+    let _maintenance = maintenance::lock(&options.local.data_dir).await?;
+    unfinished::begin(&options.local.data_dir, Operation::Restore)?;
+    let cleared = if is_replacing { master_state::remove(&options.local.data_dir) } else { Ok(()) };
+    let revision = cleared
+        .and_then(|()| install(&options.local, &folder, previous, configure))
+        .with_context(|| format!("{message}the master cannot start until a restore has succeeded"))?;
+    if let Err(error) = origin::save(&options.local.data_dir, &manifest, &backup.to_string()) {
+        warn!(error = format!("{error:#}"), "`stay doctor` will not know about this backup");
+    }
+    unfinished::finish(&options.local.data_dir, Operation::Restore)?;
+    message += &format!(
+        "Restored as revision {revision}. Start this master as before (`forestay master` or `up`), then let the others join \
+         it: `forestay token create --for master --print-join-command` prints the command.\n{missing_files}"
+    );
+    if !manifest.copies().is_empty() {
+        message += "Once the nodes are running, `forestay restore --claims all --from` with this backup restores the claims' data.\n";
+    }
+    Ok(message)
+}
+
+/// A trial runs beside pods.
+fn reserve(options: &BackupOptions, RestoreFlags { dry_run, .. }: &RestoreFlags) -> Result<Reserve> {
+    match *dry_run {
+        true => Reserve::configured(&options.local.data_dir, options),
+        false => Reserve::minimal(&options.local.data_dir, options),
+    }
+}
+
+/// Returns a folder in which the files that are needed are whole.
+fn fetch(
+    backup: &Location,
+    options: &BackupOptions,
+    flags: &RestoreFlags,
+    download: PathBuf,
+) -> Result<(PathBuf, Manifest)> {
+    let needed = |manifest: &Manifest| -> Result<Vec<String>> {
+        Ok(if flags.dry_run { manifest.all_files() } else { manifest.cluster_files() })
+    };
+    let folder = match backup {
+        Location::Folder(folder) => {
+            ensure!(
+                folder.join(STORE).exists(),
+                "{STORE} is missing (was it written by `forestay backup`? In a directory of backups, --to-time chooses one)"
+            );
+            let is_scheduled = folder.file_name().and_then(|name| Name::parse(name.to_str()?)).is_some();
+            ensure!(!is_scheduled || folder.join(MANIFEST).exists(), "the backup is damaged: {MANIFEST} is missing");
+            folder.clone()
+        }
+        Location::S3(object) => {
+            fs::create_dir(&download)?;
+            Remote::open(object, &options.flags.s3)?.download(&download, &reserve(options, flags)?, needed)?;
+            download
+        }
+    };
+    let manifest = match Manifest::read(&folder)? {
+        Some(manifest) => manifest,
+        None => {
+            let written = fs::metadata(folder.join(STORE))?.mtime();
+            Manifest { time: Timestamp::from_second(written).unwrap_or_default(), ..Manifest::default() }
+        }
+    };
+    manifest.verify(&folder, &needed(&manifest)?)?;
+    Ok((folder, manifest))
+}
+
+/// Backups do not contain the files that settings name. A missing one is not an error: a backup may be tested anywhere.
+fn describe_missing_files(restored: &RestoredMaster) -> String {
+    let describe = |flag: &String| {
+        format!(
+            "Warning: the master will not start until you provide the file for {flag}, which is not in the backup.\n"
+        )
+    };
+    restored.flags_with_missing_files.iter().map(describe).collect()
+}
+
+fn has_other_cas(present: &LocalMachine, restored: &LocalMachine) -> bool {
+    ["ca.crt", "store-ca.crt"].iter().any(|name| {
+        let read = |local: &LocalMachine| fs::read(local.directories().pki().join(name)).ok();
+        read(present).is_some_and(|own| Some(own) != read(restored))
+    })
+}
+
+fn check_is_replaceable(local: &LocalMachine) -> Result<()> {
+    let (store, device) = (local.directories().store(), fs::metadata(&local.data_dir)?.dev());
+    ensure!(
+        !fs::symlink_metadata(&store).is_ok_and(|store| store.dev() != device),
+        "cannot replace {}, which is a mount point: unmount it first",
+        store.display()
+    );
+    master_state::check_stopped(&local.data_dir)
+}
+
+/// Creates the restored master, which succeeds the `previous` one of this data directory. Returns its revision.
+fn install(
+    local: &LocalMachine,
+    backup: &Path,
+    previous: Option<StoredMember>,
+    configure: Configure<'_>,
+) -> Result<i64> {
+    // Or retention would delete the backups that are newer than this one.
+    Series::end(&local.data_dir)?;
+    let (revision, members) = previous.map(|member| (member.revision, member.members)).unwrap_or_default();
+    // The backup does not know the masters that joined after it.
+    new_store::record_old_masters(local, &members.into_iter().map(|(_, peer)| peer).collect::<Vec<_>>())?;
+    create_master(local, backup, revision, configure).map(|(revision, _)| revision)
+}
+
+/// Puts the CAs and flags of a backup into a data directory.
+fn place_files(local: &LocalMachine, backup: &Path, configure: Configure<'_>) -> Result<RestoredMaster> {
+    let read =
+        |name: &str| shared_directory::read_text(&backup.join(name)).with_context(|| format!("cannot read {name}"));
+    let (authorities, cluster_flags, directories) = (read(AUTHORITIES)?, read(FLAGS)?, local.directories());
+    Certificates::of(&directories).import_bundle(&authorities)?;
+    let master = configure(local, &cluster_flags)?;
+    write_private(&directories.cluster_flags(), &cluster_flags)?;
+    Ok(master)
+}
+
+/// Fills a data directory. The store comes last, so it never exists without its keys.
+fn create_master(
+    local: &LocalMachine,
+    backup: &Path,
+    revision_seen: i64,
+    configure: Configure<'_>,
+) -> Result<(i64, RestoredMaster)> {
+    let master = place_files(local, backup, configure)?;
+    let (local, name) = (&master.local, local.node_name());
+    let restored =
+        new_store::create_store(local, &name, &backup.join(STORE), &local.directories().store(), revision_seen);
+    let revision = restored.context("cannot restore the store")?.revision;
+    new_store::forget_other_masters(local, &name)?;
+    Ok((revision, master))
+}
+
+/// Does what a master does at its start, but opens no port. Returns the number of keys.
+async fn start_and_read(master: RestoredMaster) -> Result<i64> {
+    let store = Member::start((master.prepare_start)()?).await.context("cannot open the store")?;
+    let keys = read_all(&store).await;
+    store.shutdown().await?;
+    keys
+}
+
+async fn read_all(store: &Member) -> Result<i64> {
+    store.hash_kv(HashKvRequest::default()).await?;
+    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() };
+    let keys = store.range(RangeRequest { count_only: true, serializable: true, ..all }).await?.count;
+    ensure!(keys > 0, "it is empty");
+    Ok(keys)
+}

@@ -1,0 +1,253 @@
+//! `forestay restore --claims`: sends copies of volumes from backups to the nodes of a running cluster.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use forestay_data_dir::{scratch::Scratch, shared_directory, unfinished::RESTORE_SCRATCH};
+use forestay_machine::local_machine::LocalMachine;
+use forestay_pki::certificates::Holder;
+use futures::{StreamExt, stream};
+use jiff::Timestamp;
+use proto::forestay::node::v1::{ImportVolumeRequest, volumes_client::VolumesClient};
+use tokio::{fs::File, io::AsyncReadExt, sync::Notify, time::timeout};
+use tracing::warn;
+
+use crate::{
+    catalog,
+    claims::{CHUNK_BYTES, refused},
+    copy_choice::{self, Choice},
+    flags::{Location, RestoreFlags},
+    inventory::Inventory,
+    kubelets,
+    last_copies::Release,
+    manifest::{Manifest, VolumeCopy, copy_time},
+    options::BackupOptions,
+    relocate,
+    remote::Remote,
+    report,
+    space::Reserve,
+    transfer::blocking,
+};
+
+/// How long a node may take for a chunk of an import; after the last it syncs its disk and deletes the old files.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
+const KUBELET_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// The backups to choose from, oldest first.
+#[derive(Default)]
+struct Backups {
+    readable: Vec<(Location, Manifest)>,
+    /// The newest unreadable one up to `--to-time`, which may have better copies than earlier ones.
+    unreadable: Option<(Timestamp, String)>,
+}
+
+/// Restores each claim completely or not at all. Returns the message to print.
+pub async fn restore(options: &BackupOptions, flags: RestoreFlags) -> Result<String> {
+    let is_all = flags.claims == ["all"];
+    ensure!(
+        flags.volume.is_none() || (flags.claims.len() == 1 && !is_all),
+        "--volume needs exactly one claim in --claims"
+    );
+    ensure!(flags.to_node.is_none() || !is_all, "--to-node cannot be used with --claims all: name the claims to move");
+    let (own, time) = ((options.clone(), flags.clone()), flags.to_time.unwrap_or(Timestamp::MAX));
+    let backups = blocking(move || Backups::read(&own.0, &own.1)).await?;
+    let client = options.local.client_as(&Holder::Admin)?;
+    let (inventory, releases) = (Inventory::read(&client).await?, report::releases(&client).await?);
+    let candidates = copy_choice::candidates(&backups.readable, time);
+    let names = if is_all { backups.all_claims(time, &inventory) } else { flags.claims.iter().cloned().collect() };
+    if candidates.is_empty() || names.is_empty() {
+        backups.check_readable_since(Timestamp::MIN)?;
+        bail!("found no claim data: only backups made with --backup-claims have it, and `forestay backups` lists them");
+    }
+
+    let (mut restored, mut failed) = (String::new(), String::new());
+    let mut by_backup = BTreeMap::<Location, Vec<Choice>>::new();
+    for claim in names {
+        let choice = copy_choice::choose(&candidates, &claim, flags.volume.as_deref(), &releases);
+        match choice.and_then(|choice| backups.check_readable_since(choice.chosen.backup_time).map(|()| choice)) {
+            Ok(choice) => by_backup.entry(choice.chosen.backup.clone()).or_default().push(choice),
+            Err(error) => failed += &format!("{claim}: {error:#}\n"),
+        }
+    }
+    ensure!(is_all || failed.is_empty(), "no claim was restored\n{}", failed.trim_end());
+    for (backup, manifest) in backups.readable {
+        let Some(choices) = by_backup.remove(&backup) else { continue };
+        let scratch = Scratch::create(&options.local.data_dir.join(RESTORE_SCRATCH))?;
+        let copies: Vec<_> = choices.iter().map(|choice| choice.chosen.copy.clone()).collect();
+        let (from, own, to) = (backup.clone(), options.clone(), scratch.path().to_owned());
+        let archives = match blocking(move || fetch(&from, &manifest, &copies, &own, &to)).await {
+            Ok(archives) => archives,
+            Err(error) => {
+                failed += &format!("{backup}: {error:#}\n");
+                continue;
+            }
+        };
+        for (Choice { chosen, note }, archive) in choices.into_iter().zip(archives) {
+            let claim = &chosen.copy.claim;
+            match import(&options.local, &flags, &inventory, &chosen.copy, archive).await {
+                Ok(line) => restored += &format!("{claim}: {line}{note}\n"),
+                Err(error) => failed += &format!("{claim}: {error:#}\n"),
+            }
+        }
+        restored += &format!("The backup: {backup}\n");
+    }
+    ensure!(failed.is_empty(), "not every claim was restored\n{restored}{}", failed.trim_end());
+    Ok(restored)
+}
+
+impl Backups {
+    /// Blocks.
+    fn read(options: &BackupOptions, RestoreFlags { from, to_time, .. }: &RestoreFlags) -> Result<Self> {
+        let place = from.clone().unwrap_or_else(|| Location::Folder(options.flags.folder(&options.local.data_dir)));
+        let (s3, mut backups) = (&options.flags.s3, Self::default());
+        let Some(time) = *to_time else {
+            backups.readable.push((place.clone(), catalog::manifest(&place, s3)?));
+            return Ok(backups);
+        };
+        let entries = catalog::candidates(&place, s3)?;
+        // A later backup can have inherited a copy that is old enough.
+        let until = entries.first().map_or(time, |oldest| oldest.name.time.max(time));
+        catalog::choose(&entries, until).with_context(|| format!("cannot choose among the backups in {place}"))?;
+        let cluster = entries.iter().map(|entry| &entry.name.cluster).find(|cluster| !cluster.is_empty());
+        for entry in entries.iter().filter(|entry| entry.name.time <= until || Some(&entry.name.cluster) == cluster) {
+            match catalog::manifest(&entry.location, s3) {
+                Ok(manifest) => backups.readable.push((entry.location.clone(), manifest)),
+                // A running master has renamed or deleted it since the listing.
+                Err(_) if matches!(&entry.location, Location::Folder(path) if !path.exists()) => {}
+                Err(error) if entry.name.time <= time => {
+                    backups.unreadable = Some((entry.name.time, format!("{error:#}")))
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(backups)
+    }
+
+    fn check_readable_since(&self, since: Timestamp) -> Result<()> {
+        match &self.unreadable {
+            Some((time, error)) if *time > since => {
+                bail!("{error}; to skip this backup, pass a --to-time before {time}")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The claims that the newest backup with claims tried to copy, and existing claims that any backup has.
+    fn all_claims(&self, time: Timestamp, inventory: &Inventory) -> BTreeSet<String> {
+        let manifests = || self.readable.iter().map(|(_, manifest)| manifest);
+        let tried = |it: &Manifest| it.claims.keys().chain(it.missing_claims.keys()).cloned().collect::<Vec<_>>();
+        let newest = manifests().filter(|it| it.time <= time).map(tried).rfind(|claims| !claims.is_empty());
+        let saved = manifests().flat_map(Manifest::copies).filter(|copy| copy.time <= time).map(|copy| copy.claim);
+        saved.filter(|claim| inventory.claims.contains_key(claim)).chain(newest.unwrap_or_default()).collect()
+    }
+}
+
+/// A verified archive on this machine.
+struct Archive {
+    directory: PathBuf,
+    sha256: Vec<u8>,
+}
+
+/// Blocks.
+fn fetch(
+    backup: &Location,
+    manifest: &Manifest,
+    copies: &[VolumeCopy],
+    options: &BackupOptions,
+    scratch: &Path,
+) -> Result<Vec<Archive>> {
+    let files: Vec<_> = copies.iter().map(|copy| copy.file.clone()).collect();
+    let link = |from: &Path, file: &str| !from.is_symlink() && std::fs::hard_link(from, scratch.join(file)).is_ok();
+    let directory = match backup {
+        // Retention may delete the backup meanwhile.
+        Location::Folder(from) if files.iter().all(|file| link(&from.join(file), file)) => scratch,
+        Location::Folder(from) => from,
+        Location::S3(object) => {
+            let reserve = Reserve::configured(&options.local.data_dir, options)?;
+            Remote::open(object, &options.flags.s3)?.download(scratch, &reserve, |_| Ok(files.clone()))?;
+            scratch
+        }
+    };
+    manifest.verify(directory, &files)?;
+    let archive = |file| Ok(Archive { directory: directory.to_owned(), sha256: hex::decode(&manifest.files[file])? });
+    files.iter().map(archive).collect()
+}
+
+/// Returns the line to print.
+async fn import(
+    local: &LocalMachine,
+    flags: &RestoreFlags,
+    inventory: &Inventory,
+    copy: &VolumeCopy,
+    archive: Archive,
+) -> Result<String> {
+    let (claim, client) = (&copy.claim, local.client_as(&Holder::Admin)?);
+    let (namespace, name) = claim.split_once('/').context("the backup does not name the claim's namespace")?;
+    let file = shared_directory::open(&archive.directory.join(&copy.file))
+        .with_context(|| format!("cannot read {}", copy.file))?;
+    let volume = inventory.claims.get(claim).cloned();
+    let volume =
+        volume.context("the claim does not exist or has no built-in volume: create it, and let a pod use it once")?;
+    let mut is_sent = false;
+    let upload = |first| {
+        is_sent = true;
+        send(local, ImportVolumeRequest { sha256: archive.sha256.into(), ..first }, file.into())
+    };
+    let line = if let Some(node) = &flags.to_node {
+        relocate::relocate(
+            local,
+            relocate::Request { namespace, claim: name, node, overwrite: flags.overwrite },
+            upload,
+        )
+        .await?
+    } else {
+        let first = ImportVolumeRequest {
+            node: volume.node.clone(),
+            folder: volume.directory,
+            claim_namespace: namespace.to_owned(),
+            claim_name: name.to_owned(),
+            overwrite: flags.overwrite,
+            ..ImportVolumeRequest::default()
+        };
+        let is_ready = inventory.ready_nodes.contains(&volume.id.node_uid);
+        let hint = if is_ready { "" } else { " is not ready (if it is lost, add --to-node NODE)" };
+        if is_ready {
+            _ = timeout(KUBELET_TIMEOUT, kubelets::wait_for(local, &volume.node)).await;
+        }
+        upload(first).await.with_context(|| format!("node {}{hint}", volume.node))?;
+        format!("restored on node {}", volume.node)
+    };
+    if !is_sent {
+        ensure!(volume.id.uid == copy.volume.uid || copy.volume.is_unknown(), "the copy was not restored: {line}");
+        return Ok(line);
+    }
+    if volume.id.uid != copy.volume.uid {
+        let release = Release { time: copy_time(), copy_time: copy.time, restored_to: Some(volume.id.uid) };
+        if let Err(error) = report::release(&client, &copy.volume.uid, &release).await {
+            warn!(claim, error = format!("{error:#}"), "cannot record the restore; backups keep the old volume's copy");
+        }
+    }
+    Ok(format!("{line}\n  from the copy of {}", copy.time))
+}
+
+async fn send(local: &LocalMachine, first: ImportVolumeRequest, archive: File) -> Result<()> {
+    let progress = Arc::new(Notify::new());
+    let chunks = stream::unfold((archive, progress.clone()), |(mut file, progress)| async move {
+        let mut chunk: Vec<u8> = Vec::with_capacity(CHUNK_BYTES);
+        // After an error the node finds the archive incomplete.
+        file.read_buf(&mut chunk).await.ok().filter(|count| *count > 0)?;
+        progress.notify_one();
+        Some((ImportVolumeRequest { chunk: chunk.into(), ..ImportVolumeRequest::default() }, (file, progress)))
+    });
+    let mut nodes = VolumesClient::new(local.channel_as(&Holder::Admin)?);
+    let stalled = async { while timeout(IMPORT_TIMEOUT, progress.notified()).await.is_ok() {} };
+    tokio::select! {
+        answer = nodes.import(stream::iter([first]).chain(chunks)) => answer.map(drop).map_err(refused),
+        () = stalled => Err(anyhow!("no response")),
+    }
+}

@@ -1,0 +1,19 @@
+//! The data directory: its locks, markers, stores and builds.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+// Futures that call the store are nested more deeply than the default allows.
+#![recursion_limit = "256"]
+
+pub mod builds;
+pub mod control;
+pub mod lock;
+pub mod maintenance;
+pub mod master_state;
+pub mod new_store;
+pub mod revisions;
+pub mod scratch;
+pub mod shared_directory;
+pub mod socket_path;
+pub mod store;
+pub mod temporary_store;
+pub mod unfinished;
+pub mod witness_files;

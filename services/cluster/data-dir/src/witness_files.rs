@@ -1,0 +1,137 @@
+//! The folder of a witness. It is inside the data directory and has its own lock, so that a node can run beside it.
+
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Context, Result, ensure};
+use nix::fcntl::Flock;
+use process_runtime::tls::{self, ClientAuth, Identity, Request, write_private};
+use proto::forestay::cluster::v1::{WitnessCredentials, WitnessSettings};
+use raft_store::witness::WitnessFile;
+use rustls::ServerConfig;
+use serde_json::json;
+use tracing::warn;
+
+use crate::lock::lock_data_dir;
+
+/// With its key, so that both change at once.
+const CERTIFICATE: &str = "witness.crt";
+const AUTHORITIES: &str = "store-ca.crt";
+const SETTINGS: &str = "settings.json";
+
+#[derive(Clone)]
+pub struct Files(PathBuf);
+
+impl Files {
+    pub fn in_data_dir(data_dir: &Path) -> Self {
+        Self(data_dir.join("witness"))
+    }
+
+    pub fn folder(&self) -> &Path {
+        &self.0
+    }
+
+    pub fn exist(&self) -> bool {
+        self.0.exists()
+    }
+
+    pub fn has_joined(&self) -> bool {
+        self.vote().0.exists()
+    }
+
+    /// For a master that is about to start in the same data directory.
+    pub fn check_not_joined(&self) -> Result<()> {
+        ensure!(
+            !self.has_joined(),
+            "{} contains a witness: start it with `forestay witness`, or remove it with `forestay members --remove` on a master and `forestay reset --witness` here",
+            self.0.display()
+        );
+        Ok(())
+    }
+
+    /// Creates the folder if it is missing.
+    pub fn lock(&self) -> Result<Flock<File>> {
+        lock_data_dir(&self.0)
+    }
+
+    /// # Errors
+    /// Where the witness runs.
+    pub fn remove(&self) -> Result<()> {
+        let _lock = self.lock()?;
+        if self.has_joined() {
+            // First, so that an interrupted removal leaves no vote without a certificate.
+            fs::remove_file(self.vote().0)
+                .with_context(|| format!("cannot remove the vote in {}", self.0.display()))?;
+            warn!(
+                "a witness cannot remove itself from the cluster: if `forestay members` on a master lists it, use --remove there"
+            );
+        }
+        files::file_tree::remove(&self.0).with_context(|| format!("cannot remove {}", self.0.display()))
+    }
+
+    pub fn vote(&self) -> WitnessFile {
+        WitnessFile(self.0.join("vote"))
+    }
+
+    /// A server with it follows what [`Files::save`] writes.
+    pub fn identity(&self) -> Result<Identity> {
+        let path = self.0.join(CERTIFICATE);
+        Ok(Identity::read(&path, &path)?.with_trust_file(&self.0.join(AUTHORITIES)))
+    }
+
+    pub fn authorities(&self) -> Result<String> {
+        let path = self.0.join(AUTHORITIES);
+        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
+    }
+
+    /// Empty until a master has brought them.
+    pub fn settings(&self) -> Result<WitnessSettings> {
+        #[derive(serde::Deserialize)]
+        struct Stored {
+            flags: Vec<String>,
+            masters: Vec<String>,
+            api_authorities: String,
+        }
+        let path = self.0.join(SETTINGS);
+        if !path.exists() {
+            return Ok(WitnessSettings::default());
+        }
+        let read = || anyhow::Ok(serde_json::from_slice(&fs::read(&path)?)?);
+        let Stored { flags, masters, api_authorities } =
+            read().with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(WitnessSettings { flags, masters, api_authorities })
+    }
+
+    pub fn save_settings(&self, WitnessSettings { flags, masters, api_authorities }: &WitnessSettings) -> Result<()> {
+        let stored = json!({"flags": flags, "masters": masters, "api_authorities": api_authorities});
+        Ok(write_private(&self.0.join(SETTINGS), &stored.to_string())?)
+    }
+
+    /// # Errors
+    /// Where the certificate is not for `key`; nothing is written then.
+    pub fn save(
+        &self,
+        WitnessCredentials { certificate, authorities }: &WitnessCredentials,
+        key: &Request,
+    ) -> Result<()> {
+        server_config(&Identity::new(certificate.clone(), key.key_pem.clone()), authorities)?;
+        write_private(&self.0.join(AUTHORITIES), authorities)?;
+        write_private(&self.0.join(CERTIFICATE), &format!("{}\n{}", certificate.trim_end(), key.key_pem))?;
+        // With the folders above, which may be new.
+        for folder in self.0.ancestors().take(2) {
+            File::open(folder)
+                .and_then(|open| open.sync_all())
+                .with_context(|| format!("cannot sync {}", folder.display()))?;
+        }
+        Ok(())
+    }
+}
+
+/// Only masters have client certificates of the store's authority.
+pub fn server_config(identity: &Identity, authorities: &str) -> Result<Arc<ServerConfig>> {
+    tls::server_config(identity, authorities, ClientAuth::Required, &["h2"])
+        .context("cannot use the witness's certificate")
+}

@@ -1,0 +1,86 @@
+//! Certificate rotation: certificates are renewed well before they expire, when they begin in the future, and when the machine
+//! gets an address they do not contain. No restart is needed: new connections use the new certificates.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use jiff::Timestamp;
+use process_runtime::tls::Identity;
+use tracing::{info, warn};
+
+use crate::certificates::{Certificates, Holder};
+
+/// How often certificates are compared with the clock, which may be set at any time.
+pub const CLOCK_INTERVAL: Duration = Duration::from_secs(2);
+/// How often they are compared with the machine's addresses.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(60);
+/// Delay after a failed renewal.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// Waits until the certificate of `holder` needs renewal: it is due by the clock, or `is_current` says no. It stands for all
+/// certificates that are renewed with it.
+pub async fn wait_until_due(certificates: &Certificates, holder: &Holder, is_current: impl Fn(&Identity) -> bool) {
+    while certificates.identity(holder).is_ok_and(|own| is_current(&own)) {
+        for _ in 0..ADDRESS_INTERVAL.as_secs() / CLOCK_INTERVAL.as_secs() {
+            let (validity, now) =
+                (certificates.identity(holder).ok().and_then(|own| own.validity().ok()), Timestamp::now());
+            let Some(validity) = validity.filter(|validity| !validity.is_due(now)) else { return };
+            tokio::time::sleep(validity.renewal().duration_since(now).unsigned_abs().min(CLOCK_INTERVAL)).await;
+        }
+    }
+}
+
+/// Logs the result of a renewal, and delays the next one.
+pub async fn log_result(renewed: Result<()>, count_error: fn()) {
+    match renewed {
+        Ok(()) => {
+            info!("certificates renewed");
+            // Other tasks must run even if the next renewal is due at once.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        Err(error) => {
+            count_error();
+            warn!(error = format!("{error:#}"), "certificate renewal failed; retrying");
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use process_runtime::ports_and_paths::Directories;
+
+    use super::*;
+    use crate::certificates::ServerNames;
+
+    #[test]
+    fn a_new_address_or_a_clock_that_is_set_back_makes_a_renewal_due() {
+        let folder = tempfile::tempdir().unwrap();
+        let certificates = Certificates::of(&Directories::below(folder.path()));
+        let mut names = ServerNames {
+            host: "m1".into(),
+            addresses: vec!["127.0.0.1".parse().unwrap()],
+            service: "10.96.0.1".parse().unwrap(),
+            domain: "cluster.local".into(),
+            additional: Vec::new(),
+        };
+        let issue = |names: &ServerNames| certificates.issue_all(names, &[], Duration::from_secs(3600)).unwrap();
+        let is_due = |names: &ServerNames| {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+            let _inside = runtime.enter();
+            wait_until_due(&certificates, &Holder::ApiServer, |own| names.are_covered_by(own)).now_or_never().is_some()
+        };
+        issue(&names);
+        assert!(!is_due(&names));
+        names.addresses.push("192.0.2.7".parse().unwrap());
+        assert!(is_due(&names));
+        issue(&names);
+        assert!(!is_due(&names));
+
+        let (authority, hour) = (certificates.cluster_authority().unwrap().unwrap(), Duration::from_secs(3600));
+        let early = authority.issue_at(&Holder::ApiServer.subject(&names), hour, Timestamp::now() + hour).unwrap();
+        certificates.write_identity(&Holder::ApiServer, &early.cert_pem, &early.key_pem).unwrap();
+        assert!(is_due(&names), "the clock was set back");
+    }
+}

@@ -1,0 +1,90 @@
+//! `forestay keys`, on a master.
+
+use std::{fmt::Write, time::Duration};
+
+use anyhow::{Result, ensure};
+use forestay_machine::local_machine::LocalMachine;
+use forestay_pki::{
+    certificates::Holder,
+    keyring::{Keyring, Rotation},
+};
+use jiff::Timestamp;
+use process_runtime::tls::{PeerCertificate, fingerprint};
+use proto::k8s::core::v1::ConfigMap;
+
+use super::{
+    dependents::{self, Pending},
+    progress::{NAME, NAMESPACE, Progress},
+    rotation::{self, Ending, Goal, Masters},
+};
+
+/// Runs a rotation to its end, and returns the status to print.
+///
+/// # Errors
+/// Returns an error if the rotation cannot start or times out.
+pub async fn rotate(local: &LocalMachine, goal: Goal, timeout: Duration) -> Result<String> {
+    ensure!(
+        local.servers.is_empty(),
+        "--server is not supported here: a rotation goes through the master on this machine"
+    );
+    let keyring = local.certificates().keyring()?;
+    ensure!(
+        !matches!(goal, Goal::NewKey) || !keyring.secrets_keys.is_empty(),
+        "the cluster has no built-in encryption key: start a master with --secrets-encryption"
+    );
+    Masters::ask(local).await?;
+    rotation::run(local, &goal, timeout, &|line: &str| eprintln!("{line}")).await?;
+    if matches!(goal, Goal::NewAuthorities { ending: Ending::Drop | Ending::Force, .. }) {
+        eprintln!("Earlier backups would restore the old CAs. Create a new one: `forestay backup --to DIRECTORY`.");
+    }
+    status(local).await
+}
+
+pub async fn status(local: &LocalMachine) -> Result<String> {
+    let keyring = local.certificates().keyring()?;
+    let mut text = describe(&keyring)?;
+    if let Some(unfinished) = keyring.stage.rotation() {
+        writeln!(
+            text,
+            "Unfinished rotation, at {}; `{}` continues it",
+            keyring.stage.describe(),
+            unfinished.command()
+        )?;
+        match pending(local, &keyring).await {
+            Ok(pending) if pending.is_empty() => {}
+            Ok(pending) => writeln!(text, "{}", rotation::listed(&pending))?,
+            Err(error) => writeln!(text, "  cannot determine what it is waiting for: {error:#}")?,
+        }
+    }
+    Ok(text)
+}
+
+async fn pending(local: &LocalMachine, keyring: &Keyring) -> Result<Vec<Pending>> {
+    let (masters, client) = (Masters::ask(local).await?, local.client_as(&Holder::Admin)?);
+    let mut pending = masters.pending(&Progress(client.get::<ConfigMap>(NAMESPACE, NAME).await?), keyring);
+    if keyring.stage.rotation() == Some(Rotation::Authorities) {
+        pending.extend(masters.pending_witness());
+        pending.extend(dependents::pending(&client, keyring).await?);
+        pending.extend(dependents::old_pods(&client, keyring).await);
+    }
+    Ok(pending)
+}
+
+fn describe(keyring: &Keyring) -> Result<String> {
+    let mut text = String::new();
+    for (title, authorities) in [("Cluster authority:", &keyring.cluster), ("Store authority:", &keyring.store)] {
+        for (authority, title) in
+            authorities.trusted().zip([title].into_iter().chain(std::iter::repeat("  also trusted:")))
+        {
+            let ends = PeerCertificate::from_pem(&authority.certificate)?.ends().unwrap_or_default();
+            let (name, hash) = (authority.open()?.name(), hex::encode(&fingerprint(&authority.certificate)?[..8]));
+            writeln!(text, "{title:<20}{name}, until {}, SHA-256 {hash}...", ends.strftime("%F"))?;
+        }
+    }
+    let key = match keyring.active_key() {
+        Some(key) => format!("{}, made {}", key.name, Timestamp::from_second(key.created)?),
+        None => "none".to_owned(),
+    };
+    writeln!(text, "{:<20}{key}", "Key of Secrets:")?;
+    Ok(text)
+}

@@ -1,0 +1,190 @@
+//! The gRPC service `forestay.cluster.v1.Configuration` of one master.
+
+use std::sync::Arc;
+
+use apiserver_auth::revocation::NODE_USER;
+use forestay_machine::local_machine::LocalMachine;
+use forestay_membership::addresses::virtual_address;
+use forestay_operations::store_records::{Changes, Records};
+use forestay_pki::callers::administrator;
+use futures::{StreamExt, stream::BoxStream};
+use process_runtime::grpc::ConnectInfo;
+use proto::forestay::cluster::v1::{
+    self as wire,
+    configuration_server::{Configuration, ConfigurationServer},
+};
+use tokio::sync::watch;
+use tonic::{Request, Response, Status};
+use tracing::info;
+
+use super::{
+    CHANGED, Changed, MASTER_REPORTS, Machine, NODE_REPORTS, RESTARTING, Report,
+    values::{self, SharedFlags},
+};
+
+const REQUEST_BYTES_MAX: usize = 64 << 10;
+/// What is kept of a node's report.
+const PROBLEM_CHARACTERS_MAX: usize = 1000;
+/// Nodes in one answer. More of them have the same reasons.
+const NODES_MAX: usize = 100;
+
+pub struct ConfigurationService<F> {
+    local: LocalMachine,
+    current: watch::Receiver<Arc<F>>,
+}
+
+pub fn server<F: SharedFlags>(
+    local: LocalMachine,
+    current: watch::Receiver<Arc<F>>,
+) -> ConfigurationServer<ConfigurationService<F>> {
+    ConfigurationServer::new(ConfigurationService { local, current }).max_decoding_message_size(REQUEST_BYTES_MAX)
+}
+
+impl<F: SharedFlags> ConfigurationService<F> {
+    fn records(&self) -> Result<Records, Status> {
+        let store = self.local.store.clone().map(Records);
+        store.ok_or_else(|| Status::unimplemented("the roles run as separate processes: change the flags of each"))
+    }
+
+    /// This master's settings once it has taken the changes.
+    fn settings_with(&self, changed: &Changed) -> Result<F, Status> {
+        let running = self.current.borrow().clone();
+        running.applied(&changed.values).map_err(invalid)
+    }
+}
+
+/// Returns the name of the node whose certificate the connection has.
+fn node<T>(request: &Request<T>) -> Result<String, Status> {
+    let peer = request.extensions().get::<ConnectInfo>().and_then(|info| info.peer.as_ref());
+    let name = peer.and_then(|peer| peer.common_name.strip_prefix(NODE_USER));
+    name.map(str::to_owned).ok_or_else(|| Status::permission_denied("only nodes may do this"))
+}
+
+fn invalid(error: anyhow::Error) -> Status {
+    Status::invalid_argument(format!("{error:#}"))
+}
+
+fn describe<F: SharedFlags>(settings: &F, changed: &Changed) -> Vec<wire::SharedSetting> {
+    let present = settings.values();
+    let setting = |name: &str| wire::SharedSetting {
+        name: name.to_owned(),
+        value: present.get(name).cloned().unwrap_or_else(|| F::default_of(name)),
+        effect: values::effect(name).into(),
+        changed: changed.values.contains_key(name),
+    };
+    settings.names().into_iter().map(setting).collect()
+}
+
+async fn pending(records: &Records, generation: u64) -> Result<Vec<wire::PendingMachine>, Status> {
+    let (restarting, _) = records.get::<String>(RESTARTING).await?;
+    let mut of_masters = records.list::<Report>(MASTER_REPORTS).await?;
+    let of_nodes = records.list::<Report>(NODE_REPORTS).await?;
+    let masters = records.masters()?.into_iter().map(|(id, name)| {
+        let waiting = |reason: &str| Report { reason: reason.to_owned(), ..Report::default() };
+        let report = match of_masters.remove(&id).unwrap_or_default() {
+            _ if id == restarting => waiting("the master is restarting"),
+            report if report.generation == generation => report,
+            _ => waiting("the master has not reported yet; it may be down or run an older version"),
+        };
+        (format!("master {name}"), report)
+    });
+    let nodes = of_nodes.into_iter().filter(|(_, report)| report.generation == generation).take(NODES_MAX);
+    let all = masters.chain(nodes.map(|(name, report)| (format!("node {name}"), report)));
+    Ok(all
+        .filter(|(_, report)| !report.reason.is_empty())
+        .map(|(machine, report)| wire::PendingMachine { machine, reason: report.reason, refused: report.has_refused })
+        .collect())
+}
+
+/// The state of a stream: without a watch before its first message.
+type Watching = (Records, Option<Changes>);
+
+async fn next_message((records, changes): Watching) -> Result<Option<(wire::ChangedSettings, Watching)>, Status> {
+    let changes = match changes {
+        Some(mut changes) => {
+            changes.changed().await?;
+            changes
+        }
+        None => records.watch(CHANGED).await?,
+    };
+    let (Changed { generation, values }, _) = records.get::<Changed>(CHANGED).await?;
+    Ok(Some((wire::ChangedSettings { generation, values }, (records, Some(changes)))))
+}
+
+#[tonic::async_trait]
+impl<F: SharedFlags> Configuration for ConfigurationService<F> {
+    async fn list_settings(
+        &self,
+        request: Request<wire::ListSettingsRequest>,
+    ) -> Result<Response<wire::ListSettingsResponse>, Status> {
+        administrator(&request)?;
+        let records = self.records()?;
+        let (changed, _) = records.get::<Changed>(CHANGED).await?;
+        let settings = describe(&self.settings_with(&changed)?, &changed);
+        Ok(Response::new(wire::ListSettingsResponse {
+            settings,
+            pending: pending(&records, changed.generation).await?,
+        }))
+    }
+
+    async fn change_settings(
+        &self,
+        request: Request<wire::ChangeSettingsRequest>,
+    ) -> Result<Response<wire::ChangeSettingsResponse>, Status> {
+        let (user, records) = (administrator(&request)?, self.records()?);
+        let changes = F::normalized(request.into_inner().values);
+        let running = self.current.borrow().clone();
+        running.check_request(&changes).map_err(invalid)?;
+        loop {
+            let (mut changed, revision) = records.get::<Changed>(CHANGED).await?;
+            // Also for the same values: machines that did not start with them try again.
+            changed.generation += 1;
+            changed.values.extend(changes.clone());
+            let wanted = self.settings_with(&changed)?;
+            wanted.check_start(Machine::Master).map_err(invalid)?;
+            let address = wanted.values().get("virtual-address").and_then(|address| address.parse().ok());
+            if let Some(address) = address.filter(|_| changes.contains_key("virtual-address")) {
+                virtual_address::check_is_free(&self.local, address).await.map_err(invalid)?;
+            }
+            if records.replace(CHANGED, revision, &changed).await? {
+                info!(user, ?changes, "changed the cluster's settings");
+                let mut settings = describe(&wanted, &changed);
+                settings.retain(|setting| changes.contains_key(&setting.name));
+                return Ok(Response::new(wire::ChangeSettingsResponse { settings }));
+            }
+        }
+    }
+
+    type WatchSettingsStream = BoxStream<'static, Result<wire::ChangedSettings, Status>>;
+
+    async fn watch_settings(
+        &self,
+        request: Request<wire::WatchSettingsRequest>,
+    ) -> Result<Response<Self::WatchSettingsStream>, Status> {
+        node(&request).or_else(|_| administrator(&request))?;
+        Ok(Response::new(futures::stream::try_unfold((self.records()?, None), next_message).boxed()))
+    }
+
+    async fn report_settings(
+        &self,
+        request: Request<wire::ReportSettingsRequest>,
+    ) -> Result<Response<wire::ReportSettingsResponse>, Status> {
+        let (key, records) = (format!("{NODE_REPORTS}{}", node(&request)?), self.records()?);
+        let wire::ReportSettingsRequest { generation, problem } = request.into_inner();
+        // It is printed on an administrator's terminal.
+        let reason: String = problem.replace(char::is_control, " ").chars().take(PROBLEM_CHARACTERS_MAX).collect();
+        let report =
+            if reason.is_empty() { Report::default() } else { Report { generation, reason, has_refused: true } };
+        records.set(&key, &report).await?;
+        Ok(Response::new(wire::ReportSettingsResponse {}))
+    }
+
+    async fn list_manifest_folders(
+        &self,
+        request: Request<wire::ListManifestFoldersRequest>,
+    ) -> Result<Response<wire::ListManifestFoldersResponse>, Status> {
+        administrator(&request)?;
+        let records = self.records()?;
+        Ok(Response::new(wire::ListManifestFoldersResponse { folders: forestay_manifests::folders(&records).await? }))
+    }
+}

@@ -1,0 +1,137 @@
+//! Decides whether this machine takes a build, and puts its program in place. It relies on nothing that a master has checked.
+
+use std::{
+    env::consts::ARCH,
+    fs::{self, File},
+    io,
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+    process::Stdio,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use forestay_data_dir::builds::{self, Builds};
+use process_runtime::permissions;
+use proto::forestay::cluster::v1::{Build, UpgradeSpec};
+use raft_store::state_machine::MACHINE_VERSION;
+
+use super::{
+    launcher::PROBE,
+    plan,
+    privilege::{self, Program},
+    transfer::Partial,
+};
+use crate::upgrade_flags::UpgradeFlags;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// When the store switches to the state machine of a new build.
+pub struct Finalization {
+    pub version_max: Option<u32>,
+    pub after: Duration,
+}
+
+/// The build for this machine.
+///
+/// # Errors
+/// Why the machine takes none.
+pub fn admit<'a>(flags: &UpgradeFlags, spec: &'a UpgradeSpec) -> Result<&'a Build> {
+    ensure!(flags.allow_upgrades, "it runs with --allow-upgrades=false");
+    plan::validate(spec)?;
+    let build = spec.builds.iter().find(|build| build.architecture == ARCH);
+    let build = build.with_context(|| format!("it needs a build for {ARCH}: pass one for each architecture"))?;
+    if let Some(keys) = flags.public_keys()? {
+        ensure!(!spec.signature.is_empty(), "it runs with --upgrade-public-key, but the build is not signed");
+        ensure!(
+            keys.have_signed(&spec.checksums, &spec.signature),
+            "the signature does not match any key in its --upgrade-public-key"
+        );
+        ensure!(
+            build_files::is_listed(&spec.checksums, &build.file_sha256),
+            "the signed checksums do not list the build"
+        );
+    }
+    Ok(build)
+}
+
+/// Takes the program out of the build's file. Blocks.
+///
+/// # Errors
+/// Where either has another digest than `build` says.
+pub fn unpack(builds: &Builds, build: &Build) -> Result<()> {
+    let (file, program) = (builds.file(&build.file_sha256), builds.program(&build.program_sha256));
+    ensure!(builds::sha256_of(&file)? == build.file_sha256, "{} is damaged", file.display());
+    let partial = Partial::beside(&file);
+    let mut written = File::options().write(true).create_new(true).mode(0o700).open(&partial.0)?;
+    privilege::protect(&written)?;
+    let found = build_files::unpack(&mut File::open(&file)?, &mut written)?;
+    ensure!(found.digest.sha256 == build.program_sha256, "the build's binary does not match the announced digest");
+    written.sync_all()?;
+    permissions::create_private_dir(program.parent().unwrap_or(&builds.root))?;
+    fs::rename(&partial.0, &program)?;
+    // Up to the data directory.
+    for folder in program.ancestors().skip(1).take(5) {
+        File::open(folder)?.sync_all()?;
+    }
+    Ok(())
+}
+
+/// Runs the program once. Returns the version of its store's state machine.
+///
+/// # Errors
+/// Where it does not run on this machine, or could not finish an upgrade.
+pub async fn probe(program: &Path) -> Result<u32> {
+    let program = Program::open(program).context("cannot open the new build")?;
+    let run = async {
+        loop {
+            match tokio::process::Command::new(program.path())
+                .arg(PROBE)
+                .stdin(Stdio::null())
+                .kill_on_drop(true)
+                .output()
+                .await
+            {
+                // A child that was forked while the file was written still has it open.
+                Err(error) if error.kind() == io::ErrorKind::ExecutableFileBusy => {
+                    tokio::time::sleep(Duration::from_millis(50)).await
+                }
+                output => return output,
+            }
+        }
+    };
+    let output = tokio::time::timeout(PROBE_TIMEOUT, run).await.context("the new build hangs at startup")?;
+    let output = output.context("the new build does not start")?;
+    let (said, complaint) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    ensure!(!complaint.contains(PROBE), "the new build does not support `stay upgrade`: install it with a package");
+    ensure!(output.status.success(), "the new build does not start ({}) {}", output.status, complaint.trim());
+    said.lines().find_map(|line| line.strip_prefix("store ")?.parse().ok()).context("the binary is not forestay")
+}
+
+/// # Errors
+/// Where the store could switch to the state machine `version` within `duration`: no master could go back then.
+pub fn check_finalization(finalization: &Finalization, version: u32, duration: Duration) -> Result<()> {
+    let reached = finalization.version_max.map_or(version, |max| max.min(version));
+    ensure!(
+        reached <= MACHINE_VERSION || finalization.after > duration,
+        "the store could switch to state machine {reached} during the upgrade, which would prevent a rollback: raise --finalize-upgrade-after above {}s, set --machine-version-max={MACHINE_VERSION}, or lower the upgrade's --timeout",
+        duration.as_secs()
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_state_machine_must_not_be_finalized_while_masters_may_go_back() {
+        let passes = |after, version_max, version| {
+            check_finalization(&Finalization { version_max, after }, version, Duration::from_secs(600)).is_ok()
+        };
+        let (at_once, day) = (Duration::ZERO, Duration::from_secs(24 * 3600));
+        assert!(passes(day, None, MACHINE_VERSION + 1) && passes(at_once, None, MACHINE_VERSION));
+        assert!(!passes(at_once, None, MACHINE_VERSION + 1));
+        assert!(passes(at_once, Some(MACHINE_VERSION), MACHINE_VERSION + 1));
+    }
+}

@@ -1,0 +1,97 @@
+//! A build's file as a stream of pieces.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use forestay_data_dir::builds::Builds;
+use futures::{
+    Stream, StreamExt,
+    stream::{self, BoxStream},
+};
+use prost::bytes::Bytes;
+use proto::forestay::cluster::v1::Build;
+use ring::digest;
+use tokio::{
+    fs::File,
+    io::{AsyncReadExt, AsyncWriteExt},
+};
+use tonic::Status;
+
+const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub type Pieces = BoxStream<'static, Result<Bytes, Status>>;
+
+/// A file that is removed unless it has been renamed.
+pub struct Partial(pub PathBuf);
+
+impl Partial {
+    pub fn beside(path: &Path) -> Self {
+        Self(path.with_extension(format!("{:x}.partial", rand::random::<u32>())))
+    }
+}
+
+impl Drop for Partial {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
+/// # Errors
+/// Where the file cannot be opened.
+pub async fn send(path: &Path) -> io::Result<impl Stream<Item = Result<Bytes, Status>> + Send + use<>> {
+    let next = |mut file: File| async move {
+        let mut piece = Vec::with_capacity(build_files::PIECE_BYTES);
+        let count = file.read_buf(&mut piece).await?;
+        Ok::<_, Status>((count > 0).then(|| (Bytes::from(piece), file)))
+    };
+    Ok(stream::try_unfold(File::open(path).await?, next))
+}
+
+/// Stores the file of `build`.
+///
+/// # Errors
+/// Where the pieces are not that file. Nothing is left then.
+pub async fn receive(builds: &Builds, build: &Build, mut pieces: Pieces) -> Result<()> {
+    builds.create()?;
+    let path = builds.file(&build.file_sha256);
+    let partial = Partial::beside(&path);
+    let mut file =
+        File::from_std(fs::File::create(&partial.0).with_context(|| format!("cannot create {}", partial.0.display()))?);
+    let (mut hash, mut bytes) = (digest::Context::new(&digest::SHA256), 0);
+    while let Some(piece) = tokio::time::timeout(PIECE_TIMEOUT, pieces.next()).await.context("the transfer stalled")? {
+        let piece = piece.map_err(|status| anyhow!("{}", status.message()))?;
+        bytes += piece.len() as u64;
+        ensure!(bytes <= build.file_bytes, "the file has more than the {} bytes that were announced", build.file_bytes);
+        hash.update(&piece);
+        file.write_all(&piece).await?;
+    }
+    let sha256 = hex::encode(hash.finish());
+    ensure!(sha256 == build.file_sha256, "the file has the SHA-256 digest {sha256}, not {}", build.file_sha256);
+    file.flush().await?;
+    file.sync_all().await?;
+    Ok(fs::rename(&partial.0, path)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_announced_file_is_stored() {
+        let folder = tempfile::tempdir().unwrap();
+        let builds = Builds::of_master(folder.path());
+        let file_sha256 = hex::encode(digest::digest(&digest::SHA256, b"right"));
+        let build = Build { file_sha256, file_bytes: 5, ..Build::default() };
+        let piece = |text: &'static str| stream::repeat(Ok(Bytes::from(text)));
+        for wrong in [piece("wrong").take(1).boxed(), piece("endless").boxed()] {
+            assert!(receive(&builds, &build, wrong).await.is_err());
+            assert_eq!(fs::read_dir(builds.file("")).unwrap().count(), 0);
+        }
+        receive(&builds, &build, piece("right").take(1).boxed()).await.unwrap();
+        assert_eq!(fs::read(builds.file(&build.file_sha256)).unwrap(), b"right");
+    }
+}

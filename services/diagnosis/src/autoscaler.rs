@@ -80,7 +80,7 @@ fn at_limit(object: &ObjectRef, target: &ObjectRef, reason: &str, min: i32, max:
             Cause::normal(format!("{object} is at its minimum of {min} replicas, although {target} needs fewer."))
                 .run("Lower the minimum", patch("minReplicas"))
         }
-        _ => Cause::normal(format!("{object} changes {target} no faster than its spec.behavior allows.")),
+        _ => Cause::normal(format!("{object} is scaling {target} at the maximum rate that its spec.behavior allows.")),
     }
 }
 
@@ -94,20 +94,20 @@ fn without_metrics(
 ) -> Cause {
     if reason == reason::SCALING_DISABLED {
         return Cause::new(format!("{object} is inactive because {target} is scaled to 0."))
-            .run("Start it with one replica", format!("stay scale {} --replicas=1", argument(target)));
+            .run("Scale it up to one replica", format!("stay scale {} --replicas=1", argument(target)));
     }
     if reason == reason::AMBIGUOUS_SELECTOR {
         return Cause::new(format!(
             "{object} is inactive because another HorizontalPodAutoscaler scales the same pods."
         ))
-        .run("Find it, and delete one of them", format!("stay get hpa -n {}", object.namespace));
+        .run("List the autoscalers and delete one of the two", format!("stay get hpa -n {}", object.namespace));
     }
     let pods = pods_of(snapshot, target);
     if let Some((container, resource)) =
         pods.iter().flatten().find_map(|pod| metrics.iter().find_map(|metric| missing_request(pod, metric)))
     {
         return Cause::new(format!(
-            "{object} cannot compute the utilization of {target}: its container {container:?} requests no {resource}."
+            "{object} cannot compute the utilization of {target}: its container {container:?} does not request any {resource}."
         ))
         .with([set_at(
             target,

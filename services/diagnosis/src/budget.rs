@@ -27,7 +27,7 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
         return None;
     }
     if expected == 0 {
-        steps.problem(object.clone(), "selects no pods");
+        steps.problem(object.clone(), "does not select any pods");
         return Some(
             Cause::new(format!(
                 "The PodDisruptionBudget {name:?} does not protect any pods: no pod matches its selector."
@@ -35,7 +35,8 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
             .run("Correct spec.selector", format!("stay edit {}", argument(&object))),
         );
     }
-    let finding = format!("allows no eviction: {healthy} of {expected} pods are healthy, and the minimum is {desired}");
+    let finding =
+        format!("does not allow evictions: {healthy} of {expected} pods are healthy, and the minimum is {desired}");
     steps.problem(object.clone(), finding);
     let pods = snapshot.list::<Pod>(&budget.meta().namespace).unwrap_or_default();
     let covered: Vec<&Arc<Pod>> = pods.into_iter().filter(|pod| covers(budget, pod)).collect();
@@ -44,7 +45,8 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
         && let Some(cause) = pod::explain(snapshot, unready, steps)
     {
         let unready = ObjectRef::of(&***unready);
-        let sentence = format!("The PodDisruptionBudget {name:?} allows no eviction while {unready} is not ready.");
+        let sentence =
+            format!("The PodDisruptionBudget {name:?} does not allow evictions while {unready} is not ready.");
         return Some(cause.after(sentence));
     }
     let spec = budget.spec.clone().unwrap_or_default();
@@ -59,7 +61,7 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
     let owner = covered.first().map(|pod| template_owner(pod));
     let cause = match owner.filter(|owner| SCALABLE.contains(&owner.kind.as_str())) {
         Some(owner) => {
-            cause.run("Run one more pod", format!("stay scale {} --replicas={}", argument(&owner), expected + 1))
+            cause.run("Add a replica", format!("stay scale {} --replicas={}", argument(&owner), expected + 1))
         }
         None => cause,
     };

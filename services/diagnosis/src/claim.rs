@@ -51,15 +51,15 @@ pub fn explain(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut S
             return None;
         }
         phase::claim::LOST => {
-            steps.problem(object.clone(), format!("its volume {} is gone", spec.volume_name));
+            steps.problem(object.clone(), format!("its volume {} no longer exists", spec.volume_name));
             let volume = &spec.volume_name;
             return Some(
-                Cause::new(format!("The volume {volume:?} of the claim {name:?} was deleted: its data is lost."))
+                Cause::new(format!("The volume {volume:?} bound to the claim {name:?} was deleted: its data is lost."))
                     .run(
                         "Delete the claim, and recreate it to get an empty volume",
                         format!("stay delete {}", argument(&object)),
                     )
-                    .advise(format!("Or create the PersistentVolume {volume:?} again, if its data still exists")),
+                    .advise(format!("Or recreate the PersistentVolume {volume:?} if its data still exists")),
             );
         }
         _ => {}
@@ -107,7 +107,7 @@ fn named_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, volume: &str
         return Cause::normal(format!("The claim {name:?} is about to be bound to the volume {volume:?}."));
     };
     steps.problem(reference, why.clone());
-    Cause::new(format!("The claim {name:?} cannot be bound to the volume {volume:?}, which it requests: {why}."))
+    Cause::new(format!("The claim {name:?} cannot be bound to its requested volume {volume:?}: {why}."))
         .advise("Recreate the claim so that it matches the volume")
 }
 
@@ -128,7 +128,7 @@ fn without_class(snapshot: &Snapshot, claim: &PersistentVolumeClaim, class: &str
     steps.problem(ObjectRef::named::<StorageClass>("", class), "does not exist");
     let classes = snapshot.list::<StorageClass>("").unwrap_or_default();
     let names: Vec<&str> = classes.iter().map(|class| class.meta().name.as_str()).collect();
-    let names = if names.is_empty() { "there are none".to_owned() } else { format!("there are {}", names.join(", ")) };
+    let names = if names.is_empty() { "none exist".to_owned() } else { format!("available: {}", names.join(", ")) };
     Cause::new(format!("The claim {name:?} needs the StorageClass {class:?}, which does not exist."))
         .advise(format!("Recreate the claim with another class ({names}), or create this class"))
 }
@@ -136,7 +136,7 @@ fn without_class(snapshot: &Snapshot, claim: &PersistentVolumeClaim, class: &str
 /// Somebody has to create the volumes, and none fits.
 fn no_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Steps) -> Cause {
     let (name, wanted, class) = (&claim.meta().name, requested(claim), claim_class(claim));
-    steps.problem(ObjectRef::of(claim), format!("requests {wanted}, and no PersistentVolume fits it"));
+    steps.problem(ObjectRef::of(claim), format!("requests {wanted}, but no PersistentVolume matches"));
     let volumes = snapshot.list::<PersistentVolume>("").unwrap_or_default();
     let of_class: Vec<_> = volumes.into_iter().filter(|volume| volume_class(volume) == class).collect();
     let free = of_class.iter().filter(|volume| !is_claimed(volume)).max_by_key(|volume| capacity(volume));
@@ -146,12 +146,12 @@ fn no_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Ste
         return Cause::new(format!(
             "The claim {name:?} has no volume: {volume:?} is available but does not match: {why}."
         ))
-        .advise("Create a PersistentVolume that fits, or recreate the claim so that it requests less");
+        .advise("Create a matching PersistentVolume, or recreate the claim with a smaller request");
     }
     if let Some(released) = of_class.iter().find(|volume| phase(volume) == phase::volume::RELEASED) {
         steps.problem(ObjectRef::of(&***released), "is released, and still holds the data of its previous claim");
         let volume = &released.meta().name;
-        let text = format!("The claim {name:?} has no volume: {volume:?} still has the data of a deleted claim.");
+        let text = format!("The claim {name:?} has no volume: {volume:?} still holds data from a deleted claim.");
         return release(released, text);
     }
     let classes = snapshot.list::<StorageClass>("").unwrap_or_default();
@@ -159,7 +159,7 @@ fn no_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Ste
     let others: Vec<&str> = others.map(|one| one.meta().name.as_str()).collect();
     let what = if class.is_empty() { "without a class".to_owned() } else { format!("of class {class:?}") };
     let cause = Cause::new(format!(
-        "The claim {name:?} has no volume: there is no available PersistentVolume {what}, and no provisioner creates one."
+        "The claim {name:?} has no volume: there is no available PersistentVolume {what}, and no provisioner to create one."
     ));
     match others.as_slice() {
         [] => cause.advise(format!("Create a PersistentVolume of at least {wanted}")),
@@ -183,14 +183,12 @@ fn consumer(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Step
     let uses = |pod: &Pod| claims_of(pod).iter().any(|used| used.claim == *name) && !is_deleting(pod.meta());
     let Some(user) = pods.into_iter().find(|pod| uses(pod)) else {
         steps.ok(object, "is waiting for the first pod that uses it");
-        return Some(Cause::normal(format!(
-            "The claim {name:?} will get its volume once a pod uses it; no pod does yet."
-        )));
+        return Some(Cause::normal(format!("The claim {name:?} will be bound once a pod uses it; no pod does yet.")));
     };
     let reference = ObjectRef::of(&**user);
     steps.problem(object, format!("is waiting for {reference} to be scheduled"));
     if steps.has(&reference) || is_scheduled(user) {
-        return Some(Cause::normal(format!("The volume of the claim {name:?} is being created.")));
+        return Some(Cause::normal(format!("The volume for the claim {name:?} is being created.")));
     }
     scheduling::explain(snapshot, user, steps)
 }
@@ -210,9 +208,9 @@ fn by_event(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Step
         );
     }
     if provisioner.is_empty() || local::is_provisioner(provisioner) {
-        return Cause::normal(format!("The volume of the claim {name:?} is being created."));
+        return Cause::normal(format!("The volume for the claim {name:?} is being created."));
     }
-    steps.problem(ObjectRef::named::<StorageClass>("", class), format!("has the provisioner {provisioner}"));
+    steps.problem(ObjectRef::named::<StorageClass>("", class), format!("uses the provisioner {provisioner}"));
     Cause::new(format!(
         "The claim {name:?} is waiting for the provisioner {provisioner}, which has not created its volume."
     ))
@@ -229,7 +227,7 @@ pub fn explain_volume(_: &Snapshot, volume: &PersistentVolume, steps: &mut Steps
         phase::volume::RELEASED => {
             steps.problem(object, format!("its claim {owner} was deleted, and its data is kept"));
             let text = "and its reclaim policy keeps the data, so no other claim can use it";
-            Some(release(volume, format!("The claim {owner} of the volume {name:?} was deleted, {text}.")))
+            Some(release(volume, format!("The claim {owner} that used the volume {name:?} was deleted, {text}.")))
         }
         phase::volume::FAILED => {
             let message = volume.status.as_ref().map_or("", |status| &status.message);

@@ -80,13 +80,17 @@ fn check<K: Stored>(
             let missing = keys.iter().find(|key| !present.iter().any(|present| present == *key))?;
             let all: Vec<&str> = present.iter().map(|key| key.as_str()).collect();
             let all = if all.is_empty() { "it has none".to_owned() } else { format!("it has {}", all.join(", ")) };
-            steps.problem(ObjectRef::named::<K>(namespace, name), format!("has no key {missing:?}: {all}"));
+            steps.problem(
+                ObjectRef::named::<K>(namespace, name),
+                format!("does not contain the key {missing:?}: {all}"),
+            );
             let pod = ObjectRef::of(pod);
-            let text = format!("The {kind} {name:?} has no key {missing:?}, and {user} of {pod} needs it.");
+            let text =
+                format!("The {kind} {name:?} does not contain the key {missing:?}, and {user} of {pod} needs it.");
             let part = if reference.is_secret { "stringData" } else { "data" };
             let patch = format!(r#"'{{"{part}":{{"{missing}":"VALUE"}}}}'"#);
             let command = format!("stay patch {}/{name} -n {namespace} -p {patch}", kind.to_lowercase());
-            Some(Cause::new(text).run("Add it", command).advise(optional))
+            Some(Cause::new(text).run("Add the key", command).advise(optional))
         }
     }
 }

@@ -32,7 +32,7 @@ pub fn of_pod(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     }
     let name = &spec(pod).node_name;
     if name.is_empty() {
-        steps.problem(object.clone(), "was deleted, and was never scheduled");
+        steps.problem(object.clone(), "was deleted before it was scheduled");
         return Cause::normal(format!("{object} is about to be removed."));
     }
     let late = span(snapshot.now - ends_at);

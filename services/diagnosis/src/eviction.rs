@@ -28,7 +28,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod) -> Cause {
         Some(EventCause::NodeShortOf(resource)) => shortage(pod, &resource).unwrap_or(cause),
         Some(EventCause::NodeConditions(conditions)) => {
             let conditions = conditions.join(", ");
-            Cause::new(format!("{node} did not accept {object}, because it has the condition {conditions}."))
+            Cause::new(format!("{node} rejected {object} because the node has the condition {conditions}."))
                 .run("Check whether the condition persists", format!("stay why node/{node}"))
         }
         Some(EventCause::VolumeOverLimit(volume)) => {

@@ -102,7 +102,7 @@ fn out_of_memory(pod: &Pod, container: &Container) -> Cause {
         ))
         .with([remedies::set(
             pod,
-            "Request the memory that it needs",
+            "Set a memory request that matches its usage",
             "resources",
             &format!("-c {name} --requests=memory=AMOUNT"),
         )])
@@ -135,8 +135,9 @@ pub fn not_started(pod: &Pod, container: &Container, message: &str) -> Cause {
         }
         Some(ExecError::MissingController(controller)) => {
             let node = &spec(pod).node_name;
-            cause(&format!("node {node} lacks the {controller} cgroup controller"))
-                .advise(format!("Boot {node} with cgroup_enable={controller}; `forestay check node` there has details"))
+            cause(&format!("node {node} lacks the {controller} cgroup controller")).advise(format!(
+                "Boot {node} with cgroup_enable={controller}; run `forestay check node` on it for details"
+            ))
         }
         None => {
             cause(&quoted(message)).advise(format!("Correct {}", remedies::field(pod, &format!("containers[{name}]"))))
@@ -166,7 +167,7 @@ fn by_code(pod: &Pod, container: &Container, ended: &ContainerStateTerminated, r
     let (name, code, object) = (&container.name, ended.exit_code, ObjectRef::of(pod));
     let previous = if restarts > 0 { " --previous" } else { "" };
     let logs = format!("stay logs {} -c {name}{previous}", argument(&object));
-    let see = "Read the whole log";
+    let see = "Read the full log";
     if code == 0 {
         return Cause::new(format!(
             "Container {name:?} of {object} exits after {} without an error, and is restarted each time.",

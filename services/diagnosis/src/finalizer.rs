@@ -70,9 +70,11 @@ pub fn explain(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps
             Cause::normal(format!("{object} will be removed once its dependents no longer name it as their owner."))
         }
         TRACKING_FINALIZER => Cause::normal(format!("{object} will be removed once its Job has counted it.")),
-        CUSTOM_RESOURCE_CLEANUP => Cause::new(format!("{object} still exists because some of its objects exist."))
-            .run("List them", format!("stay get {} -A", object.name))
-            .advise("Find out why each one still exists: stay why TYPE/NAME"),
+        CUSTOM_RESOURCE_CLEANUP => {
+            Cause::new(format!("{object} still exists because some of its objects have not been deleted yet."))
+                .run("List them", format!("stay get {} -A", object.name))
+                .advise("Find out why each one still exists: stay why TYPE/NAME")
+        }
         _ => by_program(snapshot, object, meta, finalizer, steps),
     }
 }
@@ -98,7 +100,7 @@ fn claim_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> C
             .advise("To keep its data, copy the files out of the pod, or set the volume's reclaim policy to Retain"),
     };
     cause.advise(format!(
-        "Only if its data is no longer needed, remove {user}: a replacement pod will not have the files"
+        "Remove {user} only if the data is no longer needed: a replacement pod will not have the files"
     ))
 }
 
@@ -108,7 +110,7 @@ fn volume_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> 
     let claim = ObjectRef::named::<PersistentVolumeClaim>(&owner.namespace, &owner.name);
     steps.problem(claim.clone(), "is bound to it");
     Cause::new(format!("{object} still exists because {claim} in {} is bound to it.", owner.namespace))
-        .run("Delete the claim, if nobody needs the data", format!("stay delete {}", argument(&claim)))
+        .run("Delete the claim if the data is no longer needed", format!("stay delete {}", argument(&claim)))
 }
 
 /// The kubelet deletes the folder of a local volume.
@@ -124,8 +126,10 @@ fn folder(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> Cause {
         }
         Found::Present(found) if !crate::node::is_ready(found) => {
             steps.problem(reference, "is not ready");
-            Cause::new(format!("{object} remains until {node}, which has its data, is ready and deletes it."))
-                .run("See why the node is not ready", format!("stay why node/{node}"))
+            Cause::new(format!(
+                "{object} will remain until {node}, which stores its data, becomes ready and deletes the data."
+            ))
+            .run("See why the node is not ready", format!("stay why node/{node}"))
         }
         _ => Cause::normal(format!("{node} is deleting the data of {object}.")),
     }
@@ -139,10 +143,10 @@ fn dependents(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps:
     let pod = pods.into_iter().find(|pod| is_owned(pod.meta())).map(|pod| (ObjectRef::of(&**pod), pod.meta()));
     let set = sets.into_iter().find(|set| is_owned(set.meta())).map(|set| (ObjectRef::of(&**set), set.meta()));
     let Some((dependent, meta)) = pod.or(set) else {
-        return Cause::new(format!("{object} will be removed after all its dependents."))
+        return Cause::new(format!("{object} will be removed once all its dependents have been deleted."))
             .run("List what is left in the namespace", format!("stay get all -n {}", object.namespace));
     };
-    let sentence = format!("{object} will be removed after its dependent {dependent}.");
+    let sentence = format!("{object} will be removed once its dependent {dependent} has been deleted.");
     if steps.has(&dependent) || !is_deleting(meta) {
         return Cause::normal(sentence);
     }
@@ -166,7 +170,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
     let remove = "If the controller was uninstalled and has left nothing behind, remove the finalizers";
     let Some(pods) = snapshot.list::<Pod>("") else {
         return Cause::new(format!(
-            "{object} remains until the controller of its finalizer {finalizer:?}{by} has cleaned up."
+            "{object} will remain until the controller responsible for its finalizer {finalizer:?}{by} has cleaned up."
         ))
         .advise("Check that the controller is running, and read its log")
         .run(remove, without_finalizers(object));
@@ -183,9 +187,11 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
         (Some(program), _) => {
             let program = ObjectRef::of(&***program);
             steps.problem(program.clone(), "is probably the controller that removes the finalizer, and is running");
-            Cause::new(format!("{object} remains until its finalizer {finalizer:?} is removed, probably by {program}."))
-                .run("See what it is waiting for", format!("stay logs {}", argument(&program)))
-                .run("If it can no longer clean up, remove the finalizers", without_finalizers(object))
+            Cause::new(format!(
+                "{object} will remain until its finalizer {finalizer:?} is removed, probably by {program}."
+            ))
+            .run("See what it is waiting for", format!("stay logs {}", argument(&program)))
+            .run("If it can no longer clean up, remove the finalizers", without_finalizers(object))
         }
         (None, Some(program)) => {
             let program = ObjectRef::of(&***program);
@@ -193,11 +199,11 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
             Cause::new(format!(
                 "{object} still exists because {program}, which probably removes its finalizer {finalizer:?}, is not ready."
             ))
-            .run("See why", format!("stay why {}", argument(&program)))
+            .run("Find out why it is not ready", format!("stay why {}", argument(&program)))
         }
         (None, None) => Cause::new(format!(
-            "{object} still exists because the controller of its finalizer {finalizer:?}{by} seems to be \
-             uninstalled: no pod has a similar name or image."
+            "{object} still exists because the controller responsible for its finalizer {finalizer:?}{by} seems to \
+             have been uninstalled: no pod has a similar name or image."
         ))
         .advise("Reinstall the controller so that it can clean up")
         .run(remove, without_finalizers(object)),

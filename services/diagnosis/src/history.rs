@@ -54,7 +54,7 @@ impl ShownChange {
         };
         let note = match change.operation() {
             Operation::Unknown => "this record cannot be decrypted",
-            _ if change.too_large => "the change was too large to be kept",
+            _ if change.too_large => "the change was too large to store",
             _ if is_withheld => "the values of Secrets are not kept",
             _ if change.terminating => "the object was already deleted, but still terminating",
             _ => "",

@@ -50,9 +50,8 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
         Some(PullError::Unauthorized) => {
             refused(snapshot, pod, container, registry).with([other_image("Or correct the name, if it is wrong")])
         }
-        Some(PullError::NotFound) => {
-            cause(format!("{registry} has no image {image:?}")).with([other_image("Use a name and tag that exist")])
-        }
+        Some(PullError::NotFound) => cause(format!("{registry} does not have the image {image:?}"))
+            .with([other_image("Use a name and tag that exist")]),
         Some(PullError::Untrusted) => not_pulled(format!("{node} does not trust the certificate of {registry}"))
             .advise(format!(
                 "On the node, save the registry's CA certificate as /etc/docker/certs.d/{registry}/ca.crt"
@@ -64,9 +63,9 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
             "Give the registry a certificate, or add {registry:?} to insecure-registries in /etc/docker/daemon.json \
              on the node"
         )),
-        Some(PullError::DiskFull) => not_pulled(format!("the disk of {node} is full"))
+        Some(PullError::DiskFull) => not_pulled(format!("the disk on {node} is full"))
             .run("See how much space its images use", format!("stay image list --node={node}"))
-            .advise("Free disk space there, or give the node a larger disk"),
+            .advise("Free up disk space on the node, or give it a larger disk"),
         Some(PullError::UnknownHost) => not_pulled(format!("{node} cannot resolve the registry name {registry}"))
             .with([other_image("Correct the name, if it is wrong")])
             .advise("Otherwise check DNS on the node: /etc/resolv.conf"),
@@ -89,7 +88,7 @@ fn refused(snapshot: &Snapshot, pod: &Pod, container: &Container, registry: &str
     let secrets = &objects::pod::spec(pod).image_pull_secrets;
     if secrets.is_empty() {
         return Cause::new(format!("{start}. It is private or does not exist, and the pod has no imagePullSecrets."))
-            .with(credentials(pod, registry, "If it is private, store its credentials"));
+            .with(credentials(pod, registry, "If the image is private, store the registry credentials"));
     }
     let missing = secrets.iter().find(|secret| snapshot.get::<Secret>(namespace, &secret.name).is_absent());
     if let Some(missing) = missing {
@@ -98,7 +97,7 @@ fn refused(snapshot: &Snapshot, pod: &Pod, container: &Container, registry: &str
             .run("Create it", create_secret(name, namespace, registry));
     }
     let names: Vec<&str> = secrets.iter().map(|secret| secret.name.as_str()).collect();
-    Cause::new(format!("{start} with the credentials of the Secret {}, or the image does not exist.", names.join(", ")))
+    Cause::new(format!("{start} with the credentials in the Secret {}, or the image does not exist.", names.join(", ")))
         .advise(format!("Check that the Secret names {registry} exactly, and that its password is valid"))
 }
 
@@ -109,7 +108,10 @@ fn credentials(pod: &Pod, registry: &str, text: &str) -> [Remedy; 2] {
     let patch = r#"'{"imagePullSecrets":[{"name":"registry"}]}'"#;
     [
         Remedy { text: text.to_owned(), command: create_secret("registry", namespace, registry) },
-        Remedy { text: "Then let new pods use them".to_owned(), command: format!("stay patch {account} -p {patch}") },
+        Remedy {
+            text: "Then configure new pods to use the credentials".to_owned(),
+            command: format!("stay patch {account} -p {patch}"),
+        },
     ]
 }
 

@@ -34,7 +34,7 @@ pub fn explain(snapshot: &Snapshot, ingress: &Ingress, steps: &mut Steps) -> Opt
     }
     let balancer = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     if balancer.is_some_and(|balancer| !balancer.ingress.is_empty()) {
-        steps.ok(object, "has an address, and its Services work");
+        steps.ok(object, "has an address, and its Services are working");
         return None;
     }
     let named = spec.ingress_class_name.as_ref().or_else(|| ingress.meta().annotations.get(INGRESS_CLASS));
@@ -52,7 +52,7 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
     };
     if let Some(class) = class {
         let controller = class.spec.as_ref().map_or("", |spec| &spec.controller);
-        steps.problem(object.clone(), "its Services work, but it has no address");
+        steps.problem(object.clone(), "its Services are working, but it has no address");
         steps.problem(ObjectRef::of(&***class), format!("belongs to the controller {controller}"));
         return Some(
             Cause::new(format!("{object} has no address: the Ingress controller {controller} has not reported one."))
@@ -70,7 +70,7 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
     }
     let (finding, text) = match named {
         Some(name) => (
-            format!("names the IngressClass {name:?}, which does not exist"),
+            format!("refers to the IngressClass {name:?}, which does not exist"),
             format!("{object} has no effect: there is no IngressClass {name:?}."),
         ),
         None => (

@@ -43,7 +43,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps)
     }
     let why = quoted(said);
     if is_sandbox {
-        return Cause::new(format!("{node} cannot create the sandbox of {object}: {why}."))
+        return Cause::new(format!("{node} cannot create the sandbox for {object}: {why}."))
             .run("Check the node", format!("stay why node/{node}"));
     }
     let others = users_elsewhere(snapshot, pod);
@@ -54,7 +54,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps)
             .run("See why that pod still exists", format!("stay why {other}"))
             .advise("Or use a volume with the access mode ReadWriteMany");
     }
-    let cause = Cause::new(format!("{node} cannot mount a volume of {object}: {why}."));
+    let cause = Cause::new(format!("{node} cannot mount a volume for {object}: {why}."));
     match lacks_driver(snapshot, pod) {
         true => cause.run(
             "Check that the driver is running on this node",

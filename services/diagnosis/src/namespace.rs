@@ -32,7 +32,7 @@ pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) ->
         steps.evidence(&condition.message);
         let why = quoted(&condition.message);
         return Some(
-            Cause::new(format!("{object} still exists because the controllers cannot list its content: {why}."))
+            Cause::new(format!("{object} still exists because the controllers cannot list its contents: {why}."))
                 .run("Check the masters", "stay doctor"),
         );
     }
@@ -45,18 +45,18 @@ pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) ->
     if let Some(condition) = problem(condition::NAMESPACE_DELETION_CONTENT_FAILURE) {
         steps.evidence(&condition.message);
         let why = quoted(&condition.message);
-        return Some(Cause::new(format!("{object} still exists because its content cannot be deleted: {why}.")));
+        return Some(Cause::new(format!("{object} still exists because its contents cannot be deleted: {why}.")));
     }
     if !meta.finalizers.is_empty() {
         return Some(finalizer::explain(snapshot, &object, meta, steps));
     }
     let finalizers = namespace.spec.as_ref().map(|spec| spec.finalizers.as_slice()).unwrap_or_default();
     Some(match finalizers.iter().find(|finalizer| *finalizer != objects::finalizer::NAMESPACE) {
-        Some(foreign) => {
-            Cause::new(format!("{object} remains until the controller of its finalizer {foreign:?} has cleaned up."))
-                .advise("Check that the controller is running, and read its log")
-        }
-        None => Cause::normal(format!("The content of {object} is being deleted.")),
+        Some(foreign) => Cause::new(format!(
+            "{object} will remain until the controller responsible for its finalizer {foreign:?} has cleaned up."
+        ))
+        .advise("Check that the controller is running, and read its log"),
+        None => Cause::normal(format!("The contents of {object} are being deleted.")),
     })
 }
 

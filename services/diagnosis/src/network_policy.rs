@@ -45,9 +45,9 @@ pub fn explain(
         steps.problem(first, format!("blocks all connections to port {port} of these pods"));
         return Some(
             Cause::new(format!(
-                "The NetworkPolicy {names} blocks all connections to port {port} of the pods of {service}."
+                "The NetworkPolicy {names} blocks all connections to port {port} on the pods behind {service}."
             ))
-            .run("Allow it with a rule in spec.ingress", edit),
+            .run("Allow the traffic with a rule in spec.ingress", edit),
         );
     }
     let shown: Vec<String> = peers.iter().map(|peer| describe(peer)).collect();
@@ -59,10 +59,10 @@ pub fn explain(
     steps.problem(first, format!("allows only these sources on port {port}, and none exists: {shown}"));
     Some(
         Cause::new(format!(
-            "The NetworkPolicy {names} lets only {shown} connect to port {port} of the pods of {service}, and there are none."
+            "The NetworkPolicy {names} lets only {shown} connect to port {port} on the pods behind {service}, but none exist."
         ))
         .run("Correct the labels in spec.ingress[].from", edit)
-        .advise("Or give these labels to the client pods"),
+        .advise("Or add these labels to the client pods"),
     )
 }
 
@@ -172,8 +172,8 @@ fn describe(peer: &NetworkPolicyPeer) -> String {
         labels => format!("pods with {labels}"),
     };
     match (&peer.namespace_selector, labels(&peer.namespace_selector)) {
-        (None, _) => format!("{pods} of this namespace"),
-        (_, all) if all.is_empty() => format!("{pods} of all namespaces"),
-        (_, labels) => format!("{pods} of namespaces with {labels}"),
+        (None, _) => format!("{pods} in this namespace"),
+        (_, all) if all.is_empty() => format!("{pods} in all namespaces"),
+        (_, labels) => format!("{pods} in namespaces with {labels}"),
     }
 }

@@ -83,7 +83,7 @@ fn not_ready(node: &Node, reason: &str, message: &str) -> Cause {
     }
     if message.contains(condition::NETWORK_NOT_READY) {
         return Cause::new(format!("{name} is not ready: its CNI plugins cannot connect pods."))
-            .run("Install a network add-on, or look at its pod on this node", "stay get pods -A -o wide");
+            .run("Install a network add-on, or check its pod on this node", "stay get pods -A -o wide");
     }
     let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
     let is_containerd = info.is_some_and(|info| info.container_runtime_version.starts_with("containerd:"));
@@ -97,8 +97,8 @@ fn silent(snapshot: &Snapshot, object: ObjectRef, ready: Option<&NodeCondition>,
     let name = object.name.clone();
     let since = ready.and_then(|ready| ready.last_transition_time.as_ref());
     let Some(since) = since else {
-        steps.problem(object, "its kubelet has never reported");
-        return Cause::new(format!("The kubelet of {name} has never reported to the API server.")).run(LOG.0, LOG.1);
+        steps.problem(object, "its kubelet has never reported its status");
+        return Cause::new(format!("The kubelet on {name} has never reported to the API server.")).run(LOG.0, LOG.1);
     };
     let silence = span((snapshot.now - since.seconds).max(0));
     steps.problem(object, format!("its kubelet has not reported for {silence}"));
@@ -118,7 +118,7 @@ fn silent(snapshot: &Snapshot, object: ObjectRef, ready: Option<&NodeCondition>,
     }
     cause
         .followed_by(format!(
-            "It has the files of {}, whose pods cannot run elsewhere: {}.",
+            "It stores the files for {}, whose pods cannot run elsewhere: {}.",
             counted(claims.len(), "claim"),
             claims.join(", ")
         ))
@@ -185,7 +185,7 @@ fn cordoned(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Cause
         };
         Some((*pod, *budgets.iter().find(is_blocking)?))
     });
-    steps.problem(object, format!("is cordoned, and has {} besides those of DaemonSets", counted(left.len(), "pod")));
+    steps.problem(object, format!("is cordoned, and has {} (excluding DaemonSet pods)", counted(left.len(), "pod")));
     let Some((pod, budget)) = blocked else {
         return Some(
             Cause::new(format!("{name} is cordoned: its pods keep running, but no new pods are scheduled on it."))

@@ -55,7 +55,7 @@ pub fn explain(snapshot: &Snapshot, found: &DynamicObject, steps: &mut Steps) ->
         steps.evidence(&warning.message);
         return Some(Cause::new(format!("{object} has a problem: {}.", quoted(&warning.message))));
     }
-    let finding = if conditions.is_empty() { "reports no conditions" } else { "its conditions report no problem" };
+    let finding = if conditions.is_empty() { "reports no conditions" } else { "its conditions report no problems" };
     steps.ok(object, finding);
     None
 }

@@ -111,7 +111,7 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
             "Delete the failed pod; its controller has created a replacement",
             format!("stay delete {}", argument(&object)),
         ),
-        None => ("Create it again", "stay replace --force -f FILE".to_owned()),
+        None => ("Recreate the pod", "stay replace --force -f FILE".to_owned()),
     };
     match reason {
         "" => {
@@ -145,7 +145,7 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
             steps.problem(object.clone(), format!("has failed: {reason}"));
             steps.evidence(&reported.message);
             let why = if message.is_empty() { reason } else { &message };
-            Cause::new(format!("{} did not accept {object}: {why}.", spec(pod).node_name)).run(next.0, next.1)
+            Cause::new(format!("{} rejected {object}: {why}.", spec(pod).node_name)).run(next.0, next.1)
         }
     }
 }

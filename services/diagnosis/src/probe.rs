@@ -63,7 +63,7 @@ pub fn explain(
     );
     let (failure, kind) = (last_failure(snapshot, pod, name, kind), kind.as_str().to_lowercase());
     let Some(failure) = failure else {
-        let text = format!("The {kind} probe of container {name:?} of {object} has not succeeded yet.");
+        let text = format!("The {kind} probe for container {name:?} of {object} has not succeeded yet.");
         let first = i64::from(probe.initial_delay_seconds) + i64::from(probe.period_seconds.max(1)) * 2;
         return match seconds < first.max(START_SECONDS) {
             true => Cause::normal(text),
@@ -97,11 +97,11 @@ pub fn not_alive(snapshot: &Snapshot, pod: &Pod, container: &Container, kind: Pr
         }
     };
     Cause::new(format!(
-        "Container {name:?} of {} is restarted because its {kind} probe fails{why}.",
+        "Container {name:?} of {} keeps restarting because its {kind} probe is failing{why}.",
         ObjectRef::of(pod)
     ))
     .advise(advice)
-    .run("Read the log of its last run", format!("{} --previous", log(pod, name)))
+    .run("Read the log from its previous run", format!("{} --previous", log(pod, name)))
 }
 
 fn log(pod: &Pod, container: &str) -> String {

@@ -62,7 +62,9 @@ pub fn explain(snapshot: &Snapshot, workload: &ObjectRef, failed: &FailedCreate<
     let found = match (&failed.denied_by, failed.reason.as_deref()) {
         (Some(DeniedBy::PodSecurity), _) => Some(pod_security(snapshot, workload, failed.message)),
         (Some(DeniedBy::Webhook(name)), _) => Some(webhook::explain(snapshot, workload, name, failed, steps)),
-        (Some(DeniedBy::Policy(_)), _) => Some(as_said().advise(format!("{}, or the policy", correct(workload)))),
+        (Some(DeniedBy::Policy(_)), _) => {
+            Some(as_said().advise(format!("{}, or change the policy", correct(workload))))
+        }
         (Some(DeniedBy::Quota(name)), _) => by_built_in_rule(snapshot, workload, failed, steps).or_else(|| {
             // Webhooks may add to a pod, so that it needs more than its template says.
             let quota = argument(&ObjectRef::named::<ResourceQuota>(&workload.namespace, name));
@@ -101,7 +103,7 @@ fn missing_reference(snapshot: &Snapshot, workload: &ObjectRef, pod: &Pod) -> Op
         return Some(
             no_pods(workload, &format!("their ServiceAccount {account:?} does not exist"))
                 .run("Create it", format!("stay create serviceaccount {account} -n {namespace}"))
-                .with([set_at(workload, "Or use another one", "serviceaccount", "NAME")]),
+                .with([set_at(workload, "Or use a different ServiceAccount", "serviceaccount", "NAME")]),
         );
     }
     (!class.is_empty() && snapshot.get::<PriorityClass>("", class).is_absent()).then(|| {
@@ -116,7 +118,7 @@ fn pod_security(snapshot: &Snapshot, workload: &ObjectRef, message: &str) -> Cau
     let enforce = format!("{}enforce", label::POD_SECURITY_PREFIX);
     let level = snapshot.get::<Namespace>("", namespace).present().and_then(|found| found.meta().labels.get(&enforce));
     let level = level.map_or_else(|| "a Pod Security level".into(), |level| format!("the Pod Security level {level}"));
-    let why = format!("the namespace enforces {level}, and they violate it: {}", quoted(message));
+    let why = format!("the namespace enforces {level}, which they violate: {}", quoted(message));
     let relabel = format!("stay label namespace {namespace} {enforce}=LEVEL --overwrite");
     no_pods(workload, &why).advise(correct(workload)).run("Or relax the level for this namespace", relabel)
 }

@@ -56,7 +56,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Caus
         let gates = gates.join(", ");
         steps.problem(object.clone(), format!("has scheduling gates: {gates}"));
         return Some(
-            Cause::new(format!("{object} is not scheduled until its scheduling gates are removed: {gates}."))
+            Cause::new(format!("{object} will not be scheduled until its scheduling gates are removed: {gates}."))
                 .advise("Check the controller that removes them; gates are usually named after their controller"),
         );
     }
@@ -102,7 +102,7 @@ pub fn on_nodes(snapshot: &Snapshot, cluster: &SchedulerSnapshot, pod: &Pod, ste
     }
     let unfit = grouped(&verdicts);
     match pinned {
-        Some(pinned) => steps.problem(object, format!("does not fit {pinned}, its target node")),
+        Some(pinned) => steps.problem(object, format!("does not fit on its target node, {pinned}")),
         None => steps.problem(object, fits_none(verdicts.len())),
     }
     add_evidence(&unfit, steps);
@@ -127,7 +127,11 @@ fn by_event(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) ->
 }
 
 fn fits_none(nodes: usize) -> String {
-    if nodes == 1 { "does not fit the only node".to_owned() } else { format!("fits none of {nodes} nodes") }
+    if nodes == 1 {
+        "does not fit on the only node".to_owned()
+    } else {
+        format!("does not fit on any of the {nodes} nodes")
+    }
 }
 
 fn add_evidence(unfit: &[Unfit], steps: &mut Steps) {
@@ -154,14 +158,14 @@ fn fits(snapshot: &Snapshot, pod: &Pod, node: &str, steps: &mut Steps) -> Cause 
     let object = ObjectRef::of(pod);
     let created = pod.meta().creation_timestamp.as_ref().map_or(snapshot.now, |time| time.seconds);
     let waited = snapshot.now - created;
-    steps.problem(object.clone(), format!("is not scheduled yet, but fits {node}"));
+    steps.problem(object.clone(), format!("is not scheduled yet, but fits on {node}"));
     if waited < BIND_SECONDS_MAX {
         return Cause::normal(format!("{object} is about to be scheduled."));
     }
     let waited = span(waited);
     Cause::new(format!(
-        "{object} has been unscheduled for {waited}, although it fits {node}: the scheduler is not running, or {node} \
-         has only just gained capacity."
+        "{object} has been unscheduled for {waited}, although it fits on {node}: the scheduler is not running, or \
+         {node} has only just gained capacity."
     ))
     .run("Check the masters", "stay doctor")
 }

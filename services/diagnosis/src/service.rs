@@ -45,7 +45,7 @@ pub fn explain(snapshot: &Snapshot, service: &Service, steps: &mut Steps) -> Opt
             steps.problem(object.clone(), format!("{name}, and no address"));
             return Some(
                 Cause::new(format!("{object} has no address: the range of Service addresses may be exhausted."))
-                    .run("See the ranges", "stay get servicecidrs"),
+                    .run("List the address ranges", "stay get servicecidrs"),
             );
         }
         HEADLESS => steps.ok(object.clone(), format!("{name}, which resolves to the addresses of its pods")),
@@ -56,7 +56,7 @@ pub fn explain(snapshot: &Snapshot, service: &Service, steps: &mut Steps) -> Opt
         return None;
     }
     if spec.selector.is_empty() && (object.namespace.as_str(), object.name.as_str()) == ("kube-system", "kube-dns") {
-        steps.ok(object, "needs no pods: each node answers DNS queries for this address itself");
+        steps.ok(object, "does not need pods: each node answers DNS queries for this address itself");
         return None;
     }
     if spec.selector.is_empty() {
@@ -134,7 +134,7 @@ fn external_name(object: &ObjectRef, name: &str, steps: &mut Steps) -> Option<Ca
         format!("stay run try -n {} --rm -it --restart=Never --image=busybox -- nslookup {name}", object.namespace);
     Some(
         Cause::normal(format!("{object} is only an alias for {name}, which is not part of the cluster."))
-            .run("Look the name up from a pod", try_it),
+            .run("Look up the name from a pod", try_it),
     )
 }
 
@@ -221,7 +221,7 @@ fn from_outside(
         nodes.sort();
         nodes.dedup();
         let finding =
-            format!("from outside, only nodes with its pods respond (externalTrafficPolicy): {}", shown(&nodes));
+            format!("only nodes that run its pods accept external traffic (externalTrafficPolicy): {}", shown(&nodes));
         steps.ok(object.clone(), finding);
     }
     if !is_balanced {
@@ -244,12 +244,12 @@ fn from_outside(
             "the cluster has no addresses for load balancers: start its masters with --load-balancer-addresses"
                 .to_owned()
         }
-        None => format!("no load balancer of the class {:?} has given it one", spec.load_balancer_class()),
+        None => format!("no load balancer of class {:?} has assigned one", spec.load_balancer_class()),
     };
     steps.evidence(said.unwrap_or_default());
     let cause = Cause::new(format!("{object} has no external address: {why}."));
     Some(match spec.ports.first().map(|port| port.node_port).filter(|port| *port > 0) {
-        Some(port) => cause.advise(format!("Until then, use port {port} of any node")),
+        Some(port) => cause.advise(format!("Until then, use port {port} on any node")),
         None => cause,
     })
 }

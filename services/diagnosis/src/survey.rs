@@ -99,7 +99,7 @@ impl fmt::Display for Survey {
             writeln!(out, "No problems found.")?;
         }
         if !self.waiting.is_empty() {
-            writeln!(out, "\nNot running, as expected:")?;
+            writeln!(out, "\nNot running (expected):")?;
         }
         for waiting in &self.waiting {
             writeln!(out, "  {}", waiting.cause)?;

@@ -363,7 +363,7 @@ test("the explanation of a Service follows its pods, though the Service stays th
   await cluster.stay("run", "late", "--image=main:1", "--labels=app=late", "-n", "shop");
   await see("1 of 1");
   // Only a ready pod is tried, and no fake one listens. The page asks again after 15 s in any case.
-  await problem.getByText("service/late routes to port 80 of pod/late, and nothing is listening there").first().waitFor({ timeout: 8000 });
+  await problem.getByText("service/late routes to port 80 of pod/late, but nothing is listening there").first().waitFor({ timeout: 8000 });
   await cluster.stay("delete", "service/late", "pod/late", "-n", "shop");
 });
 

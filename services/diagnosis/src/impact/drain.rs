@@ -91,7 +91,7 @@ fn note_lost_files(trial: &mut Trial<'_>, pod: &Pod) {
     let volumes =
         volumes.filter(|volume| volume.volume_source.as_ref().is_some_and(|source| source.empty_dir.is_some()));
     for volume in volumes {
-        trial.add(template_owner(pod), false, format!("loses the files of the emptyDir {:?}", volume.name));
+        trial.add(template_owner(pod), false, format!("would lose the files in emptyDir {:?}", volume.name));
     }
 }
 
@@ -105,12 +105,12 @@ fn note_refusals(trial: &mut Trial<'_>, budgets: &[Budget<'_>], left: &[&Pod]) {
             Some(1) => {
                 format!("{} would be healthy, and the minimum is {}", status.current_healthy, status.desired_healthy)
             }
-            Some(_) => "a pod with several budgets cannot be evicted".to_owned(),
+            Some(_) => "a pod covered by multiple budgets cannot be evicted".to_owned(),
         };
         trial.add(
             ObjectRef::of(*object),
             true,
-            format!("keeps {}, so the drain would not finish: {why}", listed(&names)),
+            format!("blocks the eviction of {}, so the drain would not finish: {why}", listed(&names)),
         );
     }
 }

@@ -54,7 +54,7 @@ pub fn run(trial: &mut Trial<'_>, lost: &[String]) {
         trial.after.put(terminating);
         if is_replaced && awaits_the_end(trial.before, pod) {
             let finding = format!(
-                "{} is not replaced until {node} is deleted, or has the taint {OUT_OF_SERVICE}",
+                "{} would not be replaced until {node} is deleted or has the taint {OUT_OF_SERVICE}",
                 pod.meta().name
             );
             trial.add(template_owner(pod), true, finding);
@@ -95,11 +95,11 @@ fn evicted_nodes(trial: &mut Trial<'_>, lost: &[String]) -> Vec<String> {
                 continue;
             }
             (true, None) => {
-                format!("{} of the {} nodes of its zone would not be ready", counts.not_ready, counts.total())
+                format!("{} of the {} nodes in its zone would not be ready", counts.not_ready, counts.total())
             }
             (false, _) => "no node would be ready".to_owned(),
         };
-        trial.add(ObjectRef::of(&**one), true, format!("its pods are neither evicted nor replaced: {why}"));
+        trial.add(ObjectRef::of(&**one), true, format!("its pods would be neither evicted nor replaced: {why}"));
     }
     evicted
 }
@@ -112,7 +112,9 @@ fn note_control_plane(trial: &mut Trial<'_>, lost: &[String]) {
     let has_majority = left * 2 > all;
     let then = match has_majority {
         true => "",
-        false => ". Unless masters that are not nodes form a majority, the API stops and no pod is replaced",
+        false => {
+            ". Unless masters that are not nodes form a majority, the API would stop and no pods would be replaced"
+        }
     };
     for one in masters.into_iter().filter(|one| is_lost(one)) {
         let finding = format!("is part of the control plane, which would keep {left} of {all} nodes{then}");

@@ -95,7 +95,7 @@ impl<'a> Trial<'a> {
         self.after.remove::<Pod>(&pod.meta().namespace, &pod.meta().name);
         let has_controller = controller_of(pod.meta()).is_some();
         if !has_controller {
-            self.add(ObjectRef::of(pod), true, "has no controller, so nothing replaces it");
+            self.add(ObjectRef::of(pod), true, "has no controller, so it would not be replaced");
         }
         has_controller
     }
@@ -119,7 +119,7 @@ impl<'a> Trial<'a> {
                 if is_controlled_by_kind::<StatefulSet>(old) { ObjectRef::of(old) } else { template_owner(old) };
             let mut pod = match successor::named_node(self.before, old) {
                 Some(node) if self.nodes.contains(node) => {
-                    PodPlan { problem: format!("Its template has the nodeName {node}."), ..PodPlan::default() }
+                    PodPlan { problem: format!("Its template sets nodeName to {node}."), ..PodPlan::default() }
                 }
                 Some(node) => PodPlan { node: node.clone(), ..PodPlan::default() },
                 None => simulator.place(&successor::of(old), problems.entry(alike).or_default()),

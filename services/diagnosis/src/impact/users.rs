@@ -57,7 +57,7 @@ fn of_webhooks(trial: &mut Trial<'_>, service: &ObjectRef) {
             && !trial.impact.deleted.contains(&one.configuration)
         {
             let finding =
-                format!("requests that {:?} reviews fail without {service} in {}", one.name, service.namespace);
+                format!("requests reviewed by {:?} would fail without {service} in {}", one.name, service.namespace);
             trial.add(one.configuration, true, finding);
         }
     }
@@ -110,7 +110,7 @@ fn of_pods(trial: &mut Trial<'_>, namespace: &str, gone: &BTreeSet<ObjectRef>) {
         let claims =
             claims_of(pod).into_iter().map(|used| ObjectRef::named::<PersistentVolumeClaim>(namespace, &used.claim));
         for claim in claims.filter(|claim| gone.contains(claim)) {
-            trial.add(claim, false, format!("stays while {} uses it", template_owner(pod)));
+            trial.add(claim, false, format!("would remain as long as {} uses it", template_owner(pod)));
         }
         // Each namespace gets its default account back.
         let account = Some(&spec(pod).service_account_name).filter(|name| *name != "default");
@@ -120,7 +120,7 @@ fn of_pods(trial: &mut Trial<'_>, namespace: &str, gone: &BTreeSet<ObjectRef>) {
         }
     }
     for (workload, needed) in needs {
-        trial.add(workload, true, format!("no new pod starts without {}", listed(&Vec::from_iter(needed))));
+        trial.add(workload, true, format!("new pods cannot start without {}", listed(&Vec::from_iter(needed))));
     }
 }
 
@@ -136,12 +136,14 @@ fn of_claim(trial: &mut Trial<'_>, object: &ObjectRef) {
             return trial.add(
                 object.clone(),
                 false,
-                format!("its volume {name} is kept because of its reclaim policy"),
+                format!("its volume {name} would be kept because of its reclaim policy"),
             );
         }
-        (None, _) => format!("the files of its volume {name} are deleted, unless its reclaim policy is Retain"),
-        (Some(_), true) => "its files are deleted; `stay undo` can restore them while the node retains them".to_owned(),
-        (Some(_), false) => format!("its volume {name} and its files are permanently deleted"),
+        (None, _) => format!("the files in its volume {name} would be deleted, unless its reclaim policy is Retain"),
+        (Some(_), true) => {
+            "its files would be deleted; `stay undo` can restore them while the node retains them".to_owned()
+        }
+        (Some(_), false) => format!("its volume {name} and its files would be permanently deleted"),
     };
     trial.add(object.clone(), true, finding);
 }

@@ -78,7 +78,7 @@ pub fn explain(
         no_pods(workload, &format!("the LimitRange {:?} forbids them: {}", range.meta().name, found.join("; ")))
             .with([set_at(
                 workload,
-                "Stay within its limits",
+                "Set allowed requests and limits",
                 "resources",
                 "--requests=RESOURCE=AMOUNT --limits=RESOURCE=AMOUNT",
             )])

@@ -107,11 +107,11 @@ fn used_up(
     steps.problem(object.clone(), format!("is exhausted: {used} of {hard}"));
     let raised: Vec<String> = exceeded.iter().map(|resource| format!(r#""{resource}":"AMOUNT""#)).collect();
     let patch = format!(r#"'{{"spec":{{"hard":{{{}}}}}}}'"#, raised.join(","));
-    let why = format!("the quota {name:?} allows {hard}, {used} is in use, and a {what} needs {needed}");
+    let why = format!("the quota {name:?} allows {hard}, of which {used} is in use, and a {what} needs {needed}");
     Some(
         Cause::new(format!("{workload} cannot create more pods: {why}."))
             .run("Raise the quota", format!("stay patch {} -p {patch}", argument(&object)))
-            .advise("Or delete objects that count against the quota, such as other pods of the namespace"),
+            .advise("Or delete objects that count against the quota, such as other pods in the namespace"),
     )
 }
 
@@ -132,9 +132,9 @@ fn undeclared<'a>(quota: &'a ResourceQuota, pod: &Pod) -> Vec<&'a str> {
 
 fn requires(quota: &ResourceQuota, workload: &ObjectRef, missing: &[&str], steps: &mut Steps) -> Cause {
     let (names, namespace) = (missing.join(", "), &workload.namespace);
-    steps.problem(ObjectRef::of(quota), format!("requires {names} of every container"));
+    steps.problem(ObjectRef::of(quota), format!("requires every container to set {names}"));
     no_pods(workload, &format!("the quota {:?} requires every container to set {names}", quota.meta().name))
-        .with([set_at(workload, "Set them", "resources", &flags(missing))])
+        .with([set_at(workload, "Set the missing values", "resources", &flags(missing))])
         .run("Or set container defaults with a LimitRange", format!("stay apply -n {namespace} -f LIMITRANGE.yaml"))
 }
 

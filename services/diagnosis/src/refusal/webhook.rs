@@ -63,7 +63,7 @@ pub fn explain(
 pub fn of_unknown(workload: &ObjectRef, failed: &FailedCreate<'_>) -> Cause {
     let find = "stay get validatingwebhookconfigurations,mutatingwebhookconfigurations";
     no_pods(workload, &quoted(failed.message))
-        .run("If that names a webhook, find its configuration", find)
+        .run("If the error mentions a webhook, find its configuration", find)
         .advise("Restart the webhook's server, or set its failurePolicy to Ignore")
 }
 

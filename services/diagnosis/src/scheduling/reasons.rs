@@ -104,7 +104,7 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
         Reason::NoVolume => {
             let (claims, namespace) = (claims_of(pod), &pod.meta().namespace);
             let claim = claims.first().map_or("CLAIM", |used| &used.claim);
-            let see = command("See why", format!("stay why pvc/{claim} -n {namespace}"));
+            let see = command("Find out why it is not ready", format!("stay why pvc/{claim} -n {namespace}"));
             (format!("{nodes} {have} no volume for its claims"), vec![see])
         }
         Reason::TooManyVolumes => (
@@ -113,7 +113,7 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
         ),
         Reason::NotEnoughStorage => (
             format!("{nodes} {have} too little storage left for its claims"),
-            vec![advice("Request less storage, or add some to the driver's pool")],
+            vec![advice("Request less storage, or add capacity to the driver's pool")],
         ),
         Reason::VolumeZone => (
             format!("{nodes} {are} in a different zone from its volume"),
@@ -125,7 +125,9 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
         ),
         Reason::DevicesElsewhere => (
             format!("{nodes} cannot use the devices allocated to its ResourceClaim"),
-            vec![advice("Make room for it on a node that can, or delete the other pods that use the claim")],
+            vec![advice(
+                "Make room for the pod on a node that can use the devices, or delete the other pods that use the claim",
+            )],
         ),
         Reason::DiskConflict => {
             (format!("another pod on {nodes} uses its disk"), vec![advice("Delete the other pod, or use another disk")])
@@ -156,7 +158,7 @@ fn shown(resource: &str, amount: i64) -> String {
 }
 
 fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement {
-    let lower = remedies::set(pod, "Request less", "resources", &format!("--requests={resource}=AMOUNT"));
+    let lower = remedies::set(pod, "Lower the request", "resources", &format!("--requests={resource}=AMOUNT"));
     let have = if unfit.count == 1 { "has" } else { "have" };
     let by_node = || unfit.nodes.iter().zip(&unfit.shortages);
     let Some((largest, whole)) = by_node().max_by_key(|(_, shortage)| shortage.allocatable) else {
@@ -194,7 +196,7 @@ fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement
 fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str, value: &str) -> Judgement {
     let (is, have) = if unfit.count == 1 { ("is", "has") } else { ("are", "have") };
     let node = unfit.nodes.first().map_or("NODE", String::as_str);
-    let see = || vec![command("See why", format!("stay why node/{node}"))];
+    let see = || vec![command("Find out why it is not ready", format!("stay why node/{node}"))];
     match key {
         taint::NOT_READY | taint::UNREACHABLE => {
             return (format!("{nodes} {is} not ready"), see());
@@ -221,7 +223,7 @@ fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str,
         format!("{nodes} {have} the taint {shown}, which it does not tolerate"),
         vec![
             advice(format!("Tolerate the taint: add {toleration} to {}", remedies::field(pod, "tolerations"))),
-            command("Or remove it", format!("stay taint nodes {node} {key}:{effect}-")),
+            command("Or remove the taint", format!("stay taint nodes {node} {key}:{effect}-")),
         ],
     )
 }
@@ -277,9 +279,9 @@ fn ports(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str) -> Judgemen
     let text = match taken {
         Some((other, protocol, port)) => {
             let node = &spec(other).node_name;
-            format!("its host port {port}/{protocol} is taken by {} on {node}", ObjectRef::of(&***other))
+            format!("its host port {port}/{protocol} is in use by {} on {node}", ObjectRef::of(&***other))
         }
-        None => format!("its host ports are taken on {nodes}"),
+        None => format!("its host ports are already in use on {nodes}"),
     };
     (text, vec![remedy])
 }
@@ -301,7 +303,10 @@ fn spread(pod: &Pod, nodes: &str, reason: &Reason<'_>) -> Judgement {
     let skew = required.iter().map(|one| one.max_skew).min().unwrap_or(1);
     (
         format!("on {nodes} its pods would be spread too unevenly over {keys}: maxSkew is {skew}"),
-        vec![advice(format!("Add nodes where it has the fewest pods, or raise maxSkew in {field}")), prefer],
+        vec![
+            advice(format!("Add nodes to the topology domain with the fewest pods, or raise maxSkew in {field}")),
+            prefer,
+        ],
     )
 }
 
@@ -314,13 +319,13 @@ fn volumes(snapshot: &Snapshot, pod: &Pod, nodes: &str) -> Judgement {
         volume.spec.as_ref()?.node_affinity.as_ref().map(|_| (used.claim, volume))
     });
     let Some((claim, volume)) = found else {
-        return (format!("{nodes} cannot reach its volumes"), vec![advice("Add a node that can")]);
+        return (format!("{nodes} cannot reach its volumes"), vec![advice("Add a node that can reach the volumes")]);
     };
     let all = snapshot.list::<Node>("").unwrap_or_default();
     let restore = local::is_local(volume).then(|| node::restore_elsewhere(snapshot, &format!("{namespace}/{claim}")));
     if let Some(home) = all.iter().find(|node| is_reachable(volume, &node.meta().labels)) {
         return (
-            format!("the volume of its claim {claim:?} is on {}, not on {nodes}", home.meta().name),
+            format!("the volume for its claim {claim:?} is on {}, not on {nodes}", home.meta().name),
             Vec::from_iter(restore.filter(|_| !node::is_ready(home))),
         );
     }
@@ -331,10 +336,10 @@ fn volumes(snapshot: &Snapshot, pod: &Pod, nodes: &str) -> Judgement {
     let mut remedies = vec![advice("Bring that node back")];
     remedies.extend(restore);
     remedies.push(command(
-        "Or give up the data: delete the claim, and create it again unless a StatefulSet does so",
+        "Or discard the data: delete the claim, and recreate it unless a StatefulSet does so",
         format!("stay delete pvc/{claim} -n {namespace} --wait=false"),
     ));
-    (format!("the volume of its claim {claim:?} is on {node}"), remedies)
+    (format!("the volume for its claim {claim:?} is on {node}"), remedies)
 }
 
 #[cfg(test)]

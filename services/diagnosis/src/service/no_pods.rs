@@ -28,7 +28,7 @@ pub fn explain(
     steps: &mut Steps,
 ) -> Cause {
     let (wanted, namespace) = (text(selector), &object.namespace);
-    steps.problem(object.clone(), format!("selects pods with {wanted}, and there are none"));
+    steps.problem(object.clone(), format!("selects pods with {wanted}, but none exist"));
     macro_rules! of_workload {
         ($kind:ty, $explain:path) => {
             let all = snapshot.list::<$kind>(namespace).unwrap_or_default();

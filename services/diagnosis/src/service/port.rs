@@ -73,10 +73,8 @@ pub fn declared(
     let declared = declared.map_or_else(|| "declare none".to_owned(), |ports| format!("declare {ports}"));
     steps.problem(object.clone(), format!("its port {} targets the port {what} of the pods", port.port));
     steps.problem(ObjectRef::of(pod), format!("its containers {declared}"));
-    let text = format!(
-        "The port {} of {object} targets a port {what}, which its pods do not have: they {declared}.",
-        port.port
-    );
+    let text =
+        format!("Port {} of {object} targets a port {what}, which its pods do not have: they {declared}.", port.port);
     Some(
         Cause::new(text)
             .run("Correct targetPort", correct(object, port, pod))
@@ -130,7 +128,7 @@ fn refused(
         .advise("Make the application listen on all addresses, 0.0.0.0");
     }
     let declared = declared_ports(pod).map_or_else(String::new, |ports| format!(" Its containers declare {ports}."));
-    Cause::new(format!("{object} routes to port {number} of {reference}, and nothing is listening there.{declared}"))
-        .run("If it listens on another port, correct targetPort", correct(object, port, pod))
-        .run("If it should listen there, read its log", format!("stay logs {}", argument(&reference)))
+    Cause::new(format!("{object} routes to port {number} of {reference}, but nothing is listening there.{declared}"))
+        .run("If the application listens on another port, correct targetPort", correct(object, port, pod))
+        .run("If the port is correct, read the application's log", format!("stay logs {}", argument(&reference)))
 }

@@ -58,10 +58,10 @@ pub fn explain(
     if let Some(policy) = network_policy::refusal(snapshot, client, ready[0], (target, "TCP")) {
         steps.problem(from.clone(), format!("cannot connect to port {number} of {address}"));
         steps.evidence(why);
-        steps.problem(policy.clone(), "does not allow it");
+        steps.problem(policy.clone(), "does not allow the connection");
         return Some(
             Cause::new(format!("The NetworkPolicy {} does not let {from} connect to {object}.", policy.name))
-                .run("Allow it", format!("stay edit {}", argument(&policy))),
+                .run("Allow the connection", format!("stay edit {}", argument(&policy))),
         );
     }
     broken(snapshot, object, port, (client, ready), why, steps)
@@ -100,8 +100,10 @@ fn broken(
     steps.problem(from.clone(), format!("cannot reach {to} on {there}"));
     steps.evidence(why);
     Some(if there == node {
-        Cause::new(format!("{from} cannot reach {to}, though both are on {node}: a firewall there drops packets."))
-            .run(format!("On {node}, look for rules that drop forwarded packets"), "nft list ruleset")
+        Cause::new(format!(
+            "{from} cannot reach {to}, though both are on {node}: a firewall on that node is dropping packets."
+        ))
+        .run(format!("On {node}, look for rules that drop forwarded packets"), "nft list ruleset")
     } else {
         Cause::new(format!(
             "{from} on {node} cannot reach {to}, which accepts connections on {there}: packets between these nodes are \

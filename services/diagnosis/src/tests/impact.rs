@@ -63,8 +63,8 @@ fn a_drain_moves_what_has_a_controller_and_leaves_daemons() {
         &drain("n1"),
         expect![[r#"
           replicaset/web in shop: 2 pods would start on n2
-          replicaset/web in shop: loses the files of the emptyDir "cache"
-        ! pod/solo in shop: has no controller, so nothing replaces it
+          replicaset/web in shop: would lose the files in emptyDir "cache"
+        ! pod/solo in shop: has no controller, so it would not be replaced
         ! service/web in shop: would have no ready pod until a replacement is ready
 
         2 pods would be replaced. Nothing was changed.
@@ -98,7 +98,7 @@ fn a_budget_lets_the_next_pod_go_once_a_replacement_runs() {
         &drain("n2"),
         expect![[r#"
         ! replicaset/web in shop: 1 pod would not run. No node fits a pod of replicaset/web: it requests cpu 3, but the largest node, n1, has only 2 in total; n2 is cordoned.
-        ! poddisruptionbudget/web in shop: keeps web-2, so the drain would not finish: 1 would be healthy, and the minimum is 1
+        ! poddisruptionbudget/web in shop: blocks the eviction of web-2, so the drain would not finish: 1 would be healthy, and the minimum is 1
 
         1 of 1 replacements would not run. Nothing was changed.
     "#]],
@@ -107,8 +107,8 @@ fn a_budget_lets_the_next_pod_go_once_a_replacement_runs() {
         &cluster(&pods, &(budget("one", 2, 0) + &budget("two", 2, 0))),
         &drain("n2"),
         expect![[r#"
-        ! poddisruptionbudget/one in shop: keeps web-1, web-2, so the drain would not finish: a pod with several budgets cannot be evicted
-        ! poddisruptionbudget/two in shop: keeps web-1, web-2, so the drain would not finish: a pod with several budgets cannot be evicted
+        ! poddisruptionbudget/one in shop: blocks the eviction of web-1, web-2, so the drain would not finish: a pod covered by multiple budgets cannot be evicted
+        ! poddisruptionbudget/two in shop: blocks the eviction of web-1, web-2, so the drain would not finish: a pod covered by multiple budgets cannot be evicted
 
         No pod would be replaced. Nothing was changed.
     "#]],
@@ -162,11 +162,11 @@ PersistentVolume/one:
         &loss(&["n1"]),
         expect![[r#"
           replicaset/web in shop: 1 pod would start on n2
-        ! node/n1: is part of the control plane, which would keep 0 of 1 nodes. Unless masters that are not nodes form a majority, the API stops and no pod is replaced
+        ! node/n1: is part of the control plane, which would keep 0 of 1 nodes. Unless masters that are not nodes form a majority, the API would stop and no pods would be replaced
         ! persistentvolumeclaim/data in shop: its files can be reached only from n1
-        ! statefulset/db in shop: db-0 is not replaced until n1 is deleted, or has the taint node.kubernetes.io/out-of-service
+        ! statefulset/db in shop: db-0 would not be replaced until n1 is deleted or has the taint node.kubernetes.io/out-of-service
         ! replicaset/loyal in shop: tolerates node.kubernetes.io/unreachable indefinitely, so it stays on n1
-        ! job/sum in shop: sum-1 is not replaced until n1 is deleted, or has the taint node.kubernetes.io/out-of-service
+        ! job/sum in shop: sum-1 would not be replaced until n1 is deleted or has the taint node.kubernetes.io/out-of-service
         ! service/web in shop: would have no ready pod until a replacement is ready
 
         1 pod would be replaced. Nothing was changed.
@@ -213,9 +213,9 @@ fn nothing_is_evicted_where_most_of_a_small_zone_is_lost() {
         &cluster(&["web-1 n1 0 ReplicaSet/web"], fourth),
         &loss(&["n1", "n2", "n3"]),
         expect![[r#"
-        ! node/n1: its pods are neither evicted nor replaced: 3 of the 4 nodes of its zone would not be ready
-        ! node/n2: its pods are neither evicted nor replaced: 3 of the 4 nodes of its zone would not be ready
-        ! node/n3: its pods are neither evicted nor replaced: 3 of the 4 nodes of its zone would not be ready
+        ! node/n1: its pods would be neither evicted nor replaced: 3 of the 4 nodes in its zone would not be ready
+        ! node/n2: its pods would be neither evicted nor replaced: 3 of the 4 nodes in its zone would not be ready
+        ! node/n3: its pods would be neither evicted nor replaced: 3 of the 4 nodes in its zone would not be ready
 
         No pod would be replaced. Nothing was changed.
     "#]],
@@ -246,7 +246,7 @@ fn a_deletion_takes_dependents_along_unless_a_controller_stays() {
         - pod: web-1
         - replicaset: web
         ! service/web in shop: would have no ready pod
-        ! validatingwebhookconfiguration/guard: requests that "guard.example.com" reviews fail without service/web in shop
+        ! validatingwebhookconfiguration/guard: requests reviewed by "guard.example.com" would fail without service/web in shop
 
         3 objects would be deleted. No pod would be replaced. Nothing was changed.
     "#]],
@@ -260,7 +260,7 @@ fn a_deletion_takes_dependents_along_unless_a_controller_stays() {
           replicaset/web in shop: 1 pod would start on n2
           replicaset/web in shop: its controller, deployment/web, may recreate it
         ! service/web in shop: would have no ready pod until a replacement is ready
-        ! validatingwebhookconfiguration/guard: requests that "guard.example.com" reviews fail without service/web in shop
+        ! validatingwebhookconfiguration/guard: requests reviewed by "guard.example.com" would fail without service/web in shop
 
         2 objects would be deleted. 1 pod would be replaced. Nothing was changed.
     "#]],
@@ -273,7 +273,7 @@ fn a_deletion_takes_dependents_along_unless_a_controller_stays() {
         - pod: web-1
           replicaset/web in shop: 1 pod would start on n2
         ! service/web in shop: would have no ready pod until a replacement is ready
-        ! validatingwebhookconfiguration/guard: requests that "guard.example.com" reviews fail without service/web in shop
+        ! validatingwebhookconfiguration/guard: requests reviewed by "guard.example.com" would fail without service/web in shop
 
         2 objects would be deleted. 1 pod would be replaced. Nothing was changed.
     "#]],
@@ -290,8 +290,8 @@ fn a_deletion_takes_dependents_along_unless_a_controller_stays() {
         - pod: web-1
         - replicaset: web
         - service: web
-        ! persistentvolumeclaim/data in shop: its volume disk and its files are permanently deleted
-        ! validatingwebhookconfiguration/guard: requests that "guard.example.com" reviews fail without service/web in shop
+        ! persistentvolumeclaim/data in shop: its volume disk and its files would be permanently deleted
+        ! validatingwebhookconfiguration/guard: requests reviewed by "guard.example.com" would fail without service/web in shop
 
         8 objects would be deleted. No pod would be replaced. Nothing was changed.
     "#]],
@@ -306,7 +306,7 @@ fn a_deletion_names_what_needs_the_object() {
         &deletion("ConfigMap/settings"),
         expect![[r#"
         - configmap: settings
-        ! replicaset/web in shop: no new pod starts without configmap/settings
+        ! replicaset/web in shop: new pods cannot start without configmap/settings
 
         1 object would be deleted. No pod would be replaced. Nothing was changed.
     "#]],
@@ -317,7 +317,7 @@ fn a_deletion_names_what_needs_the_object() {
         expect![[r#"
         - service: web
         ! ingress/door in shop: needs service/web
-        ! validatingwebhookconfiguration/guard: requests that "guard.example.com" reviews fail without service/web in shop
+        ! validatingwebhookconfiguration/guard: requests reviewed by "guard.example.com" would fail without service/web in shop
 
         1 object would be deleted. No pod would be replaced. Nothing was changed.
     "#]],
@@ -327,8 +327,8 @@ fn a_deletion_names_what_needs_the_object() {
         &deletion("PersistentVolumeClaim/data"),
         expect![[r#"
         - persistentvolumeclaim: data
-          persistentvolumeclaim/data in shop: stays while replicaset/web uses it
-        ! persistentvolumeclaim/data in shop: its volume disk and its files are permanently deleted
+          persistentvolumeclaim/data in shop: would remain as long as replicaset/web uses it
+        ! persistentvolumeclaim/data in shop: its volume disk and its files would be permanently deleted
 
         1 object would be deleted. No pod would be replaced. Nothing was changed.
     "#]],
@@ -359,7 +359,7 @@ PersistentVolume/disk: {spec: {persistentVolumeReclaimPolicy: Delete}}";
         expect![[r#"
         - persistentvolumeclaim: data
           persistentvolumeclaim/data in shop: its controller, statefulset/db, may recreate it
-        ! persistentvolumeclaim/data in shop: its volume disk and its files are permanently deleted
+        ! persistentvolumeclaim/data in shop: its volume disk and its files would be permanently deleted
 
         1 object would be deleted. No pod would be replaced. Nothing was changed.
     "#]],
@@ -401,7 +401,7 @@ Pod/gpu-1: {spec: {resourceClaims: [{name: gpu, resourceClaimTemplateName: gpu}]
         &cluster,
         &loss(&["n1"]),
         expect![[r#"
-        ! replicaset/fixed in shop: 1 pod would not run. Its template has the nodeName n1.
+        ! replicaset/fixed in shop: 1 pod would not run. Its template sets nodeName to n1.
           replicaset/gpu in shop: 1 pod would start on n2
 
         1 of 2 replacements would not run. Nothing was changed.

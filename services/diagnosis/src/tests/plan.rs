@@ -138,7 +138,7 @@ StatefulSet/old:
               n1: db-1
               n2: db-0
             statefulset/old  would be created
-            ! old-0 would not run. The claim "data-old-0" has no volume: there is no available PersistentVolume of class "manual", and no provisioner creates one.
+            ! old-0 would not run. The claim "data-old-0" has no volume: there is no available PersistentVolume of class "manual", and no provisioner to create one.
 
             1 of 3 new pods would not run. Nothing was changed.
         "#]],

@@ -27,10 +27,10 @@ objects:
     let found = survey(&cluster.snapshot, "shop");
     expect![[r#"
         deployment/web -n shop
-          Container "web" of pod/web-6d4b75cb6d-x7k2p cannot start: docker.io has no image "web:1".
+          Container "web" of pod/web-6d4b75cb6d-x7k2p cannot start: docker.io does not have the image "web:1".
           Use a name and tag that exist: stay set image deployment/web -n shop web=IMAGE
 
-        Not running, as expected:
+        Not running (expected):
           deployment/idle has no pods because it is scaled to 0.
           pod/tool is starting on n1.
     "#]]

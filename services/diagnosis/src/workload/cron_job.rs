@@ -37,7 +37,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
     let next = match next_run(&spec, snapshot.now) {
         Ok(next) => next,
         Err(error) => {
-            steps.problem(object.clone(), format!("has the invalid schedule {:?}", spec.schedule));
+            steps.problem(object.clone(), format!("has an invalid schedule {:?}", spec.schedule));
             return Some(
                 Cause::new(format!("{object} is not starting Jobs: {}.", quoted(&error)))
                     .run("Correct spec.schedule or spec.timeZone", format!("stay edit {}", argument(&object))),

@@ -56,8 +56,10 @@ pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) 
     stuck.iter().for_each(|condition| steps.evidence(&condition.message));
     if spec.paused && updated < wanted {
         return Some(
-            Cause::new(format!("The rollout of {object} is paused: its last change is not applied to the pods."))
-                .run("Resume it", format!("stay rollout resume {}", argument(&object))),
+            Cause::new(format!(
+                "The rollout of {object} is paused: its latest change has not been applied to the pods."
+            ))
+            .run("Resume it", format!("stay rollout resume {}", argument(&object))),
         );
     }
     if let Some(refused) = stuck.filter(|condition| condition.reason == reason::REPLICA_SET_CREATE_ERROR) {

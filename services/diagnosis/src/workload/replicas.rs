@@ -108,5 +108,5 @@ fn explain(snapshot: &Snapshot, replicas: &Replicas<'_>, steps: &mut Steps) -> O
 
 pub fn scaled_to_zero(object: &ObjectRef) -> Cause {
     Cause::normal(format!("{object} has no pods because it is scaled to 0."))
-        .run("Start it", format!("stay scale {} --replicas=1", argument(object)))
+        .run("Scale it up", format!("stay scale {} --replicas=1", argument(object)))
 }

@@ -38,19 +38,19 @@ pub struct Connection {
     /// Path to the client certificate's key
     #[arg(long, global = true, value_name = "FILE")]
     pub client_key: Option<String>,
-    /// Bearer token, in place of the user's other credentials
+    /// Bearer token to use instead of the user's other credentials
     #[arg(long, global = true, value_name = "TOKEN")]
     pub token: Option<String>,
-    /// Act as this user; system:serviceaccount:NAMESPACE:NAME is a service account
+    /// User to impersonate; for a service account, use system:serviceaccount:NAMESPACE:NAME
     #[arg(long = "as", global = true, value_name = "USER")]
     pub as_user: Option<String>,
-    /// Act as a member of this group; can be repeated
+    /// Group to impersonate; can be repeated
     #[arg(long, global = true, value_name = "GROUP")]
     pub as_group: Vec<String>,
-    /// Act as the user with this uid
+    /// UID to impersonate
     #[arg(long, global = true, value_name = "UID")]
     pub as_uid: Option<String>,
-    /// Act as a user with this extra attribute; can be repeated
+    /// Extra attribute for the impersonated user; can be repeated
     #[arg(long, global = true, value_name = "KEY=VALUE")]
     pub as_user_extra: Vec<String>,
     /// Name to verify the server's certificate against, instead of its hostname
@@ -59,7 +59,7 @@ pub struct Connection {
     /// Do not verify the server's certificate; an attacker on the network can then read and change all requests
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub insecure_skip_tls_verify: bool,
-    /// How long the server may take to start responding: 500ms, 5s; 0 sets no limit
+    /// How long to wait for the server to start responding, such as 500ms or 5s; 0 means no timeout
     #[arg(long, global = true, value_name = "SPAN", default_value = "0", value_parser = duration::limit)]
     pub request_timeout: Duration,
     /// Verbosity; at 6 or higher, requests for objects are printed to standard error
@@ -82,13 +82,13 @@ impl Connection {
 /// Manifests to read.
 #[derive(Clone, Debug, Default, ClapArgs)]
 pub struct Filenames {
-    /// Files or directories of manifests; - for standard input
+    /// Manifest files or directories; use - for standard input
     #[arg(short = 'f', long = "filename", value_name = "FILE", value_delimiter = ',')]
     pub filenames: Vec<String>,
     /// Process directories recursively
     #[arg(short = 'R', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub recursive: bool,
-    /// Build manifests from this kustomization directory; needs kustomize or kubectl
+    /// Build manifests from this kustomization directory; requires kustomize or kubectl
     #[arg(short = 'k', long, value_name = "DIR")]
     pub kustomize: Option<String>,
 }
@@ -102,10 +102,10 @@ impl Filenames {
 /// Selectors of objects.
 #[derive(Clone, Debug, Default, ClapArgs)]
 pub struct SelectorFlags {
-    /// Label selector: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector, such as key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// Field selector: status.phase=Running,spec.nodeName!=n1
+    /// Field selector, such as status.phase=Running,spec.nodeName!=n1
     #[arg(long, value_name = "FIELDS")]
     pub field_selector: Option<String>,
     /// Include all namespaces
@@ -125,13 +125,14 @@ impl SelectorFlags {
 /// Flags of commands that write.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct WriteFlags {
-    /// Print what would be done: "client" sends no request, "server" runs all checks without storing
+    /// Print what would be done: "client" sends no request, "server" runs all checks without saving changes
     #[arg(long, global = true, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
     /// Name of the field manager
     #[arg(long, global = true, default_value = "stay")]
     pub field_manager: String,
-    /// How to handle unknown and duplicate fields: "strict" (true) fails, "warn" prints warnings, "ignore" (false) accepts
+    /// How to handle unknown and duplicate fields: "strict" (true) fails, "warn" prints warnings, "ignore" (false)
+    /// accepts them silently
     #[arg(long, global = true, value_enum, num_args = 0..=1, require_equals = true, default_value = "strict", default_missing_value = "strict")]
     pub validate: Validate,
 }
@@ -139,7 +140,7 @@ pub struct WriteFlags {
 /// Flags of commands that modify existing objects.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct PatchFlags {
-    /// Print what would be done: "client" sends no request, "server" runs all checks without storing
+    /// Print what would be done: "client" sends no request, "server" runs all checks without saving changes
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
     /// Name of the field manager

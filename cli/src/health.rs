@@ -479,7 +479,7 @@ pub mod tests {
         for master in cluster.masters.values_mut().flatten() {
             master.store.as_mut().unwrap().members[2].votes = false;
         }
-        assert_eq!(text(&cluster), "error: master m3 does not vote yet\n");
+        assert_eq!(text(&cluster), "error: master m3 is not a voting member yet\n");
     }
 
     #[test]
@@ -503,15 +503,15 @@ pub mod tests {
         cluster.nodes.push(node("w2", "Unknown"));
         cluster.last_backup = None;
         expect![[r#"
-            error: m2 cannot reach the store of m1 at https://m1:2380: connection refused
-            error: the store of m2 reports: memberID:1 alarm:NOSPACE
+            error: m2 cannot reach the store on m1 at https://m1:2380: connection refused
+            error: the store on m2 reports: memberID:1 alarm:NOSPACE
             error: master m3 is not responding: no route to host
             error: node w2 is not ready
-            warning: the certificate of the apiserver on m2 expires in 5 days
+            warning: the apiserver certificate on m2 expires in 5 days
             warning: w1: its certificate ends
-            warning: the disk of m2 is slow: one in ten recent syncs took 250 ms or more
+            warning: the disk on m2 is slow: one in ten recent syncs took 250 ms or more
             warning: m2 is 8000 entries behind
-            warning: the store of m2 holds 90 of 100 bytes
+            warning: the store on m2 is using 90 of 100 bytes
             warning: node w1 lacks Vxlan
             warning: the masters run different builds: 0.1.0, 0.2.0
             warning: there is no backup

@@ -61,16 +61,16 @@ pub fn load(connection: &Connection) -> anyhow::Result<Access> {
         let looked: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
         let alternative = match cfg!(target_os = "linux") {
             true => "start a cluster with `forestay up`",
-            false => "copy one from a master; a cluster itself needs Linux",
+            false => "copy one from a master; running a cluster requires Linux",
         };
         bail!("no kubeconfig found (tried {}): pass --kubeconfig, or {alternative}", looked.join(", "));
     }
     let has_details = connection.as_uid.is_some() || !connection.as_group.is_empty();
     if connection.as_user.is_none() && !connection.as_user_extra.is_empty() {
-        bail!("--as-user-extra needs --as, the user to act as");
+        bail!("--as-user-extra requires --as to specify the user to impersonate");
     }
     if connection.as_user.is_none() && has_details {
-        bail!("--as-group and --as-uid need --as, the user to act as");
+        bail!("--as-group and --as-uid require --as to specify the user to impersonate");
     }
     let files = Kubeconfig::read(&present)?;
     refuse_plugins_in(Path::new(ports_and_paths::DATA_DIR), &files)?;
@@ -91,7 +91,7 @@ fn refuse_plugins_in(data_dir: &Path, files: &Kubeconfig) -> anyhow::Result<()> 
     for (name, (path, entry)) in files.entries("users") {
         if !entry["user"]["exec"].is_null() && std::path::absolute(path)?.starts_with(data_dir) {
             bail!(
-                "{}: the user {name:?} runs a command, which Forestay never writes there: if it is yours, keep it in another kubeconfig",
+                "{}: the user {name:?} runs a command, which Forestay never writes there: if you added it, move it to a separate kubeconfig",
                 path.display()
             );
         }
@@ -115,7 +115,7 @@ fn unknown_settings(files: &Kubeconfig) -> Vec<String> {
         for (name, (path, entry)) in files.entries(list) {
             let keys = entry[field].as_object().into_iter().flat_map(|settings| settings.keys());
             for key in keys.filter(|key| !known.split(' ').any(|known| known == *key)) {
-                warnings.push(format!("{}: the {field} {name:?} has the unknown setting {key:?}", path.display()));
+                warnings.push(format!("{}: the {field} {name:?} has an unknown setting {key:?}", path.display()));
             }
         }
     }
@@ -137,7 +137,7 @@ fn has_no_overrides(connection: &Connection) -> bool {
 
 fn overrides(connection: &Connection) -> anyhow::Result<Overrides> {
     let pair = |text: &String| {
-        let pair = text.split_once('=').with_context(|| format!("--as-user-extra takes KEY=VALUE, not {text:?}"));
+        let pair = text.split_once('=').with_context(|| format!("--as-user-extra expects KEY=VALUE, not {text:?}"));
         pair.map(|(key, value)| (key.to_owned(), value.to_owned()))
     };
     Ok(Overrides {

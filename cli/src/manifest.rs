@@ -272,7 +272,7 @@ fn checked(
 ) -> Result<(Manifest, Vec<yaml::Error>), Vec<yaml::Error>> {
     let at = |place: Position, message: String| vec![document.error(place, message)];
     let Some(fields) = document.value.as_object() else {
-        return Err(at(document.start(), "an object was expected, with apiVersion, kind and metadata".to_owned()));
+        return Err(at(document.start(), "expected an object with apiVersion, kind and metadata".to_owned()));
     };
     let text = |field: &str| match fields.get(field) {
         Some(Value::String(text)) if !text.is_empty() => Ok(text.clone()),

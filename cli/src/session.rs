@@ -146,7 +146,10 @@ impl Session {
         let problems = conditions.filter(|condition| condition.status != condition::TRUE);
         let problems: Vec<String> =
             problems.map(|condition| format!("{}: {}", condition.reason, condition.message)).collect();
-        bail!("the CustomResourceDefinition {name:?} is not served after {SERVED_MAX:?}. {}", problems.join("; "))
+        bail!(
+            "the CustomResourceDefinition {name:?} is still not being served after {SERVED_MAX:?}. {}",
+            problems.join("; ")
+        )
     }
 
     /// The client of the API.

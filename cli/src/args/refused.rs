@@ -7,7 +7,7 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
-const NO_CACHE: &str = "stay does not cache, and queries the server each time: omit the flag";
+const NO_CACHE: &str = "stay does not use a cache: omit the flag";
 const NO_MANAGED_FIELDS: &str = "this output does not include managedFields: omit the flag";
 const LAST_APPLIED: &str = "the text is in the kubectl.kubernetes.io/last-applied-configuration annotation: use `stay get`, \
                             `stay edit` or `stay apply`";
@@ -20,7 +20,7 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("", "kuberc --kuberc", "stay does not read kuberc: use shell aliases"),
     ("", "alpha", "use kubectl for its experimental commands"),
     ("", "--cache-dir", NO_CACHE),
-    ("", "--disable-compression", "stay never asks for compression: omit the flag"),
+    ("", "--disable-compression", "stay does not request compression: omit the flag"),
     ("", "--match-server-version", "compare the versions that `stay version` prints"),
     ("", "--username --password", "the API server does not accept passwords: use --token or a client certificate"),
     ("", "--profile --profile-output", "Go profiling does not apply to stay: use perf"),
@@ -31,20 +31,20 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("apply", "view-last-applied set-last-applied edit-last-applied", LAST_APPLIED),
     ("apply", "--openapi-patch", "stay knows the merge keys of all built-in kinds: omit the flag"),
     ("apply", "--applyset", "use --prune with -l"),
-    ("attach, run", "--detach-keys", "stop stay from another terminal to detach: the container keeps running"),
+    ("attach, run", "--detach-keys", "to detach, stop stay from another terminal; the container keeps running"),
     ("cluster-info", "dump", "use `stay support-bundle`"),
     ("config", "set unset set-cluster set-credentials", "edit the kubeconfig file"),
     ("config", "delete-cluster delete-user rename-context", "edit the kubeconfig file"),
     ("config view", "--merge", "pass --kubeconfig to view a single file"),
     ("cp", "--retries", "run the command again"),
-    ("create", "--edit", "write the object into a file with --dry-run=client -o yaml, and edit that"),
+    ("create", "--edit", "write the object to a file with --dry-run=client -o yaml, then edit the file"),
     ("create, edit", "--windows-line-endings", "let the editor convert line endings: LF and CRLF are both accepted"),
-    ("describe, drain, events", "--chunk-size", "the server sends long lists in parts: omit the flag"),
-    ("diff", "--concurrency", "objects are compared one after the other: omit the flag"),
-    ("edit", "--output-patch", "edit a file, and see the change with `stay diff -f FILE`"),
-    ("edit", "--save-config", "edit a file, and use `stay apply -f FILE`"),
+    ("describe, drain, events", "--chunk-size", "the server paginates long lists automatically: omit the flag"),
+    ("diff", "--concurrency", "objects are compared sequentially: omit the flag"),
+    ("edit", "--output-patch", "edit a file, then preview the change with `stay diff -f FILE`"),
+    ("edit", "--save-config", "edit a file, then run `stay apply -f FILE`"),
     ("edit, taint", "--validate", "the change is always validated: omit the flag"),
-    ("exec", "--filename -f", "name the pod, or TYPE/NAME"),
+    ("exec", "--filename -f", "specify a pod name or TYPE/NAME"),
     ("explain", "--output -o", "there is only one format; `stay get --raw /openapi/v3` lists the schemas"),
     ("expose", "--overrides --override-type", "pipe --dry-run=client -o yaml into `stay patch --local -f -`"),
     ("get", "--server-print", "choose columns with -o custom-columns"),
@@ -80,7 +80,7 @@ pub fn explain(error: clap::Error, grammar: &Command, words: &[OsString]) -> cla
     match REFUSED.iter().find(|(commands, names, _)| is_meant(commands) && names.split(' ').any(|name| name == unknown))
     {
         Some((.., remedy)) => {
-            clap::Error::raw(error.kind(), format!("{unknown} of kubectl is not supported: {remedy}\n"))
+            clap::Error::raw(error.kind(), format!("kubectl's {unknown} is not supported: {remedy}\n"))
         }
         None => error,
     }
@@ -93,7 +93,7 @@ mod tests {
 
     fn is_refused(words: &[&str], name: &str) -> bool {
         let error = args::parse(["stay"].iter().chain(words).copied()).err().map(|error| error.to_string());
-        error.is_some_and(|error| error.contains(&format!("{name} of kubectl is not supported: ")))
+        error.is_some_and(|error| error.contains(&format!("kubectl's {name} is not supported: ")))
     }
 
     /// Whether a flag is read as kubectl reads it: a switch takes no value from the next word.
@@ -141,7 +141,7 @@ mod tests {
         let error = args::parse("stay -n a describe pods --chunk-size=5".split(' ')).unwrap_err().to_string();
         assert_eq!(
             error,
-            "error: --chunk-size of kubectl is not supported: the server sends long lists in parts: omit the flag\n"
+            "error: kubectl's --chunk-size is not supported: the server paginates long lists automatically: omit the flag\n"
         );
     }
 }

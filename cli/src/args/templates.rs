@@ -23,7 +23,7 @@ pub fn add_flags(command: Command) -> Command {
     let template = flag(TEMPLATE).value_name("TEMPLATE");
     let allow_missing = flag(ALLOW_MISSING).value_parser(value_parser!(bool)).num_args(0..=1).require_equals(true);
     command
-        .arg(template.help("Template or template file for -o; a Go template if -o is not set"))
+        .arg(template.help("Template string or file to use with -o; treated as a Go template if -o is not set"))
         .arg(allow_missing.default_missing_value("true").help("Ignore missing fields in templates [default: true]"))
 }
 

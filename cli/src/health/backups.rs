@@ -109,7 +109,7 @@ fn check_volumes(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         problems.push(warning(
             format!("the files of {names} are not in any backup"),
             format!(
-                "on {master}: `forestay backup --backup-claims --to /var/lib/forestay-backup-{}`; for scheduled backups, start a master with --backup-claims",
+                "on {master}, run `forestay backup --backup-claims --to /var/lib/forestay-backup-{}`; for scheduled backups, start a master with --backup-claims",
                 now.strftime("%Y%m%d-%H%M%S")
             ),
         ));
@@ -118,9 +118,9 @@ fn check_volumes(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let replaced = saved.lost.iter().filter(|(uid, _)| cluster.examined.is_done && !bound.contains_key(*uid));
     problems.extend(replaced.map(|(uid, LostVolume { master, claim, copied })| {
         warning(
-            format!("backups keep the last copy of a lost volume of {claim}, from {copied}"),
+            format!("the backups hold the last copy of a lost volume for {claim}, saved at {copied}"),
             format!(
-                "on {master}: `forestay restore --to-time now --claims {claim} --volume {uid}`; or, to delete its files permanently, `forestay backups --give-up-volume {uid}`"
+                "on {master}, run `forestay restore --to-time now --claims {claim} --volume {uid}`; or, to delete its files permanently, run `forestay backups --give-up-volume {uid}`"
             ),
         )
     }));

@@ -10,7 +10,7 @@ use super::{Cluster, Problem, error, said, warning};
 pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let mut problems: Vec<Problem> = cluster.answering().flat_map(|status| of_master(status, now)).collect();
     for node in &cluster.nodes {
-        let (name, remedy) = (&node.meta().name, "check that node's log for why the certificate was not renewed");
+        let (name, remedy) = (&node.meta().name, "check that node's log to see why the certificate was not renewed");
         problems.extend(said(node, CERTIFICATE_OVERDUE).map(|(_, what)| warning(format!("{name}: {what}"), remedy)));
     }
     problems
@@ -26,9 +26,9 @@ fn of_master(status: &StatusResponse, now: Timestamp) -> Vec<Problem> {
             let what = if left > 0 { format!("expires in {} days", left / 86_400) } else { "has expired".to_owned() };
             let remedy = match certificate.name.ends_with("authority") {
                 true => "run `forestay keys rotate-authorities` on a master",
-                false => "restart the master, and check its log for why the certificate was not renewed",
+                false => "restart the master, and check its log to see why the certificate was not renewed",
             };
-            let what = format!("the certificate of the {} on {name} {what}", certificate.name);
+            let what = format!("the {} certificate on {name} {what}", certificate.name);
             problems.push(if left > 0 { warning(what, remedy) } else { error(what, remedy) });
         }
     }

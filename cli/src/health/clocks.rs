@@ -32,7 +32,7 @@ fn of_clocks(clocks: &BTreeMap<&str, Ahead>) -> Vec<Problem> {
     let describe = |name: &str, millis: i64| {
         let span = SignedDuration::from_secs(millis.saturating_abs().saturating_add(500) / 1000);
         format!(
-            "the clock of {name} is {} that of {reference} by {span:#}",
+            "the clock on {name} is {} the clock on {reference} by {span:#}",
             if millis > 0 { "ahead of" } else { "behind" }
         )
     };
@@ -74,10 +74,13 @@ mod tests {
         assert_eq!(
             told([("a", 0..=0), ("b", 90_000..=90_001), ("c", 90_000..=90_009)]),
             [
-                "error: the clock of a is behind that of b by 1m 30s",
-                "warning: the clock of this machine is behind that of b by 1m 30s",
+                "error: the clock on a is behind the clock on b by 1m 30s",
+                "warning: the clock on this machine is behind the clock on b by 1m 30s",
             ]
         );
-        assert_eq!(told([("a", 0..=0), ("b", 5_000..=5_000)]), ["warning: the clock of b is ahead of that of a by 5s"]);
+        assert_eq!(
+            told([("a", 0..=0), ("b", 5_000..=5_000)]),
+            ["warning: the clock on b is ahead of the clock on a by 5s"]
+        );
     }
 }

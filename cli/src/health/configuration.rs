@@ -54,7 +54,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         }
         let what = format!("{machine} is not running with the cluster's settings: {reason}");
         problems.push(match refused {
-            true => error(what, "correct that on the machine, or change the value with `forestay settings set`"),
+            true => error(what, "fix the problem on that machine, or change the value with `forestay settings set`"),
             false => warning(what, "masters restart one at a time: `forestay settings list` shows the progress"),
         });
     }

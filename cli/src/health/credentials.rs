@@ -62,7 +62,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         ),
         (None, None) if cluster.is_refused => error(
             format!("the cluster rejects this kubeconfig's credentials: {reason}"),
-            "doctor needs administrator credentials: use the admin.kubeconfig of a master",
+            "doctor needs administrator credentials: use admin.kubeconfig from a master",
         ),
         (None, None) => return Vec::new(),
     };

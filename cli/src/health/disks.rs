@@ -57,15 +57,15 @@ fn of_space(name: &str, disk: &Disk) -> Option<Problem> {
     let inodes = format!("{path} has {} of {} inodes free", disk.inodes_free, disk.inodes);
     let remedy =
         "delete files or unused images there, or enlarge the disk; running processes recover without a restart";
-    let full = |detail| error(format!("the disk of {name} is full: {detail}"), remedy);
-    let nearly_full = |detail| warning(format!("the disk of {name} is nearly full: {detail}"), remedy);
+    let full = |detail| error(format!("the disk on {name} is full: {detail}"), remedy);
+    let nearly_full = |detail| warning(format!("the disk on {name} is nearly full: {detail}"), remedy);
     if available < required {
         Some(full(bytes))
     } else if disk.inodes > 0 && disk.inodes_free == 0 {
         Some(full(inodes))
     } else if !disk.error.is_empty() {
-        let what = format!("the disk of {name} cannot be written: {path}: {}", disk.error);
-        Some(error(what, "`dmesg` on that machine shows whether the disk has failed, or was mounted read-only"))
+        let what = format!("the disk on {name} is not writable: {path}: {}", disk.error);
+        Some(error(what, "run `dmesg` on that machine to see whether the disk has failed or was mounted read-only"))
     } else if available < required.saturating_mul(REQUIRED_TIMES).max(disk.capacity_bytes / FREE_SHARE_MIN) {
         Some(nearly_full(bytes))
     } else {
@@ -89,7 +89,7 @@ pub fn check_speed(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
             true => (probed, "a sync takes"),
             false => (recent.unwrap_or_default(), "one in ten recent syncs took"),
         };
-        let what = format!("the disk of {name} is slow: {which} {:.0} ms or more", seconds * 1e3);
+        let what = format!("the disk on {name} is slow: {which} {:.0} ms or more", seconds * 1e3);
         let remedy = "put --data-dir on a faster disk, or on one that nothing else writes to";
         if is_impaired && recent.is_some() && seconds >= STALLED_SECONDS {
             problems.push(error(what, remedy));
@@ -109,11 +109,8 @@ mod tests {
     fn a_disk_with_space_may_lack_inodes_or_be_read_only() {
         let roomy = Disk { path: "/d".into(), capacity_bytes: 1 << 40, available_bytes: 1 << 39, ..Disk::default() };
         let what = |disk| of_space("m1", &disk).map(|problem| problem.what).unwrap_or_default();
-        assert_eq!(what(Disk { inodes: 9, ..roomy.clone() }), "the disk of m1 is full: /d has 0 of 9 inodes free");
-        assert_eq!(
-            what(Disk { error: "EROFS".into(), ..roomy.clone() }),
-            "the disk of m1 cannot be written: /d: EROFS"
-        );
+        assert_eq!(what(Disk { inodes: 9, ..roomy.clone() }), "the disk on m1 is full: /d has 0 of 9 inodes free");
+        assert_eq!(what(Disk { error: "EROFS".into(), ..roomy.clone() }), "the disk on m1 is not writable: /d: EROFS");
         assert_eq!(what(roomy), "");
     }
 
@@ -121,8 +118,8 @@ mod tests {
     fn a_slow_disk_is_an_error_only_beside_its_effects_and_stands_before_them() {
         let mut cluster = sound();
         cluster.masters.values_mut().flatten().next().unwrap().store.as_mut().unwrap().recent_sync_seconds_p90 = 3.0;
-        assert!(text(&cluster).starts_with("warning: the disk of m1 is slow"));
+        assert!(text(&cluster).starts_with("warning: the disk on m1 is slow"));
         cluster.api = Some("no answer".into());
-        assert!(text(&cluster).starts_with("error: the disk of m1 is slow"));
+        assert!(text(&cluster).starts_with("error: the disk on m1 is slow"));
     }
 }

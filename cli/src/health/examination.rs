@@ -107,7 +107,7 @@ impl Cluster {
         let inventory = Inventory::read(session, &nodes).await.map_err(|error| format!("{error:#}"));
         found.volumes = found.or_unchecked("volumes", inventory);
         for (node, listed) in &found.volumes.nodes {
-            found.unchecked.extend(listed.as_ref().err().map(|why| (format!("the volumes of {node}"), why.clone())));
+            found.unchecked.extend(listed.as_ref().err().map(|why| (format!("the volumes on {node}"), why.clone())));
         }
     }
 
@@ -123,7 +123,7 @@ impl Cluster {
         let (paths, probes) =
             tokio::join!(reachability::observe(&network, &peers), pod_network::observe(&client, &network, &peers));
         for (node, paths) in paths {
-            self.paths.extend(found.or_unchecked(&format!("the network of {node}"), paths));
+            self.paths.extend(found.or_unchecked(&format!("the network on {node}"), paths));
         }
         for (node, lost) in probes {
             let lost = found.or_unchecked(&format!("the pod network on {node}"), lost);

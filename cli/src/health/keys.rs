@@ -70,7 +70,7 @@ fn unregistered(cluster: &Cluster) -> Vec<Problem> {
     let valid = cluster.examined.keys.joined_nodes.iter().filter(|node| !node.has_untrusted_ca);
     let problem = |JoinedNode { name, address, .. }: &JoinedNode| {
         warning(
-            format!("the machine at {address} holds the certificates of node {name}, but there is no such Node"),
+            format!("the machine at {address} holds the certificates for node {name}, but there is no such Node"),
             format!(
                 "this is expected while it starts, or with --runtime none; if you do not recognize the machine, run `forestay revocations create user:system:node:{name}` on a master"
             ),
@@ -90,5 +90,5 @@ fn unfinished(cluster: &Cluster) -> Option<Problem> {
             "run `forestay keys rotate-encryption` on a master; `forestay keys status` shows what it is waiting for"
         }
     };
-    Some(warning(format!("a key rotation is unfinished, at {}", stage.escape_debug()), remedy))
+    Some(warning(format!("a key rotation is unfinished, at stage {}", stage.escape_debug()), remedy))
 }

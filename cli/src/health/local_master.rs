@@ -38,6 +38,6 @@ mod tests {
         fs::create_dir(data.path().join("store")).unwrap();
         let mut cluster = Cluster { api: Some("connection refused".into()), ..Cluster::default() };
         cluster.examined.local_disk = disk(&kubeconfig).map(|(name, disk)| (name, Disk { available_bytes: 0, ..disk }));
-        assert!(text(&cluster).starts_with("error: the disk of m1 is full"), "{}", text(&cluster));
+        assert!(text(&cluster).starts_with("error: the disk on m1 is full"), "{}", text(&cluster));
     }
 }

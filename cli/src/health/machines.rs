@@ -67,7 +67,7 @@ async fn ask_master(config: &Config, server: &str) -> Result<Machine, Failure> {
 /// Nodes that are not ready are asked too: their disk or clock may be why.
 pub async fn of_nodes(session: &Session, nodes: &[Node]) -> Inspections {
     let nodes = || nodes.iter().filter(|node| kubelet_port(node).is_some());
-    let late = Failure::Refused(format!("the other nodes took {} s", NODES_WITHIN.as_secs()));
+    let late = Failure::Refused(format!("timed out after {} s while checking other nodes", NODES_WITHIN.as_secs()));
     let mut found: Inspections = nodes().map(|node| (node.meta().name.clone(), Err(late.clone()))).collect();
     let asked = nodes().map(|node| async move {
         let (name, limit) = (&node.meta().name, if is_ready(node) { PATIENCE } else { ANSWER_WITHIN });
@@ -82,7 +82,9 @@ async fn ask_kubelet(session: &Session, node: &Node) -> Result<Machine, Failure>
     let answer = Call::get(format!("/api/v1/nodes/{}/proxy/debug/machine", node.meta().name)).bytes(session).await;
     let body =
         answer.map_err(|error| match error.downcast_ref::<api_client::Error>().map(|error| error.status().code) {
-            Some(404) if has_stock_kubelet(node) => Failure::Refused("it runs Kubernetes' kubelet".to_owned()),
+            Some(404) if has_stock_kubelet(node) => {
+                Failure::Refused("it runs the upstream Kubernetes kubelet".to_owned())
+            }
             Some(404) => Failure::Refused(ANOTHER_BUILD.to_owned()),
             Some(400 | 403 | 429) => Failure::Refused(error.to_string()),
             _ => Failure::Unreachable(error.to_string()),

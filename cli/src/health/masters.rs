@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use super::{Cluster, Problem, error};
 
 /// The way on without a majority.
-pub const RECOVER: &str = "if half or more of them are permanently lost, `forestay recover` on a surviving master keeps \
-    its writes, and discards those that only the lost masters have";
+pub const RECOVER: &str = "if half or more of them are permanently lost, run `forestay recover` on a surviving master; this keeps that \
+    master's writes and discards those that only the lost masters have";
 
 /// How to turn a master of another cluster into a member of the cluster of `successor`. `--force` is safe, because
 /// `--master-only` always saves the data; it is needed because the master's former peers may be gone.
@@ -51,9 +51,9 @@ impl Cluster {
         });
         match has_majority {
             true => format!(
-                "start it; if it is permanently lost, `forestay members --remove {name}` on another master, then join a new one"
+                "start the master; if it is permanently lost, run `forestay members --remove {name}` on another master, then join a new one"
             ),
-            false => format!("start it; {RECOVER}"),
+            false => format!("start the master; {RECOVER}"),
         }
     }
 

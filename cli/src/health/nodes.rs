@@ -10,7 +10,7 @@ use super::{Cluster, Problem, conditions, error, is_ready, lacks, machines::Fail
 
 pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     if cluster.api.is_none() && cluster.nodes.is_empty() {
-        let remedy = "join one: `forestay token create --print-join-command` on a master prints the command";
+        let remedy = "to add a node, run `forestay token create --print-join-command` on a master, then run the printed command on the new machine";
         return vec![warning("the cluster has no nodes to run pods", remedy)];
     }
     let of_kubelet = |(name, port, why): (&str, u16, &str)| {
@@ -20,13 +20,13 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
                 "set `serverTLSBootstrap: true` on the kubelet, and approve its request: `kubectl get csr` lists it"
                     .to_owned()
             }
-            true => "compare its clock with the masters', and check its log for why its certificate was not renewed"
+            true => "compare the node's clock with the masters' clocks, and check its log to see why its certificate was not renewed"
                 .to_owned(),
             false => {
-                format!("if it is running, a firewall or NAT is blocking it: open its TCP port {port} to the masters")
+                format!("if the kubelet is running, a firewall or NAT is blocking it: open its TCP port {port} to the masters")
             }
         };
-        error(format!("the kubelet of {name} is unreachable at port {port}, so logs and exec fail: {why}"), remedy)
+        error(format!("the kubelet on {name} is unreachable at port {port}, so logs and exec fail: {why}"), remedy)
     };
     let locked_out = with_untrusted_ca(cluster);
     let of_ca = |name: &&str| {
@@ -73,7 +73,7 @@ fn of_node(node: &Node) -> Vec<Problem> {
     if !is_ready(node) {
         let program = if has_stock_kubelet(node) { "its kubelet" } else { "`forestay node`" };
         let remedy = format!(
-            "start {program} and its container runtime on it; `stay why node {name}` shows details; if it is permanently lost, run `stay delete node {name}`"
+            "start {program} and its container runtime on the node; `stay why node {name}` shows details; if the node is permanently lost, run `stay delete node {name}`"
         );
         problems.push(error(format!("node {name} is not ready"), remedy));
         return problems;

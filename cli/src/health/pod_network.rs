@@ -32,7 +32,7 @@ pub async fn observe(
 ) -> Vec<(String, Result<Vec<LostProbe>, String>)> {
     let address = &match timeout(ANSWER_WITHIN, client.get::<Service>("default", "kubernetes")).await {
         Ok(Ok(service)) => Ok(service.spec.map(|spec| spec.cluster_ip).unwrap_or_default()),
-        _ => Err("the Service kubernetes could not be read".to_owned()),
+        _ => Err("cannot read the kubernetes Service".to_owned()),
     };
     let try_from = async |peer: &Peer| -> Result<Vec<LostProbe>, String> {
         let api = Target::Tcp(Endpoint { address: address.clone()?, port: 443 });

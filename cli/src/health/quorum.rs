@@ -10,8 +10,8 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         if let Err(silence) = master {
             problems.push(error(format!("master {name} is not responding: {silence}"), cluster.remedy_for_lost(name)));
         } else if cluster.part_of(name) == "learns" {
-            let remedy = "wait until it has caught up: `stay status` then shows it as a voter";
-            problems.push(error(format!("master {name} does not vote yet"), remedy));
+            let remedy = "wait for the master to catch up; `stay status` will then show it as a voter";
+            problems.push(error(format!("master {name} is not a voting member yet"), remedy));
         }
     }
     let leads = cluster.stores().any(|(_, store)| store.members.iter().any(|member| member.leads));
@@ -19,7 +19,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         let remedy = format!(
             "more than half of the masters must be running and able to reach each other on the store's port, 2380; {RECOVER}"
         );
-        problems.push(error("the masters have no leader: nothing can be written", remedy));
+        problems.push(error("the masters have no leader, so the cluster cannot accept writes", remedy));
     }
     if let Some(reason) = &cluster.api {
         let remedy =
@@ -30,7 +30,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         let (count, less) = (cluster.masters.len(), cluster.masters.len() - 1);
         problems.push(warning(
             format!("{count} masters tolerate no more failures than {less}"),
-            "join one more: `forestay token create --for master --print-join-command` on a master prints the command; with `--for witness`, a small machine without data is enough",
+            "add another master: `forestay token create --for master --print-join-command` on a master prints the join command; with `--for witness`, a small machine without data is enough",
         ));
     }
     problems

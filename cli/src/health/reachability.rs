@@ -207,8 +207,8 @@ pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
         } else {
             (
                 format!("{name} is unreachable at {address}: {}", node.error),
-                "let the nodes reach each other: a firewall may drop their packets, or a route may be missing; `ip route \
-                 get ADDRESS` on a node shows the route"
+                "check connectivity between the nodes: a firewall may be dropping packets, or a route may be \
+                 missing; `ip route get ADDRESS` on a node shows the route"
                     .to_owned(),
             )
         };

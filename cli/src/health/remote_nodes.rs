@@ -35,7 +35,11 @@ pub fn problems(nodes: &[Node]) -> Vec<Problem> {
             "check forestay's log on those nodes: the kernel or the build may lack WireGuard",
         )
     } else if hidden.len() == nodes.len() {
-        (hidden, "all ready nodes are behind NAT", "add a node that the others can connect to: it relays for them")
+        (
+            hidden,
+            "all ready nodes are behind NAT",
+            "add a node that the others can connect to, so that it can relay their traffic",
+        )
     } else if hidden.len() > 1 {
         return relay_problem(&nodes, has_named_relays).into_iter().collect();
     } else {
@@ -63,10 +67,10 @@ fn relay_problem(ready: &[&Node], has_named_relays: bool) -> Option<Problem> {
     match (may_relay(best), has_named_relays) {
         (true, true) => None,
         (true, false) => Some(warning(
-            format!("no WireGuard relay is named, so {name} can read the traffic between nodes behind NAT"),
+            format!("no WireGuard relay is designated, so {name} can read the traffic between nodes behind NAT"),
             remedy,
         )),
-        (false, _) => Some(error("no ready node may relay the traffic between nodes behind NAT", remedy)),
+        (false, _) => Some(error("no ready node is allowed to relay traffic between nodes behind NAT", remedy)),
     }
 }
 
@@ -108,7 +112,7 @@ mod tests {
     fn a_missing_or_unnamed_relay_is_reported() {
         let with = |third| told(&["nat-key-1", "nat-key-2", third]);
         assert_eq!(with("key-relay-true"), "");
-        assert!(with("key").starts_with("no WireGuard relay is named, so key can read"));
-        assert!(with("key-relay-false").starts_with("no ready node may relay"));
+        assert!(with("key").starts_with("no WireGuard relay is designated, so key can read"));
+        assert!(with("key-relay-false").starts_with("no ready node is allowed to relay"));
     }
 }

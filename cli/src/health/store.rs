@@ -19,7 +19,7 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
         if cluster.masters.get(&member.name).is_some_and(Result::is_ok) {
             problems.push(error(
                 format!(
-                    "{name} cannot reach the store of {} at {}: {}",
+                    "{name} cannot reach the store on {} at {}: {}",
                     member.name,
                     member.urls.join(", "),
                     member.silence
@@ -35,7 +35,7 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
             true => "delete unused objects, or free disk space: writes resume automatically",
             false => "docs/store/run.md explains what each alarm means and how it clears",
         };
-        problems.push(error(format!("the store of {name} reports: {}", alarm.trim()), remedy));
+        problems.push(error(format!("the store on {name} reports: {}", alarm.trim()), remedy));
     }
     let lag = cluster.lag_of(store);
     if lag > LAG_MAX {
@@ -43,7 +43,7 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
         problems.push(warning(format!("{name} is {lag} entries behind"), remedy));
     }
     if store.quota_bytes > 0 && store.size_bytes > store.quota_bytes / 5 * 4 {
-        let what = format!("the store of {name} holds {} of {} bytes", store.size_bytes, store.quota_bytes);
+        let what = format!("the store on {name} is using {} of {} bytes", store.size_bytes, store.quota_bytes);
         problems.push(warning(what, "delete unused objects before writes are rejected"));
     }
     problems

@@ -55,13 +55,13 @@ fn over_size(claim: &PersistentVolumeClaim, volume: &PersistentVolume, found: &V
     let expand = format!("stay patch pvc {} -n {} -p '{patch}'", meta.name, meta.namespace);
     Some(warning(
         what,
-        format!("sizes are not enforced, so it can fill the disk; delete files in it, or run `{expand}`"),
+        format!("sizes are not enforced, so the volume can fill the disk; delete files in it, or run `{expand}`"),
     ))
 }
 
 fn without_volume(claim: &PersistentVolumeClaim) -> Option<Problem> {
     let (name, volume) = (full_name(claim), shell_word(&claim.spec.as_ref()?.volume_name));
-    let remedy = "create that volume again; if it was built-in, adopt its directory, which `stay volume list` shows";
+    let remedy = "recreate the volume; for a built-in volume, find its directory with `stay volume list` and adopt it";
     let is_lost = claim.status.as_ref()?.phase == phase::claim::LOST;
     is_lost.then(|| error(format!("claim {name} has lost its PersistentVolume {volume}"), remedy))
 }
@@ -83,12 +83,12 @@ fn unavailable(
     let (what, remedy) = match cluster.examined.volumes.nodes.get(node) {
         Some(Ok(listed)) if listed.directories.iter().any(|deleted| deleted.name == directory) => (
             format!("the files of claim {name} are still among the deleted volumes of node {node}"),
-            format!("wait for {node} to move them back; if it does not, its log says why"),
+            format!("wait for {node} to move them back; if it does not, check its log"),
         ),
         Some(Ok(listed)) => {
             let path = shell_word(&format!("{}/{directory}", listed.root));
             (
-                format!("the directory of claim {name} is missing on node {node}"),
+                format!("the directory for claim {name} is missing on node {node}"),
                 format!(
                     "run `{restore}` on a master; to start empty and let its backups expire, run `mkdir -p -m 777 {path}` on {node}"
                 ),
@@ -99,7 +99,7 @@ fn unavailable(
             let state = if home.is_some() { "is not ready" } else { "has left the cluster" };
             let otherwise = match spare_node(cluster) {
                 Some(spare) => format!("run `{restore} --to-node {spare}` on a master"),
-                None => "join another node, on which the claim can be restored from a backup".to_owned(),
+                None => "join another node so that the claim can be restored to it from a backup".to_owned(),
             };
             (
                 format!("the files of claim {name} are on node {node}, which {state}"),
@@ -156,7 +156,7 @@ fn orphaned(inventory: &Inventory, orphan: Located, proposed: &mut BTreeSet<Stri
     let mut what = format!("directory {name} ({size}) on node {node} is orphaned: no volume uses it");
     let mut remedy = format!("to use its files, run `{}`", adopt(orphan, namespace, &free));
     if has_volume(former) {
-        what += &format!(", and claim {namespace}/{former} now has another directory");
+        what += &format!(", and claim {namespace}/{former} now uses a different directory");
         remedy += &format!("; to switch {former} back to them, run `{} --replace`", adopt(orphan, namespace, former));
     }
     warning(what, format!("{remedy}; to delete them, run `{}`", purge(orphan)))
@@ -269,7 +269,7 @@ mod tests {
     fn missing_directories_and_lost_nodes_are_errors() {
         let cluster = cluster(&[("missing", "w1"), ("lost", "w9"), ("renamed", "w9")], &[("shop_renamed_pv", 1)]);
         expect![[r#"
-            error: the directory of claim shop/missing is missing on node w1
+            error: the directory for claim shop/missing is missing on node w1
               run `forestay restore --to-time now --claims shop/missing` on a master; to start empty and let its backups expire, run `mkdir -p -m 777 /v/shop_missing_pv` on w1
             error: the files of claim shop/lost are on node w9, which has left the cluster
               bring w9 back; if it is permanently lost, run `forestay restore --to-time now --claims shop/lost --to-node w1` on a master
@@ -289,7 +289,7 @@ mod tests {
     fn each_orphan_is_offered_a_claim_of_its_own() {
         let directories = [("shop_db_pv", 1), ("shop_db_old", 2), ("shop_new_a", 1), ("shop_new_b", 1), ("-x'; id", 1)];
         expect![[r#"
-            warning: directory shop_db_old (2Mi) on node w1 is orphaned: no volume uses it, and claim shop/db now has another directory
+            warning: directory shop_db_old (2Mi) on node w1 is orphaned: no volume uses it, and claim shop/db now uses a different directory
               to use its files, run `stay volume adopt shop_db_old --node w1 --claim db-recovered-1 -n shop`; to switch db back to them, run `stay volume adopt shop_db_old --node w1 --claim db -n shop --replace`; to delete them, run `stay volume purge shop_db_old --node w1 --delete-files`
             warning: directory shop_new_a (1Mi) on node w1 is orphaned: no volume uses it
               to use its files, run `stay volume adopt shop_new_a --node w1 --claim new -n shop`; to delete them, run `stay volume purge shop_new_a --node w1 --delete-files`
@@ -307,10 +307,10 @@ mod tests {
         let inspection = Inspection { machine: Machine { disks, ..Machine::default() }, ahead_millis: 0..=0 };
         cluster.examined.nodes.insert("w1".into(), Ok(inspection));
         expect![[r#"
-            error: the disk of w1 is full: / has 0 of 100 MiB free; its largest volumes: claim shop/db (60Mi), directory shop_deleted_pv (30Mi)
+            error: the disk on w1 is full: / has 0 of 100 MiB free; its largest volumes: claim shop/db (60Mi), directory shop_deleted_pv (30Mi)
               delete files or unused images there, or enlarge the disk; running processes recover without a restart. `stay volume list` shows deleted volumes that are kept for undo; to free 30Mi now, run `stay volume purge shop_deleted_pv --node w1 --delete-files`
             warning: claim shop/db uses 60Mi on node w1, more than its size of 10Mi
-              sizes are not enforced, so it can fill the disk; delete files in it, or run `stay patch pvc db -n shop -p '{"spec":{"resources":{"requests":{"storage":"120Mi"}}}}'`
+              sizes are not enforced, so the volume can fill the disk; delete files in it, or run `stay patch pvc db -n shop -p '{"spec":{"resources":{"requests":{"storage":"120Mi"}}}}'`
         "#]].assert_eq(&report(&cluster));
     }
 }

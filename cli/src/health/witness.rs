@@ -30,14 +30,14 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let remove = format!("`forestay members --remove {name}` on a master");
     if !silence.is_empty() {
         let remedy = format!(
-            "start it, and open that port to the masters; if they have moved, run `forestay reconnect` on it; if it is gone, {remove}, then join a new one"
+            "start the witness, and open that port to the masters; if they have moved, run `forestay reconnect` on it; if it is permanently lost, run {remove}, then join a new one"
         );
         return vec![error(format!("witness {name} is not responding at {url}: {silence}"), remedy)];
     }
     let mut problems = of_masters(cluster);
     problems.extend(of_itself(cluster, witness, now));
     if !count.is_multiple_of(2) {
-        let what = format!("witness {name} does not help with an odd number of masters ({count})");
+        let what = format!("witness {name} adds no fault tolerance with an odd number of masters ({count})");
         problems.push(warning(what, format!("join another master, or run {remove}")));
     }
     problems
@@ -51,10 +51,11 @@ fn of_masters(cluster: &Cluster) -> Vec<Problem> {
             let what = format!("{master} cannot reach witness {name} at {url}: {silence}");
             problems.push(error(what, "open that port to all masters"));
         } else if *is_ahead {
-            let what =
-                format!("{master} lacks writes that another master has committed with the witness, and cannot lead");
+            let what = format!(
+                "{master} lacks writes that another master has committed with the witness, and cannot become the leader"
+            );
             problems.push(match leader {
-                Some(leader) => warning(what, format!("keep {leader} running until it has caught up")),
+                Some(leader) => warning(what, format!("keep {leader} running until the other master has caught up")),
                 None => error(
                     what,
                     "start that master; if it is permanently lost, `forestay recover --force` continues without those writes",
@@ -63,8 +64,9 @@ fn of_masters(cluster: &Cluster) -> Vec<Problem> {
         }
     }
     if let Some(leader) = leader.filter(|_| cluster.masters.len() > 1 && cluster.answering().count() == 1) {
-        let remedy = "keep it running until the other master is back and has caught up: the witness holds no data";
-        problems.push(warning(format!("new writes are only on {leader}"), remedy));
+        let remedy =
+            "keep that master running until the other master is back and has caught up: the witness holds no data";
+        problems.push(warning(format!("new writes are stored only on {leader}"), remedy));
     }
     problems
 }
@@ -73,23 +75,30 @@ fn of_itself(cluster: &Cluster, witness: &WitnessStatus, now: Timestamp) -> Vec<
     let (mut problems, WitnessStatus { name, version, disk_error, .. }) = (Vec::new(), witness);
     if !disk_error.is_empty() {
         let what = format!("witness {name} cannot store a vote: {disk_error}");
-        problems.push(error(what, "free space on its disk, or repair it"));
+        problems.push(error(what, "free up space on the witness's disk, or repair the disk"));
     }
     if !witness.votes {
-        problems
-            .push(error(format!("witness {name} does not vote yet"), "it starts voting once the leader reaches it"));
+        problems.push(error(
+            format!("witness {name} is not a voting member yet"),
+            "the witness will start voting once the leader can reach it",
+        ));
     }
     let time = |second| Timestamp::from_second(second).unwrap_or_default();
     let validity = witness.certificate.as_ref().map(|own| Validity { issued: time(own.issued), ends: time(own.ends) });
     if let Some(Validity { ends, .. }) = validity.filter(|validity| validity.is_overdue(now)) {
-        let what = format!("the certificate of witness {name} expires at {ends}");
-        problems.push(warning(what, "the masters renew it: with -v, their logs show why renewal fails"));
+        let what = format!("the certificate for witness {name} expires at {ends}");
+        problems.push(warning(
+            what,
+            "the masters should renew it automatically; run them with -v to log why renewal is failing",
+        ));
     }
     // After the plus sign stands the version of the state machine, which a witness lacks.
     if !cluster.answering().any(|master| master.version.split('+').next() == Some(version.as_str())) {
         let what = format!("witness {name} runs a different version from the masters: {version}");
-        problems
-            .push(warning(what, "run `stay upgrade` with their build, or install their package on it and restart it"));
+        problems.push(warning(
+            what,
+            "run `stay upgrade` with the masters' build, or install the same package on the witness and restart it",
+        ));
     }
     problems
 }
@@ -131,7 +140,7 @@ mod tests {
         cluster.masters.insert("m2".into(), Err("refused".into()));
         expect![[r#"
             error: master m2 is not responding: refused
-            warning: new writes are only on m1
+            warning: new writes are stored only on m1
         "#]]
         .assert_eq(&text(&cluster));
         assert!(cluster.problems(now())[0].remedy.contains("members --remove m2"));

@@ -165,9 +165,9 @@ impl State {
                 table.order = table.order.next();
                 table.select(0, height);
                 self.message = match self.table().order {
-                    Order::Name => "Ordered by name".to_owned(),
-                    Order::Cpu => "Ordered by CPU, highest first".to_owned(),
-                    Order::Memory => "Ordered by memory, highest first".to_owned(),
+                    Order::Name => "Sorted by name".to_owned(),
+                    Order::Cpu => "Sorted by CPU, highest first".to_owned(),
+                    Order::Memory => "Sorted by memory, highest first".to_owned(),
                 };
             }
             _ => {}
@@ -216,8 +216,8 @@ impl State {
         containers.truncate(LOGS_MAX);
         if containers.is_empty() {
             self.message = match is_previous {
-                true => format!("No container of {} was restarted", subject.title()),
-                false => format!("No container of {} has a log", subject.title()),
+                true => format!("No container in {} has restarted", subject.title()),
+                false => format!("No logs are available for {}", subject.title()),
             };
             return Vec::new();
         }
@@ -233,7 +233,7 @@ impl State {
         let is_running = |status: &ContainerStatus| status.state.as_ref().is_some_and(|state| state.running.is_some());
         let mut running: Vec<Container> = pods.into_iter().flat_map(|pod| containers(pod, is_running)).collect();
         match running.len() {
-            0 => self.message = format!("No container of {} is running", subject.title()),
+            0 => self.message = format!("No container in {} is running", subject.title()),
             1 => return vec![Command::RunShell(running.remove(0))],
             _ => {
                 let name = |one: &Container| format!("{}/{}", one.pod, one.container);
@@ -271,10 +271,10 @@ impl State {
         // An Event is about another object, which its reader hardly means.
         let row = self.row(&subject.key).filter(|_| matches!(self.tab, Tab::Pods | Tab::Workloads));
         let Some(uid) = row.map(|row| row.item.meta().uid.clone()) else {
-            self.message = "Only pods and workloads can be deleted here, on their tabs".to_owned();
+            self.message = "Only pods and workloads can be deleted, and only from their own tabs".to_owned();
             return;
         };
-        let title = format!("Delete {}? Type yes", subject.title());
+        let title = format!("Delete {}? Type yes to confirm", subject.title());
         self.chooser = Some(Chooser::new(title, Vec::new(), Typed::Deletion(Box::new(subject), uid)));
     }
 
@@ -285,7 +285,7 @@ impl State {
                 let title = format!("Replicas of {}", subject.title());
                 self.chooser = Some(Chooser::new(title, Vec::new(), Typed::Replicas(Box::new(subject))));
             }
-            _ => self.message = format!("{} has no replicas", subject.title()),
+            _ => self.message = format!("{} cannot be scaled", subject.title()),
         }
     }
 

@@ -193,7 +193,7 @@ impl<'a> View<'a> {
         match connect(self.session, container, Some(command), flags, streams).await {
             Ok(Some(code)) if NOT_RUN.contains(&code) => has_none,
             Ok(Some(_)) => String::new(),
-            Ok(None) => "The connection to the container has ended".to_owned(),
+            Ok(None) => "The connection to the container was closed".to_owned(),
             Err(error) if format!("{error:#}").contains("executable file not found") => has_none,
             Err(error) => failure::describe(&error),
         }

@@ -323,7 +323,7 @@ fn a_shell_runs_in_the_chosen_container() {
     person.press(KeyCode::End);
     person.type_text("s");
     assert_eq!(person.commands, []);
-    assert!(person.screen().contains("No container of pod/web-2 -n shop is running"));
+    assert!(person.screen().contains("No container in pod/web-2 -n shop is running"));
 }
 
 #[test]
@@ -403,10 +403,10 @@ fn nothing_is_deleted_or_scaled_without_an_answer() {
     person.type_text("dy");
     person.press(KeyCode::Enter);
     person.type_text("r");
-    person.sees(&["pod/dns -n kube-system has no replicas"]);
+    person.sees(&["pod/dns -n kube-system cannot be scaled"]);
     for tab in ["1", "4"] {
         person.type_text(&format!("{tab}d"));
-        person.sees(&["Only pods and workloads can be deleted here"]);
+        person.sees(&["Only pods and workloads can be deleted"]);
     }
     person.type_text("2r-1");
     person.press(KeyCode::Enter);

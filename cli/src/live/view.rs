@@ -81,7 +81,7 @@ fn draw_title(buffer: &mut Buffer, state: &State) {
         Connection::Reading => "reading".to_owned(),
         Connection::Live => "live".to_owned(),
         Connection::LostAt(since) => {
-            format!("CONNECTION LOST {} ago, trying again", span(state.now.saturating_sub(since)))
+            format!("CONNECTION LOST {} ago, reconnecting", span(state.now.saturating_sub(since)))
         }
     };
     let end = put(buffer, 0, 0, &format!(" {connection}  {}  {} ", state.namespace_title(), state.cluster), TITLE);
@@ -147,9 +147,9 @@ fn draw_table(buffer: &mut Buffer, state: &State) {
     }
     if rows.is_empty() {
         let text = match state.connection {
-            Connection::Reading => "Reading the cluster",
-            _ if !state.table().filter.is_empty() => "Nothing matches the filter: Esc shows all",
-            _ if state.table().is_failing_only => "No failures: Esc shows all",
+            Connection::Reading => "Loading cluster data",
+            _ if !state.table().filter.is_empty() => "Nothing matches the filter: press Esc to clear it",
+            _ if state.table().is_failing_only => "No failures: press Esc to show all",
             _ => "No objects found",
         };
         put(buffer, 0, 3, text, DIM);
@@ -218,7 +218,7 @@ fn keys(state: &State) -> &'static str {
             "Esc back  / filter  p previous  w why  s shell  ? all keys"
         }
         Some(Document { kind: DocumentKind::Help, .. }) => "Esc back",
-        Some(Document { kind: DocumentKind::List, .. }) => "Esc back  / filter  : another kind, or again",
+        Some(Document { kind: DocumentKind::List, .. }) => "Esc back  / filter  : change kind or reload",
         Some(_) => "Esc back  / filter  w why  l logs  s shell  y YAML  ? all keys",
         None => "Enter why  l logs  s shell  y YAML  p pods  n namespace  / filter  ! failing  ? keys  q quit",
     }

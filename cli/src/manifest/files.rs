@@ -83,7 +83,7 @@ fn files_of(name: &str, is_recursive: bool, warnings: &mut dyn Write) -> anyhow:
         bail!("{name} is a URL: fetch it first, for example `curl -sL {name} | stay apply -f -`");
     }
     let (path, mut files) = (Path::new(name), Vec::new());
-    if name == "-" || !fs::metadata(path).with_context(|| format!("the path {name:?} cannot be read"))?.is_dir() {
+    if name == "-" || !fs::metadata(path).with_context(|| format!("cannot read the path {name:?}"))?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
     files_in(path, is_recursive, &mut files, warnings)?;

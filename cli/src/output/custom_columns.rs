@@ -39,7 +39,7 @@ impl CustomColumns {
         let (titles, paths) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
         if titles.is_empty() || titles.len() != paths.len() {
             bail!(
-                "{file} needs a line of headers and a line with as many paths: it has {} and {}",
+                "{file} must contain a line of headers and a line with one path per header (headers: {}, paths: {})",
                 titles.len(),
                 paths.len()
             );

@@ -140,7 +140,8 @@ pub async fn delete(
     target: &Target,
     options: &DeleteOptions,
 ) -> anyhow::Result<api::DeleteResponse> {
-    let message = schema().message("k8s.api.meta.v1.DeleteOptions").context("the schema lacks DeleteOptions")?;
+    let message =
+        schema().message("k8s.api.meta.v1.DeleteOptions").context("the schema does not define DeleteOptions")?;
     let options = proto_to_value(message, &prost::Message::encode_to_vec(options), Some(("v1", "DeleteOptions")))?;
     let answer = Call::new(Method::DELETE, rest::path(target, &[]), options.to_string().into()).json(session).await?;
     let object = (answer["kind"] != "Status").then(|| object_of(&answer)).transpose()?;

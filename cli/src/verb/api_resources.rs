@@ -13,16 +13,16 @@ use crate::{
 /// List the resource types that the server supports
 #[derive(Debug, clap::Args)]
 pub struct ApiResources {
-    /// Only namespaced resources, or only cluster-scoped ones (=false)
+    /// List only namespaced resources; if false, list only cluster-scoped resources
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub namespaced: Option<bool>,
-    /// Only resources in this API group; "" for the core group
+    /// List only resources in this API group; use "" for the core group
     #[arg(long)]
     pub api_group: Option<String>,
-    /// Only resources in these categories
+    /// List only resources in these categories
     #[arg(long, value_delimiter = ',')]
     pub categories: Vec<String>,
-    /// Only resources with all of these verbs
+    /// List only resources that support all of these verbs
     #[arg(long, value_delimiter = ',')]
     pub verbs: Vec<String>,
     /// Omit headers

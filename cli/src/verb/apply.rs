@@ -51,21 +51,21 @@ pub struct Apply {
     pub print_flags: PrintFlags,
     #[command(flatten)]
     pub server_side_flags: ServerSideFlags,
-    /// Apply to a subresource, such as status or scale; needs --server-side
+    /// Apply to a subresource, such as status or scale; requires --server-side
     #[arg(long)]
     pub subresource: Option<String>,
-    /// Overwrite fields that others have changed; false is not supported: --server-side reports such conflicts
+    /// Overwrite fields that others have changed; cannot be set to false (use --server-side to detect conflicts)
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub overwrite: bool,
     #[command(flatten)]
     pub prune_flags: PruneFlags,
-    /// Let --prune choose among all objects, without a selector
+    /// Allow --prune to consider all objects, without a selector
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
     #[command(flatten)]
     pub deletion_flags: DeletionFlags,
-    /// Store all objects in one transaction, or none. With --wait, undo it unless its workloads become ready within --timeout, by
-    /// default 5m
+    /// Apply all objects in a single transaction. With --wait, roll back if the workloads are not ready within
+    /// --timeout (5m by default)
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub atomic: bool,
 }
@@ -151,7 +151,7 @@ impl Apply {
             (self.subresource.is_some() && !server_side, "--subresource can only be specified for --server-side"),
             (
                 !self.overwrite,
-                "--overwrite=false of kubectl is not supported: use --server-side, which reports conflicts",
+                "kubectl's --overwrite=false is not supported: use --server-side, which reports conflicts",
             ),
         ];
         rules.into_iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |(_, problem)| bail!(problem))

@@ -40,10 +40,10 @@ pub enum Action {
 /// Check whether an action is allowed; exits with 1 if it is not
 #[derive(Debug, clap::Args)]
 pub struct CanI {
-    /// VERB and TYPE, TYPE/NAME or a path such as /healthz; * matches all
+    /// Action to check: VERB followed by TYPE, TYPE/NAME or a path such as /healthz; * matches all
     #[arg(value_name = "VERB TYPE | TYPE/NAME | PATH", num_args = 0..=2)]
     pub words: Vec<String>,
-    /// A subresource, such as log or scale
+    /// Subresource to check, such as log or scale
     #[arg(long, default_value = "")]
     pub subresource: String,
     /// Include all namespaces
@@ -172,7 +172,7 @@ impl Whoami {
         let answer = review(session, &SelfSubjectReview::default()).await?;
         if let Some(format) = &self.output {
             let info = resource::of_kind(SelfSubjectReview::API_VERSION, SelfSubjectReview::KIND)
-                .context("cannot find the review")?;
+                .context("cannot find the access review resource")?;
             return output::print_one(
                 streams.out,
                 format,

@@ -25,13 +25,13 @@ pub struct Autoscale {
     /// Maximum number of replicas
     #[arg(long, required = true, allow_negative_numbers = true)]
     pub max: i32,
-    /// Target average CPU usage: 70% of the requests, or 500m
+    /// Target average CPU usage, as a percentage of requests (70%) or a quantity (500m)
     #[arg(long)]
     pub cpu: Option<String>,
     /// Same as --cpu, in percent
     #[arg(long, conflicts_with = "cpu", hide = true)]
     pub cpu_percent: Option<i32>,
-    /// Target average memory usage: 70% of the requests, or 200Mi
+    /// Target average memory usage, as a percentage of requests (70%) or a quantity (200Mi)
     #[arg(long)]
     pub memory: Option<String>,
     /// Name of the autoscaler; defaults to the workload's name
@@ -39,7 +39,7 @@ pub struct Autoscale {
     pub name: Option<String>,
     #[command(flatten)]
     pub files: Filenames,
-    /// Print what would be done: "client" sends no request, "server" runs all checks without storing
+    /// Print what would be done: "client" sends no request, "server" runs all checks without saving changes
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
     /// Name of the field manager

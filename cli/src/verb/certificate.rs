@@ -28,7 +28,7 @@ pub struct Certificate {
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
-    /// Let the signer issue the certificate: its holder can authenticate as the requested user
+    /// Approve the certificate request, allowing the certificate's holder to authenticate as the requested user
     Approve(Requests),
     /// Deny the certificate request
     Deny(Requests),
@@ -108,7 +108,7 @@ impl Decision {
                 written => return written,
             }
         }
-        bail!("the request keeps changing: try again")
+        bail!("the request is being modified concurrently: try again")
     }
 
     /// Adds the condition; false if the request has it. The server dates it.

@@ -82,7 +82,7 @@ pub struct View {
 /// List contexts; * marks the current one
 #[derive(Debug, clap::Args)]
 pub struct GetContexts {
-    /// Only these contexts
+    /// Contexts to list; defaults to all
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
     /// Print only names
@@ -191,7 +191,7 @@ impl Files {
         let (path, mut file) = match self.merged.documents().find(|(path, file)| is_meant(path, file)) {
             Some((path, file)) => (path, file.clone()),
             None => {
-                let first = self.first.as_deref().context("no kubeconfig file is known: pass --kubeconfig")?;
+                let first = self.first.as_deref().context("no kubeconfig file found: pass --kubeconfig")?;
                 (first, json!({"apiVersion": "v1", "kind": "Config"}))
             }
         };

@@ -35,7 +35,7 @@ pub struct Nodes {
     /// Names of nodes
     #[arg(value_name = "NODE")]
     pub names: Vec<String>,
-    /// Label selector for the nodes: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector for the nodes, such as key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
 }
@@ -66,7 +66,7 @@ impl Nodes {
         failures: &mut Failures,
     ) -> anyhow::Result<Vec<ResourceObject>> {
         match (self.names.is_empty(), &self.selector) {
-            (true, None) => bail!("name a node, or select nodes with --selector"),
+            (true, None) => bail!("specify a node name, or select nodes with --selector"),
             (false, Some(_)) => bail!("cannot specify both a node name and a --selector option"),
             _ => {}
         }
@@ -131,7 +131,7 @@ mod tests {
             .check(
                 "cordon",
                 expect![[r#"
-                    stderr: error: name a node, or select nodes with --selector
+                    stderr: error: specify a node name, or select nodes with --selector
                     exit code 1
                 "#]],
             )

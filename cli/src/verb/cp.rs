@@ -27,14 +27,14 @@ const QUEUED_MAX: usize = 16;
 /// Copy files to or from a container that has tar: `stay cp web:/etc/hosts hosts`, `stay cp site web:/srv -c app`
 #[derive(Debug, clap::Args)]
 pub struct Cp {
-    /// PATH, or [NAMESPACE/]POD:PATH
+    /// File or directory to copy: PATH or [NAMESPACE/]POD:PATH
     pub source: String,
-    /// PATH, or [NAMESPACE/]POD:PATH
+    /// File or directory to copy: PATH or [NAMESPACE/]POD:PATH
     pub destination: String,
     /// Container name
     #[arg(short, long)]
     pub container: Option<String>,
-    /// Do not keep permissions and owners
+    /// Do not preserve permissions and ownership
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_preserve: bool,
 }
@@ -119,7 +119,7 @@ impl Cp {
             _ => bail!("{} has no file name: specify the full destination path", local.display()),
         };
         let folder =
-            if folder.as_os_str().is_empty() { "." } else { folder.to_str().context("the path is not UTF-8")? };
+            if folder.as_os_str().is_empty() { "." } else { folder.to_str().context("the path is not valid UTF-8")? };
         let mut command = vec!["tar"];
         if self.no_preserve {
             command.extend(["--no-same-permissions", "--no-same-owner"]);
@@ -146,7 +146,7 @@ impl Cp {
         let unpacking =
             tokio::task::spawn_blocking(move || unpack(ChannelReader { archive, rest: Bytes::new() }, &prefix, &local));
         // The queue is short: the runtime waits here for the disk.
-        let take = move |output| sender.send(output).map_err(|_| anyhow!("the archive could not be unpacked"));
+        let take = move |output| sender.send(output).map_err(|_| anyhow!("cannot unpack the archive"));
         let received = run(session, &container, &["tar", "cf", "-", remote], None, take).await;
         for skipped in unpacking.await?? {
             writeln!(streams.err, "warning: skipping {skipped}")?;
@@ -199,7 +199,7 @@ async fn run(
             None => {}
         }
     }
-    bail!("the connection to the container ended before {} did", command[0])
+    bail!("the connection to the container closed before {} finished", command[0])
 }
 
 /// Writes a file or a folder as an archive, under a new name.

@@ -1,4 +1,4 @@
-//! `stay create`: new objects from files, or of a common kind from flags.
+//! `stay create`: new objects from files or from the command line from flags.
 
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
@@ -23,17 +23,17 @@ mod workload;
 
 pub use service::target_port;
 
-/// Create objects from files, or of a common kind: `stay create deployment web --image=nginx`
+/// Create objects from files or from the command line: `stay create deployment web --image=nginx`
 #[derive(Debug, clap::Args)]
 pub struct Create {
-    /// `namespace NAME` or `serviceaccount NAME`; other kinds need the flags of their commands, or a file
+    /// `namespace NAME` or `serviceaccount NAME`; for other kinds, use a subcommand or -f
     #[arg(value_name = "KIND NAME", num_args = 0..=2)]
     pub words: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,
     #[command(flatten)]
     pub flags: CreateFlags,
-    /// Create only objects with these labels: key1=value1,key2!=value2
+    /// Create only objects with these labels, such as key1=value1,key2!=value2
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
     /// Send the file unchanged with POST to a REST API path, and print the response
@@ -87,7 +87,7 @@ pub enum Kind {
     Priorityclass(policy::PriorityClass),
 }
 
-/// Create an object that needs nothing but a name
+/// Create an object that requires only a name
 #[derive(Debug, clap::Args)]
 pub struct Named {
     /// Name of the object
@@ -112,11 +112,11 @@ impl Create {
             return super::raw::run(http::Method::POST, path, &self.files, &others, session, streams).await;
         }
         if has_kind && self.selector.is_some() {
-            bail!("--selector cannot be used before a kind: it only filters objects from files");
+            bail!("--selector cannot be used with a subcommand: it only filters objects from files");
         }
         if let Some(kind) = &self.kind {
             if !self.files.is_empty() {
-                bail!("a file and a kind cannot be given together: use stay create -f FILE");
+                bail!("cannot specify both a file and a kind: use stay create -f FILE");
             }
             if let Kind::Token(token) = kind {
                 return token.run(&self.flags, session, streams).await;

@@ -32,7 +32,7 @@ use profile::{Keep, Profile, Style};
 /// Debug a pod or a node: `stay debug -it web --image=busybox`, `stay debug -it node/n1 --image=busybox`
 #[derive(Debug, clap::Args)]
 pub struct Debug {
-    /// POD, pod/NAME or node/NAME
+    /// Pod or node to debug: POD, pod/NAME or node/NAME
     #[arg(value_name = "POD | TYPE/NAME")]
     pub targets: Vec<String>,
     #[command(flatten)]
@@ -58,7 +58,7 @@ pub struct Debug {
     /// Change container images in the copy; * matches all
     #[arg(long, requires = "copy_to", value_name = "CONTAINER=IMAGE", value_delimiter = ',')]
     pub set_image: Vec<String>,
-    /// Let the containers in the copy see each other's processes [default: true, unless the pod says otherwise]
+    /// Let the containers in the copy see each other's processes [default: true, unless the pod specifies otherwise]
     #[arg(long, requires = "copy_to", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub share_processes: Option<bool>,
     #[command(flatten)]
@@ -87,7 +87,7 @@ pub struct Debug {
     /// Print only the container's output
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub quiet: bool,
-    /// Use the words after -- as arguments, not as the command
+    /// Pass everything after -- as arguments instead of as the command
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub arguments_only: bool,
     /// The command and its arguments, after --
@@ -109,7 +109,7 @@ impl Debug {
                 "Pod" if self.copy_to.is_some() => self.copy(&object, session, streams).await?,
                 "Pod" => self.add_container(&object, session, streams).await?,
                 "Node" => self.run_on_node(&object, session, streams).await?,
-                kind => bail!("{kind:?} not supported by debug: name a pod or a node"),
+                kind => bail!("{kind:?} not supported by debug: specify a pod or a node"),
             };
             if self.attach.unwrap_or(self.stdin) && !container.is_empty() {
                 self.attach(&pod, &container, session, streams).await?;
@@ -282,7 +282,8 @@ impl Debug {
         }
         if !self.env.is_empty() {
             let variable = |text: &String| {
-                let (name, value) = text.split_once('=').with_context(|| format!("--env {text}: write NAME=VALUE"))?;
+                let (name, value) =
+                    text.split_once('=').with_context(|| format!("--env {text}: expected NAME=VALUE"))?;
                 Ok(json!({ "name": name, "value": value }))
             };
             container["env"] = self.env.iter().map(variable).collect::<anyhow::Result<Vec<Value>>>()?.into();

@@ -34,16 +34,16 @@ pub struct Delete {
     /// Wait until the objects are gone
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub wait: bool,
-    /// How long to wait: 30s, 5m; 0s waits indefinitely
+    /// How long to wait, such as 30s or 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
-    /// Seconds to allow pods to terminate; -1 uses each pod's grace period; 0 needs --force, and otherwise means 1
+    /// Seconds to allow pods to terminate; -1 uses each pod's grace period; 0 is treated as 1 unless --force is set
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub grace_period: i64,
     /// Use a grace period of 1 second
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub now: bool,
-    /// Delete immediately, without confirmation by the node
+    /// Delete immediately, without waiting for the node to confirm
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
     /// How to delete dependent objects: background, foreground or orphan
@@ -52,7 +52,7 @@ pub struct Delete {
     /// Ignore objects that do not exist
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub ignore_not_found: bool,
-    /// Print what would be done: "client" sends no request, "server" runs all checks without storing
+    /// Print what would be done: "client" sends no request, "server" runs all checks without saving changes
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
     /// List the objects, and ask before deleting them

@@ -45,7 +45,7 @@ pub struct Describe {
     pub files: Filenames,
     #[command(flatten)]
     pub selector_flags: SelectorFlags,
-    /// Show the events
+    /// Show events related to the objects
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub show_events: bool,
 }

@@ -26,10 +26,10 @@ fn is_safe(argument: &&str) -> bool {
 /// Show what apply would change, or with --at what has changed since a time; exits with 1 if there are differences
 #[derive(Debug, clap::Args)]
 pub struct Diff {
-    /// With --at: TYPE or TYPE/NAME...; defaults to the whole namespace
+    /// Objects to compare when using --at: TYPE or TYPE/NAME...; defaults to the whole namespace
     #[arg(requires = "at")]
     pub words: Vec<String>,
-    /// Compare the objects at this time with the current ones: 09:30, 1h
+    /// Compare the current objects with their state at this time, such as 09:30 or 1h (one hour ago)
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true, conflicts_with_all = ["filenames", "kustomize", "prune", "selector", "server_side"])]
     pub at: Option<i64>,
     #[command(flatten)]

@@ -45,13 +45,13 @@ pub struct Drain {
     /// Seconds to allow pods to terminate; -1 uses each pod's grace period
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub grace_period: i64,
-    /// How long to wait: 30s, 5m; 0s waits indefinitely
+    /// How long to wait, such as 30s or 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
     /// Label selector for the pods to evict
     #[arg(long, default_value = "", value_name = "LABELS")]
     pub pod_selector: String,
-    /// Delete the pods instead of evicting them: ignores disruption budgets
+    /// Delete the pods instead of evicting them, bypassing disruption budgets
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub disable_eviction: bool,
     #[command(flatten)]
@@ -61,13 +61,13 @@ pub struct Drain {
 /// Which pods may be evicted.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct PodFilters {
-    /// Evict pods without a controller too: nothing replaces them
+    /// Also evict pods that have no controller; they will not be replaced
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
     /// Leave DaemonSet pods on the node
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub ignore_daemonsets: bool,
-    /// Evict pods with emptyDir volumes too: their data is lost
+    /// Also evict pods that use emptyDir volumes; their data will be lost
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", alias = "delete-local-data")]
     pub delete_emptydir_data: bool,
     /// Do not wait for pods that have been terminating for more than this many seconds; 0 waits for all

@@ -35,7 +35,7 @@ pub struct Edit {
     pub words: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,
-    /// Label selector: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector, such as key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
     /// Name of the field manager

@@ -19,10 +19,10 @@ use crate::{
 /// Show events in chronological order: `stay events --for pod/web --watch`
 #[derive(Debug, clap::Args)]
 pub struct Events {
-    /// Only events for this object
+    /// Show only events for this object
     #[arg(long = "for", value_name = "TYPE/NAME")]
     pub object: Option<String>,
-    /// Only events of these types: Normal, Warning
+    /// Show only events of these types: Normal, Warning
     #[arg(long, value_delimiter = ',', value_parser = ["Normal", "Warning"], ignore_case = true)]
     pub types: Vec<String>,
     /// Include all namespaces

@@ -54,7 +54,7 @@ impl Exec {
                 // Exit codes fit into a byte; anything else is still a failure.
                 Ok(u8::try_from(code).unwrap_or(1))
             }
-            None => bail!("the connection to the container ended before the command did"),
+            None => bail!("the connection to the container closed before the command finished"),
         }
     }
 }

@@ -18,13 +18,13 @@ use crate::{
 /// Explain a resource or one of its fields: `stay explain pod.spec.containers`
 #[derive(Debug, clap::Args)]
 pub struct Explain {
-    /// TYPE, or TYPE.field.field
+    /// Resource or field to explain: TYPE or TYPE.field.field
     #[arg(value_name = "TYPE[.FIELD]...")]
     pub path: String,
     /// Print fields recursively, without descriptions
     #[arg(short = 'R', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub recursive: bool,
-    /// Use this API version: apps/v1
+    /// API version to use, such as apps/v1
     #[arg(long)]
     pub api_version: Option<String>,
 }
@@ -101,7 +101,7 @@ impl Explain {
                 "APIVersion defines the schema of this object, by group and version, such as apps/v1.",
                 None,
             ));
-            fields.push(("kind", "<string>".to_owned(), "What this object is, such as Pod.", None));
+            fields.push(("kind", "<string>".to_owned(), "The type of this object, such as Pod.", None));
         }
         fields.sort_by_key(|(name, ..)| *name);
         for (name, of_type, text, field) in fields {

@@ -58,7 +58,7 @@ pub struct Expose {
     /// Address of the load balancer
     #[arg(long = "load-balancer-ip", value_name = "ADDRESS")]
     pub load_balancer_ip: Option<String>,
-    /// ClientIP sends all connections from a client to the same pod
+    /// Session affinity; ClientIP sends all connections from a client to the same pod
     #[arg(long, value_parser = ["None", "ClientIP"])]
     pub session_affinity: Option<String>,
     #[command(flatten)]

@@ -58,7 +58,7 @@ pub struct Get {
     /// Prefix names with the resource type
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub show_kind: bool,
-    /// Sort by a field: .metadata.creationTimestamp
+    /// Sort by a field, such as .metadata.creationTimestamp
     #[arg(long, value_name = "PATH")]
     pub sort_by: Option<String>,
     /// Ignore objects that do not exist
@@ -67,13 +67,13 @@ pub struct Get {
     /// Show a subresource of the named objects: status, scale, resize
     #[arg(long)]
     pub subresource: Option<String>,
-    /// Ask for lists in pages of this many objects; 0 for all at once
+    /// Fetch lists in pages of this size; 0 disables paging
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     pub chunk_size: u32,
-    /// Show the objects as they were declared at this time, without their status: 09:30, 1h
+    /// Show the objects, without their status, as they were at this time, such as 09:30 or 1h (one hour ago)
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true, conflicts_with_all = ["watch", "watch_only", "subresource", "raw", "field_selector"])]
     pub at: Option<i64>,
-    /// Print the server's response for a REST API path: /readyz
+    /// Print the server's response for a REST API path, such as /readyz
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
 }
@@ -125,10 +125,10 @@ impl Get {
         }
         let (requests, is_mixed) = self.requests(session, streams).await?;
         if self.subresource.is_some() && requests.iter().any(|request| request.name.is_none()) {
-            bail!("subresource cannot be used when bulk resources are specified: name the objects");
+            bail!("subresource cannot be used when bulk resources are specified: specify the objects by name");
         }
         if self.subresource.is_some() && (self.watch || self.watch_only) {
-            bail!("subresources cannot be watched: watch the object");
+            bail!("subresources cannot be watched: watch the object instead");
         }
         if self.watch || self.watch_only {
             self.watch(session, &requests, streams).await?;

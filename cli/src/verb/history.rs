@@ -11,18 +11,18 @@ use crate::{
     session::Session,
 };
 
-/// Show who changed what, the newest change last: `stay history deployment/web`, `stay history --since 1h`
+/// Show who changed what, in chronological order: `stay history deployment/web`, `stay history --since 1h`
 #[derive(Debug, clap::Args)]
 pub struct History {
     /// TYPE, TYPE NAME... or TYPE/NAME...; defaults to the whole namespace
     pub words: Vec<String>,
-    /// All namespaces, and cluster-scoped objects
+    /// Include all namespaces and cluster-scoped objects
     #[arg(short = 'A', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_namespaces: bool,
-    /// Only changes from this time on: 1h, 09:30, 2026-01-31 09:30
+    /// Show only changes since this time, such as 1h, 09:30, 2026-01-31 09:30
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true)]
     pub since: Option<i64>,
-    /// How many changes to show
+    /// Maximum number of changes to show
     #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: u32,
     /// Show the values of Secrets, if they are kept
@@ -41,7 +41,7 @@ impl History {
         let scopes = past::scopes(session, &self.words, self.all_namespaces).await?;
         if self.erase {
             if scopes.iter().any(|scope| scope.name.is_empty()) {
-                bail!("--erase needs the names of objects: TYPE/NAME");
+                bail!("--erase requires objects to be specified as TYPE/NAME");
             }
             for scope in scopes {
                 let (name, request) =
@@ -65,7 +65,11 @@ impl History {
             writeln!(
                 streams.err,
                 "{}",
-                if has_more { "There are earlier changes: raise --limit" } else { "No changes found" }
+                if has_more {
+                    "Earlier changes are not shown: increase --limit to see them"
+                } else {
+                    "No changes found"
+                }
             )?;
         }
         for mut change in changes {

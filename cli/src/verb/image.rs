@@ -58,10 +58,10 @@ pub struct ListImages {
 /// Copy images to nodes, from `docker save` archives, or from directories or archives in the OCI layout
 #[derive(Debug, clap::Args)]
 pub struct ImportImages {
-    /// Archives or directories; - for an archive on standard input
+    /// Archives or directories to import; use - to read an archive from standard input
     #[arg(value_name = "FILE", required = true)]
     pub files: Vec<PathBuf>,
-    /// Name for an image in the OCI layout that has none: NAME:TAG
+    /// Name to give an unnamed image in an OCI layout, as NAME:TAG
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
     #[command(flatten)]

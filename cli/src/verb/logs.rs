@@ -27,7 +27,7 @@ const POLL_DELAY: Duration = Duration::from_millis(500);
 /// Flags of commands that choose a pod of a workload.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub struct PodFlags {
-    /// How long to wait until a workload has a pod: 5s, 2m
+    /// How long to wait for a workload to have a pod, such as 5s or 2m
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub pod_running_timeout: Duration,
 }
@@ -59,10 +59,10 @@ pub struct Logs {
     /// Number of recent lines to show; -1 for all (10 with a selector)
     #[arg(long, value_name = "LINES", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(-1..))]
     pub tail: Option<i64>,
-    /// Only lines newer than this duration: 5s, 2m, 3h
+    /// Show only lines newer than this duration, such as 5s, 2m or 3h
     #[arg(long, value_name = "SPAN", value_parser = seconds)]
     pub since: Option<i64>,
-    /// Only lines newer than this time: 09:30, 2026-01-31T09:30:00Z
+    /// Show only lines newer than this time, such as 09:30 or 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     pub since_time: Option<Time>,
     /// Maximum number of bytes to show
@@ -71,7 +71,7 @@ pub struct Logs {
     /// Prefix each line with the pod and container name
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub prefix: bool,
-    /// Label selector for the pods: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector for the pods, such as key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
     /// Show logs from all pods in a workload; implies --prefix
@@ -270,7 +270,7 @@ pub fn container_of(pod: &Pod, asked: Option<&String>, streams: &mut Streams<'_>
                 .iter()
                 .any(|one| one.ephemeral_container_common.as_ref().is_some_and(|common| common.name == *asked));
         if !is_there {
-            bail!("container {asked} is not valid for pod {name}: it has {}", names().join(", "));
+            bail!("container {asked} is not valid for pod {name}: choose one of {}", names().join(", "));
         }
         return Ok(asked.clone());
     }
@@ -298,7 +298,7 @@ pub async fn pods_of(session: &Session, word: &str, flags: PodFlags) -> anyhow::
     }
     let selector = selector_of(&ResourceObject { info, object })?;
     if selector.is_empty() {
-        bail!("{word} selects no pods");
+        bail!("{word} does not select any pods");
     }
     let deadline = tokio::time::Instant::now() + flags.pod_running_timeout;
     let mut pods = pods_with(session, &session.namespace(), &selector).await?;
@@ -308,7 +308,7 @@ pub async fn pods_of(session: &Session, word: &str, flags: PodFlags) -> anyhow::
     }
     pods.sort_by_key(|pod| (!pod::is_ready(pod), pod.metadata.as_ref().map(|meta| meta.name.clone())));
     if pods.is_empty() {
-        bail!("{word} has no pods now (selector {selector})");
+        bail!("{word} currently has no pods (selector {selector})");
     }
     Ok(pods)
 }
@@ -412,7 +412,7 @@ spec: {selector: {app: x}, replicas: 2}
             .check(
                 "logs two -c z",
                 expect![[r#"
-            stderr: error: container z is not valid for pod two: it has a, b
+            stderr: error: container z is not valid for pod two: choose one of a, b
             exit code 1
         "#]],
             )

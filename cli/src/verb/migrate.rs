@@ -28,7 +28,8 @@ pub struct Migrate {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Inspect the current Kubernetes cluster, and report what would and would not work on Forestay. Changes nothing
+    /// Inspect the current Kubernetes cluster, and report what would and would not work on Forestay. Does not modify
+    /// the cluster
     Check,
 }
 

@@ -26,7 +26,8 @@ pub struct Patch {
     /// File containing the patch
     #[arg(long, value_name = "FILE")]
     pub patch_file: Option<String>,
-    /// strategic merges lists by their keys, merge replaces them (RFC 7386), json lists operations (RFC 6902)
+    /// Patch type: "strategic" merges lists by key, "merge" replaces lists (RFC 7386), "json" applies a list of
+    /// operations (RFC 6902)
     #[arg(long = "type", value_name = "TYPE", default_value = "strategic", value_parser = ["json", "merge", "strategic"], ignore_case = true)]
     pub kind: String,
     /// Patch a subresource: status or scale

@@ -26,7 +26,7 @@ use crate::{output::Streams, resource, session::Session};
 /// Bound of each connection's request queue: backpressure on the local client.
 const QUEUED_MAX: usize = 16;
 
-/// Connect local ports to a pod: `stay port-forward svc/web 8080:80`
+/// Forward local ports to a pod: `stay port-forward svc/web 8080:80`
 #[derive(Debug, clap::Args)]
 pub struct PortForward {
     /// POD, or TYPE/NAME of a resource that selects pods
@@ -135,7 +135,7 @@ fn of_service(service: &Service, pod: &Pod, port: &str) -> anyhow::Result<(u16, 
         Some(target) if !is_headless => pod::port_number(pod, target, "TCP"),
         _ => Some(found.port),
     };
-    let target = target.with_context(|| format!("the pod has no port for the service port {port}"))?;
+    let target = target.with_context(|| format!("the pod does not expose a target port for service port {port}"))?;
     Ok((u16::try_from(found.port)?, u16::try_from(target)?))
 }
 
@@ -174,7 +174,7 @@ async fn ready_backend(client: &Client, namespace: &str, name: &str, port: i32) 
     let (pods, _) = client.list::<Pod>(namespace, Selection { labels, ..Selection::default() }).await?;
     let ready: Vec<&Pod> = pods.iter().filter(|pod| pod::is_live(pod) && pod::is_ready(pod)).collect();
     let chosen = usize::from(rand::random::<u16>()).checked_rem(ready.len());
-    let pod = chosen.map(|at| ready[at]).with_context(|| format!("no pod of the Service {name} is ready"))?;
+    let pod = chosen.map(|at| ready[at]).with_context(|| format!("the Service {name} has no ready pods"))?;
     let (_, target) = of_service(&service, pod, &port.to_string())?;
     let meta = pod.metadata.clone().unwrap_or_default();
     let container =

@@ -14,7 +14,7 @@ use crate::{
     session::{Session, write_options},
 };
 
-/// Replace objects from files; fields that the files lack are removed
+/// Replace objects from files; fields omitted from the files are removed
 #[derive(Debug, clap::Args)]
 pub struct Replace {
     #[command(flatten)]

@@ -121,5 +121,5 @@ async fn a_subresource_is_printed_as_its_own_kind() {
     let fixture = Fixture::new().await;
     fixture.run("create deployment web --image=x --replicas=2").await;
     fixture.check("get deploy web --subresource=scale -o jsonpath={.kind}/{.spec.replicas}", expect!["Scale/2"]).await;
-    assert!(fixture.run("get deploy --subresource=scale").await.contains("name the objects"));
+    assert!(fixture.run("get deploy --subresource=scale").await.contains("specify the objects by name"));
 }

@@ -48,7 +48,7 @@ pub struct Workloads {
     pub words: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,
-    /// Label selector: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector, such as key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
 }
@@ -95,7 +95,7 @@ impl Workloads {
             ..Default::default()
         };
         if selection.is_empty() {
-            bail!("required resource not specified: name a workload, such as deployment/web");
+            bail!("required resource not specified: specify a workload, such as deployment/web");
         }
         let objects = selection.objects(session, streams, failures).await?;
         if objects.is_empty() && failures.is_empty() {

@@ -28,7 +28,7 @@ use crate::{
 pub struct Run {
     /// Name of the pod
     pub name: String,
-    /// Arguments of the container, preferably after --; with --command, its command
+    /// Container arguments, preferably after --; with --command, the command to run
     #[arg(value_name = "ARGUMENT")]
     pub arguments: Vec<String>,
     /// Image to run
@@ -49,7 +49,7 @@ pub struct Run {
     /// Port that the container exposes
     #[arg(long)]
     pub port: Option<u16>,
-    /// Create a Service for the port too
+    /// Also create a Service for the port
     #[arg(long, requires = "port", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub expose: bool,
     /// Restart policy; OnFailure by default with -i
@@ -64,7 +64,7 @@ pub struct Run {
     /// JSON fields to merge into the pod
     #[arg(long, value_name = "JSON")]
     pub overrides: Option<String>,
-    /// How --overrides are merged
+    /// Patch type used to apply --overrides
     #[arg(long, value_name = "TYPE", default_value = "merge", value_parser = ["json", "merge", "strategic"])]
     pub override_type: String,
     /// Pass standard input to the container
@@ -85,7 +85,7 @@ pub struct Run {
     /// Print only the container's output
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub quiet: bool,
-    /// How long to wait for the pod to start: 30s, 5m
+    /// How long to wait for the pod to start, such as 30s or 5m
     #[arg(long, value_name = "SPAN", default_value = "1m", value_parser = seconds)]
     pub pod_running_timeout: i64,
     #[command(flatten)]
@@ -144,7 +144,7 @@ impl Run {
         }
         let variable = |variable: &String| {
             let pair = variable.split_once('=').filter(|(name, _)| objects::validate::env_name(name).is_empty());
-            let (name, value) = pair.with_context(|| format!("invalid env: {variable}: write NAME=VALUE"))?;
+            let (name, value) = pair.with_context(|| format!("invalid env: {variable}: expected NAME=VALUE"))?;
             Ok(json!({"name": name, "value": value}))
         };
         let variables = self.env.iter().map(variable).collect::<anyhow::Result<Vec<Value>>>()?;

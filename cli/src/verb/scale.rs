@@ -33,10 +33,10 @@ pub struct Scale {
     /// Update only if the object has this resourceVersion
     #[arg(long)]
     pub resource_version: Option<String>,
-    /// Print what would be done: "client" sends no request, "server" runs all checks without storing
+    /// Print what would be done: "client" sends no request, "server" runs all checks without saving changes
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
-    /// How long to wait until there are that many replicas: 30s, 5m; 0s does not wait
+    /// How long to wait for scaling to finish, such as 30s or 5m; 0s does not wait
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
     /// Select all objects of this type
@@ -89,7 +89,7 @@ impl Scale {
         let scale = Target { subresource: "scale".to_owned(), ..target.clone() };
         if let Some(expected) = self.current_replicas {
             let current = session.get(scale.clone()).await?;
-            let found: autoscaling::Scale = current.decode_as().context("cannot read the scale")?;
+            let found: autoscaling::Scale = current.decode_as().context("cannot read the scale subresource")?;
             let replicas = found.spec.map_or(0, |spec| spec.replicas);
             if i64::from(replicas) != i64::from(expected) {
                 bail!("Expected replicas to be {expected}, was {replicas}");
@@ -115,7 +115,7 @@ impl Scale {
     async fn wait(&self, session: &Session, scale: Target) -> anyhow::Result<()> {
         loop {
             let found: autoscaling::Scale =
-                session.get(scale.clone()).await?.decode_as().context("cannot read the scale")?;
+                session.get(scale.clone()).await?.decode_as().context("cannot read the scale subresource")?;
             let (wanted, present) =
                 (found.spec.unwrap_or_default().replicas, found.status.unwrap_or_default().replicas);
             if wanted == present || i64::from(wanted) != i64::from(self.replicas) {

@@ -40,7 +40,7 @@ pub enum Field {
 pub struct SetFlags {
     #[command(flatten)]
     pub files: Filenames,
-    /// Label selector: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector, such as key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
     /// Select all objects of this type in the namespace

@@ -22,10 +22,10 @@ pub struct Taint {
     /// nodes NAME..., then KEY=VALUE:EFFECT to set, and KEY:EFFECT- or KEY- to remove
     #[arg(value_name = "nodes NAME | KEY=VALUE:EFFECT | KEY:EFFECT-")]
     pub words: Vec<String>,
-    /// Label selector for the nodes: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector for the nodes, such as key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// All nodes
+    /// Select all nodes
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
     /// Allow changing taints that already have a value

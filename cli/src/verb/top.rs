@@ -45,7 +45,7 @@ pub struct TopNodes {
     /// Node name; defaults to all nodes
     #[arg(conflicts_with = "selector")]
     pub name: Option<String>,
-    /// Label selector: key1=value1,key2!=value2,key3 in (a,b)
+    /// Label selector, such as key1=value1,key2!=value2,key3 in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
     /// Sort by this resource, highest first

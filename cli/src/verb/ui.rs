@@ -66,7 +66,7 @@ pub struct Ui {
     /// Local port to listen on; 0 picks a free port
     #[arg(long, default_value_t = 0)]
     pub port: u16,
-    /// Only print the address
+    /// Print the address without opening a browser
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_browser: bool,
 }
@@ -86,7 +86,7 @@ impl Ui {
         proxy.check().await?;
         let address = format!("http://{}/ui/#login={}", listener.local_addr()?, proxy.login.code);
         writeln!(streams.out, "{address}")?;
-        writeln!(streams.out, "The address works once, within 10 minutes. Interrupt this command to log out.")?;
+        writeln!(streams.out, "This link works once and expires in 10 minutes. Press Ctrl+C to log out.")?;
         streams.out.flush()?;
         if !self.no_browser {
             open_browser(&address);
@@ -175,7 +175,7 @@ impl Proxy {
         let request = Request::get("/ui/").body(Body::empty())?;
         let answer = self.channel.clone().oneshot(request).await.context("cannot connect to the server")?;
         if !answer.status().is_success() {
-            bail!("the server has no console: it returned {} at /ui/", answer.status());
+            bail!("the server does not serve the console: it returned {} at /ui/", answer.status());
         }
         Ok(())
     }
@@ -187,16 +187,13 @@ impl Proxy {
             return match self.login.redeem(&token.unwrap_or_default(), Instant::now()) {
                 Some(token) => answer(StatusCode::OK, &json!({ "token": token })),
                 None => {
-                    refuse(StatusCode::UNAUTHORIZED, "this link was already used or has expired: start `stay ui` again")
+                    refuse(StatusCode::UNAUTHORIZED, "this link was already used or has expired: run `stay ui` again")
                 }
             };
         }
         let is_forward = request.method() == Method::POST && path == "/ui/forward";
         if (is_forward || !is_page(path)) && token.as_deref() != Some(&self.login.token) {
-            return refuse(
-                StatusCode::UNAUTHORIZED,
-                "start `stay ui` again, and log in with the address that it prints",
-            );
+            return refuse(StatusCode::UNAUTHORIZED, "run `stay ui` again, and log in with the address that it prints");
         }
         if is_forward {
             return match self.forward_port(request.into_body()).await {

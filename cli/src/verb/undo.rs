@@ -24,10 +24,12 @@ const DEFINITION_DELAY: Duration = Duration::from_millis(250);
 /// Revert changes, including deletions: `stay undo 4711`, `stay undo configmap/settings`, `stay undo -n shop --to 09:30`
 #[derive(Debug, clap::Args)]
 pub struct Undo {
-    /// The number of a change in `stay history`; or TYPE/NAME, for its last change; or both, for that object's part of the change
+    /// Change to undo: a number from `stay history`, TYPE/NAME for an object's last change, or both to undo a change
+    /// for that object only
     #[arg(value_name = "CHANGE | TYPE/NAME", required_unless_present = "to")]
     pub words: Vec<String>,
-    /// Revert all changes after this time, in the namespace or to the named objects: 09:30, 10m
+    /// Revert all changes made to the namespace or the named objects after this time, such as 09:30 or 10m (ten minutes
+    /// ago)
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true)]
     pub to: Option<i64>,
     /// Also revert the other changes from the same run of kubectl or stay, such as a whole apply
@@ -76,7 +78,7 @@ impl Undo {
         Ok(writeln!(
             streams.out,
             "{}{stored}.",
-            if revisions.is_empty() { "Nothing had to be changed" } else { "Undone" }
+            if revisions.is_empty() { "No changes were needed" } else { "Undone" }
         )?)
     }
 
@@ -119,17 +121,17 @@ impl Undo {
         let number = self.words.first().and_then(|word| word.parse().ok());
         let words = &self.words[usize::from(number.is_some())..];
         let [scope] = &past::scopes(session, words, false).await?[..] else {
-            bail!("name one object, or roll back to a time with --to")
+            bail!("specify one object, or roll back to a time with --to")
         };
         let changes = match (number, self.to) {
             (Some(_), Some(_)) => bail!("specify a change or --to, not both"),
             (Some(_), None) if !words.is_empty() && scope.name.is_empty() => {
-                bail!("name one object after the change, as in {}/NAME", scope.resource)
+                bail!("specify one object after the change number, as in {}/NAME", scope.resource)
             }
             (Some(revision), None) => Changes::Revision(revision),
             (None, Some(time)) => Changes::Time(time),
             (None, None) if scope.name.is_empty() => {
-                bail!("name one object, as in {}/NAME, or roll back to a time with --to", scope.resource)
+                bail!("specify one object, as in {}/NAME, or roll back to a time with --to", scope.resource)
             }
             (None, None) => {
                 let (changes, ..) = past::changes(session, scope, 0, SEARCHED_MAX).await?;

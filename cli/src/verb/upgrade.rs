@@ -33,12 +33,13 @@ type Masters = UpgradesClient<Channel>;
 /// Upgrade the masters, the witness and the nodes one at a time; all roll back if one becomes unhealthy
 #[derive(Debug, clap::Args)]
 pub struct Upgrade {
-    /// A release's .tar.gz, or a `forestay` binary; one for each architecture
+    /// Builds to install, one per architecture: release .tar.gz archives or `forestay` binaries
     #[arg(value_name = "BUILD", required_unless_present_any = ["resume", "abort"])]
     builds: Vec<PathBuf>,
     #[command(flatten)]
     trust: files::Trust,
-    /// Only check the builds, the cluster's health, and that every machine would accept its build
+    /// Check that the builds are valid, the cluster is healthy and every machine would accept its build, without
+    /// upgrading
     #[arg(long, conflicts_with_all = ["resume", "abort"])]
     #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     dry_run: bool,
@@ -113,7 +114,7 @@ impl Upgrade {
             ..self.trust.verify(&self.builds)?
         };
         if self.skip_witness {
-            let witness = witness(session).await.context("--skip-witness: the cluster reports no witness")?;
+            let witness = witness(session).await.context("--skip-witness: the cluster does not report a witness")?;
             spec.skip.push(format!("witness/{}", witness.name));
         }
         for (path, build) in self.builds.iter().zip(&mut spec.builds) {
@@ -216,7 +217,7 @@ async fn follow(
             }
             Err(status) => ensure!(
                 answered.elapsed() < patience,
-                "{}: the upgrade continues without stay; see `stay upgrade --resume`",
+                "{}: the upgrade continues in the background; follow it with `stay upgrade --resume`",
                 status.message()
             ),
         }

@@ -48,7 +48,7 @@ pub struct Purge {
 pub struct Location {
     /// The directory's name, as shown by `stay volume list`
     pub directory: String,
-    /// The node that has the directory
+    /// The node that stores the directory
     #[arg(long)]
     pub node: String,
 }
@@ -70,8 +70,8 @@ impl Location {
         let listed = inventory.nodes.get(node).with_context(|| format!("node {node} has no built-in volumes"))?;
         let listed = listed.as_ref().map_err(|why| anyhow!("cannot list the volumes of node {node}: {why}"))?;
         let found = listed.directories.iter().find(|found| found.name == *directory);
-        let found =
-            found.with_context(|| format!("node {node} has no directory {directory:?}: see `stay volume list`"))?;
+        let found = found
+            .with_context(|| format!("directory {directory:?} not found on node {node}: see `stay volume list`"))?;
         Ok((&listed.root, found))
     }
 }

@@ -34,10 +34,11 @@ pub struct Wait {
     /// Select all objects of this type in the namespace
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
-    /// create, delete, condition=NAME[=STATUS] or jsonpath={PATH}[=VALUE]; several are waited for in turn
+    /// Condition to wait for: create, delete, condition=NAME[=STATUS] or jsonpath={PATH}[=VALUE]; multiple conditions
+    /// are checked in order
     #[arg(long = "for", value_name = "CONDITION", required = true, value_parser = Condition::parse)]
     pub conditions: Vec<Condition>,
-    /// How long to wait: 30s, 5m; 0s checks once, a negative duration waits for a week
+    /// How long to wait, such as 30s or 5m; 0s checks once, a negative duration waits for a week
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = duration::signed, allow_hyphen_values = true)]
     pub timeout: SignedDuration,
     #[command(flatten)]

@@ -16,13 +16,13 @@ pub struct Why {
     /// TYPE NAME... or TYPE/NAME...; defaults to all failing objects in the namespace
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
-    /// All failing objects in the namespace; the default without an object
+    /// Explain all failing objects in the namespace; the default if no object is specified
     #[arg(long, conflicts_with = "words", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
-    /// All failing objects in the cluster, including nodes
+    /// Explain all failing objects in the cluster, including nodes
     #[arg(short = 'A', long, conflicts_with = "words", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_namespaces: bool,
-    /// Test Services from this pod: its name, or NAMESPACE/POD
+    /// Pod to test Services from, as POD or NAMESPACE/POD
     #[arg(long, value_name = "POD", requires = "words")]
     pub from: Option<String>,
     /// Output format: yaml, json or jsonpath=TEMPLATE

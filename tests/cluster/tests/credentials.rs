@@ -353,7 +353,7 @@ async fn earlier_holder_of_a_node_name_is_listed_gains_no_group_and_is_revoked_b
     let [earlier, proxy] = request_w7(settings, None, Some(&joined), false).await.unwrap();
     let listed = master.run(&["keys", "nodes"]);
     assert!(listed.contains(&token.id) && listed.contains("no Node object"), "{listed}");
-    assert!(master.stay(&["doctor"]).0.contains("holds the certificates of node w7"));
+    assert!(master.stay(&["doctor"]).0.contains("holds the certificates for node w7"));
 
     let mut node = Node::default();
     node.meta_mut().name = "w7".to_owned();

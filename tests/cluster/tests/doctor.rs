@@ -163,9 +163,9 @@ async fn a_full_disk_is_named_to_doctor_clients_and_log_and_heals_by_itself() {
     let of_node = String::from_utf8_lossy(&of_node);
     assert!(of_node.contains("kubelet::") && !of_node.contains("raft_store"), "a node shows only its log: {of_node}");
     sandbox.leave_free(250);
-    until_first_line(&[admin(&up)], "warning: the disk of a is nearly full").await;
+    until_first_line(&[admin(&up)], "warning: the disk on a is nearly full").await;
     sandbox.leave_free(19);
-    until_first_line(&[admin(&up)], "error: the disk of a is full").await;
+    until_first_line(&[admin(&up)], "error: the disk on a is full").await;
     assert_eq!(up.stay(&["status"]).1, Some(1));
     let (refusal, _) = up.stay(&["create", "configmap", "new"]);
     assert!(refusal.contains("InternalError") && refusal.contains("disk is full"), "{refusal}");
@@ -185,7 +185,7 @@ async fn a_disk_that_has_become_slow_is_named() {
     let Some(sandbox) = Sandbox::enter() else { return };
     let up = sandbox.one_node().await;
     let _strace = sandbox.slow_down_syncs(&up);
-    until_first_line(&[admin(&up)], "warning: the disk of a is slow: a sync takes").await;
+    until_first_line(&[admin(&up)], "warning: the disk on a is slow: a sync takes").await;
 }
 
 #[tokio::test]
@@ -194,9 +194,9 @@ async fn the_slow_or_read_only_disk_of_a_worker_is_named() {
     let a = Master::create_cluster(sandbox.0.path(), "a", &[]).await;
     let node = sandbox.start(&[], "node", sandbox.settings("w"), &a.join_flags("node"));
     let _strace = sandbox.slow_down_syncs(&node);
-    until_first_line(&[admin(&a)], "warning: the disk of w is slow: a sync takes").await;
+    until_first_line(&[admin(&a)], "warning: the disk on w is slow: a sync takes").await;
     shell(&format!("mkdir -p {0}; mount --bind -o ro {0} {0}", node.settings.directories().kubelet().display()));
-    until_first_line(&[admin(&a)], "error: the disk of w cannot be written").await;
+    until_first_line(&[admin(&a)], "error: the disk on w is not writable").await;
 }
 
 #[tokio::test]
@@ -221,9 +221,10 @@ async fn a_wrong_clock_of_a_node_or_a_master_is_named() {
     let Some(sandbox) = Sandbox::enter() else { return };
     let a = Master::create_cluster(sandbox.0.path(), "a", &[]).await;
     let _node = sandbox.start(&clock("-200"), "node", sandbox.settings("w"), &a.join_flags("node"));
-    until_first_line(&[admin(&a)], "error: the clock of w is behind that of a by 3m").await;
+    until_first_line(&[admin(&a)], "error: the clock on w is behind the clock on a by 3m").await;
     let b = sandbox.start(&clock("+90"), "master", sandbox.settings("b"), &a.join_flags("master"));
-    until_first_line(&[sandbox.kubeconfig(&[&a, &b], None)], "error: the clock of b is ahead of that of a by 1m").await;
+    until_first_line(&[sandbox.kubeconfig(&[&a, &b], None)], "error: the clock on b is ahead of the clock on a by 1m")
+        .await;
 }
 
 #[tokio::test]

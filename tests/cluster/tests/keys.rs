@@ -150,7 +150,7 @@ async fn a_key_encrypts_once_all_masters_have_it_and_outlasts_crashes_and_recove
     stops_for(&m1, "rotate-encryption", "master m3 does not respond").await;
     assert_eq!(active_key(&m1), first);
     let (report, _) = m1.stay(&["doctor"]);
-    assert!(report.contains("a key rotation is unfinished, at 1/3"), "{report}");
+    assert!(report.contains("a key rotation is unfinished, at stage 1/3"), "{report}");
     m1.process.kill();
     for master in [&mut m1, &mut m3] {
         master.process = start("master", &master.settings, &[]);

@@ -47,7 +47,7 @@ async fn plans_follow_the_schedulers_profiles_and_come_true() {
         .says("stay plan drain hollow-0", &[stuck, "service/web in default: would have no ready pod", "[exit 1]"])
         .await;
     shell.says("stay plan lose --zone a", &[stuck, "[exit 1]"]).await;
-    shell.says("stay plan lose --zone b", &["no node is in \"b\"", "[exit 1]"]).await;
+    shell.says("stay plan lose --zone b", &["no nodes found in \"b\"", "[exit 1]"]).await;
     shell.says("stay plan drain nothing", &["NotFound", "[exit 1]"]).await;
     shell.says("stay plan drain hollow-0 --as ann", &["forbidden", "[exit 1]"]).await;
 

@@ -197,7 +197,7 @@ async fn a_single_master_goes_back_however_the_new_build_fails() {
     upgrade(settings, &[&sound.archive], 1, "is in progress");
     upgrade(settings, &[&sound.archive, "--dry-run"], 1, "is in progress");
     fs::write(&config, "max-pots: 78").unwrap();
-    upgrade(settings, &["--abort"], 0, "the machines run their previous builds\n");
+    upgrade(settings, &["--abort"], 0, "the machines are running their previous builds\n");
     eventually("it has the configuration with which it started", || async {
         let shown = stay(settings).args(["get", "--raw=/api/v1/nodes/n1/proxy/configz"]).output().unwrap().stdout;
         String::from_utf8_lossy(&shown).contains("\"maxPods\":77").then_some(())

@@ -223,7 +223,7 @@ async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
     witness.process.kill();
     restart("witness", &mut witness);
     kill_under_writes(&mut b, &a).await;
-    until_stay_says(&a, "doctor", 1, "new writes are only on a").await;
+    until_stay_says(&a, "doctor", 1, "new writes are stored only on a").await;
     assert!(refusal(&a, &["recover"]).contains("has its majority"));
     a.process.kill();
     eventually("the master that missed writes is not recovered", || async {
@@ -231,7 +231,7 @@ async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
     })
     .await;
     restart("master", &mut a);
-    until_stay_says(&a, "doctor", 1, "new writes are only on a").await;
+    until_stay_says(&a, "doctor", 1, "new writes are stored only on a").await;
     a.run(&["members", "--remove=b"]);
     assert!(refusal(&a, &["members", "--remove=a"]).contains("not enough started members"));
 }

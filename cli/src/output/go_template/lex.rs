@@ -64,7 +64,7 @@ fn tokens(rest: &mut &str) -> anyhow::Result<Vec<Token>> {
         let (token, length) = match token(rest)? {
             (Token::Field(name), length) if follows_value => (Token::Chained(name), length),
             (token, _) if follows_value && !matches!(token, Token::Sign(_)) => {
-                bail!("a space is missing before {:?}", start(rest))
+                bail!("missing space before {:?}", start(rest))
             }
             other => other,
         };

@@ -82,7 +82,7 @@ struct Nesting {
 
 impl Nesting {
     fn deeper(self) -> anyhow::Result<Self> {
-        ensure!(self.depth < DEPTH_MAX, "actions and parentheses may nest at most {DEPTH_MAX} deep");
+        ensure!(self.depth < DEPTH_MAX, "actions and parentheses may be nested at most {DEPTH_MAX} levels deep");
         Ok(Self { depth: self.depth + 1, ..self })
     }
 }
@@ -142,7 +142,7 @@ impl Parser {
             Ending::Else(tokens) => match &tokens[..] {
                 [] => self.until_end(nesting)?,
                 [Token::Word(next), rest @ ..] if next == word && !is_range => vec![self.branch(word, rest, nesting)?],
-                _ => bail!("unexpected words in the {{{{else}}}} of {{{{{word}}}}}"),
+                _ => bail!("unexpected arguments in the {{{{else}}}} of {{{{{word}}}}}"),
             },
         };
         let branch = Branch { pipeline, then, otherwise };
@@ -155,7 +155,7 @@ impl Parser {
 
     /// `define` defines a template, `template` calls one, and `block` does both.
     fn named(&mut self, word: &str, tokens: &[Token], nesting: Nesting) -> anyhow::Result<Option<Node>> {
-        let [Token::Literal(Value::String(name)), rest @ ..] = tokens else { bail!("{word} needs a name in quotes") };
+        let [Token::Literal(Value::String(name)), rest @ ..] = tokens else { bail!("{word} requires a quoted name") };
         let argument = (!rest.is_empty()).then(|| whole_pipeline(rest, 1, nesting)).transpose()?;
         ensure!(word != "define" || (argument.is_none() && nesting.depth == 0), "unexpected define");
         if word != "template" {

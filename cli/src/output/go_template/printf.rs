@@ -106,10 +106,10 @@ impl<'a, 'v> Reader<'a, 'v> {
         self.position()?;
         let number = match self.skip('*').then(|| self.argument()) {
             Some(Some(Value::Int(number))) => *number,
-            Some(_) => bail!("* in the format needs a whole number"),
+            Some(_) => bail!("* in a format string requires an integer argument"),
             None => format!("0{}", self.take(|c| c.is_ascii_digit())).parse().unwrap_or(i64::MAX),
         };
-        ensure!(number.unsigned_abs() <= WIDTH_MAX as u64, "a width in the format is too large");
+        ensure!(number.unsigned_abs() <= WIDTH_MAX as u64, "format width is too large");
         Ok(number)
     }
 

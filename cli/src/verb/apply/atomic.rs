@@ -112,7 +112,7 @@ impl Apply {
         let (deferred, planned): (Vec<_>, Vec<_>) =
             planned.into_iter().partition(|one| one.done == "pruned" && is_irreversible(one));
         if !keeps_secrets && planned.iter().any(|one| one.is_secret() && one.done != "created") {
-            session.warn(format!("a rollback cannot revert the Secrets of this release: {SECRETS_NOT_KEPT}"));
+            session.warn(format!("a rollback cannot revert the Secrets in this release: {SECRETS_NOT_KEPT}"));
         }
         delete_all(session, &deferred, true).await.context("nothing was applied")?;
         let revision = self.commit(session, &planned, streams).await?;
@@ -133,7 +133,7 @@ impl Apply {
         let sent = client.transactions().commit(CommitRequest { writes, dry_run }).await.map_err(Error::from);
         let response = match sent {
             Err(error) if error.may_be_stored() => {
-                return Err(error).context("either all objects were applied or none: apply them again");
+                return Err(error).context("either all objects were applied or none were: run the command again");
             }
             sent => sent.context("nothing was applied")?,
         };

@@ -37,13 +37,13 @@ const KINDS: [&str; 16] = [
 /// Flags that choose what is applied and pruned.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct PruneFlags {
-    /// Only objects with these labels, in the files and for --prune: key1=value1,key2!=value2
+    /// Apply and prune only objects that match this label selector, such as key1=value1,key2!=value2
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
     /// Delete previously applied objects that are not in the files, including Namespaces and PersistentVolumes
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub prune: bool,
-    /// Prune this kind instead of the default kinds: core/v1/ConfigMap, apps/v1/Deployment; can be repeated
+    /// Kind to prune instead of the default kinds, such as core/v1/ConfigMap or apps/v1/Deployment; can be repeated
     #[arg(long, value_name = "GROUP/VERSION/KIND")]
     pub prune_allowlist: Vec<String>,
 }

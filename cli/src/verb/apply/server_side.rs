@@ -93,7 +93,7 @@ impl Apply {
                 Ok(_) => return Ok(true),
                 // Somebody has changed the object, such as its controller the status.
                 Err(error) if is_conflict(&error) => found.object = session.get(manifest.target()).await?,
-                Err(error) => return Err(error.context("cannot take over the fields of client-side apply")),
+                Err(error) => return Err(error.context("cannot take over the fields managed by client-side apply")),
             }
         }
         // The next apply tries again.
@@ -108,13 +108,13 @@ fn explained(error: anyhow::Error) -> anyhow::Error {
         return error;
     }
     anyhow::anyhow!(
-        "{message}\nTo make these fields yours, add --force-conflicts. To leave them to their managers, remove them from the \
-         file. To share them, declare their current values."
+        "{message}\nTo take ownership of these fields, add --force-conflicts. To leave them to their managers, \
+         remove them from the file. To share them, declare their current values."
     )
 }
 
 fn json_of(entry: &ManagedFieldsEntry) -> anyhow::Result<Value> {
     let message = proto::codec::schema().message("k8s.api.meta.v1.ManagedFieldsEntry");
-    let message = message.context("the schema lacks ManagedFieldsEntry")?;
+    let message = message.context("the schema does not define ManagedFieldsEntry")?;
     Ok(proto_to_value(message, &prost::Message::encode_to_vec(entry), None)?)
 }

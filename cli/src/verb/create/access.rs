@@ -46,17 +46,17 @@ pub struct ClusterRole {
     /// Path that the rule covers; a trailing * matches any suffix
     #[arg(long, value_name = "PATH", value_delimiter = ',')]
     pub non_resource_url: Vec<String>,
-    /// Combine ClusterRoles with these labels instead: key=value
+    /// Aggregate the ClusterRoles that have these labels (key=value) instead of defining rules
     #[arg(long, value_name = "LABELS", value_delimiter = ',', conflicts_with_all = ["verb", "resource", "non_resource_url"])]
     pub aggregation_rule: Vec<String>,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct Rule {
-    /// Verbs: get, list, watch, create, update, patch, delete, or * for all
+    /// Verbs to allow: get, list, watch, create, update, patch, delete, or * for all
     #[arg(long, value_delimiter = ',')]
     pub verb: Vec<String>,
-    /// Resources: pods, deployments.apps, pods/log, or * for all
+    /// Resources that the rule applies to, such as pods, deployments.apps, pods/log, or * for all
     #[arg(long, value_delimiter = ',')]
     pub resource: Vec<String>,
     /// Restrict the rule to objects with this name

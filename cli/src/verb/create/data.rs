@@ -59,13 +59,13 @@ pub enum SecretKind {
     DockerRegistry {
         /// Name of the Secret
         name: String,
-        /// User name
+        /// User name for the registry
         #[arg(long, required_unless_present = "from_file")]
         docker_username: Option<String>,
-        /// Password
+        /// Password for the registry
         #[arg(long, required_unless_present = "from_file")]
         docker_password: Option<String>,
-        /// Email address
+        /// Email address for the registry
         #[arg(long)]
         docker_email: Option<String>,
         /// Address of the registry
@@ -128,7 +128,7 @@ impl Sources {
 fn read_files(source: &str, pairs: &mut Vec<Pair>) -> anyhow::Result<()> {
     let (key, path) = match source.split_once('=') {
         Some((key, path)) if !key.is_empty() && !path.is_empty() => (Some(key), Path::new(path)),
-        Some(_) => bail!("invalid source {source}: write KEY=FILE or FILE"),
+        Some(_) => bail!("invalid source {source}: expected KEY=FILE or FILE"),
         None => (None, Path::new(source)),
     };
     let read = |path: &Path| fs::read(path).with_context(|| format!("error reading {}", path.display()));
@@ -244,7 +244,7 @@ fn tls(certificate: &str, key: &str) -> anyhow::Result<Vec<Pair>> {
     let read = |path: &str, name: &str, label: &str| {
         let text = fs::read_to_string(path).with_context(|| format!("Cannot read file {path}"))?;
         if !text.contains("-----BEGIN ") || !text.contains(label) {
-            bail!("{path} has no {} in PEM format", label.to_lowercase());
+            bail!("{path} does not contain a {} in PEM format", label.to_lowercase());
         }
         Ok((name.to_owned(), text.into_bytes()))
     };
@@ -304,7 +304,7 @@ mod tests {
             .check(
                 &format!("create secret tls web --cert={file} --key={file}"),
                 expect![[r#"
-                    stderr: error: vars has no certificate in PEM format
+                    stderr: error: vars does not contain a certificate in PEM format
                     exit code 1
                 "#]],
             )

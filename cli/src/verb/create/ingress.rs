@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 pub struct Ingress {
     /// Name of the Ingress
     pub name: String,
-    /// A route; a path that ends with * covers all paths below it
+    /// Routing rule; a path that ends with * matches all paths below it
     #[arg(long, value_name = "HOST/PATH=SERVICE:PORT[,tls[=SECRET]]")]
     pub rule: Vec<String>,
-    /// Service for requests that no rule covers
+    /// Service for requests that do not match any rule
     #[arg(long, value_name = "SERVICE:PORT")]
     pub default_backend: Option<String>,
     /// The Ingress class

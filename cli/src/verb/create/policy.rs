@@ -10,7 +10,7 @@ use crate::verb::set::quantities;
 pub struct Quota {
     /// Name of the ResourceQuota
     pub name: String,
-    /// Limits: pods=10,requests.cpu=4
+    /// Hard limits, such as pods=10,requests.cpu=4
     #[arg(long, default_value = "", value_name = "RESOURCES")]
     pub hard: String,
     /// Count only objects that match all of these scopes
@@ -23,7 +23,7 @@ pub struct Quota {
 pub struct Budget {
     /// Name of the PodDisruptionBudget
     pub name: String,
-    /// Labels of the pods: key=value
+    /// Label selector for the pods to protect, such as key=value
     #[arg(long, required = true, value_delimiter = ',', value_name = "LABELS")]
     pub selector: Vec<String>,
     /// How many pods must be available, as a number or a percentage

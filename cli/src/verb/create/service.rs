@@ -13,7 +13,7 @@ pub struct Service {
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ServiceKind {
-    /// Create a Service with an address in the cluster
+    /// Create a Service with a cluster-internal IP address
     Clusterip {
         #[command(flatten)]
         ports: Ports,
@@ -25,7 +25,7 @@ pub enum ServiceKind {
     Nodeport {
         #[command(flatten)]
         ports: Ports,
-        /// Port on the nodes
+        /// Port to expose on each node
         #[arg(long)]
         node_port: Option<u16>,
     },
@@ -38,7 +38,7 @@ pub enum ServiceKind {
     Externalname {
         #[command(flatten)]
         ports: Ports,
-        /// The external name
+        /// External DNS name that the Service resolves to
         #[arg(long, required = true)]
         external_name: String,
     },

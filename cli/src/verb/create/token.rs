@@ -26,7 +26,7 @@ pub struct Token {
     /// Audience of the token, by default the API server; can be repeated
     #[arg(long, value_name = "NAME")]
     pub audience: Vec<String>,
-    /// Lifetime of the token: 30m, 24h [default: 1h]
+    /// Lifetime of the token, such as 30m or 24h [default: 1h]
     #[arg(long, value_name = "DURATION")]
     pub duration: Option<String>,
     /// Kind of the object that the token is bound to: Pod, Secret or Node
@@ -43,7 +43,7 @@ pub struct Token {
 impl Token {
     pub async fn run(&self, flags: &CreateFlags, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         if flags.write_flags.dry_run != DryRun::None || flags.save_config {
-            bail!("a token is not stored: --dry-run and --save-config do not apply to it");
+            bail!("tokens are not stored, so --dry-run and --save-config do not apply");
         }
         let mut target = api_client::target::<ServiceAccount>(&session.namespace(), &self.name);
         "token".clone_into(&mut target.subresource);

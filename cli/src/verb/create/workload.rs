@@ -36,7 +36,7 @@ pub struct Job {
     /// Image to run
     #[arg(long, required_unless_present = "from", conflicts_with = "from")]
     pub image: Option<String>,
-    /// CronJob whose template is used: cronjob/NAME
+    /// CronJob to create the Job from, as cronjob/NAME
     #[arg(long, value_name = "CRONJOB", conflicts_with = "command")]
     pub from: Option<String>,
     /// Container command and arguments, after --

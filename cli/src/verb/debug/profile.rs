@@ -45,13 +45,13 @@ impl Keep {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
-    /// Trace processes; on a node, access the host's files and namespaces
+    /// Allow process tracing and, on a node, access to the host's files and namespaces
     General,
     /// Comply with the Pod Security Standard "baseline"
     Baseline,
     /// Comply with the Pod Security Standard "restricted"
     Restricted,
-    /// Administer networks
+    /// Grant network administration privileges
     Netadmin,
     /// Run a privileged container with full access
     Sysadmin,

@@ -14,7 +14,7 @@ use crate::{output::Streams, resource, session::Session};
 /// What every object has, beside its schema.
 const COMMON: &[(&str, &str, &str)] = &[
     ("apiVersion", "string", "APIVersion defines the schema of this object, by group and version, such as apps/v1."),
-    ("kind", "string", "What this object is, such as Pod."),
+    ("kind", "string", "The type of this object, such as Pod."),
     ("metadata", "ObjectMeta", "Standard object's metadata, such as its name."),
 ];
 
@@ -29,14 +29,14 @@ pub async fn explain(
     let name = format!("{}.{}", info.resource.plural, info.resource.group);
     if session.is_aggregated(&session.target(info, "")) {
         anyhow::bail!(
-            "another API server serves {name}: its schema is in `stay get --raw /openapi/v3/apis/{}`",
+            "another API server serves {name}: to see its schema, run `stay get --raw /openapi/v3/apis/{}`",
             info.api_version()
         );
     }
     let definition: CustomResourceDefinition = session.get_as("", &name).await?;
     let versions = definition.spec.unwrap_or_default().versions;
     let version = versions.into_iter().find(|version| version.name == info.resource.version);
-    let version = version.with_context(|| format!("{name} has no version {} anymore", info.resource.version))?;
+    let version = version.with_context(|| format!("{name} no longer has version {}", info.resource.version))?;
     let schema = version.schema.and_then(|schema| schema.open_apiv3_schema).unwrap_or_default();
 
     let (mut found, mut field) = (&schema, None);

@@ -73,12 +73,12 @@ impl Rows {
 
 /// Sorts objects by a field, named as `.metadata.name` or `{.metadata.name}`; objects without it come first.
 pub fn sort(found: &mut Vec<ResourceObject>, path: &str) -> anyhow::Result<()> {
-    let path = JsonPath::parse_path(path).context("cannot read --sort-by")?;
+    let path = JsonPath::parse_path(path).context("cannot parse --sort-by")?;
     let mut keyed = Vec::with_capacity(found.len());
     for one in found.drain(..) {
         let key = path.try_values(&one.value()?)?.first().copied().cloned().unwrap_or_default();
         if key.is_object() || key.is_array() {
-            bail!("--sort-by needs the path of a string or a number, such as .metadata.creationTimestamp");
+            bail!("--sort-by must refer to a string or numeric field, such as .metadata.creationTimestamp");
         }
         keyed.push((key, one));
     }

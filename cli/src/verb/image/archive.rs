@@ -65,7 +65,7 @@ impl Archive {
 
     fn open_file(path: &Path, name: Option<String>, temporary: Option<NamedTempFile>) -> anyhow::Result<Self> {
         if path.is_dir() {
-            ensure!(path.join("index.json").is_file(), "the directory is not an OCI layout: it has no index.json");
+            ensure!(path.join("index.json").is_file(), "the directory is not an OCI layout: index.json is missing");
             return Ok(Self::Layout { folder: path.to_owned(), name, _temporary: None });
         }
         let (mut has_index, mut has_manifest) = (false, false);
@@ -75,7 +75,7 @@ impl Archive {
             Ok(if has_manifest { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         if has_manifest {
-            ensure!(name.is_none(), "--name is for images in the OCI layout; these images already have names");
+            ensure!(name.is_none(), "--name applies only to images in the OCI layout; these images already have names");
             return Ok(Self::Saved { path: path.to_owned(), _temporary: temporary });
         }
         ensure!(has_index, "no image found: the archive has neither manifest.json nor index.json");
@@ -165,7 +165,7 @@ fn images(folder: &Path, architecture: &str, given: Option<&str>) -> anyhow::Res
     ensure!(entries.len() <= IMAGES_MAX, "the layout has more than {IMAGES_MAX} images: split it");
     ensure!(
         given.is_none() || entries.len() == 1,
-        "--name needs a layout with one image; this one has {}",
+        "--name requires a layout with exactly one image; this one has {}",
         entries.len()
     );
     let mut images = Vec::new();
@@ -307,7 +307,7 @@ pub mod tests {
     fn files_without_images_and_digests_that_lead_elsewhere_are_refused() {
         let folder = tempfile::tempdir().unwrap();
         let open = |path: &Path| Archive::open(path, None).map(drop).map_err(|error| format!("{error:#}"));
-        assert!(open(folder.path()).unwrap_err().contains("no index.json"));
+        assert!(open(folder.path()).unwrap_err().contains("index.json is missing"));
         let file = folder.path().join("text");
         fs::write(&file, "no archive, but long enough to be read as one".repeat(20)).unwrap();
         assert!(open(&file).is_err());

@@ -98,7 +98,7 @@ impl Findings {
                 let fields: BTreeSet<_> = issues.into_iter().map(|issue| issue.name).collect();
                 for field in fields {
                     self.add(
-                        error(format!("Forestay does not know the field {field} of a {kind}"), "remove it"),
+                        error(format!("Forestay does not recognize the field {field} in a {kind}"), "remove the field"),
                         &name,
                     );
                 }
@@ -138,7 +138,7 @@ impl Findings {
             "Pod" | "PersistentVolume" => {
                 let volumes = || list(&spec["volumes"]).chain([spec]);
                 for source in ATTACHED.iter().filter(|source| volumes().any(|volume| volume[**source].is_object())) {
-                    let what = format!("Forestay does not attach volumes of the type {source}");
+                    let what = format!("Forestay does not attach volumes of type {source}");
                     self.add(error(what, "move them to PersistentVolumes of a CSI driver"), name);
                 }
             }
@@ -149,14 +149,20 @@ impl Findings {
 
     fn node(&mut self, name: &str, node: &Value) {
         if node["status"]["nodeInfo"]["operatingSystem"] == "windows" {
-            self.add(warning("Windows nodes are untested with Forestay", "try it on a copy first"), name);
+            self.add(
+                warning(
+                    "Windows nodes are untested with Forestay",
+                    "test the migration on a copy of the cluster first",
+                ),
+                name,
+            );
         }
         let Some(arguments) = node["metadata"]["annotations"][k3s::NODE_ARGS].as_str() else { return };
         self.has_k3s = true;
         let what =
-            "k3s cannot start without a server of its own, and is the kubelet, kube-proxy and flannel of these nodes";
+            "k3s provides the kubelet, kube-proxy and flannel on these nodes, and cannot start without a k3s server";
         self.add(
-            warning(what, "plan a restart of their pods, and never run k3s-uninstall.sh: see docs/operate/migrate.md"),
+            warning(what, "plan to restart their pods, and never run k3s-uninstall.sh: see docs/operate/migrate.md"),
             name,
         );
         let server = k3s::Server::parse(arguments).unwrap_or_default();
@@ -170,9 +176,9 @@ impl Findings {
             let whole = flag.trim_start_matches('-').replace("/etc/kubernetes/pki", "PKI");
             let name = whole.split('=').next().unwrap_or_default();
             if !TAKEN_FLAGS.split(' ').any(|taken| taken == name || taken == whole) {
-                let what = format!("`forestay import` does not carry over these flags of {component}");
+                let what = format!("`forestay import` does not carry over these {component} flags");
                 let remedy =
-                    "pass those that `forestay master --help` lists to every master; the others have no counterpart";
+                    "set the flags listed in `forestay master --help` on every master; the others have no equivalent";
                 self.add_all(warning(what, remedy), &format!("--{name}"), usize::MAX);
             }
         }
@@ -195,8 +201,7 @@ impl Findings {
     /// Errors first.
     pub fn problems(&mut self) -> Vec<Problem> {
         if self.has_k3s {
-            let what =
-                "the controllers inside k3s stop with it: HelmCharts, its manifests directory and its load balancer";
+            let what = "stopping k3s also stops its built-in controllers: HelmCharts, its manifests directory and its load balancer";
             self.add(
                 warning(what, "the objects they created remain: manage them with Helm and kubectl from then on"),
                 "",
@@ -281,9 +286,9 @@ mod tests {
             said(&objects),
             [
                 "error: Forestay does not support PodSecurityPolicy in policy/v1beta1: podsecuritypolicys/p",
-                "error: Forestay does not know the field newField of a Pod: pods/a/1, pods/a/2, pods/a/3 and 2 more",
-                "error: Forestay does not attach volumes of the type iscsi: pods/a/1, pods/a/2, pods/a/3 and 2 more",
-                "warning: `forestay import` does not carry over these flags of kube-apiserver: --client-ca-file, --oidc-client-id",
+                "error: Forestay does not recognize the field newField in a Pod: pods/a/1, pods/a/2, pods/a/3 and 2 more",
+                "error: Forestay does not attach volumes of type iscsi: pods/a/1, pods/a/2, pods/a/3 and 2 more",
+                "warning: `forestay import` does not carry over these  flagskube-apiserver: --client-ca-file, --oidc-client-id",
             ]
         );
     }

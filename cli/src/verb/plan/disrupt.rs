@@ -55,7 +55,7 @@ impl Disrupt {
                 failures.into_result()?;
                 ensure!(
                     !objects.is_empty(),
-                    "no object is selected: name one, as in `stay plan delete deployment/web`"
+                    "no objects selected: specify one, as in `stay plan delete deployment/web`"
                 );
                 let targets = objects.iter().map(|object| Ok(ObjectRef::of(object)?.target));
                 Disruption::Deletion(targets.collect::<anyhow::Result<_>>()?)
@@ -72,7 +72,7 @@ async fn names(nodes: &Nodes, session: &Session, streams: &mut Streams<'_>) -> a
     let mut failures = Failures::default();
     let found = nodes.read(session, streams, &mut failures).await?;
     failures.into_result()?;
-    ensure!(!found.is_empty(), "--selector matches no node: see `stay get nodes --show-labels`");
+    ensure!(!found.is_empty(), "--selector does not match any nodes: see `stay get nodes --show-labels`");
     found.iter().map(|node| Ok(node.meta()?.name)).collect()
 }
 
@@ -85,7 +85,7 @@ async fn names_in(zones: &[String], session: &Session) -> anyhow::Result<Vec<Str
             .extend(nodes.iter().filter(|node| objects::zone::name(node) == zone).map(|node| node.meta().name.clone()));
         ensure!(
             names.len() > before,
-            "--zone: no node is in {zone:?}: see `stay get nodes -L {}`",
+            "--zone: no nodes found in {zone:?}: see `stay get nodes -L {}`",
             objects::label::ZONE
         );
     }

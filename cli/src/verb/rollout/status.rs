@@ -28,10 +28,10 @@ pub struct RolloutStatus {
     /// Watch until the rollout is complete
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub watch: bool,
-    /// Fail if another revision is rolled out; 0 for the latest one
+    /// Revision to watch, failing if a different one is rolled out; 0 follows the latest revision
     #[arg(long, default_value_t = 0)]
     pub revision: u32,
-    /// How long to wait: 30s, 5m; 0s waits indefinitely
+    /// How long to wait, such as 30s or 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
 }
@@ -87,7 +87,7 @@ pub async fn until_ready(session: &Session, awaited: &ObjectRef) -> anyhow::Resu
                 .any(|one| one["type"] == name && one["status"] == condition::TRUE)
         };
         let is_ready = match kind.as_str() {
-            _ if holds(condition::FAILED) || status["phase"] == phase::pod::FAILED => bail!("it has failed"),
+            _ if holds(condition::FAILED) || status["phase"] == phase::pod::FAILED => bail!("the workload has failed"),
             _ if spec["paused"] == true || spec["suspend"] == true || spec["updateStrategy"]["type"] == "OnDelete" => {
                 true
             }

@@ -24,7 +24,7 @@ pub struct Env {
     /// Variable to set, as NAME=VALUE; - reads one per line from standard input
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub env: Vec<String>,
-    /// Import variables from a ConfigMap or a Secret: configmap/settings
+    /// Import variables from a ConfigMap or a Secret, such as configmap/settings
     #[arg(long, value_name = "TYPE/NAME")]
     pub from: Option<String>,
     /// Import only these keys
@@ -33,13 +33,13 @@ pub struct Env {
     /// Prefix to add to variable names
     #[arg(long, default_value = "")]
     pub prefix: String,
-    /// Names of the containers; * matches any text
+    /// Containers to change; * is a wildcard
     #[arg(short, long, default_value = "*")]
     pub containers: String,
     /// Allow changing variables that already have a value
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub overwrite: bool,
-    /// Print the variables, and change nothing
+    /// Print the variables without changing them
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub list: bool,
     /// With --list: print the values of referenced ConfigMaps and Secrets
@@ -142,7 +142,7 @@ fn parse(changes: &[String]) -> anyhow::Result<(Vec<Value>, Vec<String>)> {
         } else if let Some(name) = change.strip_suffix('-') {
             remove.push(name.to_owned());
         } else {
-            bail!("unknown environment variable: {change}: write NAME=VALUE or NAME-");
+            bail!("unknown environment variable: {change}: expected NAME=VALUE or NAME-");
         }
     }
     if remove.iter().any(|name| variables.iter().any(|variable| variable["name"] == name.as_str())) {

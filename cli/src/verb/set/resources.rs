@@ -14,13 +14,13 @@ pub struct Resources {
     /// TYPE NAME... or TYPE/NAME...
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
-    /// Limits: cpu=200m,memory=512Mi
+    /// Resource limits, such as cpu=200m,memory=512Mi
     #[arg(long, value_name = "RESOURCES")]
     pub limits: Option<String>,
-    /// Requests: cpu=100m,memory=256Mi
+    /// Resource requests, such as cpu=100m,memory=256Mi
     #[arg(long, value_name = "RESOURCES")]
     pub requests: Option<String>,
-    /// Names of the containers; * matches any text
+    /// Containers to change; * is a wildcard
     #[arg(short, long, default_value = "*")]
     pub containers: String,
     #[command(flatten)]
@@ -62,7 +62,8 @@ pub fn quantities(text: &str) -> anyhow::Result<BTreeMap<String, String>> {
         let (name, quantity) =
             pair.with_context(|| format!("Invalid argument syntax {part}, expected <resource>=<value>"))?;
         let canonical = proto::quantity::canonical(quantity);
-        let canonical = canonical.map_err(|_| anyhow::anyhow!("{quantity:?} is not a quantity such as 500m or 2Gi"))?;
+        let canonical = canonical
+            .map_err(|_| anyhow::anyhow!("{quantity:?} is not a valid quantity: use a value such as 500m or 2Gi"))?;
         Ok((name.to_owned(), canonical))
     };
     text.split(',').filter(|part| !part.is_empty()).map(parse).collect()

@@ -12,13 +12,14 @@ use proto::forestay::cluster::v1::{Build, UpgradeSpec};
 
 #[derive(Debug, clap::Args)]
 pub struct Trust {
-    /// The SHA-256 digest of a build, instead of a list; can be repeated
+    /// Expected SHA-256 digest of a build, as an alternative to --checksums; can be repeated
     #[arg(long, value_name = "HEX", conflicts_with_all = ["checksums", "public_key"])]
     sha256: Vec<String>,
-    /// Checksum list in sha256sum format; FILE.sig is its signature, if it exists [default: SHA256SUMS beside the first build]
+    /// Checksum list in sha256sum format; its signature is read from FILE.sig, if present [default: SHA256SUMS next to
+    /// the first build]
     #[arg(long, value_name = "FILE")]
     checksums: Option<PathBuf>,
-    /// Require that one of the Ed25519 public keys in this PEM file has signed the list
+    /// PEM file of Ed25519 public keys; the checksum list must have a valid signature from one of them
     #[arg(long, value_name = "FILE")]
     public_key: Option<PathBuf>,
 }
@@ -33,7 +34,7 @@ impl Trust {
         let (checksums, origin) = if self.sha256.is_empty() {
             let beside = paths.first().map(|first| first.with_file_name("SHA256SUMS"));
             let path = self.checksums.clone().or(beside).unwrap_or_default();
-            let checksums = read_small(&path).context("a build needs --checksums or --sha256")?;
+            let checksums = read_small(&path).context("--checksums or --sha256 is required to verify the build")?;
             if let Some(signature) = self.signature(&path, &checksums)? {
                 (spec.checksums, spec.signature) = (checksums.clone().into(), signature.into());
             }
@@ -44,7 +45,12 @@ impl Trust {
         for path in paths {
             let build = read_build(path, &checksums, &origin).with_context(|| path.display().to_string())?;
             let is_first = spec.builds.iter().all(|other| other.architecture != build.architecture);
-            ensure!(is_first, "{} is a second build for {}: pass one", path.display(), build.architecture);
+            ensure!(
+                is_first,
+                "{} is a second build for {}: pass only one per architecture",
+                path.display(),
+                build.architecture
+            );
             spec.builds.push(build);
         }
         Ok(spec)

@@ -46,7 +46,7 @@ pub fn outcome(upgrade: &Upgrade) -> String {
         (true, true) => "The upgrade can start (dry run)",
         (false, true) => "The upgrade cannot start (dry run)",
         (true, false) => "The upgrade succeeded",
-        (false, false) => "The upgrade failed; the machines run their previous builds",
+        (false, false) => "The upgrade failed; the machines are running their previous builds",
     };
     match unconfirmed(upgrade).as_slice() {
         [] => outcome.to_owned(),

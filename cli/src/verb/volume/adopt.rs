@@ -22,7 +22,7 @@ use proto::{
 use super::Location;
 use crate::{health::is_ready, output::Streams, session::Session, volumes::Inventory};
 
-/// Give an orphaned or deleted directory to a claim, and restart the claim's pods; deletes no files
+/// Assign an orphaned or deleted directory to a claim and restart the claim's pods; no files are deleted
 #[derive(Debug, clap::Args)]
 pub struct Adopt {
     #[command(flatten)]
@@ -30,7 +30,7 @@ pub struct Adopt {
     /// Name of the claim. The claim and its namespace are created if they do not exist
     #[arg(long, value_name = "NAME")]
     pub claim: String,
-    /// Allow a claim that already has files. Its current directory becomes an orphan
+    /// Replace the claim's current directory, which is kept as an orphan
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub replace: bool,
 }
@@ -75,11 +75,14 @@ impl Adopt {
         claim: Option<&PersistentVolumeClaim>,
     ) -> anyhow::Result<()> {
         let (name, current) = (&self.claim, claim.and_then(|claim| inventory.volume_of(claim)));
-        ensure!(claim.is_none_or(|claim| !is_deleting(claim.meta())), "claim {name} is being deleted: choose another");
+        ensure!(
+            claim.is_none_or(|claim| !is_deleting(claim.meta())),
+            "claim {name} is being deleted: choose another claim"
+        );
         let mode = claim.and_then(|claim| claim.spec.as_ref()?.volume_mode.as_deref());
         ensure!(
             current.is_none_or(local::is_local) && mode.is_none_or(|mode| mode == FILESYSTEM),
-            "claim {name} cannot have a built-in volume: choose another"
+            "claim {name} cannot use a built-in volume: choose another claim"
         );
         match inventory.volume_in(&self.location.node, directory) {
             None => {}
@@ -92,7 +95,7 @@ impl Adopt {
         });
         ensure!(
             self.replace || !may_have_files,
-            "claim {name} already has a directory: choose another --claim, or pass --replace to leave that one as an orphan"
+            "claim {name} already has a directory: choose another --claim, or pass --replace to orphan its current directory"
         );
         Ok(())
     }

@@ -109,7 +109,7 @@ async fn restore_across_a_rotation_reports_the_second_cluster_and_nodes_rejoin()
     let report = until_doctor_says(&m1, "belongs to a second cluster").await;
     assert!(report.contains("master m2 at") && report.contains("master m3 at"), "{report}");
     let report = until_doctor_says(&others[0], "belongs to a second cluster").await;
-    assert!(report.contains("master m1 at") && !report.contains("start it"), "{report}");
+    assert!(report.contains("master m1 at") && !report.contains("start the master;"), "{report}");
     others.iter_mut().for_each(|master| master.process.kill());
     assert!(refusal(&others[0], &["recover"]).contains("is running with different CAs"));
     until_doctor_says(&m1, "node w1 has a certificate from a CA that the masters do not trust").await;

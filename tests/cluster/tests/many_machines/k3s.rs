@@ -122,7 +122,7 @@ fn a_cluster_with_the_files_of_k3s_moves_to_forestay_and_no_pod_restarts() {
         run(testbed, "kubectl apply -f -; kubectl create secret generic db --from-literal=word=open", &workloads("1"));
         until_rolled_out(testbed).await;
         run(testbed, "kubectl create token default --audience k3s >token", "");
-        assert!(run(testbed, "stay migrate check", "").contains("k3s cannot start without a server of its own"));
+        assert!(run(testbed, "stay migrate check", "").contains("cannot start without a k3s server"));
         let finalizer = r#"'{"metadata": {"finalizers": ["service.kubernetes.io/load-balancer-cleanup"]}}'"#;
         run(testbed, "kubectl create service loadbalancer ingress --tcp 80", "");
         run(testbed, &format!("kubectl patch service ingress -p {finalizer}"), "");

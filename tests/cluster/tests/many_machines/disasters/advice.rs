@@ -57,7 +57,7 @@ pub fn action(problem: &Problem, facts: &Facts) -> Option<Action> {
         let delete = command("stay delete node").filter(|_| facts.database_node.is_some());
         return command("forestay members --remove").or(delete).map(Action::Run);
     }
-    if problem.what.contains(&format!("the disk of {machine} is full")) {
+    if problem.what.contains(&format!("the disk on {machine} is full")) {
         return Some(Action::FreeSpace(machine));
     }
     if let Some(reset) = command("forestay reset").filter(|_| machine != super::site::FIRST_MASTER) {

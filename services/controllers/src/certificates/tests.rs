@@ -115,7 +115,7 @@ fn an_approved_request_of_two_blocks_is_not_signed() {
     let mut approved = request(USER, "jane", &[("Approved", 5)]);
     let field = &mut approved.spec.as_mut().unwrap().request;
     *field = [b" ".as_slice(), include_bytes!("../../testdata/kubelet-client.csr"), field.as_slice()].concat();
-    let why = "must be one PEM block, not 2: send the certificate request alone";
+    let why = "must be one PEM block, not 2: send only the certificate request";
     assert_eq!(next_step(&approved), Step::Fail(why.to_owned()));
 }
 

@@ -221,7 +221,7 @@ async fn copy_both_ways(client: &mut TcpStream, master: &mut TcpStream) -> io::R
 }
 
 async fn connect(order: &[Server]) -> io::Result<(Server, TcpStream)> {
-    let mut failure = io::Error::new(io::ErrorKind::NotConnected, "no master is known");
+    let mut failure = io::Error::new(io::ErrorKind::NotConnected, "no master addresses are known");
     for server in order {
         let connecting = TcpStream::connect((server.0.as_str(), server.1));
         match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {

@@ -142,7 +142,7 @@ fn accept_within(
                     Ok((stream, _)) if !crate::file_descriptors::admits(share, &stream) => {}
                     Ok((stream, address)) => {
                         let Some(permit) = limiter.acquire(address.ip()) else {
-                            debug!(%address, "closed a connection: its address has too many unfinished TLS handshakes");
+                            debug!(%address, "closed a connection: too many pending TLS handshakes from its address");
                             continue;
                         };
                         let plain = plain.clone().filter(|_| address.ip().to_canonical().is_loopback());
@@ -181,7 +181,7 @@ pub fn limit_anonymous(
         {
             connection.permit = limiter.acquire(connection.info.address.ip());
             if connection.permit.is_none() {
-                debug!(address = %connection.info.address, "closed a connection: too many have no client certificate");
+                debug!(address = %connection.info.address, "closed a connection: too many connections without a client certificate");
                 return std::future::ready(None);
             }
         }
@@ -239,7 +239,7 @@ pub const SYSTEM_MASTERS: &str = "system:masters";
 pub fn require_system_masters(request: Request<()>) -> Result<Request<()>, Status> {
     let info = request.extensions().get::<ConnectInfo>();
     let Some(peer) = info.and_then(|info| info.peer.as_ref()) else {
-        return Err(Status::unauthenticated("this service needs a client certificate"));
+        return Err(Status::unauthenticated("this service requires a client certificate"));
     };
     if peer.common_name == crate::tls::KUBELET_CLIENT {
         return Err(Status::permission_denied("this certificate is for kubelets only"));

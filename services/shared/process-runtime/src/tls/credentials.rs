@@ -86,7 +86,7 @@ async fn relay(connection: DuplexStream, channel: Channel, credentials: RequestC
         .initial_connection_window_size(4 << 20)
         .serve_connection(TokioIo::new(connection), service);
     if let Err(error) = served.await {
-        debug!(%error, "a connection with credentials failed");
+        debug!(%error, "an authenticated connection failed");
     }
 }
 

@@ -19,7 +19,7 @@ const FIRST_LINE: &[u8] = b"-----BEGIN CERTIFICATE REQUEST-----";
 pub enum RequestError {
     #[error("PEM block type must be CERTIFICATE REQUEST")]
     NoBlock,
-    #[error("must be one PEM block, not {0}: send the certificate request alone")]
+    #[error("must be one PEM block, not {0}: send only the certificate request")]
     SeveralBlocks(usize),
     #[error("x509: malformed certificate request: {0}")]
     Malformed(String),

@@ -50,7 +50,7 @@ impl ApplyHook for MemberHook {
         match state_machine::leases(engine) {
             Ok(leases) => self.lessor.restart(leases.into_iter().map(|(id, record)| (id, record.ttl_seconds))),
             Err(error) => {
-                tracing::error!(%error, "cannot read the leases; they will not expire while this member leads")
+                tracing::error!(%error, "cannot read the leases; they will not expire while this member is the leader")
             }
         }
         self.hub.restart(position.revision);

@@ -136,9 +136,11 @@ impl RaftNode {
     /// An unsupported format, not enough disk space, or an I/O error.
     pub fn begin_snapshot(&self, header: SnapshotHeader) -> io::Result<IncomingSnapshot> {
         if header.resume_from > 0 {
-            return Err(io::Error::other("the snapshot transfer resumes, but its beginning is missing"));
+            return Err(io::Error::other(
+                "cannot resume the snapshot transfer: the beginning of the snapshot is missing",
+            ));
         }
-        let meta = header.meta.as_ref().ok_or_else(|| io::Error::other("the snapshot has no manifest"))?;
+        let meta = header.meta.as_ref().ok_or_else(|| io::Error::other("the snapshot is missing its manifest"))?;
         // The received files are copied when the snapshot is installed.
         let bytes: u64 = meta.files.iter().map(|file| file.size).sum();
         self.data_dir().check_free_space(bytes.saturating_mul(2).saturating_add(RESERVED_BYTES))?;
@@ -164,7 +166,7 @@ impl RaftNode {
     /// The snapshot cannot be read, or an I/O error.
     pub async fn install(&self, incoming: IncomingSnapshot) -> io::Result<SnapshotResponse> {
         let vote = incoming.header.vote.as_ref().map(convert::vote_from_proto);
-        let vote = vote.ok_or_else(|| io::Error::other("the snapshot has no vote"))?;
+        let vote = vote.ok_or_else(|| io::Error::other("the snapshot is missing its vote"))?;
         let meta = convert::snapshot_from_proto(&incoming.header.meta.unwrap_or_default())?;
         let snapshot = Snapshot { meta, snapshot: block_in_place(|| incoming.partial.finish())? };
         let response = self.raft().install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;

@@ -545,7 +545,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             }
         };
         let vote = installed?.vote.ok_or_else(|| {
-            StreamingError::Network(NetworkError::from_string("the response to a snapshot has no vote"))
+            StreamingError::Network(NetworkError::from_string("the snapshot response does not include a vote"))
         })?;
         Ok(SnapshotResponse::new(convert::vote_from_proto(&vote)))
     }

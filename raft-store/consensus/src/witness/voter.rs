@@ -91,7 +91,7 @@ impl Witness {
         let granted = match decide(before, &request, has_leader) {
             Some(after) if after != before => {
                 let saved = self.update(move |state| decide(state, &request, has_leader)).await;
-                saved.map_err(|error| Status::unavailable(format!("the witness cannot write: {error}")))?
+                saved.map_err(|error| Status::unavailable(format!("the witness cannot write to disk: {error}")))?
             }
             unchanged => unchanged.is_some(),
         };

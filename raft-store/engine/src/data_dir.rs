@@ -195,7 +195,7 @@ impl RocksDataDir {
         if data_dir_check::linked_state(dir).is_none() && !is_new {
             tracing::warn!(
                 state = name,
-                "the link {CURRENT} was missing, as after a copy without symbolic links; using the newest intact state"
+                "the link {CURRENT} is missing, possibly because the directory was copied without symbolic links; using the newest intact state"
             );
         }
         set_current_state(dir, &name)?;

@@ -25,7 +25,7 @@ const NAMES_MAX: usize = 5;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotADataDir {
     #[error(
-        "{0} contains etcd data (in {0}/member), which this store cannot open; nothing was changed. Start with another --data-dir and, while etcd still runs, copy its keys with etcdctl make-mirror (docs/store/run.md)"
+        "{0} contains etcd data (in {0}/member), which this store cannot open; nothing was changed. Start with another --data-dir and, while etcd is still running, copy its keys with etcdctl make-mirror (docs/store/run.md)"
     )]
     Etcd(String),
     #[error(
@@ -103,7 +103,7 @@ pub fn current_state(dir: &Path) -> io::Result<Option<PathBuf>> {
         return Ok(empty);
     }
     let reason = format!(
-        "the link {CURRENT} is missing, and no state can be read ({}): copy the data directory again from a stopped member, with symbolic links, as with cp -a or rsync -a",
+        "the link {CURRENT} is missing, and no state can be read ({}): copy the data directory again from a stopped member, preserving symbolic links, for example with cp -a or rsync -a",
         failures.join("; ")
     );
     Err(io::Error::new(io::ErrorKind::InvalidData, StateError { dir: dir.to_owned(), reason }))

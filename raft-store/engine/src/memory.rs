@@ -236,9 +236,7 @@ impl DataDir for MemoryDataDir {
 
     fn install(&self, checkpoint: Checkpoint) -> io::Result<Arc<dyn Engine>> {
         let Checkpoint::Rows(rows) = checkpoint else {
-            return Err(io::Error::other(
-                "cannot install a snapshot: it has RocksDB files, and this member is in memory",
-            ));
+            return Err(io::Error::other("cannot install a RocksDB snapshot on an in-memory member"));
         };
         let state = Memory::from_rows(rows);
         *self.state.lock() = state.clone();

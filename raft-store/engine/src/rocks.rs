@@ -266,7 +266,8 @@ impl Engine for Rocks {
         // Compaction writes the live data again before it removes the old files.
         let (left, needed) = (disk_space::available(self.db.path())?, 2 * stored + RECLAIM_RESERVED_BYTES);
         if left < needed {
-            let short = format!("compaction needs {} MiB of disk space, and {} MiB are free", needed >> 20, left >> 20);
+            let short =
+                format!("compaction needs {} MiB of disk space, but only {} MiB are free", needed >> 20, left >> 20);
             return Err(io::Error::new(io::ErrorKind::StorageFull, short));
         }
         self.flush()?;

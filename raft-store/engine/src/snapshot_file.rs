@@ -88,7 +88,7 @@ impl SnapshotFileWriter {
                 Content::File(file) => io::copy(&mut file.take(size), &mut chunks)?,
             };
             if copied != size {
-                return Err(invalid(format!("snapshot file {name} has {copied} bytes instead of {size}")));
+                return Err(invalid(format!("snapshot file {name} is {copied} bytes long, expected {size}")));
             }
             chunks.write_all(&[0; BLOCK][..padding(size)])?;
         }
@@ -175,7 +175,7 @@ fn read_tar_header(block: &[u8; BLOCK]) -> io::Result<Option<(String, u64)>> {
         block.iter().enumerate().map(|(at, byte)| if (148..156).contains(&at) { 32 } else { u32::from(*byte) }).sum();
     let announced = u32::from_str_radix(&text(&block[148..156]), 8);
     if announced != Ok(sum) || &block[257..262] != b"ustar" || block[156] != b'0' {
-        return Err(invalid("it is not a raft-store snapshot".to_owned()));
+        return Err(invalid("the file is not a raft-store snapshot".to_owned()));
     }
     let size = if block[124] == 0x80 {
         block[128..136].iter().fold(0, |size, byte| size << 8 | u64::from(*byte))
@@ -239,7 +239,7 @@ pub fn open_snapshot_file(path: &Path, dir: &Path, checksum: Checksum) -> io::Re
             header = Some(decode_header(&bytes)?);
         } else if header.is_none() || !is_plain(&name) {
             return Err(invalid(format!(
-                "the archive has an unexpected file {name:?}: it is not a raft-store snapshot"
+                "the archive contains an unexpected file {name:?}: it is not a raft-store snapshot"
             )));
         } else {
             has_rows |= name == ROWS;

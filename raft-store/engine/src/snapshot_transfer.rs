@@ -125,7 +125,7 @@ impl PartialSnapshot {
     /// An invalid file name, or the directory cannot be created.
     pub fn begin(new_snapshot_target: SnapshotTarget, announced: &SnapshotMeta) -> io::Result<PartialSnapshot> {
         if let Some(odd) = announced.files.iter().find(|file| !is_plain(&file.name) || file.name == ANNOUNCED) {
-            return Err(invalid(format!("the snapshot has a file with the invalid name {:?}", odd.name)));
+            return Err(invalid(format!("the snapshot contains an invalid file name: {:?}", odd.name)));
         }
         let place = match new_snapshot_target {
             SnapshotTarget::Directory(path) => {

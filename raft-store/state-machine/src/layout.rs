@@ -147,7 +147,7 @@ fn prefixed(prefix: u8, key: &[u8]) -> Bytes {
 
 pub fn decode<M: Message + Default>(what: &str, bytes: impl bytes::Buf) -> io::Result<M> {
     M::decode(bytes).map_err(|error| {
-        io::Error::new(io::ErrorKind::InvalidData, format!("cannot decode {what} of the state: {error}"))
+        io::Error::new(io::ErrorKind::InvalidData, format!("cannot decode {what} in the state: {error}"))
     })
 }
 
@@ -180,7 +180,7 @@ pub fn with_value(view: &dyn View, latest: Latest) -> io::Result<KeyValue> {
     read_change(view, kv.mod_revision, latest.sub)?.and_then(|change| change.kv).ok_or_else(|| {
         io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("the change of revision {} is missing from the history", kv.mod_revision),
+            format!("the change at revision {} is missing from the history", kv.mod_revision),
         )
     })
 }

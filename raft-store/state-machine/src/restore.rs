@@ -43,7 +43,7 @@ pub fn restored_state(
     }
     let revision = position.revision.checked_add(bump.bump_revision).ok_or_else(|| {
         io::Error::other(format!(
-            "revision {} and --bump-revision={} exceed the largest revision",
+            "revision {} plus --bump-revision={} exceeds the maximum revision",
             position.revision, bump.bump_revision
         ))
     })?;

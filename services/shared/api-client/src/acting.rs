@@ -17,7 +17,13 @@ pub(crate) struct ActingAs {
 
 impl ActingAs {
     pub fn new(user: &str) -> Result<Self, Error> {
-        let wrong = |_| Error::from_status(failure(400, "BadRequest", format!("{user:?} cannot be sent as {USER}")));
+        let wrong = |_| {
+            Error::from_status(failure(
+                400,
+                "BadRequest",
+                format!("{user:?} is not a valid value for the {USER} header"),
+            ))
+        };
         Ok(Self { user: HeaderValue::from_str(user).map_err(wrong)?, has_warned: AtomicBool::new(false) })
     }
 

@@ -78,8 +78,9 @@ impl Config {
     pub fn channel(&self) -> Result<Channel, Error> {
         let has_path = |server: &&String| server.parse::<http::Uri>().is_ok_and(|uri| uri.path().len() > 1);
         if let Some(server) = self.servers.iter().find(has_path) {
-            let message =
-                format!("the server {server} has a path, which gRPC cannot use: use the API server's own URL");
+            let message = format!(
+                "the server URL {server} includes a path, which gRPC does not support: use the API server's own URL"
+            );
             return Err(Error::from_status(failure(400, "BadRequest", message)));
         }
         let tls = process_runtime::tls::ClientTls { ca_pem: self.ca_pem.clone(), identity: self.identity.clone() };
@@ -194,7 +195,7 @@ users:
     #[test]
     fn the_path_of_a_server_is_not_dropped() {
         let config = Config { servers: vec!["https://m1:443/clusters/a".into()], ..Config::default() };
-        assert!(config.channel().unwrap_err().to_string().contains("has a path"));
+        assert!(config.channel().unwrap_err().to_string().contains("includes a path"));
     }
 
     #[test]

@@ -101,7 +101,7 @@ impl Impersonation {
     pub(crate) fn headers(&self) -> Result<HeaderMap, String> {
         let mut headers = HeaderMap::new();
         let mut add = |name: &str, value: &str| {
-            let wrong = || format!("{value:?} cannot be sent as {name}");
+            let wrong = || format!("{value:?} is not a valid value for the {name} header");
             let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| wrong())?;
             headers.append(name, HeaderValue::from_str(value).map_err(|_| wrong())?);
             Ok::<_, String>(())

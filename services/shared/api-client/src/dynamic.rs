@@ -46,7 +46,7 @@ impl DynamicObject {
     pub fn of(object: &Object) -> Result<Self, Error> {
         let unreadable = |error: &dyn std::fmt::Display| {
             let Object { api_version, kind, .. } = object;
-            Error::internal(format!("cannot decode an object of {api_version} {kind}: {error}"))
+            Error::internal(format!("cannot decode an object of type {api_version} {kind}: {error}"))
         };
         let (metadata, fields) = if object.arm == CUSTOM_ARM {
             let CustomObject { metadata, json } =

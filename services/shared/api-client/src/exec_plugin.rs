@@ -43,11 +43,11 @@ impl ExecPlugin {
         let text = |value: &Value, field: &str| value[field].as_str().unwrap_or_default().to_owned();
         let (command, api_version) = (text(exec, "command"), text(exec, "apiVersion"));
         if command.is_empty() {
-            return Err("the user's exec section has no command".to_owned());
+            return Err("the user's exec section does not specify a command".to_owned());
         }
         if !matches!(api_version.strip_prefix(GROUP), Some("v1" | "v1beta1")) {
             return Err(format!(
-                "the user's exec section has apiVersion {api_version:?}: {GROUP}v1 and {GROUP}v1beta1 are supported"
+                "the user's exec section has apiVersion {api_version:?}, but only {GROUP}v1 and {GROUP}v1beta1 are supported"
             ));
         }
         let list = |field: &str| exec[field].as_array().cloned().unwrap_or_default();

@@ -32,7 +32,7 @@ pub(super) fn transport(
     let is_unverified = match &cluster["insecure-skip-tls-verify"] {
         Value::Null => false,
         Value::Bool(is_set) => *is_set && overrides.certificate_authority.is_none(),
-        other => return Err(format!("insecure-skip-tls-verify is {other}: it must be true or false")),
+        other => return Err(format!("insecure-skip-tls-verify must be true or false, not {other}")),
     };
     Ok(Transport {
         server_name: flags.tls_server_name.clone().or(of_file).filter(|name| !name.is_empty()),

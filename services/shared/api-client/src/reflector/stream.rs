@@ -139,7 +139,7 @@ impl Stream {
         let mut listing = if is_listing { Listing::Arriving(0) } else { Listing::Applied };
         loop {
             let Ok(message) = tokio::time::timeout(SILENCE_MAX, stream.next()).await else {
-                return Err(Error::internal(format!("no message on the watch for {SILENCE_MAX:?}")));
+                return Err(Error::internal(format!("no watch messages received for {SILENCE_MAX:?}")));
             };
             let Some(message) = message.transpose()? else { return Ok(()) };
             backoff.reset();
@@ -149,7 +149,7 @@ impl Stream {
                 warn!(
                     from = self.resume,
                     to = message.revision,
-                    "store revision went backwards, as after a restore; listing again"
+                    "store revision went backward, possibly because of a restore; listing again"
                 );
                 self.list_again();
                 return Ok(());

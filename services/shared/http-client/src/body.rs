@@ -27,7 +27,7 @@ pub async fn read_body(mut body: Incoming, bytes_max: usize) -> Result<Bytes, Er
         if bytes.len() + chunk.len() > bytes_max {
             let limit =
                 if bytes_max < 1 << 20 { format!("{bytes_max} bytes") } else { format!("{} MiB", bytes_max >> 20) };
-            return Err(Error::invalid(format!("the response has more than {limit}")));
+            return Err(Error::invalid(format!("the response exceeds {limit}")));
         }
         bytes.extend_from_slice(&chunk);
     }

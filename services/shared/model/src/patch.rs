@@ -88,7 +88,7 @@ fn parsed(patch: &[u8]) -> Result<Value, Error> {
     match serde_json::from_slice(patch) {
         Ok(patch @ Value::Object(_)) => Ok(patch),
         Ok(_) => Err(Error::Malformed("the patch must be a JSON object".to_owned())),
-        Err(problem) => Err(Error::Malformed(format!("the patch is not JSON: {problem}"))),
+        Err(problem) => Err(Error::Malformed(format!("the patch is not valid JSON: {problem}"))),
     }
 }
 

@@ -278,8 +278,10 @@ fn mistakes_below_a_long_key_make_a_short_message() {
 fn paths_are_bounded_in_depth_and_in_what_they_visit() {
     // Brackets in quotes close nothing.
     let filters = format!("{}{}", "[?(@[']']".repeat(5000), ")]".repeat(5000));
-    assert!(JsonPath::parse_path(&filters).unwrap_err().to_string().contains("at most 16 deep"));
-    assert!(JsonPath::parse(&"{ range .a}".repeat(100_000)).unwrap_err().to_string().contains("at most 16 deep"));
+    assert!(JsonPath::parse_path(&filters).unwrap_err().to_string().contains("at most 16 levels deep"));
+    assert!(
+        JsonPath::parse(&"{ range .a}".repeat(100_000)).unwrap_err().to_string().contains("at most 16 levels deep")
+    );
     let nested = (0..100).fold(json!([]), |inner, _| json!([inner]));
     let multiplying = format!("{}.a{}", "..[?(@".repeat(16), ")]".repeat(16));
     assert!(JsonPath::parse_path(&multiplying).unwrap().values(&nested).is_empty());

@@ -27,7 +27,7 @@ pub fn template(mut text: &str) -> Result<Vec<Part>, Error> {
 /// The parts up to `{end}` or the end of the text, and whether it was `{end}`. `ranges`: those around the parts.
 fn parts(rest: &mut &str, ranges: usize) -> Result<(Vec<Part>, bool), Error> {
     if ranges > DEPTH_MAX {
-        return Err(error!("ranges may nest at most {DEPTH_MAX} deep"));
+        return Err(error!("ranges may be nested at most {DEPTH_MAX} levels deep"));
     }
     let mut parts = Vec::new();
     loop {
@@ -133,7 +133,7 @@ pub fn unquote(text: &str) -> Option<String> {
 /// `filters`: the filters and quotes around the path.
 pub fn steps(path: &str, filters: usize) -> Result<Vec<Step>, Error> {
     if filters > DEPTH_MAX {
-        return Err(error!("filters may nest at most {DEPTH_MAX} deep"));
+        return Err(error!("filters may be nested at most {DEPTH_MAX} levels deep"));
     }
     let (mut steps, mut rest) = (Vec::new(), path);
     loop {

@@ -110,7 +110,7 @@ fn parse(patch: &[u8]) -> Result<Vec<PatchOperation>, Error> {
         let mut fields = operation.unwrap_or_default();
         let is_text = |name: &&str| fields.get(*name).is_none_or(|value| value.is_string() || value.is_null());
         if let Some(name) = ["op", "path", "from"].into_iter().find(|name| !is_text(name)) {
-            return Err(Error::Malformed(format!("the JSON patch: {name} must be a string")));
+            return Err(Error::Malformed(format!("invalid JSON patch: {name} must be a string")));
         }
         fields.entry("value").or_insert(Value::Null);
         serde_json::from_value(Value::Object(fields))

@@ -46,7 +46,7 @@ fn merge_fields(
         };
         if let Some((name, _)) = patch.iter().find(is_lost) {
             return Err(malformed(format!(
-                "invalid patch format of retainKeys: it lacks {name:?}, which the patch sets"
+                "invalid patch format of retainKeys: the list does not include {name:?}, which the patch sets"
             )));
         }
         result.retain(|name, _| keep.contains(name.as_str()));

@@ -37,7 +37,7 @@ impl Compiler {
     fn enter(&mut self, path: &Path<'_>) -> bool {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            self.forbid(path, &format!("schemas may nest at most {DEPTH_MAX} deep"));
+            self.forbid(path, &format!("schemas may be nested at most {DEPTH_MAX} levels deep"));
         }
         self.depth <= DEPTH_MAX
     }

@@ -21,7 +21,7 @@ pub static TRUST_BUNDLES: Printer = printer!(
 pub static POD_REQUESTS: Printer = printer!(
     &[
         NAME,
-        Column::text("PodName", "The pod that gets the certificate."),
+        Column::text("PodName", "The pod that the certificate is issued to."),
         Column::text("ServiceAccountName", "The service account that the pod runs as."),
         Column::text("NodeName", "The node that runs the pod."),
         Column::text("SignerName", "The requested signer."),

@@ -69,7 +69,7 @@ pub static LEASES: Printer =
 pub static COMPONENT_STATUSES: Printer = printer!(
     &[
         NAME,
-        Column::text("Status", "Healthy or Unhealthy, where that is known."),
+        Column::text("Status", "Healthy or Unhealthy, if known."),
         Column::text("Message", "The result of the health check."),
         Column::text("Error", "The error from the health check."),
     ],

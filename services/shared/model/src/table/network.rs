@@ -40,7 +40,7 @@ pub static ENDPOINT_SLICES: Printer = printer!(
         NAME,
         Column::text("AddressType", "IPv4, IPv6 or FQDN."),
         Column::text("Ports", "The ports of every endpoint."),
-        Column::text("Endpoints", "The addresses."),
+        Column::text("Endpoints", "The endpoint addresses."),
         AGE,
     ],
     EndpointSlice,

@@ -161,7 +161,7 @@ pub static ATTACHMENTS: Printer = printer!(
     &[
         NAME,
         Column { name: "Attacher", description: "The CSI driver that attaches the volume.", ..NAME },
-        Column::text("PV", "The volume."),
+        Column::text("PV", "The name of the PersistentVolume."),
         Column::text("Node", "The node that the volume is attached to."),
         Column::text("Attached", "Whether the volume is attached."),
         AGE,

@@ -36,7 +36,7 @@ const DEPLOYMENT_COLUMNS: &[Column] = &[
     Column::text("Ready", "Ready pods out of the desired number."),
     // Numbers, though the columns are described as text.
     Column::text("Up-to-date", "Pods that match the current template."),
-    Column::text("Available", "Pods that have been ready for long enough."),
+    Column::text("Available", "Pods that have been ready for at least minReadySeconds."),
     AGE,
     Column::text("Containers", "Names of the template's containers.").wide(),
     Column::text("Images", "Images of the template's containers.").wide(),
@@ -57,7 +57,7 @@ const DAEMON_SET_COLUMNS: &[Column] = &[
     Column::integer("Current", "Nodes that run a pod."),
     Column::integer("Ready", "Nodes whose pod is ready."),
     Column::integer("Up-to-date", "Nodes whose pod matches the current template."),
-    Column::integer("Available", "Nodes whose pod has been ready for long enough."),
+    Column::integer("Available", "Nodes whose pod has been ready for at least minReadySeconds."),
     Column::text("Node Selector", "The node selector."),
     AGE,
     Column::text("Containers", "Names of the template's containers.").wide(),

@@ -100,7 +100,7 @@ fn schemas_nest_only_so_deep() {
         deep = JsonSchemaProps { properties: [("a".to_owned(), deep)].into(), ..JsonSchemaProps::default() };
     }
     let refused = Structural::compile(&deep).unwrap_err();
-    assert!(refused[0].message.contains("nest at most"), "{refused:?}");
+    assert!(refused[0].message.contains("nested at most"), "{refused:?}");
 }
 
 #[test]

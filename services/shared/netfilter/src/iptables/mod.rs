@@ -106,7 +106,7 @@ pub async fn remove(prefixes: ChainPrefixes) -> anyhow::Result<()> {
                 debug!(error = format!("{error:#}"), "this kernel does not support IPv6 chains")
             }
             Err(error) => {
-                warn!(error = format!("{error:#}"), ?prefixes, "cannot read iptables chains; they are not removed")
+                warn!(error = format!("{error:#}"), ?prefixes, "cannot read iptables chains; leaving them in place")
             }
         }
     }

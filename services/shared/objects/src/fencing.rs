@@ -21,7 +21,7 @@ pub struct Token {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the header {HEADER} is {0:.80?}: it must be LEASE=RESOURCE_VERSION, with one of the Leases {LEASES:?}")]
+#[error("invalid {HEADER} header {0:.80?}: expected LEASE=RESOURCE_VERSION, where LEASE is one of {LEASES:?}")]
 pub struct InvalidToken(String);
 
 impl FromStr for Token {

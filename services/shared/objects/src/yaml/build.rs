@@ -114,7 +114,7 @@ impl<'a> Reader<'a> {
                 self.repeat(at, size)?;
                 return Ok(Node { position: at, ..self.anchors[&id].clone() });
             }
-            _ => return Err(self.error(at, "a value was expected")),
+            _ => return Err(self.error(at, "expected a value")),
         };
         if anchor != 0 {
             self.repeat(at, node.size)?;

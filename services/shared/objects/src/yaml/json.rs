@@ -111,7 +111,7 @@ impl Reader<'_> {
 
     fn string(&mut self) -> Result<String, Error> {
         if self.peek() != Some(b'"') {
-            return Err(self.error("a name in double quotes was expected"));
+            return Err(self.error("expected a double-quoted name"));
         }
         let (bytes, start) = (self.text.as_bytes(), self.at);
         let mut end = start + 1;
@@ -120,7 +120,7 @@ impl Reader<'_> {
         }
         let raw = self.text.get(start..=end).ok_or_else(|| self.error("unterminated string"))?;
         let text = serde_json::from_str(raw)
-            .map_err(|_| self.error("a string contains a bad escape or a control character"))?;
+            .map_err(|_| self.error("a string contains an invalid escape sequence or a control character"))?;
         self.at = end + 1;
         Ok(text)
     }
@@ -131,7 +131,7 @@ impl Reader<'_> {
         let end =
             rest.find(|c: char| c.is_whitespace() || matches!(c, ',' | ']' | '}' | ':' | '"')).unwrap_or(rest.len());
         let value = serde_json::from_str(&rest[..end])
-            .map_err(|_| self.error(format!("{:?} is not a value: quote it if it is text", &rest[..end])))?;
+            .map_err(|_| self.error(format!("{:?} is not a valid value: quote it if it is a string", &rest[..end])))?;
         self.at += end;
         Ok(value)
     }
@@ -150,7 +150,7 @@ impl Reader<'_> {
         if self.take(byte) {
             return Ok(());
         }
-        Err(self.error(format!("'{}' was expected", char::from(byte))))
+        Err(self.error(format!("expected '{}'", char::from(byte))))
     }
 
     fn skip_space(&mut self) {

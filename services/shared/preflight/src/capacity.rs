@@ -37,10 +37,13 @@ impl Capacity {
     pub fn check(&self, has_builtin_runtime: bool) -> Vec<Finding> {
         let dir = self.dir.display();
         let memory = self.memory_mib.filter(|mib| *mib < MEMORY_MIB_MIN).map(|mib| {
-            Finding::warning(format!("this machine has only {mib} MiB of memory"), "give it at least 512 MiB")
+            Finding::warning(
+                format!("this machine has only {mib} MiB of memory"),
+                "increase its memory to at least 512 MiB",
+            )
         });
         let disk = self.free_disk_mib.filter(|mib| *mib < DISK_MIB_MIN).map(|mib| {
-            Finding::warning(format!("only {mib} MiB are free in {dir}"), "free 2 GiB, or choose another --data-dir")
+            Finding::warning(format!("only {mib} MiB are free in {dir}"), "free up 2 GiB, or choose another --data-dir")
         });
         let file_system = (has_builtin_runtime && self.is_overlay_or_nfs).then(|| {
             let problem = format!("{dir} is on overlayfs or NFS, where the built-in runtime cannot store containers");

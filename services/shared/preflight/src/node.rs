@@ -35,12 +35,12 @@ pub fn check(facts: &Facts, needs: Needs) -> Vec<Finding> {
     if facts.lacks_program("conntrack") {
         let problem =
             "conntrack is not in PATH, so UDP traffic to Services and host ports may still go to deleted pods";
-        let fix = "install the package conntrack (conntrack-tools on Fedora and RHEL)";
+        let fix = "install the conntrack package (conntrack-tools on Fedora and RHEL)";
         findings.push(Finding::warning(problem, fix).reported_as("Conntrack"));
     }
     if needs.builtin_runtime && needs.is_service && facts.lacks_system_bus {
         let problem = "the D-Bus system bus is not running, so systemd cannot start containers";
-        let fix = "install the package dbus, and run `systemctl start dbus`";
+        let fix = "install the dbus package and run `systemctl start dbus`";
         findings.push(Finding::error(problem, fix).reported_as(SYSTEM_BUS));
     }
     if let Some(path) =
@@ -54,11 +54,11 @@ pub fn check(facts: &Facts, needs: Needs) -> Vec<Finding> {
     }
     if needs.builtin_runtime && facts.lacks_ca_certificates {
         let problem = "no CA certificates are installed, so images cannot be pulled from public registries";
-        findings.push(Finding::warning(problem, "install the package ca-certificates"));
+        findings.push(Finding::warning(problem, "install the ca-certificates package"));
     }
     if needs.builtin_runtime && facts.has_app_armor && facts.lacks_program("apparmor_parser") {
         let problem = "apparmor_parser is not installed, so containers run without an AppArmor profile";
-        findings.push(Finding::warning(problem, "install the package apparmor"));
+        findings.push(Finding::warning(problem, "install the apparmor package"));
     }
     findings
 }
@@ -66,7 +66,7 @@ pub fn check(facts: &Facts, needs: Needs) -> Vec<Finding> {
 /// Only meaningful on a running node: the kubelet enables forwarding when it sets up the pod network.
 pub fn check_forwarding(facts: &Facts) -> Option<Finding> {
     let fix = "find what disabled it (/etc/sysctl.conf, /etc/sysctl.d), then run `sysctl -w net.ipv4.ip_forward=1`";
-    let problem = "IP forwarding is off, so the pod network does not work";
+    let problem = "IP forwarding is disabled, so the pod network does not work";
     facts.lacks_forwarding.then(|| Finding::error(problem, fix).reported_as(FORWARDING))
 }
 
@@ -74,12 +74,12 @@ pub fn check_forwarding(facts: &Facts) -> Option<Finding> {
 pub fn check_builtin_runtime(facts: &Facts, has_custom_oci_runtime: bool) -> Vec<Finding> {
     let missing = |name: &str| {
         let problem = format!("a node without Docker (--runtime builtin) needs {name}");
-        Finding::error(problem, format!("install the package {name}"))
+        Finding::error(problem, format!("install the {name} package"))
     };
     let preferred = if facts.cgroups.is_divided { "runc" } else { "crun" };
     let lacks_oci_runtime = !has_custom_oci_runtime && facts.lacks_program(preferred) && facts.lacks_program("runc");
     let old_kernel = facts.kernel.filter(|version| *version < BUILTIN_KERNEL_MIN).map(|(major, minor)| {
-        let problem = format!("--runtime builtin needs Linux 5.6 or newer, and this is {major}.{minor}");
+        let problem = format!("--runtime builtin requires Linux 5.6 or newer, but this machine runs {major}.{minor}");
         Finding::error(problem, "upgrade the kernel, or use Docker or containerd")
     });
     let conmon = facts.lacks_program("conmon").then(|| missing("conmon"));
@@ -92,7 +92,7 @@ pub fn check_proxy(facts: &Facts, mode: ProxyMode) -> Option<Finding> {
     let needs_nftables = matches!(mode, ProxyMode::Nftables | ProxyMode::Ipvs) || lacks_iptables;
     let effect = "Services do not work";
     let program = |name: &str, package: &str| {
-        Finding::error(format!("{name} is not installed, so {effect}"), format!("install the package {package}"))
+        Finding::error(format!("{name} is not installed, so {effect}"), format!("install the {package} package"))
     };
     match mode {
         ProxyMode::Ipvs if facts.lacks_module("ip_vs") => Some(missing_module("ip_vs", effect)),
@@ -113,7 +113,7 @@ fn modules(facts: &Facts, needs: Needs) -> Vec<Finding> {
     let modules = [
         ("overlay", "Overlay", needs.builtin_runtime, "image layers cannot be mounted"),
         ("veth", "Veth", needs.builtin_network, "pods cannot be connected to the network"),
-        ("nf_tables", "Nftables", false, "Services need iptables, which is slow with thousands of them"),
+        ("nf_tables", "Nftables", false, "Services fall back to iptables, which is slow with thousands of Services"),
         ("vxlan", "Vxlan", false, "pods cannot reach nodes in other subnets"),
     ];
     let wireguard = needs.wireguard.then_some(("wireguard", "Wireguard", true, "--wireguard does not work"));
@@ -131,20 +131,20 @@ fn isolation(facts: &Facts) -> Vec<Finding> {
         (
             facts.cgroups.lacks_memory,
             "MemoryLimits",
-            "the memory cgroup controller is off, so memory limits are not enforced",
+            "the memory cgroup controller is disabled, so memory limits are not enforced",
             "add cgroup_enable=memory to the kernel command line (/boot/firmware/cmdline.txt on a Raspberry Pi), remove \
              any cgroup_disable=memory, and reboot",
         ),
         (
             facts.cgroups.lacks_cpu_quota,
             "CpuLimits",
-            "the cpu cgroup controller is off or does not support quotas, so CPU limits are not enforced",
+            "the cpu cgroup controller is disabled or does not support quotas, so CPU limits are not enforced",
             "boot a kernel with CONFIG_CFS_BANDWIDTH, without cgroup_disable=cpu",
         ),
         (
             facts.cgroups.lacks_pids,
             "PidLimits",
-            "the pids cgroup controller is off, so process limits are not enforced",
+            "the pids cgroup controller is disabled, so process limits are not enforced",
             "boot a kernel with CONFIG_CGROUP_PIDS, without cgroup_disable=pids",
         ),
         (
@@ -208,8 +208,8 @@ mod tests {
     #[test]
     fn only_the_builtin_runtime_needs_dbus_and_ca_certificates() {
         let facts = Facts { lacks_system_bus: true, lacks_ca_certificates: true, ..Facts::default() };
-        assert_eq!(summary(&facts, ALL), "error DBus, warning install the package ca-certificates");
-        assert_eq!(summary(&facts, Needs { is_service: false, ..ALL }), "warning install the package ca-certificates");
+        assert_eq!(summary(&facts, ALL), "error DBus, warning install the ca-certificates package");
+        assert_eq!(summary(&facts, Needs { is_service: false, ..ALL }), "warning install the ca-certificates package");
         assert_eq!(summary(&facts, Needs { builtin_runtime: false, ..ALL }), "");
     }
 
@@ -226,10 +226,10 @@ mod tests {
             check_builtin_runtime(&facts, is_custom).into_iter().map(|finding| finding.fix).collect()
         };
         assert!(fixes(without(&["crun"]), false).is_empty() && fixes(without(&["runc"]), false).is_empty());
-        assert_eq!(fixes(without(&["crun", "runc"]), false), ["install the package crun"]);
-        assert_eq!(fixes(without(&["conmon", "crun", "runc"]), true), ["install the package conmon"]);
+        assert_eq!(fixes(without(&["crun", "runc"]), false), ["install the crun package"]);
+        assert_eq!(fixes(without(&["conmon", "crun", "runc"]), true), ["install the conmon package"]);
         let cgroups = Cgroups { is_divided: true, ..Cgroups::default() };
-        assert_eq!(fixes(Facts { cgroups, ..without(&["runc"]) }, false), ["install the package runc"]);
+        assert_eq!(fixes(Facts { cgroups, ..without(&["runc"]) }, false), ["install the runc package"]);
         assert_eq!(fixes(Facts { kernel: Some((5, 4)), ..Facts::default() }, false).len(), 1);
     }
 

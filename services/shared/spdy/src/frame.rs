@@ -77,7 +77,7 @@ impl Decoder for FrameDecoder {
                 continue;
             }
             if first != IS_CONTROL | VERSION || length > CONTROL_BYTES_MAX {
-                return Err(invalid("not a control frame of SPDY/3.1, or too large"));
+                return Err(invalid("invalid or oversized SPDY/3.1 control frame"));
             }
             if received.len() < HEADER_BYTES + length {
                 received.reserve(HEADER_BYTES + length - received.len());

@@ -24,7 +24,7 @@ pub struct Settings {
 /// It is no YAML mapping, or etcd would behave differently with a setting that has no flag here.
 pub fn read(text: &str, is_flag: impl Fn(&str) -> bool) -> anyhow::Result<Settings> {
     let (documents, duplicates) = documents::parse_lenient(text, "YAML", usize::MAX)?;
-    ensure!(documents.len() <= 1, "the file has {} YAML documents: keep one", documents.len());
+    ensure!(documents.len() <= 1, "the file contains {} YAML documents, but only one is allowed", documents.len());
     let ignored = duplicates.iter().map(|key| format!("(the value that line {} replaces)", key.line)).collect();
     let mut settings = Settings { ignored, ..Settings::default() };
     let Some(document) = documents.first() else { return Ok(settings) };

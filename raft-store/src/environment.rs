@@ -18,7 +18,7 @@ const ISSUE: &str = "create certificates and set --cert-file, --key-file and --t
 const ISSUE_FOR_PEERS: &str =
     "create certificates and set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file";
 const BOTH_USAGES: &str = "--peer-cert-file is also used as the client certificate: it needs both key usages";
-const TLS: &str = "TLS 1.2 and 1.3 are supported, with cipher suites that have forward secrecy";
+const TLS: &str = "TLS 1.2 and 1.3 are supported, with cipher suites that provide forward secrecy";
 const V3_ONLY: &str = "only etcd's v3 API is supported: migrate the clients first";
 
 const fn refused(variable: &'static str, harmless: &'static [&'static str], remedy: &'static str) -> Refused {
@@ -33,7 +33,11 @@ const REFUSED: &[Refused] = &[
     refused("ETCD_DISCOVERY_SRV", &[], NAME_MEMBERS),
     refused("ETCD_DISCOVERY_SRV_NAME", &[], NAME_MEMBERS),
     refused("ETCD_FORCE_NEW_CLUSTER", OFF, "take a snapshot and create a new cluster with raft-store restore"),
-    refused("ETCD_WAL_DIR", &[], "the raft log is in --data-dir: put the data directory on the disk meant for the log"),
+    refused(
+        "ETCD_WAL_DIR",
+        &[],
+        "the raft log is always stored in --data-dir: put the data directory on the disk intended for the log",
+    ),
     refused("ETCD_CLIENT_CRL_FILE", &[], ADMITS),
     refused("ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", &[], ADMITS),
     refused("ETCD_PEER_CRL_FILE", &[], ADMITS_PEERS),

@@ -33,13 +33,13 @@ pub struct Flags {
     /// Name of this member
     #[arg(long, env = "ETCD_NAME", default_value = "default")]
     pub name: String,
-    /// Data directory of this member; default <name>.etcd
+    /// Data directory of this member; defaults to <name>.etcd
     #[arg(long, env = "ETCD_DATA_DIR")]
     data_dir: Option<PathBuf>,
     /// URLs to listen on for clients
     #[arg(long, env = "ETCD_LISTEN_CLIENT_URLS", default_value = "http://localhost:2379")]
     pub listen_client_urls: Urls,
-    /// Client URLs advertised to clients; defaults to the listen URLs
+    /// URLs to advertise to clients; defaults to the listen URLs
     #[arg(long, env = "ETCD_ADVERTISE_CLIENT_URLS")]
     advertise_client_urls: Option<Urls>,
     /// Additional URLs to listen on, for health and metrics only; over http, anyone can read them
@@ -51,14 +51,14 @@ pub struct Flags {
     /// Peer URLs advertised to other members
     #[arg(long, env = "ETCD_INITIAL_ADVERTISE_PEER_URLS", default_value = "http://localhost:2380")]
     initial_advertise_peer_urls: Urls,
-    /// Initial members of the cluster, the same on each: n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380. Without it
-    /// this member is the only one
+    /// Initial cluster members, such as n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380; must be the same on all
+    /// members. Defaults to a single-member cluster
     #[arg(long, env = "ETCD_INITIAL_CLUSTER")]
     initial_cluster: Option<String>,
     /// Whether a member without data creates a new cluster with the others, or joins an existing one
     #[arg(long, env = "ETCD_INITIAL_CLUSTER_STATE", value_enum, default_value = "new")]
     initial_cluster_state: State,
-    /// Distinguishes clusters whose members have the same URLs
+    /// Token that distinguishes clusters whose members have the same URLs
     #[arg(long, env = "ETCD_INITIAL_CLUSTER_TOKEN", default_value = "etcd-cluster")]
     initial_cluster_token: String,
     /// Maximum request size in bytes
@@ -119,7 +119,7 @@ pub struct Flags {
     /// Private key for the server certificate, in PEM format
     #[arg(long, env = "ETCD_KEY_FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
-    /// CA certificate for verifying clients, in PEM format. Without it, clients over https need a password
+    /// CA certificate for verifying clients, in PEM format. Without it, HTTPS clients must authenticate with a password
     #[arg(long, env = "ETCD_TRUSTED_CA_FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
     /// Certificate for connections between members, as server and as client, in PEM format
@@ -143,20 +143,21 @@ pub struct Flags {
     /// Number of log entries kept after a snapshot for slow followers
     #[arg(long, alias = "experimental-snapshot-catchup-entries", env = "ETCD_SNAPSHOT_CATCHUP_ENTRIES")]
     snapshot_catchup_entries: Option<u64>,
-    /// Storage quota in bytes, including history; 0 means 8 GiB, a negative value means no quota. The same on all members
+    /// Storage quota in bytes, including history; 0 means 8 GiB, a negative value means no quota. Must be the same on
+    /// all members
     #[arg(long, env = "ETCD_QUOTA_BACKEND_BYTES", default_value_t = 0, allow_negative_numbers = true)]
     quota_backend_bytes: i64,
     /// Automatic compaction: keep the history by age (periodic) or by number of revisions (revision)
     #[arg(long, env = "ETCD_AUTO_COMPACTION_MODE", value_enum, default_value = "periodic")]
     auto_compaction_mode: CompactionMode,
-    /// Automatic compaction: how much history to keep, as a duration such as 30m, hours without a unit (periodic), or a
-    /// number of revisions (revision); 0 disables it
+    /// How much history automatic compaction keeps: a duration such as 30m or a number of hours (periodic mode), or a
+    /// number of revisions (revision mode); 0 disables automatic compaction
     #[arg(long, env = "ETCD_AUTO_COMPACTION_RETENTION", default_value = "0")]
     auto_compaction_retention: String,
-    /// Interval of the corruption check, in which the leader compares all members, such as 30m; 0 disables it
+    /// How often the leader compares all members to detect corruption, such as 30m; 0 disables the check
     #[arg(long, alias = "experimental-corrupt-check-time", env = "ETCD_CORRUPT_CHECK_TIME", default_value = "1h")]
     corrupt_check_time: String,
-    /// Compare this member's data with the others after it has started
+    /// Check this member's data against the other members after startup
     #[arg(
         long,
         alias = "experimental-initial-corrupt-check",
@@ -176,7 +177,7 @@ pub struct Flags {
     /// means immediately. Until then a downgrade to the previous build is possible
     #[arg(long, env = "RAFT_STORE_FINALIZE_UPGRADE_AFTER", default_value = "24h")]
     finalize_upgrade_after: String,
-    /// How often an idle watch gets a progress notification, such as 10m
+    /// Interval between progress notifications on idle watches, such as 10m
     #[arg(
         long,
         alias = "experimental-watch-progress-notify-interval",
@@ -184,7 +185,7 @@ pub struct Flags {
         default_value = "10m"
     )]
     watch_progress_notify_interval: String,
-    /// etcd's feature gates, such as InitialCorruptCheck=true; others are accepted without effect
+    /// etcd's feature gates, such as InitialCorruptCheck=true; others are accepted but ignored
     #[arg(long, env = "ETCD_FEATURE_GATES", default_value = "")]
     feature_gates: String,
     /// Minimum log level
@@ -195,7 +196,7 @@ pub struct Flags {
         value_parser = ["debug", "info", "warn", "error", "dpanic", "panic", "fatal"]
     )]
     log_level: String,
-    /// Accepted for compatibility with etcd: there is one logger
+    /// Accepted for compatibility with etcd; has no effect
     #[arg(long = "logger", env = "ETCD_LOGGER", default_value = "zap", value_parser = ["zap", "capnslog"])]
     _logger: String,
     /// Accepted for compatibility with etcd: log lines go to standard error
@@ -410,7 +411,7 @@ impl Flags {
         }
         ensure!(
             3 * timing.heartbeat <= timing.election_max,
-            "--election-timeout is {} ms, and --heartbeat-interval {} ms: the election timeout must be at least three heartbeat intervals",
+            "--election-timeout is {} ms and --heartbeat-interval is {} ms: the election timeout must be at least three heartbeat intervals",
             timing.election_max.as_millis(),
             timing.heartbeat.as_millis()
         );
@@ -431,7 +432,7 @@ impl Flags {
             tracing::warn!(cost = self.bcrypt_cost, "ignoring --bcrypt-cost: use a number from 4 to 31");
         }
         if self.auth_token != "simple" {
-            tracing::warn!("ignoring --auth-token: clients get tokens for their passwords, and no JWT is accepted");
+            tracing::warn!("ignoring --auth-token: only simple tokens are supported, not JWTs");
         }
     }
 
@@ -449,7 +450,7 @@ impl Flags {
             }
             (CompactionMode::Periodic, Err(_)) => {
                 let period = duration::parse(retention).with_context(|| {
-                    format!("--auto-compaction-retention is {retention:?}: use a duration such as 30m or 1h30m, or hours without a unit")
+                    format!("--auto-compaction-retention is {retention:?}: use a duration such as 30m or 1h30m, or a number of hours")
                 })?;
                 AutoCompaction::Periodic(period)
             }
@@ -503,7 +504,7 @@ impl Flags {
                 set.with_context(|| format!("--feature-gates contains {gate:?}: use <name>=true or <name>=false"))?;
             ensure!(
                 GATES.contains(&name),
-                "--feature-gates contains {name:?}, which is unknown; the known gates are {}",
+                "--feature-gates contains unknown gate {name:?}; valid gates are {}",
                 GATES.join(", ")
             );
             if name == wanted {
@@ -522,9 +523,7 @@ impl Flags {
             let clients = read(&self.trusted_ca_file, "--trusted-ca-file")?;
             tls::server_config(&identity, &clients, tls::ClientAuth::Required, &protocols)
         } else {
-            tracing::info!(
-                "without --trusted-ca-file, clients over https are served only while authentication is enabled"
-            );
+            tracing::info!("without --trusted-ca-file, HTTPS clients are served only while authentication is enabled");
             tls::server_config_without_client_auth(&identity, &protocols)
         };
         config.context("cannot read the certificates")
@@ -562,7 +561,7 @@ impl Address {
         let secure = match scheme {
             "http" => false,
             "https" => true,
-            other => bail!("{flag} {url:?} has the unsupported scheme {other:?}: use http or https"),
+            other => bail!("{flag} {url:?} uses the unsupported scheme {other:?}: use http or https"),
         };
         Ok(Address { host: host.trim_end_matches('/').to_owned(), secure })
     }
@@ -616,7 +615,7 @@ fn identity([certificate, key]: [(&Option<PathBuf>, &str); 2]) -> anyhow::Result
 }
 
 fn required_path<'flag>(path: &'flag Option<PathBuf>, flag: &str) -> anyhow::Result<&'flag PathBuf> {
-    path.as_ref().with_context(|| format!("an https address needs {flag}"))
+    path.as_ref().with_context(|| format!("an https address requires {flag}"))
 }
 
 /// Parses an interval; `None` for 0.
@@ -762,7 +761,7 @@ mod tests {
         assert!(checks("LeaseCheckpoint=true").unwrap());
         assert!(!checks("CompactHashCheck=true,InitialCorruptCheck=false").unwrap());
         let refused = |gates: &str| checks(gates).unwrap_err().to_string();
-        assert!(refused("Nonsense=true").contains("known gates are InitialCorruptCheck, AllAlpha"));
+        assert!(refused("Nonsense=true").contains("valid gates are InitialCorruptCheck, AllAlpha"));
         assert!(refused("InitialCorruptCheck").contains("use <name>=true"));
     }
 

@@ -301,7 +301,7 @@ impl Member {
             match raft_node.transfer_leadership(None, LEADER_TRANSFER_TIMEOUT_ON_STOP).await {
                 Ok(()) => tracing::info!("leadership transferred to another member"),
                 Err(error) => {
-                    tracing::warn!(%error, "leadership transfer failed; the other members have to elect a leader")
+                    tracing::warn!(%error, "leadership transfer failed; the other members will elect a new leader")
                 }
             }
         }
@@ -434,7 +434,7 @@ fn open(dir: &Path, state: &Tuning, has_other_members: bool) -> io::Result<Rocks
                 return Err(damaged("the state was previously marked as corrupt".to_owned()));
             }
             tracing::warn!(
-                "the state was previously found to be corrupt; to rebuild it, name another running member in --initial-cluster"
+                "the state was previously found to be corrupt; to rebuild it, list another running member in --initial-cluster"
             );
         }
         let position = state_machine::layout::read_position(&*data_dir.state())?;
@@ -442,7 +442,7 @@ fn open(dir: &Path, state: &Tuning, has_other_members: bool) -> io::Result<Rocks
         let dropped = consensus::last_purged(&*data_dir.log())?;
         if applied < dropped {
             return Err(damaged(format!(
-                "the state ends with log entry {applied}, and the raft log begins after entry {dropped}: they are from different copies, or the state was lost"
+                "the state ends with log entry {applied}, but the raft log begins after entry {dropped}: they are from different copies, or the state was lost"
             )));
         }
         Ok(())

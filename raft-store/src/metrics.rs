@@ -80,11 +80,11 @@ impl Metrics {
             HistogramOpts::new("etcd_network_peer_round_trip_time_seconds", "Round-trip time to another member")
                 .buckets(valid(exponential_buckets(0.0001, 2.0, 16)));
         let metrics = Metrics {
-            log_syncs: disk("etcd_disk_wal_fsync_duration_seconds", "Duration of fsync calls of the raft log"),
+            log_syncs: disk("etcd_disk_wal_fsync_duration_seconds", "Latency of raft log fsync calls"),
             recent_syncs: Arc::default(),
             state_writes: disk(
                 "etcd_disk_backend_commit_duration_seconds",
-                "Duration of writing a batch of changes to the state; the log is already on disk then",
+                "Latency of writing a batch of changes to the state, excluding the raft log write",
             ),
             round_trips: registered(&registry, HistogramVec::new(round_trips, &["To"])),
             started: calls("grpc_server_started_total", "Started gRPC calls", &calls::STARTED),

@@ -44,13 +44,13 @@ pub struct RestoreFlags {
     /// Name of this member
     #[arg(long, default_value = "default")]
     name: String,
-    /// Data directory to create; default <name>.etcd
+    /// Data directory to create; defaults to <name>.etcd
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// Members of the new cluster, the same on each
+    /// Members of the new cluster; must be the same on all members
     #[arg(long, default_value = "default=http://localhost:2380")]
     initial_cluster: String,
-    /// Distinguishes clusters whose members have the same URLs
+    /// Token that distinguishes clusters whose members have the same URLs
     #[arg(long, default_value = "etcd-cluster")]
     initial_cluster_token: String,
     /// Peer URLs of this member, advertised to the others
@@ -62,8 +62,8 @@ pub struct RestoreFlags {
     /// Increase the revision by this number, so that clients never see a revision twice
     #[arg(long, default_value_t = 0)]
     bump_revision: u64,
-    /// Mark all revisions up to the increased one as compacted, so that watches end and caches are filled again;
-    /// required with --bump-revision
+    /// Mark all revisions up to the bumped revision as compacted, so that clients restart their watches and refresh
+    /// their caches; required with --bump-revision
     #[arg(long)]
     mark_compacted: bool,
 }
@@ -92,7 +92,7 @@ impl RepairFlags {
             let kept = repair.run()?;
             writeln!(out, "Done. The original log is kept in {}.", kept.display())?;
         } else {
-            writeln!(out, "Nothing was changed. To truncate the log and lose these entries, add --yes.")?;
+            writeln!(out, "Nothing was changed. To truncate the log and discard these entries, add --yes.")?;
         }
         Ok(())
     }
@@ -102,7 +102,7 @@ impl RestoreFlags {
     fn run(&self, out: &mut impl Write) -> anyhow::Result<()> {
         ensure!(
             (self.bump_revision > 0) == self.mark_compacted,
-            "--mark-compacted and --bump-revision can only be used together: without a higher revision there is nothing to compact, and without the compaction watches would miss the gap"
+            "--mark-compacted and --bump-revision must be used together: without a higher revision there is nothing to compact, and without the compaction watches would miss the gap"
         );
         let data_dir = self.data_dir.clone().unwrap_or_else(|| PathBuf::from(format!("{}.etcd", self.name)));
         let restore = Restore {

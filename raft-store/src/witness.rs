@@ -89,7 +89,9 @@ impl Member {
         let url = peer_urls.first().map(String::as_str).unwrap_or_default();
         match request_members(url, self.options().peering.as_ref(), None).await {
             Ok(answer) if answer.supports_witness => Ok(()),
-            Ok(_) => Err(Status::unimplemented(format!("the build of {name} cannot use a witness: upgrade it first"))),
+            Ok(_) => Err(Status::unimplemented(format!(
+                "{name} runs a build that does not support witnesses: upgrade it first"
+            ))),
             Err(status) => Err(Status::unavailable(format!("{name} is not responding: {}", status.message()))),
         }
     }
@@ -99,7 +101,7 @@ fn check_admission(name: &str, members: &[(u64, Peer, bool)], present: Option<&W
     // A learner of the same name is left of a join that was interrupted.
     if let Some(present) = present.filter(|present| present.votes || present.name != name) {
         return Err(Status::already_exists(format!(
-            "the cluster already has the witness {} at {}, and can have only one: remove that member first",
+            "the cluster already has a witness ({} at {}), and only one is allowed: remove that member first",
             present.name, present.url
         )));
     }

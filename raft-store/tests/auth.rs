@@ -88,7 +88,7 @@ async fn only_a_first_user_or_role_ends_the_way_back_to_an_older_build() {
     cluster.start_as(3, &["--machine-version-max=2".to_owned()]);
     cluster.wait_until_published().await;
     let (client, add) = (anonymous(&cluster, 1), json!({"name": "r"}));
-    assert!(client.show("RoleAdd", add.clone()).await.contains("this needs state machine version 3"));
+    assert!(client.show("RoleAdd", add.clone()).await.contains("this request requires state machine version 3"));
     for flags in [vec![], vec!["--machine-version-max=2".to_owned()], vec![]] {
         cluster.stop(3).await;
         cluster.start_as(3, &flags);

@@ -79,7 +79,8 @@ fn states(cluster: &TestCluster, number: usize) -> Vec<PathBuf> {
 
 /// The member rebuilt its state while running, has the same data as the others, and the alarm is disarmed.
 async fn healed(cluster: &TestCluster, number: usize) {
-    eventually("it serves again", async || cluster.log(number).contains("this member accepts requests again")).await;
+    eventually("it serves again", async || cluster.log(number).contains("this member is accepting requests again"))
+        .await;
     cluster.wait_until_consistent().await;
     for member in 1..=3 {
         eventually("no alarm is left", async || alarms(cluster, member).await.is_empty()).await;

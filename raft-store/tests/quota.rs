@@ -149,7 +149,7 @@ async fn the_leader_compacts_by_age_and_its_successor_goes_on() {
     let second = cluster.put(1, "k", "2").await.unwrap().header.unwrap().revision;
     eventually("the history is compacted", async || is_compacted(&cluster, 1, second - 1).await).await;
     let leader = cluster.leader().await;
-    assert!(cluster.log(leader).contains("compacted by --auto-compaction-retention"));
+    assert!(cluster.log(leader).contains("history compacted according to --auto-compaction-retention"));
     cluster.kill(leader);
     let other = cluster.leader().await;
     let next = cluster.put(other, "k", "3").await.unwrap().header.unwrap().revision;

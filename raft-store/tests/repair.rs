@@ -76,7 +76,7 @@ async fn a_log_damaged_in_the_middle_is_cut_off_only_after_saying_what_is_lost()
     let (looked, message) = repair(&cluster, 1, &[]);
     assert!(looked.status.success(), "{}", looked.log);
     assert!(
-        message.contains("Nothing was changed. To truncate the log and lose these entries, add --yes."),
+        message.contains("Nothing was changed. To truncate the log and discard these entries, add --yes."),
         "{message}"
     );
     assert_eq!(fs::read(write_ahead_file(&cluster, 1)).unwrap(), content, "the log was touched");

@@ -149,7 +149,7 @@ async fn a_bumped_revision_ends_the_watches_of_those_who_saw_more() {
     let mut other = TestCluster::with(&[]);
     for odd in [&["--bump-revision=10"][..], &["--mark-compacted"][..]] {
         let ended = restore(&other, 1, &file, odd);
-        assert!(!ended.status.success() && ended.log.contains("can only be used together"), "{}", ended.log);
+        assert!(!ended.status.success() && ended.log.contains("must be used together"), "{}", ended.log);
     }
     restored(&mut other, &file, &["--bump-revision=1000", "--mark-compacted"]).await;
     let found = other.range(1, everything()).await.unwrap();

@@ -230,7 +230,7 @@ async fn a_state_whose_identity_is_lost_is_not_founded_anew() {
     drop(member);
     std::fs::remove_file(dir.path().join("IDENTITY")).unwrap();
     let message = format!("{:#}", Member::start(options).await.err().expect("a second store was founded"));
-    assert!(message.contains("has a state but no IDENTITY file: restore the file from a backup"), "{message}");
+    assert!(message.contains("contains state but no IDENTITY file: restore the file from a backup"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -142,7 +142,7 @@ impl<R: Read + Seek> Bolt<R> {
 
     fn walk_from(&mut self, id: u64, depth: usize, walk: &mut Walk<'_>) -> io::Result<()> {
         let Meta { page_bytes, pages, .. } = self.meta;
-        let wrong = || damaged(format_args!("page {id} is not what its parent expects"));
+        let wrong = || damaged(format_args!("page {id} does not match the reference in its parent page"));
         if id >= pages {
             return Err(wrong());
         }

@@ -80,7 +80,7 @@ pub fn import(source: &Path, checksum: Checksum, state: &dyn Engine) -> anyhow::
     let corrupt = loader.position.alarms.iter().find(|alarm| alarm.alarm() == AlarmType::Corrupt);
     if let Some(AlarmMember { member_id, .. }) = corrupt.filter(|_| checksum == Checksum::Required) {
         bail!(
-            "etcd has raised a CORRUPT alarm for member {member_id:x}: use the data of a healthy member, and add --skip-hash-check"
+            "etcd has raised a CORRUPT alarm for member {member_id:x}: use data from a healthy member, and add --skip-hash-check"
         );
     }
     loader.finish()?;
@@ -117,8 +117,9 @@ fn hash(file: &File, checksum: Checksum) -> anyhow::Result<(u64, Sha256)> {
 
 fn check_version(bolt: &mut Bolt<&File>, meta: &Rows) -> anyhow::Result<()> {
     let (cluster, (major, minor)) = (Rows(bolt.rows(schema::CLUSTER)?), VERSION_MAX);
-    let remedy =
-        format!("this build reads the files of etcd up to {major}.{minor}: downgrade etcd first, or use a newer build");
+    let remedy = format!(
+        "this build only reads data from etcd versions up to {major}.{minor}: downgrade etcd first, or use a newer build"
+    );
     let versions = [meta.get(schema::STORAGE_VERSION), cluster.get(schema::CLUSTER_VERSION)];
     for version in versions.into_iter().flatten().filter(|version| !version.is_empty()) {
         let version = String::from_utf8_lossy(version);
@@ -130,10 +131,10 @@ fn check_version(bolt: &mut Bolt<&File>, meta: &Rows) -> anyhow::Result<()> {
         );
     }
     if let Some(unknown) = bolt.bucket_names().find(|name| !schema::is_bucket(name)) {
-        bail!("the database has the unknown bucket \"{}\", and {remedy}", unknown.escape_ascii());
+        bail!("the database contains an unknown bucket \"{}\", and {remedy}", unknown.escape_ascii());
     }
     let has_keys = bolt.bucket_names().any(|name| name == schema::KEYS.as_bytes());
-    ensure!(has_keys, "the file has no bucket \"{}\": it is not an etcd database", schema::KEYS);
+    ensure!(has_keys, "the file does not contain the bucket \"{}\": it is not an etcd database", schema::KEYS);
     Ok(())
 }
 

@@ -18,5 +18,5 @@ fn damaged(reason: impl std::fmt::Display) -> io::Error {
 }
 
 fn decode<M: prost::Message + Default>(what: &str, bytes: impl bytes::Buf) -> io::Result<M> {
-    M::decode(bytes).map_err(|error| damaged(format_args!("{what} cannot be decoded: {error}")))
+    M::decode(bytes).map_err(|error| damaged(format_args!("cannot decode {what}: {error}")))
 }

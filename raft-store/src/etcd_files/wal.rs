@@ -104,7 +104,7 @@ impl Log {
                     tracing::warn!(offset = at, "skipping an incomplete record at the end of etcd's WAL");
                     return Ok(());
                 }
-                return Err(damaged(format_args!("the record at byte {at} does not match its CRC")));
+                return Err(damaged(format_args!("CRC mismatch in the record at byte {at}")));
             };
             self.add(record)?;
             at = end + padding;
@@ -218,7 +218,7 @@ mod tests {
         torn[2_048..].fill(0);
         flipped[2_048] ^= 1;
         assert_eq!((read(&torn, true), read(&whole[..2_000], true)), (Ok(vec![(1, 2)]), Ok(vec![(1, 2)])));
-        assert!(read(&torn, false).is_err() && read(&flipped, true).unwrap_err().contains("does not match its CRC"));
+        assert!(read(&torn, false).is_err() && read(&flipped, true).unwrap_err().contains("CRC mismatch"));
     }
 
     #[test]

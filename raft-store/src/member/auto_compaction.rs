@@ -95,7 +95,7 @@ pub(super) async fn run(member: Member, rule: AutoCompaction) {
         }
         match member.compaction(CompactionRequest { revision, physical: false }).await {
             Ok(_) => {
-                tracing::info!(revision, "compacted by --auto-compaction-retention");
+                tracing::info!(revision, "history compacted according to --auto-compaction-retention");
                 schedule.done(Instant::now(), revision);
             }
             // A client has already compacted it.
@@ -103,7 +103,7 @@ pub(super) async fn run(member: Member, rule: AutoCompaction) {
                 schedule.done(Instant::now(), revision)
             }
             Err(status) => {
-                tracing::warn!(%status, revision, "automatic compaction failed; trying again at the next interval")
+                tracing::warn!(%status, revision, "automatic compaction failed; retrying at the next interval")
             }
         }
     }

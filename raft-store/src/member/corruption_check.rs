@@ -65,7 +65,7 @@ pub(super) async fn run_periodically(member: Member) {
             if member.raft_node().is_leader()
                 && let Err(status) = member.compare_members().await
             {
-                tracing::warn!(%status, "corruption check failed; trying again at the next interval");
+                tracing::warn!(%status, "corruption check failed; retrying at the next interval");
             }
         }
     };
@@ -195,7 +195,7 @@ impl Member {
         tracing::info!(applied, "state rebuilt from the leader");
         // The copy may already contain the alarm, or it follows with the next log entry.
         self.alarm(corrupt(AlarmAction::Deactivate, own)).await?;
-        tracing::info!("this member accepts requests again");
+        tracing::info!("this member is accepting requests again");
         Ok(())
     }
 }

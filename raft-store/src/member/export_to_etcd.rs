@@ -19,13 +19,13 @@ use crate::{
 /// # Errors
 /// The source is damaged or in use, the file exists, or the disk is full.
 pub fn export_to_etcd(source: &Path, to: &Path) -> anyhow::Result<i64> {
-    ensure!(!to.exists(), "--to {} exists: choose another name, or move it away", to.display());
+    ensure!(!to.exists(), "--to {} already exists: choose another name, or move the existing file", to.display());
     let name = to.file_name().with_context(|| format!("--to {} is not a file name", to.display()))?;
     let path = to.with_file_name(format!(".{}.exporting-{}", name.to_string_lossy(), std::process::id()));
     DirBuilder::new()
         .mode(0o700)
         .create(&path)
-        .with_context(|| format!("cannot create a directory beside {}", to.display()))?;
+        .with_context(|| format!("cannot create a directory next to {}", to.display()))?;
     let staging = TempDir { path };
     let mut draft = Draft::create_unique(to, 0o600)?;
     let write = |view: &dyn View, position: &Position| etcd_files::export(view, position, draft.file());

@@ -44,7 +44,7 @@ pub async fn identify(data_dir: &dyn DataDir, options: &Options, listeners: &[Li
     // A log without an identity has lost it. Creating a new cluster in it would mix the two.
     ensure!(
         state_machine::layout::read_position(&*data_dir.state())?.is_none(),
-        "the data directory has a state but no IDENTITY file: restore the file from a backup, or empty the directory"
+        "the data directory contains state but no IDENTITY file: restore the file from a backup, or empty the directory"
     );
     // Acknowledged entries may only be in the log.
     ensure!(
@@ -263,7 +263,7 @@ async fn joining_identity(cluster: &Cluster, options: &Options) -> anyhow::Resul
         let members = store.membership.unwrap_or_default().peers;
         let Some(member_id) = members.iter().find(|(_, known)| known.peer_urls == own).map(|(id, _)| *id) else {
             bail!(
-                "{} knows no member with the peer URLs {}: add it first, with etcdctl member add {} --peer-urls={}",
+                "{} does not list a member with the peer URLs {}: add it first, with etcdctl member add {} --peer-urls={}",
                 peer.name,
                 own.join(", "),
                 options.name,

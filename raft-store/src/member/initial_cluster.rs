@@ -29,17 +29,17 @@ impl Cluster {
         let mut seen = BTreeSet::new();
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
             let (name, url) = part.split_once('=').filter(|(name, _)| !name.is_empty()).with_context(|| {
-                format!("--initial-cluster has the invalid entry {part:?}: use <name>=<peer URL>, such as n1=http://10.0.0.1:2380")
+                format!("--initial-cluster contains an invalid entry {part:?}: use <name>=<peer URL>, such as n1=http://10.0.0.1:2380")
             })?;
             let url = url.trim_end_matches('/');
             ensure!(
                 url.starts_with("http://") || url.starts_with("https://"),
-                "--initial-cluster has the invalid peer URL {url:?} for {name}: it must begin with http:// or https://"
+                "--initial-cluster contains an invalid peer URL {url:?} for {name}: it must begin with http:// or https://"
             );
-            ensure!(seen.insert(url.to_owned()), "--initial-cluster has the peer URL {url} twice");
+            ensure!(seen.insert(url.to_owned()), "--initial-cluster lists the peer URL {url} twice");
             members.entry(name.to_owned()).or_default().push(url.to_owned());
         }
-        ensure!(!members.is_empty(), "--initial-cluster has no members");
+        ensure!(!members.is_empty(), "--initial-cluster does not list any members");
         members.values_mut().for_each(|urls| urls.sort());
         Ok(Cluster { token: token.to_owned(), members })
     }
@@ -85,13 +85,13 @@ impl Cluster {
     pub fn check_member(&self, name: &str, advertised: &[String]) -> anyhow::Result<()> {
         let Some(urls) = self.members.get(name) else {
             let names: Vec<&str> = self.members.keys().map(String::as_str).collect();
-            bail!("--name is {name:?}, but --initial-cluster has {}: add this member", names.join(", "));
+            bail!("--name is {name:?}, but --initial-cluster lists only {}: add this member", names.join(", "));
         };
         let mut advertised: Vec<&str> = advertised.iter().map(|url| url.trim_end_matches('/')).collect();
         advertised.sort_unstable();
         ensure!(
             urls.iter().map(String::as_str).eq(advertised.iter().copied()),
-            "--initial-cluster has the peer URLs {} for {name}, but --initial-advertise-peer-urls is {}: they must be the same",
+            "--initial-cluster lists the peer URLs {} for {name}, but --initial-advertise-peer-urls is {}: they must match",
             urls.join(", "),
             advertised.join(", ")
         );
@@ -134,11 +134,11 @@ mod tests {
         assert!(refused("n1").contains("use <name>=<peer URL>"));
         assert!(refused("n1=127.0.0.1:1").contains("http:// or https://"));
         assert!(refused("n1=http://a:1,n2=http://a:1").contains("twice"));
-        assert!(refused("").contains("has no member"));
+        assert!(refused("").contains("does not list any member"));
         let three = Cluster::parse(THREE, "t").unwrap();
         assert!(three.check_member("n4", &[]).unwrap_err().to_string().contains("has n1, n2, n3"));
         let moved = three.check_member("n1", &["http://127.0.0.1:9".to_owned()]).unwrap_err().to_string();
-        assert!(moved.contains("they must be the same"), "{moved}");
+        assert!(moved.contains("they must match"), "{moved}");
         three.check_member("n1", &["http://127.0.0.1:1/".to_owned()]).unwrap();
     }
 }

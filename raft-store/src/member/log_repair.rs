@@ -123,7 +123,7 @@ impl fmt::Display for Repair {
         )?;
         writeln!(f, "The log is intact up to entry {}.", self.intact_to)?;
         if let Some(applied) = &self.applied {
-            writeln!(f, "The state has applied entries up to {}, and keeps them.", applied.index)?;
+            writeln!(f, "Entries up to {} have already been applied to the state and will be kept.", applied.index)?;
         }
         let first_lost = self.kept_to() + 1;
         match self.readable_after {

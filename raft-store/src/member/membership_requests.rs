@@ -146,12 +146,12 @@ pub fn decide(members: &[(u64, Peer, bool)], requested: RequestedChange) -> Resu
         RequestedChange::Leave(id) if members.iter().any(|(known, ..)| *known == id) => {
             Ok(Some(MembershipChange::Remove(id)))
         }
-        RequestedChange::Leave(id) => Err(Status::not_found(format!("no member has the id {id:x}"))),
+        RequestedChange::Leave(id) => Err(Status::not_found(format!("member {id:x} not found"))),
         RequestedChange::Dismiss(name) => match members.iter().find(|(_, known, _)| known.name == name) {
             Some((id, ..)) => Ok(Some(MembershipChange::Remove(*id))),
             None => {
                 let names: Vec<&str> = members.iter().map(|(_, known, _)| known.name.as_str()).collect();
-                Err(Status::not_found(format!("no member is named {name}: the members are {}", names.join(", "))))
+                Err(Status::not_found(format!("member {name} not found: the members are {}", names.join(", "))))
             }
         },
     }

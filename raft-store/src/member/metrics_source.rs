@@ -70,7 +70,7 @@ impl Member {
         let number = |name, help, value: u64| MetricValue::new(name, help, value as f64);
         let cluster_version = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(minor, _)| minor).to_owned();
         vec![
-            label("etcd_server_id", "The id of this member", "server_id", format!("{:x}", self.member_id())),
+            label("etcd_server_id", "The ID of this member", "server_id", format!("{:x}", self.member_id())),
             label(
                 "etcd_server_version",
                 "The etcd version whose API is served",

@@ -52,7 +52,7 @@ impl Peering {
             host.to_socket_addrs().with_context(|| format!("resolve --listen-peer-urls {url:?}"))?.collect::<Vec<_>>();
         if tls.is_none() && !addresses.iter().all(|address| address.ip().is_loopback()) {
             bail!(
-                "--listen-peer-urls {url:?} would let anybody act as a member: use https with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or a loopback address"
+                "--listen-peer-urls {url:?} would let anyone act as a member: use https with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or a loopback address"
             );
         }
         let listener = TcpListener::bind(&addresses[..])
@@ -66,6 +66,6 @@ impl Peering {
             format!("--listen-peer-urls {url:?} needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
         })?;
         process_runtime::tls::server_config(&tls.identity, &tls.authority_pem, ClientAuth::Required, &["h2"])
-            .context("cannot read the certificates for other members")
+            .context("cannot read the peer certificates")
     }
 }

@@ -62,7 +62,7 @@ impl Restore {
             let mut entries = fs::read_dir(target).with_context(|| format!("list {}", target.display()))?;
             ensure!(
                 entries.next().is_none(),
-                "the data directory {} exists and is not empty: use another --data-dir, or move it away",
+                "the data directory {} exists and is not empty: use another --data-dir, or move the existing directory",
                 target.display()
             );
         }
@@ -122,7 +122,7 @@ impl Restore {
         let bump_revision = self.revision_bump.bump_revision.max(revision_min.saturating_sub(position.revision));
         let bump = RevisionBump { bump_revision, ..self.revision_bump };
         let (batch, position) = state_machine::restored_state(state as &dyn View, position, beginning, bump)?;
-        state.write(batch, Durability::Synced).context("cannot write the membership into the state")?;
+        state.write(batch, Durability::Synced).context("cannot write the membership to the state")?;
         data_dir.set_identity(identity.encode_to_vec().into()).context("cannot write the IDENTITY file")?;
         Ok(Restored {
             cluster_id: identity.cluster_id,

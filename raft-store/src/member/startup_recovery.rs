@@ -31,7 +31,7 @@ pub(super) fn is_state_corruption(error: &io::Error) -> bool {
 pub(super) async fn rebuilt_from_leader(options: &Options, damage: io::Error) -> anyhow::Result<RocksDataDir> {
     let other_peer_urls = other_peer_urls(options);
     if other_peer_urls.is_empty() {
-        let remedy = "the state is corrupt, and no other member is known to rebuild it from: name a running member in --initial-cluster and start again; if there is none, restore the data directory from a backup, or create a new one from a snapshot with raft-store restore";
+        let remedy = "the state is corrupt, and there is no known member to rebuild it from: list a running member in --initial-cluster and start again; if there is none, restore the data directory from a backup, or create a new one from a snapshot with raft-store restore";
         return Err(damage).context(remedy);
     }
     tracing::error!(error = %damage, "this member's state is corrupt; rebuilding it from the leader");
@@ -124,15 +124,15 @@ async fn download_state(data_dir: &RocksDataDir, peers: &Peers, id: u64, peer: &
     let Some(Part::Header(header)) = chunks.message().await?.and_then(|chunk| chunk.part) else {
         bail!("the snapshot does not begin with a header");
     };
-    let meta = header.meta.context("the snapshot has no manifest")?;
+    let meta = header.meta.context("the snapshot is missing its manifest")?;
     let (reaches, dropped) = (meta.last_log_id.map_or(0, |id| id.index), consensus::last_purged(&*data_dir.log())?);
     ensure!(
         reaches >= dropped,
-        "the snapshot ends at log entry {reaches}, and this member's log begins after entry {dropped}"
+        "the snapshot ends at log entry {reaches}, but this member's log begins after entry {dropped}"
     );
     let mut partial = PartialSnapshot::begin(data_dir.new_snapshot_target(), &meta)?;
     while let Some(chunk) = chunks.message().await? {
-        let Some(Part::Bytes(bytes)) = chunk.part else { bail!("the snapshot has a second header") };
+        let Some(Part::Bytes(bytes)) = chunk.part else { bail!("the snapshot contains a duplicate header") };
         partial.write(bytes)?;
     }
     Ok(partial.finish()?)

@@ -75,14 +75,14 @@ impl UpgradeTracker {
                     version,
                     from = current,
                     hours = finalize_after.as_secs() / 3600,
-                    "state machine upgrade pending: all members support the new version, and the cluster is upgraded after this time; until then a downgrade is possible"
+                    "state machine upgrade pending: all members support the new version, and the cluster will be upgraded after this time; until then a downgrade is possible"
                 );
             }
             *known = pending;
             if let Some(file) = &self.file
                 && let Err(error) = write(file, pending)
             {
-                tracing::warn!(%error, file = %file.display(), "cannot record the pending upgrade; after a restart of this member, the delay starts again");
+                tracing::warn!(%error, file = %file.display(), "cannot record the pending upgrade; the delay will start over if this member restarts");
             }
         }
         step

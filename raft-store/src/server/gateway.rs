@@ -240,7 +240,7 @@ impl Messages {
         let piece = piece.map_err(|error| Status::invalid_argument(format!("cannot read the request: {error}")))?;
         if self.read.len() + piece.len() > self.bytes_max {
             let limit = self.bytes_max;
-            return Err(Status::resource_exhausted(format!("the request is larger than {limit} bytes of JSON")));
+            return Err(Status::resource_exhausted(format!("the JSON request exceeds {limit} bytes")));
         }
         self.read.extend_from_slice(&piece);
         Ok(if piece.contains(&b'}') { Piece::HasEnd } else { Piece::Middle })

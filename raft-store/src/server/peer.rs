@@ -72,7 +72,7 @@ impl PeerService {
             if let Err(error) = self.serve(listener, tls, shutdown).await {
                 tracing::error!(
                     error = format!("{error:#}"),
-                    "the peer listener has failed; other members cannot reach this one anymore"
+                    "the peer listener has failed; other members can no longer reach this one"
                 );
             }
         });
@@ -99,11 +99,11 @@ impl PeerService {
             .add_service(discovery);
         super::until_stopped(server, listener, tls, Share::Peers, &traffic, shutdown)
             .await
-            .context("cannot serve the other members")
+            .context("cannot serve peer requests")
     }
 
     pub(super) fn check(&self, caller: &PeerIdentity, route: Option<&Route>) -> Result<u64, Status> {
-        let route = route.ok_or_else(|| Status::invalid_argument("the request has no route"))?;
+        let route = route.ok_or_else(|| Status::invalid_argument("the request does not specify a route"))?;
         if route.cluster_id != self.cluster_id {
             return Err(Status::failed_precondition(format!(
                 "this member belongs to cluster {:x}, but the request is for cluster {:x}: use the same --initial-cluster and --initial-cluster-token on all members",

@@ -77,7 +77,7 @@ impl PeerIdentity {
         let Some(certificate) = &self.certificate else { return Ok(()) };
         match urls.iter().find(|url| !matches_url(url, &|host| certificate.is_valid_for(host))) {
             Some(url) => Err(Status::permission_denied(format!(
-                "the certificate is not valid for the host of {url}, so other members could not connect to this one"
+                "the certificate is not valid for the host of {url}, so other members would be unable to connect to this one"
             ))),
             None => Ok(()),
         }
@@ -107,7 +107,7 @@ fn refused(claimed: u64, members: &[(u64, Peer, bool)], shown: &str) -> Status {
     let known = members.iter().find(|(id, ..)| *id == claimed);
     let at = known.map_or_else(|| "an unknown address".to_owned(), |(_, peer, _)| peer.peer_urls.join(", "));
     Status::permission_denied(format!(
-        "the certificate is {shown}, but it is used by member {claimed:x}, which is reached at {at}: use a --peer-cert-file for the host of each member"
+        "the certificate is {shown}, but it is used by member {claimed:x}, which is reached at {at}: use a --peer-cert-file that is valid for each member's host"
     ))
 }
 

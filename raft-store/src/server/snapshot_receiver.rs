@@ -113,7 +113,7 @@ impl PeerService {
                         break None;
                     }
                 }
-                Ok(Some(_)) => break Some(Status::invalid_argument("the snapshot has a second header")),
+                Ok(Some(_)) => break Some(Status::invalid_argument("the snapshot contains a duplicate header")),
             }
         };
         drop(pieces);

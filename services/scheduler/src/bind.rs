@@ -48,7 +48,7 @@ pub async fn bind(client: &Client, bindings: Vec<Binding>) -> Vec<BindResult> {
         Err(error) => error.may_be_stored(),
     };
     let (statuses, missing) = match answer {
-        Ok(statuses) => (statuses, "the API server returned no result for this binding".to_owned()),
+        Ok(statuses) => (statuses, "the API server did not return a result for this binding".to_owned()),
         Err(error) => {
             warn!(%error, bindings = bindings.len(), "cannot bind pods");
             (Vec::new(), error.to_string())

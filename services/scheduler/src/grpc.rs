@@ -71,7 +71,7 @@ impl Scheduler for SchedulerService {
 
 fn not_leader() -> Status {
     Status::failed_precondition(
-        "this scheduler is not the leader: ask the holder of the lease kube-system/kube-scheduler",
+        "this scheduler is not the leader: send the request to the holder of the lease kube-system/kube-scheduler",
     )
 }
 

@@ -119,7 +119,7 @@ pub fn apply(file: &ConfigurationFile, path: &str, configs: &[Value], profile: &
         let path = format!("{path}[{at}]");
         let PluginConfig { name, args } = file.read(&path, config)?;
         if names.contains(&name) {
-            return Err(file.wrong(&path, format!("the arguments of {name} are specified twice")));
+            return Err(file.wrong(&path, format!("the arguments for {name} are specified twice")));
         }
         let args = Arguments { file, path: format!("{path}.args"), value: args };
         args.without_kind(&name)?.apply(&name, profile)?;
@@ -273,7 +273,7 @@ impl Arguments<'_> {
             let utilization = self.number(&format!("{field}[{at}].utilization"), Some(point.utilization), 0, 0, 100)?;
             let score = self.number(&format!("{field}[{at}].score"), Some(point.score), 0, 0, 10)?;
             if points.last().is_some_and(|(before, _)| *before >= utilization) {
-                return Err(self.wrong(&format!("{field}[{at}].utilization"), "sort the points by utilization"));
+                return Err(self.wrong(&format!("{field}[{at}].utilization"), "points must be sorted by utilization"));
             }
             points.push((utilization, score * SCORE_FACTOR));
         }
@@ -285,7 +285,7 @@ impl Arguments<'_> {
         let is_list = match args.defaulting_type.as_deref() {
             None | Some("System") => false,
             Some("List") => true,
-            Some(other) => return Err(self.wrong("defaultingType", format!("{other:?} is neither System nor List"))),
+            Some(other) => return Err(self.wrong("defaultingType", format!("{other:?} must be System or List"))),
         };
         if !is_list && !args.default_constraints.is_empty() {
             return Err(self.wrong("defaultConstraints", "requires `defaultingType: List`"));
@@ -334,7 +334,7 @@ impl Arguments<'_> {
     /// Reads fields of the core API as those of a pod, which has them too.
     fn pod(&self, field: &str, spec: &Value) -> Result<Pod> {
         let message = schema().resource("", "pods").map(|resource| resource.message);
-        let message = message.ok_or_else(|| self.wrong(field, "the schema has no pods"))?;
+        let message = message.ok_or_else(|| self.wrong(field, "the schema does not define pods"))?;
         let decoded = value_to_proto(message, &json!({ "spec": spec })).map_err(|error| self.wrong(field, error))?;
         if let Some(issue) = decoded.issues.first() {
             return Err(self.wrong(field, format!("unknown field {:?}", issue.name)));

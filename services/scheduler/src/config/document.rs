@@ -16,7 +16,7 @@ impl ConfigurationFile {
     pub fn parse(text: &str, source: &str) -> Result<Self> {
         let mut documents = user_files::documents::parse(text, source)?;
         let Some(mut document) = documents.pop().filter(|_| documents.is_empty()) else {
-            bail!("{source} must contain exactly one document: a {KIND} of {API_VERSION}");
+            bail!("{source} must contain exactly one document: a {KIND} with apiVersion {API_VERSION}");
         };
         let found = |field: &str| document.value.get(field).and_then(Value::as_str).unwrap_or_default().to_owned();
         let (api_version, kind) = (found("apiVersion"), found("kind"));

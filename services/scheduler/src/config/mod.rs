@@ -123,7 +123,7 @@ impl Configuration {
             return Err(file.wrong("podInitialBackoffSeconds", format!("{initial} must be greater than 0")));
         }
         if max < initial {
-            let why = format!("{max} is less than podInitialBackoffSeconds, {initial}: raise it");
+            let why = format!("{max} must not be less than podInitialBackoffSeconds ({initial})");
             return Err(file.wrong("podMaxBackoffSeconds", why));
         }
         let duration = |seconds: i64| Duration::from_secs(seconds.unsigned_abs());

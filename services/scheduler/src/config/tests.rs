@@ -170,7 +170,7 @@ fn what_is_wrong_is_named_with_its_position() {
     );
     refused(
         "podInitialBackoffSeconds: 20",
-        expect!["s.yaml:1:1: podMaxBackoffSeconds: 10 is less than podInitialBackoffSeconds, 20: raise it"],
+        expect!["s.yaml:1:1: podMaxBackoffSeconds: 10 must not be less than podInitialBackoffSeconds (20)"],
     );
     refused(
         "extenders: [{urlPrefix: 'http://a'}]",

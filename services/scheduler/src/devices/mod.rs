@@ -49,6 +49,6 @@ impl CostBudget {
         if left > 0 {
             return Ok(());
         }
-        Err("gave up trying to allocate devices: the claims leave too many combinations to try".to_owned())
+        Err("gave up trying to allocate devices: the claims allow too many possible combinations".to_owned())
     }
 }

@@ -70,7 +70,7 @@ pub fn provision(
         return actions;
     };
     let Some(folders) = site.node.meta().annotations.get(local::FOLDERS) else {
-        return fail(format!("node {} reports no directory for volumes: upgrade its kubelet", site.node.meta().name));
+        return fail(format!("node {} does not report a volume directory: upgrade its kubelet", site.node.meta().name));
     };
     let volume = local_volume(claim, class, &site.node, folders);
     let remark = format!("of StorageClass {:?} on node {}", class.meta().name, site.node.meta().name);
@@ -123,7 +123,7 @@ fn unsupported(claim: &PersistentVolumeClaim, class: &StorageClass) -> Option<St
     // Minikube's provisioner ignores them, and classes that were written for it have some.
     (!parameters.is_empty() && class.provisioner == local::PROVISIONER).then(|| {
         let (class, parameters) = (&class.meta().name, parameters.join(" "));
-        format!("{name} has no parameters but StorageClass {class:?} has [{parameters}]")
+        format!("{name} does not accept parameters, but StorageClass {class:?} has [{parameters}]")
     })
 }
 

@@ -109,7 +109,11 @@ impl Revocations {
         if self.commit(vec![exists], Request::RequestDeleteRange(delete)).await? {
             return Ok(());
         }
-        Err(StatusError::new(404, "NotFound", format!("{name} is not revoked: list the revocations")))
+        Err(StatusError::new(
+            404,
+            "NotFound",
+            format!("{name} is not revoked: run `forestay revocations list` to see the revocations"),
+        ))
     }
 
     /// Makes sure that a certificate which was just issued is not taken for one from before a revocation. `renewed` is the

@@ -61,7 +61,8 @@ impl<'a> BootstrapToken<'a> {
         }
         if text("usage-bootstrap-authentication") != "true" {
             return Err(
-                "the bootstrap token is not for authentication: set usage-bootstrap-authentication in its Secret",
+                "the bootstrap token is not enabled for authentication: set usage-bootstrap-authentication in its \
+                 Secret",
             );
         }
         let mut groups = BTreeSet::from([GROUP]);

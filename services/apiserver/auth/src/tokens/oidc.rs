@@ -64,7 +64,10 @@ impl OidcOptions {
         let uri: Option<Uri> = self.issuer_url.parse().ok();
         let is_https = uri.is_some_and(|uri| uri.scheme_str() == Some("https") && uri.query().is_none());
         ensure!(is_https, "--oidc-issuer-url {:?} is not a URL of the form https://host/path", self.issuer_url);
-        ensure!(!self.client_id.is_empty(), "--oidc-issuer-url needs --oidc-client-id: the audience of the tokens");
+        ensure!(
+            !self.client_id.is_empty(),
+            "--oidc-issuer-url needs --oidc-client-id, which sets the expected token audience"
+        );
         ensure!(!self.username_claim.is_empty(), "--oidc-username-claim must name a claim, such as sub");
         self.algorithms()?;
         self.client().map(drop)
@@ -87,7 +90,7 @@ impl OidcOptions {
                 let roots = http_client::system_roots();
                 ensure!(
                     !roots.is_empty(),
-                    "this machine trusts no CAs: install ca-certificates, or pass --oidc-ca-file"
+                    "no trusted CA certificates found on this machine: install ca-certificates, or pass --oidc-ca-file"
                 );
                 Trust::Certificates(roots)
             }
@@ -133,7 +136,9 @@ impl OidcOptions {
             return Err(unauthorized("the token has expired: log in again"));
         }
         if !texts(claims.get("aud")).contains(&self.client_id.as_str()) {
-            return Err(unauthorized("the token is for another client: request one for this cluster's client ID"));
+            return Err(unauthorized(
+                "the token was issued for another client: request one for this cluster's client ID",
+            ));
         }
         for (claim, value) in &self.required_claims {
             if claims.get(claim).and_then(Value::as_str) != Some(value.as_str()) {
@@ -215,7 +220,7 @@ impl OidcIssuer {
         }
         drop(asked);
         if self.keys.read().keys.is_empty() {
-            let message = format!("the keys of {} cannot be read: try again later", self.options.issuer_url);
+            let message = format!("cannot fetch the signing keys of {}: try again later", self.options.issuer_url);
             return Err(StatusError::unavailable(message));
         }
         let known = self.known_key(unverified);

@@ -166,10 +166,14 @@ impl KeySet {
     /// Without a key that does not sign any more. Its tokens end at once.
     fn without(&self, id: &str) -> Result<Self> {
         let Some(at) = self.0.iter().position(|key| key.id == id) else {
-            return Err(StatusError::new(404, "NotFound", format!("there is no signing key {id:?}: list the keys")));
+            return Err(StatusError::new(
+                404,
+                "NotFound",
+                format!("there is no signing key {id:?}: run `forestay signing-keys list` to see the keys"),
+            ));
         };
         if at == 0 {
-            let why = format!("the key {id:?} signs new tokens: rotate the keys first");
+            let why = format!("the key {id:?} is the current signing key: rotate the keys first");
             return Err(StatusError::bad_request(why));
         }
         let mut keys = self.0.clone();

@@ -97,7 +97,7 @@ fn verified(status: ReviewStatus) -> Result<Arc<VerifiedToken>, String> {
         return Err(if error.is_empty() { unknown() } else { error });
     }
     if user.username.is_empty() {
-        return Err("the token webhook returned no user".to_owned());
+        return Err("the token webhook did not return a user".to_owned());
     }
     let mut context: RequestContext = user.into();
     if !context.groups.iter().any(|group| group == AUTHENTICATED) {
@@ -124,7 +124,7 @@ mod tests {
         let known = status(json!({ "authenticated": true, "user": user })).unwrap();
         assert_eq!((known.user.user.as_str(), &*known.user.groups), ("jane", &[AUTHENTICATED.to_owned()][..]));
         assert_eq!((&*known.user.extra["scope"], &known.audiences), (&["read".to_owned()][..], &None));
-        assert_eq!(status(json!({ "authenticated": true })).unwrap_err(), "the token webhook returned no user");
+        assert_eq!(status(json!({ "authenticated": true })).unwrap_err(), "the token webhook did not return a user");
         assert_eq!(status(json!({ "error": "expired" })).unwrap_err(), "expired");
     }
 }

@@ -28,7 +28,7 @@ const POD_FIELDS: &[(&str, &str)] = &[
     ("volumes[].projected.sources[].podCertificate.keyType=RSA4096", NO_SUCH_KEYS),
 ];
 const NO_SUCH_KEYS: &str = "is rejected by nodes: use ED25519, ECDSAP256 or ECDSAP384";
-const WINDOWS_ONLY: &str = "is for Windows, and all nodes are Linux";
+const WINDOWS_ONLY: &str = "applies only to Windows, but all nodes run Linux";
 
 /// Warnings per response; a pod may have many containers.
 const WARNINGS_MAX: usize = 10;

@@ -97,7 +97,8 @@ fn refusal(status: StatusCode, message: String) -> Status {
         StatusCode::NOT_FOUND => Status::not_found(message),
         StatusCode::METHOD_NOT_ALLOWED => Status::unimplemented(message),
         StatusCode::UNAUTHORIZED => Status::internal(
-            "the kubelet rejects the API server's certificate: set authentication.x509.clientCAFile to the cluster's ca.crt",
+            "the kubelet rejected the API server's certificate: set authentication.x509.clientCAFile to the cluster's \
+             ca.crt",
         ),
         _ => Status::internal(message),
     }
@@ -159,7 +160,7 @@ impl StockKubelet {
         mut requests: Streaming<StreamRequest>,
     ) -> Result<Response<Responses<StreamResponse>>, Status> {
         let Some(Input::Start(start)) = requests.message().await?.and_then(|request| request.input) else {
-            return Err(Status::invalid_argument("the first request must carry `start`"));
+            return Err(Status::invalid_argument("the first request must contain `start`"));
         };
         let is_silent = !start.stdin && !start.stdout && !start.stderr;
         // A terminal has no separate errors.

@@ -44,7 +44,7 @@ macro_rules! of_config {
         pub fn $name(config: &$config) -> Result<Self, String> {
             if let Some(service) = &config.service {
                 let number = service.port.unwrap_or(PORT);
-                let port = u16::try_from(number).map_err(|_| format!("{number} is not a port"))?;
+                let port = u16::try_from(number).map_err(|_| format!("{number} is not a valid port"))?;
                 let (namespace, name) = (service.namespace.clone(), service.name.clone());
                 let path = service.path.clone().unwrap_or_default();
                 return Ok(Self::at(Location::Service { namespace, name, port }, &path, &config.ca_bundle));

@@ -37,7 +37,7 @@ pub(crate) async fn run(api: Arc<Api>, flow_control: Arc<FlowControl>) {
             Ok(()) if is_due => due = Instant::now() + INTERVAL,
             Ok(()) => {}
             Err(error) => {
-                debug!(%error, "cannot write the flow schemas yet, trying again");
+                debug!(%error, "cannot write the flow schemas yet, retrying");
                 due = Instant::now() + RETRY;
             }
         }

@@ -30,7 +30,7 @@ pub(super) async fn first_message(body: Body, limit: usize, messages: Messages) 
         match next(&mut frames).await? {
             Some(frame) if read.is_empty() => read = frame.into(),
             Some(frame) => read.extend_from_slice(&frame),
-            None => return Err(StatusError::bad_request("the request ends before its first message is complete")),
+            None => return Err(StatusError::bad_request("the request ended before its first message was complete")),
         }
     };
     let read = read.freeze();

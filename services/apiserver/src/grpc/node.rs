@@ -141,7 +141,7 @@ impl NodeService {
         let state = RequestState::of_extensions(request.extensions());
         let mut requests = request.into_inner();
         let Some(wire::StreamRequest { input: Some(Input::Start(mut start)) }) = requests.message().await? else {
-            return Err(Status::invalid_argument("the first message must carry `start`"));
+            return Err(Status::invalid_argument("the first message must contain `start`"));
         };
         let container = start.target.take();
         let session = if is_exec { Session::Exec(&start) } else { Session::Attach(&start) };

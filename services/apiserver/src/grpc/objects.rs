@@ -221,7 +221,7 @@ pub(super) fn sent(object: Option<Object>) -> Result<Object> {
     if let Some(message) = message.or_else(|| codec::schema().message(arm?.1)) {
         let canonical = codec::canonical(message, &object.raw);
         object.raw =
-            canonical.map_err(|error| StatusError::bad_request(format!("the object cannot be read: {error}")))?.into();
+            canonical.map_err(|error| StatusError::bad_request(format!("cannot decode the object: {error}")))?.into();
     }
     Ok(object)
 }

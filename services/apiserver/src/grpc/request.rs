@@ -151,7 +151,7 @@ pub(crate) async fn read(api: &Api, request: &mut Request<Body>, user: &RequestC
     let limit = if is_anonymous(user) { ANONYMOUS_BYTES_MAX } else { BODY_BYTES_MAX };
     let first = first_message(std::mem::take(request.body_mut()), limit, messages);
     let (message, body) = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, first).await.map_err(|_| {
-        StatusError::timeout(format!("the first message was not complete within {FIRST_MESSAGE_TIMEOUT:?}"))
+        StatusError::timeout(format!("the first message was not fully received within {FIRST_MESSAGE_TIMEOUT:?}"))
     })??;
     *request.body_mut() = body;
     let is_object_call = request.uri().path().starts_with("/forestay.api.v1.");
@@ -166,7 +166,7 @@ fn decode<M: Message + Default>(sent: Bytes) -> Result<M> {
             "a call accepts at most {ENTRIES_MAX} bindings, sets or other entries, not {count}: send them in several calls"
         )));
     }
-    M::decode(sent).map_err(|error| StatusError::bad_request(format!("the request cannot be read: {error}")))
+    M::decode(sent).map_err(|error| StatusError::bad_request(format!("cannot decode the request: {error}")))
 }
 
 fn list(api: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {

@@ -58,7 +58,7 @@ impl OwnedTarget {
         let resource = match own {
             Some(own) => own,
             None if target.resource.is_empty() => {
-                let message = "the object's kind has no resource: name one in target.resource";
+                let message = "cannot determine the resource for the object's kind: set target.resource";
                 return Err(StatusError::bad_request(message));
             }
             None => find(api, &target)?,
@@ -116,7 +116,7 @@ struct Names {
 
 fn metadata(object: &proto::Object) -> Result<Names> {
     let named = NamedObject::decode(object.raw.as_ref());
-    let named = named.map_err(|error| StatusError::bad_request(format!("the object cannot be read: {error}")))?;
+    let named = named.map_err(|error| StatusError::bad_request(format!("cannot decode the object: {error}")))?;
     Ok(named.metadata.unwrap_or_default())
 }
 

@@ -49,7 +49,7 @@ impl Decoded {
         Ok(
             match write
                 .request
-                .ok_or_else(|| StatusError::bad_request("a write needs create, update, patch or delete"))?
+                .ok_or_else(|| StatusError::bad_request("each write must specify create, update, patch or delete"))?
             {
                 write::Request::Create(request) => {
                     let sent = sent(request.object)?;

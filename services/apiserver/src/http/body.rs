@@ -46,7 +46,10 @@ pub struct Received {
 /// 413 above [`BODY_BYTES_MAX`]; 400 if the client aborts; 504 if it takes longer than [`READ_TIMEOUT`].
 pub async fn read(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
     tokio::time::timeout(READ_TIMEOUT, read_whole(headers, body)).await.unwrap_or_else(|_| {
-        Err(StatusError::timeout(format!("the request body was not complete within {} s", READ_TIMEOUT.as_secs())))
+        Err(StatusError::timeout(format!(
+            "the request body was not fully received within {} s",
+            READ_TIMEOUT.as_secs()
+        )))
     })
 }
 
@@ -400,7 +403,7 @@ mod tests {
     async fn a_body_that_never_ends_is_refused_in_time() {
         let parts = futures::stream::iter([Ok::<_, std::io::Error>("{")]).chain(futures::stream::pending());
         let error = read(&HeaderMap::new(), &mut Body::from_stream(parts)).await.unwrap_err();
-        assert_eq!((error.code(), error.message()), (504, "the request body was not complete within 60 s"));
+        assert_eq!((error.code(), error.message()), (504, "the request body was not fully received within 60 s"));
     }
 
     #[tokio::test]

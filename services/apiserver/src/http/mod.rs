@@ -140,7 +140,7 @@ fn read_only(parts: &Parts) -> Result<()> {
     match parts.method {
         Method::GET | Method::HEAD => Ok(()),
         _ => {
-            let message = format!("{} is not supported at {}: only GET is", parts.method, parts.uri.path());
+            let message = format!("{} is not supported at {}: only GET is allowed", parts.method, parts.uri.path());
             Err(StatusError::new(405, "MethodNotAllowed", message))
         }
     }

@@ -183,9 +183,9 @@ impl ObjectRequest<'_> {
 
     async fn read_collection(mut self) -> Result<Response> {
         if self.query.get("shardSelector").is_some() {
-            self.state
-                .notes
-                .warn("shardSelector is not supported: the objects of all shards are sent; filter them in the client");
+            self.state.notes.warn(
+                "shardSelector is not supported: objects from all shards are returned; filter them in the client",
+            );
         }
         match query::list_or_watch(&self.query, self.path.is_watch)? {
             ListOrWatch::List(options) => {

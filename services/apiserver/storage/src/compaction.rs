@@ -42,7 +42,7 @@ pub async fn run(store: Arc<dyn Store>, cache: Arc<WatchCache>, interval: Durati
                 cache.compact(u64::try_from(last.revision).unwrap_or(0));
                 last = next;
             }
-            Err(error) => warn!(%error, "store compaction failed, trying again at the next interval"),
+            Err(error) => warn!(%error, "store compaction failed, retrying at the next interval"),
         }
     }
 }

@@ -97,7 +97,7 @@ fn outage(status: Status) -> Status {
     if successors(Some(cause), |&cause| cause.source()).any(|cause| cause.is::<TimeoutExpired>()) {
         return Status::deadline_exceeded(format!("no response within {} s", DEADLINE.as_secs()));
     }
-    Status::unavailable(format!("the connection broke: {cause}"))
+    Status::unavailable(format!("the connection was lost: {cause}"))
 }
 
 /// The responses of one watch. Ends after `canceled`: etcd keeps the stream open for other watches, of which there are none

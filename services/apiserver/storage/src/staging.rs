@@ -97,7 +97,7 @@ impl Objects {
         if let Err(error) = self.store().txn(seen_by_caches([])).await {
             warn!(
                 error = error.message(),
-                "no revision follows a transaction: watches over REST may repeat its events"
+                "cannot advance the revision after a transaction: watches over REST may repeat its events"
             );
         }
         Ok(Some(answer.header.map_or(0, |header| header.revision)))
@@ -146,7 +146,8 @@ pub fn merged(writes: &[Write]) -> Result<TxnRequest> {
     let all = TxnRequest { compare, success, failure: Vec::new() };
     if all.encoded_len() > BYTES_MAX || operations > OPERATIONS_MAX {
         let message = format!(
-            "with its history this transaction has {} bytes and {operations} keys, but the limits are {BYTES_MAX} and {OPERATIONS_MAX}: split it",
+            "including its history, this transaction has {} bytes and {operations} keys, but the limits are \
+             {BYTES_MAX} and {OPERATIONS_MAX}: split it",
             all.encoded_len()
         );
         return Err(StatusError::new(413, "RequestEntityTooLarge", message));

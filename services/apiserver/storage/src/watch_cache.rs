@@ -130,9 +130,9 @@ impl WatchCache {
                 ended = self.follow_once(after, &observe) => ended,
             };
             match ended {
-                Ok(FollowEnd::Stopped) => info!(revision = after, "the store closed the watch, watching again"),
+                Ok(FollowEnd::Stopped) => info!(revision = after, "the store closed the watch, restarting the watch"),
                 Ok(FollowEnd::Compacted) => return FollowEnd::Compacted,
-                Err(error) => warn!(revision = after, %error, "the store watch failed, watching again"),
+                Err(error) => warn!(revision = after, %error, "the store watch failed, restarting the watch"),
             }
             tokio::select! {
                 () = shutdown.triggered() => return FollowEnd::Stopped,
@@ -170,7 +170,7 @@ impl WatchCache {
             let response = response?;
             if response.compact_revision > 0 {
                 let compacted = response.compact_revision;
-                warn!(revision = after, compacted, "the store compacted changes before they were read, listing again");
+                warn!(revision = after, compacted, "the store compacted changes before they were read, relisting");
                 return Ok(FollowEnd::Compacted);
             }
             if response.canceled {

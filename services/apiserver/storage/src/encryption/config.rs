@@ -84,7 +84,7 @@ pub(super) fn parse(text: &str, source: &str, before: &[Arc<KmsPlugin>]) -> Resu
     let mut all = Providers::default();
     let mut plugins = Plugins { before, found: Vec::new() };
     if configuration.resources.is_empty() {
-        return Err(wrong("resources", "resources: name at least one resource and its providers".to_owned()).into());
+        return Err(wrong("resources", "resources: specify at least one resource and its providers".to_owned()).into());
     }
     for (at, rule) in configuration.resources.into_iter().enumerate() {
         let place = format!("resources[{at}]");
@@ -218,7 +218,7 @@ fn providers(element: &Map<String, Value>, place: &str, plugins: &mut Plugins<'_
     }
     let key = |Key { name: key, secret }| {
         if key.is_empty() || key.contains(':') {
-            return Err(format!("a key of {name} needs a name without ':'"));
+            return Err(format!("each {name} key needs a name without ':'"));
         }
         let secret =
             BASE64_STANDARD.decode(secret).map_err(|_| format!("the secret of key {key:?} is not valid base64"))?;

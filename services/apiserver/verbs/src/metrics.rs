@@ -120,7 +120,7 @@ pub(crate) async fn count_objects(metrics: &ApiMetrics, objects: &Objects, catal
     loop {
         for registered in catalog.all() {
             if let Err(error) = count(objects, metrics, registered.info).await {
-                debug!(%error, "cannot count the stored objects, trying again later");
+                debug!(%error, "cannot count the stored objects, retrying later");
                 break;
             }
         }

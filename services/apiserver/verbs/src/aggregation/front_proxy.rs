@@ -46,7 +46,7 @@ pub fn set_identity(headers: &mut HeaderMap, context: &RequestContext) -> Result
         headers.remove(name);
     }
     let mut add = |name: &str, value: &str| {
-        let invalid = || StatusError::bad_request(format!("{value:?} cannot be passed on in the header {name}"));
+        let invalid = || StatusError::bad_request(format!("{value:?} cannot be forwarded in the header {name}"));
         let header = HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid())?;
         headers.append(header, HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?);
         Ok::<_, StatusError>(())

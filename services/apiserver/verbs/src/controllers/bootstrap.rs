@@ -53,7 +53,7 @@ pub(crate) async fn run(api: Arc<Api>) {
         let pause = match reconcile(&api, &mut lease, &mut has_default_roles, &mut has_older_masters).await {
             Ok(()) => RENEWAL,
             Err(error) => {
-                debug!(%error, "cannot create the system objects yet, trying again");
+                debug!(%error, "cannot create the system objects yet, retrying");
                 retry = (retry * 2).min(RENEWAL);
                 retry
             }
@@ -89,7 +89,7 @@ async fn reconcile(
         match create_default_roles(api).await {
             Ok(()) => *has_default_roles = true,
             // The rest does not depend on them.
-            Err(error) => warn!(%error, "cannot create all default roles, trying again"),
+            Err(error) => warn!(%error, "cannot create all default roles, retrying"),
         }
     }
     for (name, value, description) in SYSTEM_CLASSES {
@@ -114,7 +114,7 @@ async fn reconcile(
     }
     if let Err(error) = older_masters::follow(api, has_older_masters).await {
         // The rest does not depend on it.
-        warn!(%error, "cannot set the controller manager's permissions, trying again");
+        warn!(%error, "cannot set the controller manager's permissions, retrying");
     }
     let apiservers = running_apiservers(api).await?;
     ensure(api, service(api, apiservers.first().copied()), |desired, found| {

@@ -37,7 +37,7 @@ pub(crate) async fn run(api: &Api) {
         let pause = match repair(api).await {
             Ok(()) => PERIOD,
             Err(error) => {
-                debug!(%error, "cannot check Service addresses yet, trying again");
+                debug!(%error, "cannot check Service addresses yet, retrying");
                 RETRY
             }
         };
@@ -107,7 +107,7 @@ pub(crate) async fn ensure_default_range(api: &Api) -> Result<()> {
             WARNED.call_once(|| {
                 warn!(
                     range = missing,
-                    "this range of --service-cidr is not used, because the ServiceCIDR kubernetes has {}: create another \
+                    "this --service-cidr range is not used, because the ServiceCIDR kubernetes has {}: create another \
                      ServiceCIDR for the range",
                     found.cidrs.join(",")
                 );

@@ -52,7 +52,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(crate) async fn run(api: &Api) {
     for (group, plural) in RESOURCES {
         while let Err(error) = set_defaults(api, group, plural).await {
-            warn!(%error, resource = plural, "cannot apply defaults to stored objects yet, trying again");
+            warn!(%error, resource = plural, "cannot apply defaults to stored objects yet, retrying");
             tokio::select! {
                 () = api.shutdown.triggered() => return,
                 () = tokio::time::sleep(RETRY) => {}

@@ -92,7 +92,7 @@ pub(super) fn applied(
         Error::Conflicts(conflicts) => conflict(&conflicts),
     })?;
     let decoded = value_to_proto(gvk.message, &applied.object)
-        .map_err(|error| StatusError::bad_request(format!("the applied configuration cannot be read: {error}")))?;
+        .map_err(|error| StatusError::bad_request(format!("cannot decode the applied configuration: {error}")))?;
     Ok(AppliedObject { raw: decoded.bytes, entries: applied.entries })
 }
 

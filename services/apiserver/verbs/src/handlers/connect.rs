@@ -156,8 +156,10 @@ impl Api {
     pub async fn kubelet_channel(&self, name: &str) -> Result<Channel> {
         let node = self.node(name).await?;
         if objects::node::has_stock_kubelet(&node) {
-            let why =
-                format!("node {name:?} runs Kubernetes' kubelet, which cannot do this: use the tools on its machine");
+            let why = format!(
+                "node {name:?} runs Kubernetes' kubelet, which does not support this operation: use the tools on \
+                     that node instead"
+            );
             return Err(StatusError::new(405, "MethodNotAllowed", why));
         }
         self.connections.backends.kubelets.channel(name, &node)

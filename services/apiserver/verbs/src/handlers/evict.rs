@@ -116,7 +116,10 @@ impl Api {
                 }
             }
         }
-        let why = format!("cannot evict pod {:?}: its disruption budget changes too often, try again", target.name);
+        let why = format!(
+            "cannot evict pod {:?}: too many concurrent updates to its disruption budget, try again",
+            target.name
+        );
         Err(StatusError::too_many_requests(why, 1))
     }
 

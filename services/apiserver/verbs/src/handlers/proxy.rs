@@ -67,7 +67,7 @@ impl<'a> ProxyTarget<'a> {
             "" => Ok(80),
             port => port.parse().ok().filter(|port| *port > 0).ok_or_else(|| {
                 StatusError::unavailable(format!(
-                    "error trying to reach service: {port:?} is not a port: use the port number"
+                    "error trying to reach service: {port:?} is not a valid port: use the port number"
                 ))
             }),
         }
@@ -124,7 +124,7 @@ impl Api {
         let allowed = self.connect(state, target, "", Session::PortForward(&[address.port()])).await.map(drop);
         allowed.map_err(|refusal| match refusal.code() {
             403 => {
-                let why = "the pod's node runs Kubernetes' kubelet, where a proxied request is a port-forward";
+                let why = "the pod's node runs Kubernetes' kubelet, so proxying requires port-forward permission";
                 StatusError::new(403, "Forbidden", format!("{refusal}: {why}"))
             }
             _ => refusal,
@@ -169,7 +169,8 @@ impl Api {
         }
         if kubelet_client::is_behind_nat(&node) {
             return Err(StatusError::bad_request(format!(
-                "node {:?} is behind NAT, where only its kubelet and its pods are reachable: use the pod proxy for port {}",
+                "node {:?} is behind NAT, so only its kubelet and its pods are reachable: use the pod proxy for port \
+                 {}",
                 requested.name, requested.port
             )));
         }

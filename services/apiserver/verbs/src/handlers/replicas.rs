@@ -70,7 +70,7 @@ pub(super) fn set_replicas(registered: &RegisteredResource, scaled: &mut dyn Any
         if scaled.as_custom_mut().is_some_and(|object| object.set_field(path, replicas.into())) {
             return Ok(());
         }
-        let message = format!("the replicas cannot be set: {path} passes through a value that is not an object");
+        let message = format!("cannot set replicas: {path} passes through a value that is not an object");
         return Err(StatusError::new(422, "Invalid", message));
     }
     set_replicas_of_workload(scaled, replicas);

@@ -139,7 +139,7 @@ impl Api {
         let conditions = node.status.as_ref().map_or(&[][..], |status| &status.conditions);
         // The node controller has not heard of it for long: an answer would only be waited for.
         if condition::find(conditions, condition::READY).is_some_and(|ready| ready.status == condition::UNKNOWN) {
-            return Err(StatusError::unavailable(format!("node {name:?} is lost")));
+            return Err(StatusError::unavailable(format!("node {name:?} is unreachable")));
         }
         let mut kubelet = self.connections.backends.kubelets.client(&name, &node)?;
         let answer = kubelet.stats(StatsRequest { node: name.clone() }).await;

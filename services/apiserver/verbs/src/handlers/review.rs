@@ -82,7 +82,7 @@ impl Api {
     /// The review that a client has sent, as policies and webhooks leave it.
     async fn admitted<K: Kind>(&self, caller: Caller<'_>, raw: &[u8]) -> Result<K> {
         let mut review =
-            K::decode(raw).map_err(|error| StatusError::bad_request(format!("the review cannot be read: {error}")))?;
+            K::decode(raw).map_err(|error| StatusError::bad_request(format!("cannot decode the review: {error}")))?;
         self.admission.dynamic.admit_unstored(caller, &mut review).await?;
         Ok(review)
     }

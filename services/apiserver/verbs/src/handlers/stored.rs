@@ -50,7 +50,7 @@ impl Api {
             return Ok(entry);
         }
         let mut converted = self.admission.cluster.version_converter().entries(registered, vec![entry]).await?;
-        converted.pop().ok_or_else(|| StatusError::internal("the conversion lost the object"))
+        converted.pop().ok_or_else(|| StatusError::internal("the conversion did not return an object"))
     }
 
     /// The stored form of an object, in the version that is stored.

@@ -20,7 +20,7 @@ impl Api {
         review.status = Some(match self.authentication.verify_token(&spec.token, self).await {
             Ok(token) => match token.accepted_by(&wanted, own) {
                 audiences if audiences.is_empty() => {
-                    rejected(format!("the token is not for the audiences {}", wanted.join(", ")))
+                    rejected(format!("the token is not valid for the audiences {}", wanted.join(", ")))
                 }
                 audiences => TokenReviewStatus {
                     authenticated: true,

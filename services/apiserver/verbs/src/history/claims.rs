@@ -59,7 +59,8 @@ impl Api {
             }
         }
         let why = format!(
-            "the history of this namespace has no deleted claim of this name that was bound to volume {name:?}: remove the annotation {RESTORE_VOLUME}, or ask a cluster administrator to set it"
+            "this namespace's history has no deleted claim with this name that was bound to volume {name:?}: remove \
+             the annotation {RESTORE_VOLUME}, or ask a cluster administrator to set it"
         );
         Err(StatusError::forbidden(
             self.find("", &claim.plural).ok_or_else(StatusError::unknown_resource)?,

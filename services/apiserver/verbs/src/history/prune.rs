@@ -24,7 +24,7 @@ pub async fn run(api: &Api) {
         }
         api.history_growth.reset();
         if let Err(error) = prune(api).await {
-            warn!(%error, "pruning the history failed, trying again at the next interval");
+            warn!(%error, "cannot prune the history, retrying at the next interval");
         }
     }
 }

@@ -138,7 +138,7 @@ impl Api {
         let namespace = (is_cluster_scoped || !scope.namespace.is_empty()).then_some(scope.namespace.as_str());
         let later = self.objects.namespace_starts(namespace).await?;
         let start = self.objects.history_start().await?.ok_or_else(|| {
-            StatusError::expired("this cluster keeps no history: set --history-retention on its masters")
+            StatusError::expired("history is disabled in this cluster: set --history-retention on its masters")
         })?;
         Ok(later.iter().map(|start| start.time).fold(start, i64::max))
     }
@@ -226,8 +226,9 @@ impl Api {
         self.authorize_history(user, Verb::List, &scope).await?;
         self.authorize_reading(user, &scope).await?;
         let registered = self.catalog.of(target.resource).filter(|registered| !is_never_recorded(registered.info));
-        let registered = &*registered
-            .ok_or_else(|| StatusError::bad_request(format!("{} have no history", qualified(target.resource))))?;
+        let registered = &*registered.ok_or_else(|| {
+            StatusError::bad_request(format!("history is not recorded for {}", qualified(target.resource)))
+        })?;
         let (info, revision) = (registered.info, self.objects.revision().await?);
         let is_selected = |row: &Row| scope.selects(&row.object);
         let rows = self.objects.history_rows(&scope.selection_prefix(), revision).filter(is_selected).await?;
@@ -263,7 +264,7 @@ impl Api {
                 }
             }
             if past.object.is_some() && (is_cut_after(&rows, time, false) || is_cut_after(&rows, time, true)) {
-                past.gap.get_or_insert("it has changed too often since");
+                past.gap.get_or_insert("it has changed too often since then");
             }
             if !past.conflicts.is_empty() {
                 past.gap.get_or_insert("it has changes that were not recorded");
@@ -327,7 +328,7 @@ impl Api {
         self.authorize_history(state, Verb::DeleteCollection, object).await?;
         if object.name.is_empty() {
             return Err(StatusError::bad_request(
-                "only the history of one object can be erased: specify its resource and name",
+                "history can be erased for only one object at a time: specify its resource and name",
             ));
         }
         self.authorize_reading(state, object).await?;

@@ -202,7 +202,8 @@ impl Api {
         let is_withheld = object.is("", "secrets") && !self.keeps_secret_values();
         if is_withheld && self.options.history.keeps_secret_values {
             state.notes.warn(
-                "--history-secret-values has no effect until Secrets are encrypted: forestay keys rotate-encryption",
+                "--history-secret-values has no effect until Secrets are encrypted: run `forestay keys \
+                 rotate-encryption`",
             );
         }
         let GroupVersionKind { api_version, kind, .. } = GroupVersionKind::of(info);

@@ -90,12 +90,17 @@ impl Api {
             |row: &Row| row.revision.unsigned_abs() == wanted && (scope.name.is_empty() || scope.selects(&row.object));
         let mut named = visibility.filter(all().filter(is_named).await?).await?;
         let missing = || {
-            StatusError::new(404, "NotFound", format!("the history has no change {wanted}: `stay history` lists them"))
+            StatusError::new(
+                404,
+                "NotFound",
+                format!("the history has no change {wanted}: run `stay history` to list changes"),
+            )
         };
         let command = named.first().ok_or_else(missing)?.command;
         if is_whole_command && command == 0 {
             let message = format!(
-                "change {wanted} cannot be grouped with the other changes of its command: run `stay undo --to TIME` with a time before it"
+                "change {wanted} cannot be grouped with the other changes from the same command: run `stay undo --to \
+                 TIME` with a time before it"
             );
             return Err(StatusError::bad_request(message));
         }

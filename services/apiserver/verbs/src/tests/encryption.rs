@@ -150,7 +150,7 @@ async fn secrets_are_encrypted_in_the_store_and_written_again_with_a_new_key() {
         .unwrap();
     tokio::time::sleep(Duration::from_secs(10)).await;
     let error = cluster.get::<Secret>("default", "s").await.unwrap_err();
-    assert!(error.message().contains("lacks the key that it was encrypted with"), "{error}");
+    assert!(error.message().contains("was encrypted with a key that is not in"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

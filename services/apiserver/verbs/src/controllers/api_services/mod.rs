@@ -43,7 +43,7 @@ pub(crate) async fn run(api: Arc<Api>) {
                 PUBLISHING_INTERVAL
             }
             Err(error) => {
-                debug!(%error, "cannot write all APIServices yet, trying again");
+                debug!(%error, "cannot write all APIServices yet, retrying");
                 RETRY
             }
         };

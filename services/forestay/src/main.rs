@@ -61,11 +61,11 @@ use process_runtime::{
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// Forestay: Kubernetes in Rust. Each role runs as a process of its own, or all of them in one with `up`.
+/// Forestay: Kubernetes in Rust. Run each role as a separate process, or all roles in one process with `up`.
 #[derive(Parser)]
 #[command(name = "forestay", version, arg_required_else_help = true)]
 struct Arguments {
-    /// Log more: -v for debug messages, -vv for trace messages
+    /// Increase log verbosity: -v for debug messages, -vv for trace messages
     #[arg(short, long, global = true, action = clap::ArgAction::Count)]
     verbose: u8,
     #[command(flatten)]
@@ -103,7 +103,7 @@ enum Command {
     Backup(Box<WithSettings<BackupFlags>>),
     /// List the backups in a directory or in S3
     Backups(Box<WithSettings<ListFlags>>),
-    /// Recover a cluster that has lost its quorum from the data of this master, which may be running or stopped
+    /// Recover a cluster that has lost its quorum, using this master's data. The master may be running or stopped
     Recover(Box<RecoverFlags>),
     /// Restore a cluster from a backup with this machine as its first master, or restore the data of claims
     Restore(Box<WithSettings<RestoreFlags>>),
@@ -113,7 +113,8 @@ enum Command {
     Export(Box<WithSettings<ExportFlags>>),
     /// List the masters and the witness, or remove one from the cluster
     Members(Box<MembersFlags>),
-    /// Give the masters' new addresses to this machine's master, node or witness, which may be running or stopped
+    /// Point this machine's master, node or witness at the masters' new addresses. Works whether it is running or
+    /// stopped
     Reconnect(Box<WithSettings<ReconnectFlags>>),
     /// Create this machine's certificates, for roles that run as separate processes
     Init(Box<Settings>),

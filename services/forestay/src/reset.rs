@@ -106,11 +106,14 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     let data_dir = settings.directories().node_beside_master().root;
     if data_dir.is_symlink() && !Directories::below(&data_dir).known_masters().exists() {
         // A sandboxed master can create this link, and root would empty its target.
-        warn!(link = %data_dir.display(), "not following a link that does not lead to a joined node: reset its target with --data-dir");
+        warn!(
+            link = %data_dir.display(),
+            "skipping a symbolic link that does not point to a joined node: reset its target with --data-dir"
+        );
     } else if data_dir.exists() {
         let settings = Settings { data_dir, ..settings.clone() };
         let beside = ResetFlags { settings, ..flags.clone() };
-        Box::pin(reset(&beside)).await.context("cannot remove this machine's node (--master-only keeps it)")?;
+        Box::pin(reset(&beside)).await.context("cannot remove this machine's node (use --master-only to keep it)")?;
     }
     let is_isolated = is_isolated(folder);
     let kubelet = (settings.runtime.runs_containers() && !is_isolated).then(|| kubelet_options(settings));
@@ -122,7 +125,7 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     if membership == Membership::Replaced {
         match save_master(settings, membership).await {
             Err(error) if *force => warn!(error = format!("{error:#}"), "deleting this master's data without a backup"),
-            saved => saved.context("cannot save this master's data (--force deletes it anyway)")?,
+            saved => saved.context("cannot save this master's data (use --force to delete it anyway)")?,
         }
     }
     let _maintenance = maintenance::lock(folder).await?;
@@ -173,7 +176,9 @@ async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
     info!(directory = %data_dir.display(), "removed the master");
     if settings.directories().kubelet().exists() {
         println!(
-            "The node of `forestay up` in this directory cannot run without its master. Unless you restore a backup here, run `forestay reset` before this machine joins a cluster: it removes that node's pods and keeps its volumes."
+            "The node created by `forestay up` in this directory cannot run without its master. Unless you restore a \
+             backup here, run `forestay reset` before this machine joins a cluster: it removes that node's pods and \
+             keeps its volumes."
         );
     }
     Ok(())
@@ -284,7 +289,7 @@ async fn find_membership(settings: &Settings, force: bool) -> Result<Membership>
     }
     master_state::check_stopped(&settings.data_dir)?;
     let copies = members::other_copies(&settings.local()).await;
-    match copies.context("cannot query the other masters (--force resets this one without them)")? {
+    match copies.context("cannot query the other masters (use --force to reset this master anyway)")? {
         Copies::NoOtherMembers => Ok(Membership::None),
         Copies::Replaced => Ok(Membership::Replaced),
         Copies::Elsewhere => Ok(Membership::Member),

@@ -504,7 +504,7 @@ fn take_over_volumes(settings: &Settings) {
     for former in outer.into_iter().chain([own.node_beside_master()]).map(|former| former.kubelet()) {
         if let Err(error) = kubelet::volume_data::take_over(&former, &own.kubelet()) {
             let (from, to) = (former.join("volumes"), own.kubelet().join("volumes"));
-            tracing::error!(%error, ?from, ?to, "cannot move the volumes that a reset kept: move them manually");
+            tracing::error!(%error, ?from, ?to, "cannot move the volumes kept by `forestay reset`: move them manually");
         }
     }
 }

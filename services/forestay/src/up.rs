@@ -90,7 +90,9 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         if names.len() > 1 {
             store.shutdown().await.context("cannot close the store")?;
             bail!(
-                "the store of this master has {} members ({}): start it with `up --masters` or `forestay master` as before, or remove the other members with `forestay members --remove`; if they are lost, run `forestay recover`",
+                "this master's store has {} members ({}): start it with `up --masters` or `forestay master` as before, \
+                 or remove the other members with `forestay members --remove`; if they are lost, run `forestay \
+                 recover`",
                 names.len(),
                 names.join(", ")
             );

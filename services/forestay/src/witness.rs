@@ -134,7 +134,7 @@ async fn join_once(settings: &Settings, joining: &JoinFlags, files: &Files) -> R
 /// # Errors
 /// Names the value that this build cannot read.
 pub fn applied(own: &Settings, known: &WitnessSettings) -> Result<Settings> {
-    ensure!(known.masters.len() <= MASTERS_MAX, "masters: more than {MASTERS_MAX}");
+    ensure!(known.masters.len() <= MASTERS_MAX, "masters: must not have more than {MASTERS_MAX} entries");
     let mut settings = own.clone();
     settings.apply_cluster_flags(known.flags.iter().map(String::as_str))?;
     Ok(settings)

@@ -224,7 +224,7 @@ async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
     restart("witness", &mut witness);
     kill_under_writes(&mut b, &a).await;
     until_stay_says(&a, "doctor", 1, "new writes are stored only on a").await;
-    assert!(refusal(&a, &["recover"]).contains("has its majority"));
+    assert!(refusal(&a, &["recover"]).contains("still has a quorum"));
     a.process.kill();
     eventually("the master that missed writes is not recovered", || async {
         refusal(&b, &["recover"]).contains("lacks writes").then_some(())

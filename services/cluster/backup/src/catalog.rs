@@ -70,7 +70,10 @@ async fn give_up(options: BackupOptions, place: Location, uid: String) -> Result
         let manifests = entries(&place, &s3)?.into_iter().rev().filter_map(|entry| manifest(&entry.location, &s3).ok());
         let copy = manifests.flat_map(|manifest| manifest.last_copies).find(|copy| copy.volume.uid == wanted);
         copy.with_context(|| {
-            format!("no backup in {place} keeps a last copy of volume {wanted}: `stay doctor` lists them")
+            format!(
+                "no backup in {place} keeps a last copy of volume {wanted}: run `stay doctor` to list the retained \
+                 volumes"
+            )
         })
     })
     .await?;
@@ -84,13 +87,14 @@ async fn give_up(options: BackupOptions, place: Location, uid: String) -> Result
 
 /// Blocks.
 pub fn manifest(backup: &Location, s3: &S3Flags) -> Result<Manifest> {
-    let read = || {
-        match backup {
+    let read = || match backup {
         Location::Folder(directory) => Manifest::read(directory)?.with_context(|| {
-            format!("the backup has no {MANIFEST}, and therefore no claim data (in a directory of backups, --to-time chooses one)")
+            format!(
+                "the backup has no {MANIFEST}, and therefore no claim data (to select one from a directory of backups, \
+                 use --to-time)"
+            )
         }),
         Location::S3(object) => Remote::open(object, s3)?.manifest(object),
-    }
     };
     read().with_context(|| format!("cannot read {backup}"))
 }
@@ -149,7 +153,7 @@ pub fn choose(entries: &[Entry], time: Timestamp) -> Result<&Entry> {
     let oldest = entries.first().context("no backups found: pass their directory or prefix as --from")?;
     let earlier = &entries[..entries.partition_point(|entry| entry.name.time <= time)];
     let Some(newest) = earlier.last() else {
-        bail!("no backup is as old as {time}: the oldest is from {}", oldest.name.time)
+        bail!("no backup was taken at or before {time}: the oldest is from {}", oldest.name.time)
     };
     let known = earlier.iter().filter(|entry| !entry.name.cluster.is_empty());
     let clusters: BTreeMap<_, _> = known.map(|entry| (&entry.name.cluster, entry.location.to_string())).collect();

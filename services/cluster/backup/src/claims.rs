@@ -186,7 +186,7 @@ async fn receive(
             out.flush().await?;
             out.sync_all().await?;
             let written = out.try_clone().await?.into_std().await;
-            blocking(move || verify_archive(written)).await.context("its archive could not be restored")?;
+            blocking(move || verify_archive(written)).await.context("the archive failed verification")?;
             return Ok(hex::encode(response.sha256));
         }
     }
@@ -251,7 +251,7 @@ mod tests {
         let refused = receive(chunks(), &mut out, &reserve, 2 << 20).await;
         assert!(refused.unwrap_err().to_string().starts_with("the volume exceeds 2 MiB"));
         let refused = receive(chunks(), &mut out, &reserve.raised_by(u64::MAX), u64::MAX).await;
-        assert!(refused.unwrap_err().to_string().starts_with("no room"));
+        assert!(refused.unwrap_err().to_string().starts_with("not enough space"));
         out.flush().await.unwrap();
         assert_eq!(out.metadata().await.unwrap().len(), 2 << 20);
     }

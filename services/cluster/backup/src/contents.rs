@@ -61,7 +61,7 @@ pub fn open(folder: &Path) -> Result<Contents> {
     let snapshot = folder.join(STORE);
     ensure!(
         snapshot.exists(),
-        "{STORE} is missing: specify a directory that `forestay backup` wrote, or one that `forestay backups` lists"
+        "{STORE} is missing: specify a directory created by `forestay backup` or listed by `forestay backups`"
     );
     if let Some(manifest) = Manifest::read(folder)? {
         manifest.verify(folder, &manifest.cluster_files())?;

@@ -42,7 +42,7 @@ pub fn choose(candidates: &[Candidate], claim: &str, volume: Option<&str>, relea
     let all: Vec<&Candidate> = candidates.iter().filter(|candidate| is_wanted(&candidate.copy)).collect();
     let chosen = *all.first().with_context(|| {
         let volume = volume.map(|uid| format!(" with volume {uid}")).unwrap_or_default();
-        format!("found no claim {claim}{volume}: `forestay backups` shows which backups have claims")
+        format!("found no claim {claim}{volume}: run `forestay backups` to see which backups have claims")
     })?;
     let copies = || all.iter().map(|candidate| &candidate.copy);
     let mut seen = BTreeSet::from([&chosen.copy.volume.uid]);

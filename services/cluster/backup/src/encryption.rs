@@ -21,7 +21,7 @@ const MAGIC: &[u8] = b"forestay-backup/1\n";
 const CHUNK_BYTES: usize = 64 << 10;
 const TAG_BYTES: usize = 16;
 const VARIABLE: &str = "FORESTAY_BACKUP_KEY";
-const REMEDY: &str = "`head -c 32 /dev/urandom | base64` generates one";
+const REMEDY: &str = "generate one with `head -c 32 /dev/urandom | base64`";
 
 pub struct Key {
     secret: [u8; 32],

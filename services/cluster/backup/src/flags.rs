@@ -41,7 +41,7 @@ pub struct ScheduleFlags {
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     pub backup_free_percent: Option<u8>,
 
-    /// Back up the data of built-in claims too, from all nodes
+    /// Also back up the data in built-in volumes on all nodes
     #[arg(long)]
     pub backup_claims: bool,
 
@@ -85,7 +85,7 @@ pub struct S3Flags {
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = interval)]
     pub s3_retry_timeout: Duration,
 
-    /// CA file for verifying the S3 server [default: those that this machine trusts]
+    /// CA file for verifying the S3 server [default: the system's CAs]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub s3_ca_file: Option<PathBuf>,
 
@@ -98,7 +98,7 @@ pub struct S3Flags {
 /// The flags of `forestay backup`.
 #[derive(Clone, Debug, Args)]
 pub struct BackupFlags {
-    /// The directory to create, which will hold secret keys; or s3://BUCKET/PREFIX
+    /// Backup destination: a new directory or s3://BUCKET/PREFIX. The backup contains secret keys
     #[arg(long, value_name = "FOLDER")]
     pub to: Location,
 }
@@ -118,8 +118,8 @@ pub struct ListFlags {
 /// The flags of `forestay restore`.
 #[derive(Clone, Debug, Args)]
 pub struct RestoreFlags {
-    /// A backup: its directory, or s3://BUCKET/PREFIX/NAME. With --to-time: the directory or prefix of the backups [default:
-    /// --backup-dir]
+    /// Backup to restore: a directory or s3://BUCKET/PREFIX/NAME. With --to-time: the directory or prefix of the
+    /// backups [default: --backup-dir]
     #[arg(long, value_name = "FOLDER", required_unless_present = "to_time")]
     pub from: Option<Location>,
 
@@ -136,7 +136,7 @@ pub struct RestoreFlags {
     #[arg(long, conflicts_with = "claims")]
     pub replace: bool,
 
-    /// Instead of the cluster, restore the data of these claims, or of `all`, into the running cluster
+    /// Restore only the data of these claims (or `all`) into the running cluster
     #[arg(long, value_name = "NAMESPACE/NAME,...", value_delimiter = ',')]
     pub claims: Vec<String>,
 
@@ -280,11 +280,11 @@ impl fmt::Display for Location {
 /// Backups are named by their second.
 fn interval(text: &str) -> Result<Duration, String> {
     let length = duration::parse(text).map_err(|error| error.to_string())?;
-    if length.subsec_nanos() == 0 { Ok(length) } else { Err("use whole seconds".to_owned()) }
+    if length.subsec_nanos() == 0 { Ok(length) } else { Err("must be a whole number of seconds".to_owned()) }
 }
 
 fn time_limit(text: &str) -> Result<Duration, String> {
-    Some(interval(text)?).filter(|length| !length.is_zero()).ok_or_else(|| "use at least 1s".to_owned())
+    Some(interval(text)?).filter(|length| !length.is_zero()).ok_or_else(|| "must be at least 1s".to_owned())
 }
 
 fn time(text: &str) -> Result<Timestamp, user_time::time::Error> {

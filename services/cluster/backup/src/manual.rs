@@ -81,7 +81,8 @@ pub async fn backup(options: &BackupOptions, BackupFlags { to }: BackupFlags) ->
             }
         }
         Source::MasterWithoutQuorum => warn!(
-            "the masters have no quorum: the backup contains only this master's writes, and is not recorded in the cluster; `forestay recover` continues the cluster here"
+            "the masters have no quorum: the backup contains only this master's writes, and is not recorded in the \
+             cluster; run `forestay recover` to recover the cluster from this master"
         ),
         Source::StoppedMaster => warn!(
             "this master is stopped: the backup lacks any writes that other masters have accepted since, and is not recorded in the cluster"
@@ -98,7 +99,7 @@ pub async fn write_unrecorded(options: &BackupOptions, to: &Path) -> Result<bool
 
 async fn write_folder(options: &BackupOptions, to: &Path, with_claims: bool) -> Result<Written> {
     let partial = partial_path(to)?;
-    ensure!(!to.exists(), "{} already exists: choose a new directory, so that no backup is overwritten", to.display());
+    ensure!(!to.exists(), "{} already exists: choose a new directory to avoid overwriting a backup", to.display());
     // A missing parent may be a disk that is not mounted.
     fs::metadata(to.with_file_name(".")).with_context(|| format!("cannot create {}", to.display()))?;
     let scratch = Scratch::create(&partial)?;

@@ -40,20 +40,24 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
     unfinished::check_usable(data_dir)?;
     ensure!(
         has_store(&local.data_dir),
-        "{} holds no master: run this on a master that still has its data, or run `forestay restore` with a backup",
+        "{} contains no master: run this command on a master that still has its data, or run `forestay restore` with a \
+         backup",
         data_dir.display()
     );
     let lock = maintenance::lock(data_dir).await?;
     ensure!(
         force || unfinished::find(data_dir)?.is_none(),
-        "this master has not finished joining, and may have none of the cluster's data: recover on another master, or restore a backup; --force recovers anyway"
+        "this master has not finished joining, and may have none of the cluster's data: recover on another master, or \
+         restore a backup; use --force to recover anyway"
     );
     let own = StoredMember::read(&store)?;
     let (name, stores) = members::other_stores(local, &own)?;
     for url in stores.iter().filter(|_| !force) {
         ensure!(
             !replaced::has_foreign_ca(local, url).await,
-            "the master at {url} is running with different CAs, so a recovery would leave two clusters: stop that master first, or reset this one with `forestay reset --master-only --force`; --force recovers anyway"
+            "the master at {url} is running with different CAs, so a recovery would leave two clusters: stop that \
+             master first, or reset this one with `forestay reset --master-only --force`; use --force to recover \
+             anyway"
         );
     }
     let others = Others::ask(local, &own, &stores).await?;
@@ -81,9 +85,10 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
         poll(|| control::await_api(data_dir)).await.context("the store is recovered, but the master is not serving")?;
     }
     Ok(format!(
-        "Recovered with all writes up to revision {kept}; later writes that only other masters have are missing. The cluster continues at revision {} with {name} as its only master. {}\n\
-         Let other masters join it: `forestay token create --for master --print-join-command` prints the command. An old master that \
-         comes back is rejected; run `forestay reset --master-only` on it before it joins.\n",
+        "Recovered with all writes up to revision {kept}; later writes that only other masters have are missing. The \
+         cluster continues at revision {} with {name} as its only master. {}\nTo add masters, use the command printed \
+         by `forestay token create --for master --print-join-command`. An old master that comes back is rejected; run \
+         `forestay reset --master-only` on it before it joins.\n",
         restored.revision,
         if was_running { "It is serving again." } else { "Start it as before (`forestay master`)." }
     ))
@@ -102,11 +107,14 @@ impl Required {
         match self {
             Self::UpTo(required) => ensure!(
                 applied.map(|id| (id.term, id.index)) >= required.map(|id| (id.term, id.index)),
-                "this master lacks writes that another one has committed with the witness: start that master, or recover there; --force continues without those writes"
+                "this master lacks writes that another one has committed with the witness: start that master, or \
+                 recover there; use --force to continue without those writes"
             ),
             Self::Unknown => ensure!(
                 !has_witness,
-                "cannot tell whether writes are missing on this master, because the witness is not responding: start the witness or the other master; --force continues without any writes that only the other master has"
+                "cannot tell whether writes are missing on this master, because the witness is not responding: start \
+                 the witness or the other master; use --force to continue without any writes that only the other \
+                 master has"
             ),
         }
         Ok(())
@@ -119,7 +127,8 @@ async fn ask_witness(local: &LocalMachine, cluster_id: u64) -> Result<Required> 
     };
     ensure!(
         !answer.has_leader,
-        "a master is leading with the witness's vote, so the cluster has its majority: remove a lost master with `forestay members --remove`; --force recovers anyway"
+        "a master is leading with the witness's vote, so the cluster still has a quorum: remove a lost master with \
+         `forestay members --remove`; use --force to recover anyway"
     );
     Ok(Required::UpTo(answer.state.unwrap_or_default().required))
 }
@@ -167,7 +176,9 @@ impl Others {
     fn objection(&self) -> Option<String> {
         if let Some(Successor { name, peer_url, .. }) = &self.successor {
             return Some(format!(
-                "the cluster was already recovered or restored, and continues on {name} ({peer_url}): run `forestay reset --master-only` here, and join it; --force continues on this master instead, without what was written there"
+                "the cluster was already recovered or restored, and continues on {name} ({peer_url}): run `forestay \
+                 reset --master-only` here, and join it; use --force to continue on this master instead, without what \
+                 was written there"
             ));
         }
         let running = self.running.iter().map(|(url, answer)| match answer.revision {
@@ -175,9 +186,13 @@ impl Others {
             revision => format!("{url} at revision {revision}"),
         });
         let running = running.collect::<Vec<_>>().join(", ");
-        (!running.is_empty()).then(|| format!(
-            "other masters respond ({running}), and may have writes that this one lacks: if they are a majority together with this one, start it and remove the lost ones with `forestay members --remove`; otherwise run `forestay recover --force` on the one with the highest revision"
-        ))
+        (!running.is_empty()).then(|| {
+            format!(
+                "other masters are responding ({running}), and may have writes that this one lacks: if they form a \
+             majority with this one, start it and remove the lost ones with `forestay members --remove`; otherwise run \
+             `forestay recover --force` on the one with the highest revision"
+            )
+        })
     }
 }
 

@@ -87,7 +87,7 @@ pub async fn relocate<F: Future<Output = Result<()>>>(
 async fn begin(local: &LocalMachine, client: &Client, request: &Request<'_>) -> Result<Move> {
     let Request { namespace, claim, node, overwrite } = *request;
     let mut volume = bound_volume(client, request).await?;
-    let directory = local::directory(&volume).context("its volume has no directory")?.to_owned();
+    let directory = local::directory(&volume).context("the claim's volume does not have a directory")?.to_owned();
     let target = client.get::<Node>("", node).await.with_context(|| format!("cannot get node {node}"))?;
     ensure!(is_ready(&target), "node {node} is not ready: choose another --to-node");
     let root = target.meta().annotations.get(local::FOLDERS).cloned();
@@ -190,7 +190,7 @@ async fn delete_stranded_pods(client: &Client, request: &Request<'_>) -> Result<
             Err(error) if error.is_not_found() || error.is_conflict() => continue,
             deleted => deleted.with_context(|| format!("cannot delete pod {}", meta.name))?,
         };
-        let next = if controller_of(meta).is_some() { "its controller replaces" } else { "you must create again" };
+        let next = if controller_of(meta).is_some() { "its controller will replace" } else { "you must recreate" };
         report += &format!("; deleted pod {}, which {next}", meta.name);
     }
     Ok(report)

@@ -82,7 +82,7 @@ impl Remote {
             );
             for file in manifest.all_files() {
                 let mut hasher = Sha256::new();
-                io::copy(&mut entries.next().with_context(|| format!("the backup lacks {file}"))??, &mut hasher)?;
+                io::copy(&mut entries.next().with_context(|| format!("the backup is missing {file}"))??, &mut hasher)?;
                 ensure!(manifest.files.get(&file) == Some(&hex::encode(hasher.finalize())), "{file} is damaged");
             }
             Ok(io::copy(&mut archive.into_inner(), &mut io::sink())?)
@@ -110,7 +110,7 @@ impl Remote {
             && let Err(error) = self.read_back(&object, manifest)
         {
             // It is never deleted: it may be the only one, and the fault the network's.
-            warn!(error = format!("{error:#}"), "uploading a backup again");
+            warn!(error = format!("{error:#}"), "retrying a backup upload");
             self.write(&folder, manifest, &object)?;
             self.read_back(&object, manifest)?;
         }
@@ -145,7 +145,9 @@ impl Remote {
             }
         }
         match newest_error {
-            Some(error) if entries.is_empty() => Err(error.context(format!("{} has no authentic backup", self.path))),
+            Some(error) if entries.is_empty() => {
+                Err(error.context(format!("{} contains no authentic backup", self.path)))
+            }
             _ => Ok(entries),
         }
     }
@@ -168,7 +170,7 @@ impl Remote {
         fs::write(folder.join(MANIFEST), text)?;
         let mut wanted = choose(&manifest)?;
         while let Some(missing) = wanted.first() {
-            let mut entry = entries.next().with_context(|| format!("the backup lacks {missing}"))??;
+            let mut entry = entries.next().with_context(|| format!("the backup is missing {missing}"))??;
             let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             if wanted.contains(&name) {
                 reserve.check(entry.size())?;
@@ -192,6 +194,6 @@ fn parse_manifest(object: &S3Path, text: &[u8]) -> Result<Manifest> {
 
 fn manifest_text(entries: &mut tar::Entries<'_, impl Read>) -> Result<Vec<u8>> {
     let mut text = Vec::new();
-    entries.next().context("it is empty")??.take(TEXT_BYTES_MAX).read_to_end(&mut text)?;
+    entries.next().context("the backup is empty")??.take(TEXT_BYTES_MAX).read_to_end(&mut text)?;
     Ok(text)
 }

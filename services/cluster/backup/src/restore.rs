@@ -76,7 +76,8 @@ fn replaces_master(local: &LocalMachine, replace: bool) -> Result<bool> {
     }
     ensure!(
         replace || !has_store(&local.data_dir),
-        "{} already holds a master, whose data may be newer than the backup: `forestay recover` continues the cluster with it; to roll back to the backup, stop the master and add --replace, which saves its current state first",
+        "{} already holds a master, whose data may be newer than the backup: run `forestay recover` to keep that data; \
+         to roll back to the backup, stop the master and add --replace, which saves its current state first",
         local.data_dir.display()
     );
     Ok(replace && master_state::exists(&local.data_dir))
@@ -148,11 +149,13 @@ async fn restore_from(
     }
     unfinished::finish(&options.local.data_dir, Operation::Restore)?;
     message += &format!(
-        "Restored as revision {revision}. Start this master as before (`forestay master` or `up`), then let the others join \
-         it: `forestay token create --for master --print-join-command` prints the command.\n{missing_files}"
+        "Restored as revision {revision}. Start this master as before (`forestay master` or `up`), then rejoin the \
+         other masters with the command printed by `forestay token create --for master \
+         --print-join-command`.\n{missing_files}"
     );
     if !manifest.copies().is_empty() {
-        message += "Once the nodes are running, `forestay restore --claims all --from` with this backup restores the claims' data.\n";
+        message += "Once the nodes are running, run `forestay restore --claims all --from` with this backup to \
+             restore the claims' data.\n";
     }
     Ok(message)
 }
@@ -179,7 +182,8 @@ fn fetch(
         Location::Folder(folder) => {
             ensure!(
                 folder.join(STORE).exists(),
-                "{STORE} is missing (was it written by `forestay backup`? In a directory of backups, --to-time chooses one)"
+                "{STORE} is missing (was it written by `forestay backup`? To select one from a directory of backups, \
+                 use --to-time)"
             );
             let is_scheduled = folder.file_name().and_then(|name| Name::parse(name.to_str()?)).is_some();
             ensure!(!is_scheduled || folder.join(MANIFEST).exists(), "the backup is damaged: {MANIFEST} is missing");

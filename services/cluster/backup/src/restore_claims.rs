@@ -62,7 +62,10 @@ pub async fn restore(options: &BackupOptions, flags: RestoreFlags) -> Result<Str
     let names = if is_all { backups.all_claims(time, &inventory) } else { flags.claims.iter().cloned().collect() };
     if candidates.is_empty() || names.is_empty() {
         backups.check_readable_since(Timestamp::MIN)?;
-        bail!("found no claim data: only backups made with --backup-claims have it, and `forestay backups` lists them");
+        bail!(
+            "found no claim data: only backups made with --backup-claims include it; run `forestay backups` to list \
+             them"
+        );
     }
 
     let (mut restored, mut failed) = (String::new(), String::new());
@@ -112,7 +115,7 @@ impl Backups {
         let entries = catalog::candidates(&place, s3)?;
         // A later backup can have inherited a copy that is old enough.
         let until = entries.first().map_or(time, |oldest| oldest.name.time.max(time));
-        catalog::choose(&entries, until).with_context(|| format!("cannot choose among the backups in {place}"))?;
+        catalog::choose(&entries, until).with_context(|| format!("cannot select a backup from {place}"))?;
         let cluster = entries.iter().map(|entry| &entry.name.cluster).find(|cluster| !cluster.is_empty());
         for entry in entries.iter().filter(|entry| entry.name.time <= until || Some(&entry.name.cluster) == cluster) {
             match catalog::manifest(&entry.location, s3) {
@@ -187,7 +190,7 @@ async fn import(
     archive: Archive,
 ) -> Result<String> {
     let (claim, client) = (&copy.claim, local.client_as(&Holder::Admin)?);
-    let (namespace, name) = claim.split_once('/').context("the backup does not name the claim's namespace")?;
+    let (namespace, name) = claim.split_once('/').context("the backup does not record the claim's namespace")?;
     let file = shared_directory::open(&archive.directory.join(&copy.file))
         .with_context(|| format!("cannot read {}", copy.file))?;
     let volume = inventory.claims.get(claim).cloned();

@@ -150,7 +150,7 @@ fn listing(body: &[u8]) -> Result<ListObjectsV2Response> {
     // The newest backups come last: `--to-time now` would take an old one.
     ensure!(
         page.next_continuation_token.is_some() || !text.contains("<IsTruncated>true"),
-        "the listing is truncated because the server lacks ListObjectsV2: use a prefix with fewer objects"
+        "the listing is truncated because the server does not support ListObjectsV2: use a prefix with fewer objects"
     );
     Ok(page)
 }

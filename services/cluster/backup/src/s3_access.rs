@@ -60,12 +60,15 @@ impl S3Flags {
     pub(super) fn client(&self, server: &Url) -> Result<Client> {
         let is_https = server.scheme() == "https";
         let trust = if let Some(file) = &self.s3_ca_file {
-            ensure!(is_https, "--s3-ca-file needs an --s3-endpoint with https");
+            ensure!(is_https, "--s3-ca-file requires an https:// URL in --s3-endpoint");
             let context = || format!("cannot read --s3-ca-file {}", file.display());
             Trust::from_pem(&String::from_utf8_lossy(&fs::read(file).with_context(context)?)).with_context(context)?
         } else {
             let roots = http_client::system_roots();
-            ensure!(!is_https || !roots.is_empty(), "no CA for S3: install ca-certificates, or pass --s3-ca-file");
+            ensure!(
+                !is_https || !roots.is_empty(),
+                "no CA certificates found to verify the S3 server: install ca-certificates, or pass --s3-ca-file"
+            );
             Trust::Certificates(roots)
         };
         Ok(Client::new(Options::new(trust))?)

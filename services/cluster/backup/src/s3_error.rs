@@ -76,7 +76,9 @@ impl fmt::Display for S3Error {
         }
         match (self.status.as_u16(), self.code.as_str()) {
             (_, "NoSuchBucket") => write!(out, ": create the bucket"),
-            (_, "NoSuchKey") => write!(out, ": `forestay backups --from` lists the backups, and --to-time chooses one"),
+            (_, "NoSuchKey") => {
+                write!(out, ": list the backups with `forestay backups --from`, or select one with --to-time")
+            }
             (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken") => {
                 write!(out, ": check the credentials, their permissions, and this machine's clock")
             }

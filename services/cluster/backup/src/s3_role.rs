@@ -56,7 +56,9 @@ impl InstanceRole {
         let roles = self.send(get("")).await.context("cannot find the instance's role (is one attached?)")?;
         let role = roles.lines().next().context("the instance has no role: attach one")?;
         // The parser's error could quote a secret.
-        RoleCredentials::deserialize(&self.send(get(role)).await?).ok().context("the response has no credentials")
+        RoleCredentials::deserialize(&self.send(get(role)).await?)
+            .ok()
+            .context("the response does not contain credentials")
     }
 
     async fn send(&self, request: request::Builder) -> Result<String> {

@@ -166,7 +166,7 @@ impl Run {
             let copied = flags.backup_s3.as_ref().map_or(Ok(()), |prefix| {
                 let copied =
                     Remote::open(prefix, &flags.s3).and_then(|remote| remote.mirror(&series, &manifest, &mut in_s3));
-                copied.with_context(|| format!("the backup is in its directory, but the copy to {prefix} failed"))
+                copied.with_context(|| format!("the backup was saved locally, but the copy to {prefix} failed"))
             });
             Ok((copied.and(pruned).and(manifest.check_complete()), in_s3))
         })

@@ -199,7 +199,7 @@ impl Series {
             fs::rename(&unfinished, &folder).with_context(|| format!("cannot create {}", folder.display()))?;
             drop(scratch);
             sync(folder.parent())?;
-            info!(folder = %folder.display(), revision, "backup made");
+            info!(folder = %folder.display(), revision, "backup created");
             Ok(manifest)
         })
         .await

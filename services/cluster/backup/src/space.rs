@@ -74,7 +74,8 @@ impl Reserve {
     pub fn check(&self, needed: u64) -> Result<()> {
         ensure!(
             self.room()? > needed,
-            "no room in {}, where {} MiB must stay free: free some space, use another disk, or lower --backup-keep or --backup-free-percent",
+            "not enough space in {}, where {} MiB must stay free: free some space, use another disk, or lower \
+             --backup-keep or --backup-free-percent",
             self.folder.display(),
             self.bytes >> 20
         );

@@ -31,7 +31,7 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub service_account_issuer: Vec<String>,
 
-    /// Audiences of this API, separated by commas: tokens for others are rejected [default: the issuers]
+    /// Accepted token audiences, separated by commas. Tokens for other audiences are rejected [default: the issuers]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub api_audiences: Vec<String>,
 
@@ -47,7 +47,7 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "URL", requires = "oidc_client_id")]
     pub oidc_issuer_url: Option<String>,
 
-    /// Client ID: the audience that the issuer's tokens must have
+    /// OpenID Connect client ID, which tokens must include in their audience
     #[arg(long, value_name = "ID", requires = "oidc_issuer_url")]
     pub oidc_client_id: Option<String>,
 
@@ -55,8 +55,8 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "CLAIM", requires = "oidc_issuer_url")]
     pub oidc_username_claim: Option<String>,
 
-    /// Prefix for the names of the issuer's users; - for none [default: the issuer's URL and #, but none for email
-    /// addresses]
+    /// Prefix for OpenID Connect user names; use - to disable the prefix [default: the issuer's URL and #, but none for
+    /// email addresses]
     #[arg(long, value_name = "TEXT", requires = "oidc_issuer_url")]
     pub oidc_username_prefix: Option<String>,
 

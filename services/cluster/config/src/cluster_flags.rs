@@ -139,7 +139,10 @@ impl Settings {
                 applied.push(saved.to_owned());
                 continue;
             };
-            ensure!(!is_restored, "{flag} contradicts the restored cluster, which has {saved}: start without the flag");
+            ensure!(
+                !is_restored,
+                "{flag} conflicts with the restored cluster, which has {saved}: start without the flag"
+            );
             warn!(
                 flag,
                 saved, "a flag has changed, but existing Services, nodes and pods keep their addresses and names"
@@ -179,7 +182,8 @@ impl Settings {
                 for flag in added(&given, &flags) {
                     warn!(
                         flag,
-                        "this flag was added after the machine joined and does not reach other machines: use `forestay settings set` instead"
+                        "this flag was added after the machine joined and does not apply to other machines: use \
+                         `forestay settings set` instead"
                     );
                 }
                 Ok(())

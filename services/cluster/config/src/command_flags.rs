@@ -133,7 +133,7 @@ pub struct ResetFlags {
     pub settings: Settings,
 
     /// Reset even if this may be the last copy of the cluster's data, the other masters lose their quorum, or the
-    /// runtime does not respond and containers are left behind
+    /// runtime is not responding and containers are left behind
     #[arg(long)]
     pub force: bool,
 
@@ -161,8 +161,8 @@ pub struct RecoverFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Recover even if other masters respond, the witness does not, or the cluster was recovered elsewhere. The other
-    /// masters stop serving, and writes that only they have are excluded
+    /// Recover even if other masters are responding, the witness is unreachable, or the cluster was recovered
+    /// elsewhere. The other masters stop serving, and writes that only they have are excluded
     #[arg(long)]
     pub force: bool,
 }

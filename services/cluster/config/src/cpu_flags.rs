@@ -10,7 +10,7 @@ use objects::resources::Amount;
 
 #[derive(Clone, Debug, Args)]
 pub struct CpuFlags {
-    /// Which containers get exclusive CPUs
+    /// Policy for assigning exclusive CPUs to containers
     #[arg(long, value_enum, value_name = "POLICY", default_value_t = CpuPolicy::None)]
     pub cpu_manager_policy: CpuPolicy,
 
@@ -24,7 +24,7 @@ pub struct CpuFlags {
 pub enum CpuPolicy {
     /// All containers share all CPUs
     None,
-    /// Containers of Guaranteed pods that request whole CPUs
+    /// Containers in Guaranteed pods get exclusive CPUs if they request whole CPUs
     Static,
 }
 

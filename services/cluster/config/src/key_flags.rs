@@ -27,7 +27,8 @@ pub struct KeyFlags {
     #[arg(long, conflicts_with = "secrets_encryption")]
     pub no_secrets_encryption: bool,
 
-    /// Do not keep the values of Secrets in the history. A new cluster remembers this; otherwise pass it to all masters
+    /// Do not keep the values of Secrets in the history. Saved when a cluster is created; for an existing cluster, pass
+    /// it to all masters
     #[arg(long, conflicts_with = "history_secret_values")]
     pub no_history_secret_values: bool,
 

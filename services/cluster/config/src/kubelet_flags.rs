@@ -78,7 +78,8 @@ pub struct KubeletFlags {
     #[arg(long, value_enum, value_name = "POLICY", default_value_t = VerificationChoice::NeverVerifyPreloadedImages)]
     pub image_pull_credentials_verification_policy: VerificationChoice,
 
-    /// For NeverVerifyAllowlistedImages: repositories, separated by commas; example.com/* matches a whole registry
+    /// Repositories exempt from verification under NeverVerifyAllowlistedImages, separated by commas; example.com/*
+    /// matches a whole registry
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub preloaded_images_verification_allowlist: Vec<String>,
 
@@ -151,7 +152,7 @@ pub struct KubeletFlags {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogDriverChoice {
-    /// Keeps every byte
+    /// Stores container output unmodified
     Local,
     /// For log collectors that read Docker's files. Invalid UTF-8 is replaced
     JsonFile,
@@ -159,7 +160,7 @@ pub enum LogDriverChoice {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum VerificationChoice {
-    /// None
+    /// No images
     #[value(name = "NeverVerify")]
     NeverVerify,
     /// Images that the kubelet has pulled
@@ -168,7 +169,7 @@ pub enum VerificationChoice {
     /// All images except those in --preloaded-images-verification-allowlist
     #[value(name = "NeverVerifyAllowlistedImages")]
     NeverVerifyAllowlistedImages,
-    /// All
+    /// All images
     #[value(name = "AlwaysVerify")]
     AlwaysVerify,
 }

@@ -99,7 +99,7 @@ impl RuntimeFlags {
         let runtime = if beside.is_cri { "cri" } else { "builtin" };
         ensure!(
             !(beside.is_cri || beside.is_builtin) || for_docker.is_empty(),
-            "{for_docker}: only for Docker, not for --runtime {runtime}"
+            "{for_docker}: supported only for Docker, not for --runtime {runtime}"
         );
         ensure!(
             beside.is_builtin
@@ -111,7 +111,8 @@ impl RuntimeFlags {
         );
         ensure!(
             !is_cni || for_builtin.is_empty(),
-            "{for_builtin}: only for the built-in network: with --pod-network cni, configure the network add-on instead"
+            "{for_builtin}: supported only for the built-in network; with --pod-network cni, configure the network \
+             add-on instead"
         );
         Ok(())
     }

@@ -46,7 +46,7 @@ pub struct Settings {
     #[arg(long, value_name = "DIRECTORY", default_value = ports_and_paths::DATA_DIR, env = "FORESTAY_DATA_DIR", value_parser = absolute())]
     pub data_dir: PathBuf,
 
-    /// Name of this node in the cluster [default: the host name at the first start, which the data directory keeps]
+    /// Name of this node in the cluster [default: the host name at first start, saved in the data directory]
     #[arg(long, value_name = "NAME")]
     pub node_name: Option<String>,
 
@@ -121,7 +121,7 @@ pub struct Settings {
     #[arg(long, value_enum, default_value_t = RuntimeChoice::Auto)]
     pub runtime: RuntimeChoice,
 
-    /// Docker's socket. The built-in runtime looks there for images
+    /// Path to the Docker socket. The built-in runtime also uses it to find local images
     #[arg(long, value_name = "PATH", default_value = DOCKER_SOCKET, value_parser = absolute())]
     pub docker_socket: PathBuf,
 
@@ -133,8 +133,8 @@ pub struct Settings {
     #[arg(long, visible_alias = "mode", value_enum, default_value_t = ProxyChoice::Auto)]
     pub proxy_mode: ProxyChoice,
 
-    /// Always send traffic between pods on different nodes through VXLAN, even between neighbors: for clouds that drop
-    /// packets with addresses they did not assign. Must be the same on all nodes
+    /// Always send traffic between pods on different nodes through VXLAN, even on the same subnet. Use this on clouds
+    /// that drop packets with addresses they did not assign. Must be the same on all nodes
     #[arg(long)]
     pub always_tunnel: bool,
 
@@ -164,12 +164,12 @@ pub struct Settings {
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub scheduler_config: Option<PathBuf>,
 
-    /// Directory whose YAML and JSON files are kept applied, with administrator permissions. Removing a file does not
-    /// delete its objects
+    /// Directory of YAML and JSON manifests to apply continuously, with administrator permissions. Removing a file does
+    /// not delete its objects
     #[arg(long, value_name = "FOLDER", value_parser = absolute())]
     pub manifests_dir: Option<PathBuf>,
 
-    /// Lifetime of certificates; they are renewed when a third of it is left
+    /// Certificate lifetime. Certificates are renewed when a third of their lifetime remains
     #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u64>, default_value_t = 90 * 24 * 3600)]
     pub certificate_seconds: u64,
 
@@ -216,25 +216,25 @@ pub struct Settings {
 /// Ports. With 0 the kernel assigns a free one, where no other process needs to know it.
 #[derive(Clone, Debug, Args)]
 pub struct Ports {
-    /// Port of the API server: gRPC and REST
+    /// Port for the API server's gRPC and REST endpoints
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::API.default)]
     pub api_port: u16,
-    /// Port of the node's API proxy, on loopback, with failover between the masters
+    /// Loopback port for the node's API proxy, which fails over between the masters
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::API_PROXY.default)]
     pub failover_port: u16,
     /// Port of the store, if it runs as a separate process
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::STORE_CLIENT.default)]
     pub store_port: u16,
-    /// Port of a master's store, for its peers
+    /// Port for store traffic between masters
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::STORE_PEER.default)]
     pub store_peer_port: u16,
-    /// Port of the kubelet: logs, exec, metrics
+    /// Port on which the kubelet serves logs, exec and metrics
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::KUBELET.default)]
     pub kubelet_port: u16,
-    /// Port of the service proxy: its rules and their status
+    /// Port on which the service proxy reports its rules and their status
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::PROXY.default)]
     pub proxy_port: u16,
-    /// Port for health checks of the service proxy, in plain HTTP for load balancers: /healthz
+    /// Port on which the service proxy serves /healthz over plain HTTP, for load balancers
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::PROXY_HEALTH.default)]
     pub proxy_health_port: u16,
     /// Diagnostics port of the controllers
@@ -253,11 +253,11 @@ pub enum RuntimeChoice {
     Docker,
     /// containerd, through the Container Runtime Interface
     Cri,
-    /// No daemon: the kubelet keeps the images, and starts containers through conmon and crun
+    /// Daemonless runtime: the kubelet stores images and starts containers with conmon and crun
     Builtin,
-    /// No containers: pods only appear to run
+    /// Simulate pods without running containers
     Fake,
-    /// No kubelet on this machine
+    /// Do not run a kubelet on this machine
     None,
 }
 
@@ -277,7 +277,7 @@ pub enum ProxyChoice {
     Iptables,
     /// Compute the rules without applying them
     Recording,
-    /// No service proxy on this machine
+    /// Do not run a service proxy on this machine
     None,
 }
 

@@ -99,7 +99,7 @@ async fn answer(mut stream: UnixStream, local: &LocalMachine) -> Result<String> 
     let mut request = String::new();
     timeout(REQUEST_TIMEOUT, BufReader::new((&mut stream).take(REQUEST_BYTES_MAX)).read_line(&mut request)).await??;
     let request = request.trim_end().to_owned();
-    info!(request, user, "request on the control socket");
+    info!(request, user, "received a request on the control socket");
     let answer = match (request.as_str(), &local.store) {
         (EXPORT, None) => CLOSED,
         (EXPORT, Some(store)) if has_quorum(store).await => QUORUM,
@@ -111,7 +111,7 @@ async fn answer(mut stream: UnixStream, local: &LocalMachine) -> Result<String> 
         (RESTART, _) => DONE,
         (AWAIT_API, _) => match timeout(READY_TIMEOUT, apiserver_ready(local)).await {
             Ok(Ok(())) => DONE,
-            Ok(Err(_)) | Err(_) => "its API is not responding",
+            Ok(Err(_)) | Err(_) => "the master's API is not responding",
         },
         _ => "this master does not support the request",
     };

@@ -165,7 +165,7 @@ impl LocalMachine {
         if advertised.is_loopback() {
             info!(address = %advertised, "listening on loopback: other machines cannot join or reach this one");
         } else if self.advertise_address.is_none() {
-            info!(address = %advertised, "other machines reach this one at this address; --advertise-address changes it");
+            info!(address = %advertised, "advertising this address to other machines; use --advertise-address to change it");
         }
     }
 

@@ -196,7 +196,8 @@ fn manifest(document: &Document) -> Result<Manifest, yaml::Error> {
     }
     insert(&mut object["metadata"]["labels"], LABEL, "true").ok_or_else(|| wrong("metadata.labels", "a map"))?;
     if group.is_empty() && kind == "Secret" {
-        encode_string_data(&mut object).ok_or_else(|| wrong("stringData", "a map of strings, and so must data"))?;
+        encode_string_data(&mut object)
+            .ok_or_else(|| wrong("stringData", "a map of strings (the same applies to data)"))?;
     }
     // Manifests often have `rules: []` there, which would take the rules away again each time that they are aggregated.
     if kind == "ClusterRole"

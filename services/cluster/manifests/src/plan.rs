@@ -75,7 +75,8 @@ pub(super) fn plan<'content>(
         let target = Target { version: manifest.version.clone(), ..target_of(resource, &manifest.namespace, name) };
         let key = key_of(&target);
         if !seen.insert(key.clone()) {
-            plan.problems.push(format!("{place}: {kind} {name} is in the directory twice; only the first is applied"));
+            plan.problems
+                .push(format!("{place}: {kind} {name} appears in the directory twice; only the first is applied"));
             continue;
         }
         let digest = &digest_key.protect(&key, digest);
@@ -93,7 +94,7 @@ pub(super) fn plan<'content>(
         let problem = match rival {
             Some((_, claim)) if claim.digest == *digest => None,
             Some((master, claim)) if was_outdated || (claim.edition, Reverse(master)) > (edition, Reverse(own)) => {
-                Some(format!("differs from the version on master {master}, which is applied"))
+                Some(format!("differs from the version on master {master}, which takes precedence"))
             }
             None if was_outdated => {
                 Some("is older than an edit that another master has applied: edit or remove it".to_owned())

@@ -310,7 +310,7 @@ impl Cluster for ClusterService {
         }
         let authority = self.local.certificates().cluster_authority().map_err(internal)?;
         let authority = authority
-            .ok_or_else(|| Status::unimplemented("this API server has no CA key: send the request to a master"))?;
+            .ok_or_else(|| Status::unimplemented("this API server does not have the CA key: send the request to a master"))?;
         let lifetime = self.options.certificate_lifetime;
         // Other machines, masters too, may have the address of a node behind NAT.
         let host = if behind_nat { apiserver_outbound::tunnels::SERVER_NAME.to_owned() } else { address.to_string() };

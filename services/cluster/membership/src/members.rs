@@ -105,7 +105,9 @@ pub async fn leave(local: &LocalMachine) -> Result<()> {
         let reason = status_text(&status);
         ensure!(
             membership_requests::list(store, &peering).await.is_err(),
-            "the other masters have no quorum without this one ({reason}) and may be missing its writes: start this master again, remove it with `forestay members --remove {name}`, then reset it; --force resets it anyway"
+            "the other masters have no quorum without this one ({reason}) and may be missing its writes: start this \
+             master again, remove it with `forestay members --remove {name}`, then reset it; use --force to reset it \
+             anyway"
         );
         warn!(store, reason, "another master is not responding");
     }

@@ -134,7 +134,8 @@ impl revocations_server::Revocations for RevocationsService {
         {
             revoked_nodes::remove_wireguard_key(&self.local, node, self.has_wireguard).await.map_err(|error| {
                 Status::unavailable(format!(
-                    "{name} is revoked, but other nodes may still accept its WireGuard key: {error:#}; repeat the command, or delete the node"
+                    "{name} is revoked, but other nodes may still accept its WireGuard key: {error:#}; run the command \
+                     again, or delete the node"
                 ))
             })?;
         }

@@ -38,7 +38,7 @@ const ENCRYPTION: &str = "encryption.yaml";
 /// The flags of `forestay export`.
 #[derive(Clone, Debug, Args)]
 pub struct ExportFlags {
-    /// The directory to create, which will hold secret keys
+    /// Directory to create for the export. It will contain secret keys
     #[arg(long, value_name = "FOLDER")]
     pub to: PathBuf,
 }
@@ -65,7 +65,8 @@ pub async fn export(
     let (copy, out) = (scratch.path().join("backup"), scratch.path().join("out"));
     DirBuilder::new().mode(0o700).recursive(true).create(out.join("pki"))?;
     if manual::write_unrecorded(options, &copy).await? {
-        warn!("the cluster is running, so the export will lack later writes: stop all masters for the final migration");
+        warn!("the cluster is running, so the export will not include later writes: stop all masters for the final \
+             migration");
     } else if fs::read_to_string(options.local.directories().known_stores())
         .is_ok_and(|known| known.lines().count() > 1)
     {
@@ -162,7 +163,8 @@ fn write_keys(key: &str, value: &[u8], pki: &Path) -> Result<()> {
             let signing = all.signing().context("there is no signing key for service account tokens")?;
             if !all.iter().all(|key| key.is_imported()) {
                 warn!(
-                    "kube-apiserver does not accept the tokens that Forestay's own keys have signed: restart the pods that use the API, and recreate other tokens"
+                    "kube-apiserver does not accept tokens signed with Forestay's own keys: restart the pods that use \
+                     the API, and recreate other tokens"
                 );
             }
             let public = all.iter().map(|key| pem("PUBLIC KEY", &key.export().1)).collect();
@@ -177,7 +179,8 @@ fn write_keys(key: &str, value: &[u8], pki: &Path) -> Result<()> {
 fn encryption_configuration(own: &SecretsKeys, file: Option<&Path>) -> Result<Option<Value>> {
     let mut rules = Vec::new();
     if let Some(active) = &own.active {
-        let (_, secret) = own.keys.iter().find(|(name, _)| name == active).context("the keyring lacks its own key")?;
+        let (_, secret) =
+            own.keys.iter().find(|(name, _)| name == active).context("the keyring is missing its current key")?;
         let keys = json!([{"name": active, "secret": STANDARD.encode(secret)}]);
         rules.push(json!({"resources": ["secrets"], "providers": [{"aesgcm": {"keys": keys}}]}));
     }

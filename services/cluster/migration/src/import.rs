@@ -166,7 +166,7 @@ fn copy_encryption_config(file: &Path, data_dir: &Path) -> Result<PathBuf> {
     let copy = data_dir.join(ENCRYPTION_CONFIG);
     ensure!(
         !copy.exists() || fs::read_to_string(&copy).is_ok_and(|existing| existing == text),
-        "{} already exists with other contents: move it away and repeat the import",
+        "{} already exists with different contents: move it and run the import again",
         copy.display()
     );
     write_private(&copy, &text)?;
@@ -188,7 +188,7 @@ async fn open_source(from: &Path, folder: PathBuf, is_trial: bool) -> Result<Tem
 pub fn check_not_imported(local: &LocalMachine) -> Result<()> {
     ensure!(
         !local.data_dir.join(MARK).exists(),
-        "{} has an imported cluster: start it with `forestay master`",
+        "{} already contains an imported cluster: start it with `forestay master`",
         local.data_dir.display()
     );
     Ok(())
@@ -242,7 +242,8 @@ impl Found {
         let (refused, more) = (self.refused, if self.refused > LISTED_MAX { "\n  ..." } else { "" });
         ensure!(
             refused == 0,
-            "{refused} keys cannot be imported, and nothing was changed. Delete or repair them in Kubernetes, or name them with --leave-out:\n  {}{more}",
+            "{refused} keys cannot be imported, and nothing was changed. Delete or repair them in Kubernetes, or skip \
+             them with --leave-out:\n  {}{more}",
             self.reasons.join("\n  ")
         );
         ensure!(self.objects > 0, "--from contains no Kubernetes objects");

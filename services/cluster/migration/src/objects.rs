@@ -47,11 +47,11 @@ pub fn import(
     let registered =
         catalog.find(storage_key.group, storage_key.plural).context("Forestay does not store this resource")?;
     let is_its = |info: &&codec::ResourceInfo| info.resource.kind == kind && info.api_version() == api_version;
-    let version = schema().resources().iter().find(is_its).context("its resource does not match its key")?;
+    let version = schema().resources().iter().find(is_its).context("the object's resource does not match its key")?;
     let mut object = match conversion::of(version).filter(|other| other.storage_arm() == registered.stored.arm) {
         Some(other) => other.to_storage(&*other.decode(&raw)?, None).map_err(|causes| anyhow!("{causes:?}"))?,
         None if version.arm == registered.stored.arm => registered.strategy.decode(&raw)?,
-        None => bail!("it is a {kind}, which does not match its key"),
+        None => bail!("the object is a {kind}, which does not match its key"),
     };
     read_defaults::set(&mut *object, primary);
     object.meta_mut().finalizers.retain(|name| !obsolete_finalizers.contains(&name.as_str()));
@@ -81,11 +81,12 @@ fn decode(
         let api_version = known_version(api_version, kind);
         let message = message_of(&api_version, kind)?;
         if let Some(field) = unknown_fields::first(message, raw)? {
-            bail!("Forestay does not know its {field}: `stay migrate check` gives the field's name");
+            bail!("Forestay does not recognize its {field}: run `stay migrate check` to see the field's name");
         }
         return Ok((api_version, kind.to_owned(), codec::canonical(message, raw)?));
     }
-    let mut object: Map<String, Value> = serde_json::from_slice(stored).context("it is neither protobuf nor JSON")?;
+    let mut object: Map<String, Value> =
+        serde_json::from_slice(stored).context("the value is neither protobuf nor JSON")?;
     // Custom objects are not decoded again.
     if let Some(Value::Array(names)) = object.get_mut("metadata").and_then(|meta| meta.get_mut("finalizers")) {
         names.retain(|name| !name.as_str().is_some_and(|name| obsolete_finalizers.contains(&name)));
@@ -100,7 +101,7 @@ fn decode(
     let message = if storage_key.is_built_in() { message_of(&api_version, &kind)? } else { schema().custom_object() };
     let Decoded { bytes, issues } = codec::value_to_proto(message, &object.into())?;
     match issues.first() {
-        Some(issue) => bail!("it has an {issue}"),
+        Some(issue) => bail!("the object has an {issue}"),
         None => Ok((api_version, kind, bytes)),
     }
 }
@@ -115,7 +116,10 @@ fn known_version(api_version: &str, kind: &str) -> String {
 
 fn message_of(api_version: &str, kind: &str) -> Result<MessageId> {
     schema().kind(api_version, kind).with_context(|| {
-        format!("it is stored as {api_version}, which Forestay does not support: `kubectl get -o json | kubectl replace -f -` rewrites it")
+        format!(
+            "the object is stored as {api_version}, which Forestay does not support: rewrite it with `kubectl get -o \
+             json | kubectl replace -f -`"
+        )
     })
 }
 
@@ -208,7 +212,7 @@ mod tests {
             refused("/registry/pods/a/b", br#"{"apiVersion":"v1","kind":"Pod","spec":{"new":1}}"#).contains("spec.new")
         );
         assert!(
-            refused("/registry/cronjobs/a/b", &envelope::wrap("batch/v1beta1", "CronJob", &[])).contains("rewrites it")
+            refused("/registry/cronjobs/a/b", &envelope::wrap("batch/v1beta1", "CronJob", &[])).contains("rewrite it")
         );
         assert!(refused("/registry/pods/a/b", &envelope::wrap("v1", "Secret", &[])).contains("not match its key"));
     }

@@ -73,7 +73,7 @@ pub async fn run<F: Future<Output = Result<()>>>(
     }
     info!("starting again");
     let program = own_program();
-    match execute(&same_command(&program)).with_context(|| format!("cannot start {} again", program.display()))? {}
+    match execute(&same_command(&program)).with_context(|| format!("cannot restart {}", program.display()))? {}
 }
 
 /// Executes `command` in place of this process, under this process's name.

@@ -9,11 +9,11 @@ use clap::Args;
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Upgrades")]
 pub struct UpgradeFlags {
-    /// Run the builds that an administrator sends with `stay upgrade`
+    /// Allow administrators to upgrade this machine with `stay upgrade`
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, value_name = "BOOL")]
     pub allow_upgrades: bool,
 
-    /// Accept only builds signed with one of the Ed25519 keys whose public keys are in this PEM file
+    /// PEM file with Ed25519 public keys. Only builds signed with a matching key are accepted
     #[arg(long, value_name = "FILE")]
     pub upgrade_public_key: Option<PathBuf>,
 }

@@ -38,7 +38,7 @@ pub fn write(flags: &EnvtestFlags) -> Result<PathBuf> {
     match kubectl() {
         _ if is_file(KUBECTL) => {}
         Some(kubectl) => link(&kubectl, &folder.join(KUBECTL))?,
-        None => warn!("there is no kubectl in PATH: if your tests run it, install it and repeat this command"),
+        None => warn!("kubectl was not found in PATH: if your tests need it, install it and run this command again"),
     }
     Ok(folder)
 }

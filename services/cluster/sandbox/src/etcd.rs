@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, lookup_host};
 /// How the names of the data directories begin that envtest makes itself, and removes when it stops.
 const TEMPORARY: &str = "k8s_test_framework_";
 
-/// Forestay's store, with the flags that envtest gives to etcd. `raft-store` takes etcd's other flags
+/// Forestay's store, with the flags that envtest passes to etcd. `raft-store` takes etcd's other flags
 #[derive(Parser)]
 #[command(name = "etcd", version, args_override_self = true)]
 pub struct Flags {
@@ -22,10 +22,10 @@ pub struct Flags {
     /// Where to serve clients: a loopback address, such as http://127.0.0.1:2379
     #[arg(long, value_name = "URL")]
     listen_client_urls: String,
-    /// Has no effect: there is one member
+    /// Has no effect: the store has only one member
     #[arg(long = "advertise-client-urls", value_name = "URLS")]
     _advertise_client_urls: Option<String>,
-    /// Has no effect: there is one member
+    /// Has no effect: the store has only one member
     #[arg(long = "listen-peer-urls", value_name = "URLS")]
     _listen_peer_urls: Option<String>,
     /// Has no effect: data on disk is always synced
@@ -46,7 +46,7 @@ pub fn in_memory() -> Options {
 pub async fn run(flags: Flags, shutdown: Shutdown) -> Result<()> {
     let Flags { data_dir, listen_client_urls: url, .. } = flags;
     let address = url.strip_prefix("http://").map(|address| address.trim_end_matches('/'));
-    let address = address.with_context(|| format!("--listen-client-urls {url} must be one URL with http://"))?;
+    let address = address.with_context(|| format!("--listen-client-urls {url} must be a single http:// URL"))?;
     let addresses: Vec<_> =
         lookup_host(address).await.with_context(|| format!("cannot resolve --listen-client-urls {url}"))?.collect();
     ensure!(

@@ -35,7 +35,7 @@ const ALWAYS_ON: [&str; 5] = [
     "ValidatingAdmissionWebhook",
 ];
 
-/// Forestay's API server, with the flags that envtest gives to kube-apiserver
+/// Forestay's API server, with the flags that envtest passes to kube-apiserver
 #[derive(Parser)]
 #[command(name = "kube-apiserver", version, args_override_self = true)]
 #[command(mut_arg("enable_admission_plugins", |flag| flag.value_parser(ValueParser::string())))]
@@ -80,7 +80,7 @@ pub struct Flags {
     /// Has no effect: Forestay serves a fixed set of API versions
     #[arg(long, value_name = "VERSIONS")]
     runtime_config: Vec<String>,
-    /// Has no effect: set FORESTAY_LOG
+    /// Has no effect: set FORESTAY_LOG instead
     #[arg(long, short, value_name = "LEVEL")]
     v: Vec<String>,
     /// Also run the controllers, the scheduler, and this many fake nodes
@@ -142,7 +142,10 @@ impl Flags {
             let is_known =
                 [&OPTIONAL_ADMISSION_PLUGINS[..], &ADMISSION_PLUGINS, &ALWAYS_ON].concat().contains(&name.as_str());
             ensure!(is_known, "--enable-admission-plugins: Forestay has no plugin {name}: remove it from the list");
-            ensure!(!off.contains(name), "{name} is in --enable-admission-plugins and in --disable-admission-plugins");
+            ensure!(
+                !off.contains(name),
+                "{name} is in both --enable-admission-plugins and --disable-admission-plugins"
+            );
         }
         for name in &off {
             ensure!(
@@ -158,7 +161,7 @@ impl Flags {
         self.requests.check()?;
         for (flag, values) in [("--feature-gates", &self.feature_gates), ("--runtime-config", &self.runtime_config)] {
             if let Some(off) = values.iter().flat_map(|list| list.split(',')).find(|one| one.ends_with("=false")) {
-                bail!("{flag} {off}: Forestay cannot turn that off: remove the value");
+                bail!("{flag} {off}: this cannot be disabled in Forestay: remove the value");
             }
         }
         let has_encryption = self.requests.encryption_provider_config.is_some();
@@ -191,7 +194,7 @@ pub async fn run(flags: Flags, shutdown: Shutdown) -> Result<()> {
     let serving = Identity::read(&certificate, &key).context("cannot read the certificate in --cert-dir")?;
     let url = &flags.etcd_servers;
     let store = Endpoint::from_shared(url.clone()).ok().filter(|_| url.starts_with("http://") && !url.contains(','));
-    let store = store.with_context(|| format!("--etcd-servers {url} must be one URL with http://"))?;
+    let store = store.with_context(|| format!("--etcd-servers {url} must be a single http:// URL"))?;
     let (options, place) = (flags.options(&serving)?, (flags.bind_address, flags.secure_port));
     let listener =
         TcpListener::bind(place).await.with_context(|| format!("cannot listen on --secure-port {}", place.1))?;
@@ -224,11 +227,11 @@ mod tests {
         for (flag, named) in [
             ("--disable-admission-plugins=MutatingAdmissionWebhook", "MutatingAdmissionWebhook cannot be turned off"),
             ("--enable-admission-plugins=AlwaysPullImages", "no plugin AlwaysPullImages"),
-            ("--enable-admission-plugins=ServiceAccount", "ServiceAccount is in --enable-admission-plugins and in"),
+            ("--enable-admission-plugins=ServiceAccount", "ServiceAccount is in both --enable-admission-plugins and"),
             ("--authorization-mode=ABAC", "ABAC is not supported"),
             ("--encryption-provider-config=/x", "--encryption-provider-config is not supported"),
             ("--authorization-webhook-version=v1", "--authorization-webhook-version=v1 is not supported"),
-            ("--feature-gates=A=true,B=false", "B=false: Forestay cannot turn that off"),
+            ("--feature-gates=A=true,B=false", "B=false: this cannot be disabled"),
             ("--allow-privileged=false", "--allow-privileged"),
             ("--watch-cache=false", "--watch-cache"),
         ] {

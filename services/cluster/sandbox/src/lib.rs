@@ -22,7 +22,7 @@ use process_runtime::{shutdown::Shutdown, telemetry};
 
 #[derive(Subcommand)]
 pub enum TestCommand {
-    /// Run a disposable cluster with fake nodes: in memory, on a free port, as any user
+    /// Run a disposable cluster with fake nodes. It runs in memory on a free port and does not require root
     Sandbox(sandbox::SandboxFlags),
     /// Create a directory for KUBEBUILDER_ASSETS, so that controller-runtime's envtest starts Forestay
     Envtest(assets::EnvtestFlags),
@@ -50,7 +50,7 @@ async fn serve<F: Future<Output = Result<()>>>(server: impl FnOnce(Shutdown) -> 
 async fn run(grammar: Command) -> Result<u8> {
     let matches = grammar.get_matches();
     let has_file = matches.value_source("config") == Some(ValueSource::CommandLine);
-    ensure!(!has_file, "a test cluster has no configuration file: remove --config");
+    ensure!(!has_file, "a test cluster does not use a configuration file: remove --config");
     // The output of the tests matters more.
     telemetry::init_at(["warn", "info", "debug"].get(usize::from(matches.get_count("verbose"))).unwrap_or(&"trace"));
     match TestCommand::from_arg_matches(&matches)? {

@@ -26,7 +26,8 @@ pub enum RevocationsAction {
         #[command(flatten)]
         caller: Caller,
 
-        /// user:NAME for all certificates issued to that user so far, or serial:HEX or a PEM file for one certificate
+        /// Certificates to revoke: user:NAME for all certificates issued to that user so far, or serial:HEX or a PEM
+        /// file for one certificate
         #[arg(value_name = "CERTIFICATE")]
         name: String,
 

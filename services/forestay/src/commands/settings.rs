@@ -71,7 +71,7 @@ fn values_of(pairs: &[String]) -> Result<Values> {
         let (name, value) = pair.split_once('=').with_context(|| format!("{pair:?} has no value: use NAME=VALUE"))?;
         ensure!(!value.is_empty(), "{name} has no value: run `forestay settings unset {name}` to restore the default");
         let earlier = values.insert(name.to_owned(), value.to_owned());
-        ensure!(earlier.is_none(), "{name} is given twice: separate list values with commas");
+        ensure!(earlier.is_none(), "{name} is specified twice: separate list values with commas");
     }
     Ok(values)
 }

@@ -43,7 +43,7 @@ impl Plan {
             (1..=MASTERS_MAX).contains(&masters) && masters % 2 == 1,
             "--masters {masters} is not 1, 3, 5 or 7: an even number adds no fault tolerance"
         );
-        ensure!(nodes <= NODES_MAX, "--nodes {nodes} is too many: one machine can run at most {NODES_MAX}");
+        ensure!(nodes <= NODES_MAX, "--nodes {nodes} is too large: one machine can run at most {NODES_MAX}");
         let shares_kernel = settings.runtime.runs_containers()
             || !matches!(settings.proxy_mode, ProxyChoice::Recording | ProxyChoice::None);
         ensure!(

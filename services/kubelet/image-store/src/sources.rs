@@ -24,7 +24,8 @@ pub struct Mirror {
 /// Why a mirror is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum MirrorError {
-    #[error("other users can read flags: put USER:PASSWORD in /etc/forestay/certs.d/HOST[:PORT]/mirror-login")]
+    #[error("credentials in flags are visible to other users: put USER:PASSWORD in \
+                     /etc/forestay/certs.d/HOST[:PORT]/mirror-login")]
     Credentials,
     #[error(
         "specify a registry and a URL, as in docker.io=https://mirror.example or docker.io=https://harbor.example/v2/PROJECT"

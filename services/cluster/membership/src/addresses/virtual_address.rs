@@ -74,9 +74,9 @@ async fn stand_by(local: &LocalMachine, store: &Member, address: Option<IpAddr>)
 }
 
 async fn candidate(local: &LocalMachine, address: IpAddr) -> Result<Candidate> {
-    ensure!(!local.is_supervised, "the masters of `up --masters` share one machine");
+    ensure!(!local.is_supervised, "masters started by `up --masters` share one machine");
     let own = local.advertise_addresses().into_iter().find(|own| own.is_ipv4() == address.is_ipv4());
-    let own = own.context("the master advertises no address of this IP family")?;
+    let own = own.context("the master does not advertise an address in this IP family")?;
     Candidate::new(address, SocketAddr::new(own, local.api_port)).await
 }
 

@@ -97,7 +97,8 @@ async fn watch_for_other_ca(node: &NodeOptions, target: Option<(&str, &Token)>) 
         } else if !is_logged && let Some(master) = master_with_other_ca(node, target).await {
             error!(
                 master,
-                "the master does not trust the CA of this node's certificate: run `forestay token create --print-join-command` on a master, and restart this node with the printed command"
+                "the master does not trust the CA that issued this node's certificate: run `forestay token create \
+                 --print-join-command` on a master, and restart this node with the printed command"
             );
             is_logged = true;
         }
@@ -139,7 +140,7 @@ async fn renew_or_join(node: &NodeOptions, target: Option<(&str, &Token)>) -> Re
             .with_context(|| status_text(&refusal))?,
         _ => return Err(anyhow!("{}", status_text(&refusal))),
     }
-    info!(node = node.local.node_name(), "joined the cluster again");
+    info!(node = node.local.node_name(), "rejoined the cluster");
     Ok(())
 }
 

@@ -134,7 +134,9 @@ fn has_joined(certificates: &Certificates, holder: &Holder, token: &Token) -> Re
     }
     ensure!(
         certificates.has_trusted(&token.authority)?,
-        "this machine belongs to another cluster, not the token's: run `forestay reset` to leave that cluster; if it is the same cluster after a CA rotation or a restore, delete pki/ca.crt in the data directory instead"
+        "this machine belongs to another cluster, which did not issue the token: run `forestay reset` to leave that \
+         cluster; if it is the same cluster after a CA rotation or a restore, delete pki/ca.crt in the data directory \
+         instead"
     );
     let has_expired =
         |identity: process_runtime::tls::Identity| identity.validity().is_ok_and(|time| time.has_expired());

@@ -110,7 +110,8 @@ pub(super) fn check_address(address: SocketAddr, source: SocketAddr, masters: &[
     };
     if is_unfit || address.port() == 0 {
         return Err(Status::invalid_argument(format!(
-            "a witness cannot be at {address}: set --advertise-address and --store-peer-port to an address on a third machine that the masters can reach"
+            "a witness cannot use {address}: set --advertise-address and --store-peer-port to an address on a third \
+             machine that the masters can reach"
         )));
     }
     Ok(())
@@ -191,7 +192,8 @@ async fn look_after(
     };
     if !described.has_leader && is_ahead(&described, store) {
         warn!(
-            "this master cannot lead because it lacks writes that another master committed with the witness: start that master; if it is permanently lost, `forestay recover --force` continues without those writes"
+            "this master cannot lead because it lacks writes that another master committed with the witness: start \
+             that master; if it is permanently lost, run `forestay recover --force` to continue without those writes"
         );
     }
     let (authorities, present) =

@@ -257,7 +257,7 @@ impl Keyring {
         for (index, one) in all.iter().enumerate() {
             ensure!(
                 !all[..index].iter().any(|other| other.has_key_of(one)),
-                "{} has the key of another CA: the old and new cluster and store CAs each need their own key",
+                "{} uses the same key as another CA: the old and new cluster and store CAs each need their own key",
                 one.name()
             );
         }

@@ -25,7 +25,7 @@ use super::{
 pub async fn rotate(local: &LocalMachine, goal: Goal, timeout: Duration) -> Result<String> {
     ensure!(
         local.servers.is_empty(),
-        "--server is not supported here: a rotation goes through the master on this machine"
+        "--server is not supported here: rotation always uses the master on this machine"
     );
     let keyring = local.certificates().keyring()?;
     ensure!(
@@ -46,7 +46,7 @@ pub async fn status(local: &LocalMachine) -> Result<String> {
     if let Some(unfinished) = keyring.stage.rotation() {
         writeln!(
             text,
-            "Unfinished rotation, at {}; `{}` continues it",
+            "Unfinished rotation, at {}; run `{}` to resume it",
             keyring.stage.describe(),
             unfinished.command()
         )?;

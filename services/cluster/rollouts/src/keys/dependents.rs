@@ -206,7 +206,7 @@ async fn pods_started_before(client: &Client, seconds: i64) -> Result<Vec<Pendin
 
 fn how_to_replace(pod: &Pod) -> String {
     let meta = pod.meta();
-    let Some(owner) = controller_of(meta) else { return "delete it, and create it again".to_owned() };
+    let Some(owner) = controller_of(meta) else { return "delete and recreate it".to_owned() };
     let hash = meta.labels.get(label::POD_TEMPLATE_HASH);
     let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
     // The author of the pod chooses this text, and an administrator copies the command.

@@ -69,7 +69,8 @@ pub fn encrypted(local: &LocalMachine, options: &KeyOptions, store: Arc<dyn Stor
     let file = options.encryption_provider_config.clone();
     if file.is_some() && (options.secrets_encryption || own.active.is_some()) {
         warn!(
-            "Secrets are written with the cluster's own key: the providers of --encryption-provider-config only read them"
+            "Secrets are written with the cluster's own key: the providers in --encryption-provider-config are used \
+             only for reading"
         );
     }
     let store = EncryptedStore::new(store, file)?;

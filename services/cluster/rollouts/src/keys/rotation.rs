@@ -120,7 +120,7 @@ impl Masters {
             ),
             false => Pending::required(
                 format!("master {name}"),
-                format!("does not respond: start it, or remove it with `forestay members --remove {name}`"),
+                format!("is not responding: start it, or remove it with `forestay members --remove {name}`"),
             ),
         });
         pending.collect()
@@ -197,7 +197,7 @@ fn lock(local: &LocalMachine) -> Result<Flock<File>> {
     let path = local.directories().pki().join("rotation.lock");
     let file = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock)
-        .map_err(|_| anyhow!("a rotation is running on this machine: `forestay keys status` shows its progress"))
+        .map_err(|_| anyhow!("a rotation is running on this machine: run `forestay keys status` to see its progress"))
 }
 
 struct Driver<'a> {
@@ -227,7 +227,7 @@ impl Driver<'_> {
         }
         let (pending, skipped) = self.skipping.split(pending);
         if !skipped.is_empty() {
-            (self.log)(&format!("continuing although:\n{}", listed(&skipped)));
+            (self.log)(&format!("continuing despite the following:\n{}", listed(&skipped)));
         }
         let Some(next) = next.filter(|_| pending.is_empty()) else { return Ok(pending) };
         if let Some(proposal) = progress.proposal_after(present) {
@@ -261,7 +261,7 @@ impl Driver<'_> {
         let force = if are_optional { "; --force skips these, which may lock them out" } else { "" };
         ensure!(
             self.skipping.on_timeout(pending, goal.ends_with(Ending::Force)),
-            "the rotation timed out:\n{}\n`{}` continues it{force}",
+            "the rotation timed out:\n{}\nrun `{}` to resume it{force}",
             listed(pending),
             goal.rotation().command()
         );

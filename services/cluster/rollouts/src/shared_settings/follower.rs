@@ -76,7 +76,8 @@ impl<F: SharedFlags> Follower<F> {
         let (trial, state) = (Changed { generation: changed.generation, values: all }, &self.saved.state);
         if let Some(failure) = state.failure.as_ref().filter(|_| state.trial.as_ref() == Some(&trial)) {
             bail!(
-                "startup with the new settings failed, and is retried after the next `forestay settings set`: {failure}"
+                "startup with the new settings failed and will be retried after the next `forestay settings set`: \
+                 {failure}"
             );
         }
         wanted.check_start(machine)?;

@@ -43,7 +43,7 @@ pub fn server<F: SharedFlags>(
 impl<F: SharedFlags> ConfigurationService<F> {
     fn records(&self) -> Result<Records, Status> {
         let store = self.local.store.clone().map(Records);
-        store.ok_or_else(|| Status::unimplemented("the roles run as separate processes: change the flags of each"))
+        store.ok_or_else(|| Status::unimplemented("the roles run as separate processes: change the flags of each process"))
     }
 
     /// This master's settings once it has taken the changes.

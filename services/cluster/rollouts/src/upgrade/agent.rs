@@ -311,7 +311,7 @@ impl Agent {
 
     async fn switch(&self, upgrade: &str, spec: &UpgradeSpec, build: &Build) -> Result<()> {
         let build = build.program_sha256.clone();
-        ensure!(self.builds.program(&build).exists(), "the downloaded build is gone");
+        ensure!(self.builds.program(&build).exists(), "the downloaded build is missing");
         let (known, path) = (self.builds.read()?.installed, builds::installed_path());
         let identify = move || known.filter(|known| known.is_at(&path)).map_or_else(|| Installed::of(&path), Ok);
         let installed = spawn_blocking(identify).await??;
@@ -326,7 +326,7 @@ impl Agent {
             (selection.installed, selection.current, selection.trial) =
                 (Some(installed), builds::running(), Some(trial));
         })?;
-        restart::request("an upgrade provides a new build");
+        restart::request("an upgrade installed a new build");
         Ok(())
     }
 
@@ -352,7 +352,7 @@ impl Agent {
                     if since.get_or_insert_with(Instant::now).elapsed() >= min_ready {
                         return Ok(());
                     }
-                    "it had not been ready for long enough".to_owned()
+                    "it did not stay ready long enough".to_owned()
                 }
                 Err(problem) => {
                     since = None;
@@ -372,7 +372,7 @@ impl Agent {
         if let Some(store) = &self.local.store {
             // A linearizable read: this member has caught up with a quorum.
             record::read(store).await.context("cannot read from the store")?;
-            health::pods_on(&client, &local.node_name()).await.context("cannot query its API server")?;
+            health::pods_on(&client, &local.node_name()).await.context("cannot query the local API server")?;
         }
         if self.options.has_kubelet {
             health::of_kubelet(&client, &local.node_name(), self.started).await?;

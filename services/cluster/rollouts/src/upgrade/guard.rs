@@ -81,7 +81,7 @@ async fn start_and_watch(
     unsafe {
         command.pre_exec(|| prctl::set_pdeathsig(Signal::SIGKILL).map_err(io::Error::from));
     }
-    let mut child = tokio::process::Command::from(command).spawn().context("the new build does not start")?;
+    let mut child = tokio::process::Command::from(command).spawn().context("the new build failed to start")?;
     info!(build = trial.build, pid = child.id(), "trying the new build");
     let ended = watch(builds, trial, &mut child, &notifications, signals).await;
     if ended.is_err() {
@@ -115,7 +115,7 @@ async fn watch(
             () = tokio::time::sleep(step) => {
                 silence += step;
                 let limit = if on_trial()?.is_some() { Some(SILENCE_MAX) } else { own_watchdog };
-                ensure!(limit.is_none_or(|limit| silence < limit), "the new build hangs: no heartbeat for {silence:?}");
+                ensure!(limit.is_none_or(|limit| silence < limit), "the new build hung: no heartbeat for {silence:?}");
             }
             () = sleep_until(deadline), if !is_accepted => {
                 if let Some(Trial { stage: Stage::Started, problem, timeout_seconds, .. }) = on_trial()? {

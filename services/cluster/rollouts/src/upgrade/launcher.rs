@@ -84,7 +84,8 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
                 warn!(
                     installed = env!("CARGO_PKG_VERSION"),
                     build,
-                    "the master's build from `stay upgrade` runs only in its sandbox, so this is the installed binary: if it is too old for the data, use bin/forestay of that build's archive"
+                    "the master's build from `stay upgrade` runs only in its sandbox, so this is the installed binary: \
+                     if it is too old for the data, use bin/forestay from that build's archive"
                 );
                 Ok(())
             }
@@ -106,7 +107,7 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
                 Start::Guard(trial) => {
                     let ending = match Program::open(&builds.program(&trial.build)) {
                         Ok(program) => guard::run(&builds, trial, command(&program, &trial.build), signals).await,
-                        Err(error) => Ending::Failed(format!("the new build does not start: {error}")),
+                        Err(error) => Ending::Failed(format!("the new build failed to start: {error}")),
                     };
                     match ending {
                         Ending::Exit(ended) => process_runtime::shutdown::exit(ended),
@@ -163,7 +164,7 @@ fn selected(builds: &Builds) -> Result<Selection> {
         return Ok(Selection::default());
     }
     if !(builds::is_in_safe_place(&builds.root) && builds.is_own()) {
-        warn!(folder = %builds.root.display(), "ignoring builds that another user can write");
+        warn!(folder = %builds.root.display(), "ignoring builds that are writable by another user");
         return Ok(Selection::default());
     }
     let selection = builds.read()?;

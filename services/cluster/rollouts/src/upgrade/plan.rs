@@ -42,17 +42,17 @@ pub fn validate(spec: &UpgradeSpec) -> Result<()> {
         let architecture = &build.architecture;
         ensure!(
             builds[..index].iter().all(|other| other.architecture != *architecture),
-            "builds: two are for {architecture}: pass one"
+            "builds: found two builds for {architecture}: pass only one"
         );
         validate_file(&build.file_sha256, build.file_bytes)?;
         validate_file(&build.program_sha256, build.program_bytes)?;
     }
-    ensure!((1..=3600).contains(timeout), "timeout: {timeout}s is not between 1s and 1h");
-    ensure!(ready < timeout, "min-ready: {ready}s is not less than the timeout, {timeout}s");
+    ensure!((1..=3600).contains(timeout), "timeout: {timeout}s must be between 1s and 1h");
+    ensure!(ready < timeout, "min-ready: {ready}s must be less than the timeout, {timeout}s");
     ensure!(spec.checksums.len() <= build_files::CHECKSUMS_BYTES_MAX, "checksums: the list is too long");
     ensure!(
         matches!(spec.signature.len(), 0 | 64),
-        "signature: an Ed25519 signature has 64 bytes, not {}",
+        "signature: an Ed25519 signature must be 64 bytes, not {}",
         spec.signature.len()
     );
     Ok(())
@@ -61,7 +61,7 @@ pub fn validate(spec: &UpgradeSpec) -> Result<()> {
 /// # Errors
 /// Where this is no digest, or the file is too large.
 pub fn validate_file(sha256: &str, bytes: u64) -> Result<()> {
-    ensure!(build_files::is_sha256(sha256), "builds: a SHA-256 digest has 64 lowercase hexadecimal digits");
+    ensure!(build_files::is_sha256(sha256), "builds: a SHA-256 digest must be 64 lowercase hexadecimal digits");
     ensure!(bytes <= build_files::BYTES_MAX, "builds: {bytes} bytes exceeds {} MiB", build_files::BYTES_MAX >> 20);
     Ok(())
 }
@@ -130,7 +130,8 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
             fail(&mut next, [failures, vec![error]].concat());
         }
         Phase::Checking => {
-            let text = "does not respond: it is down, or its build does not support `stay upgrade` and has to be upgraded with a package";
+            let text = "is not responding: it is down or its build does not support `stay upgrade` and must be \
+                 upgraded with a package";
             let silent = lagging(&upgrade.machines, &[State::Checked], text);
             let is_complete = silent.is_empty() || observed.waited > CHECK_TIMEOUT;
             let errors = [failures, silent, observed.problems.clone()].concat();

@@ -78,7 +78,10 @@ fn all_obstacles_are_named_before_the_first_restart() {
         _ => obey(machine, action),
     };
     let said = run(spec(), answer, |_| false);
-    assert!(said.starts_with("Failed node/a: broken node/c does not respond") && said.ends_with("unhealthy"), "{said}");
+    assert!(
+        said.starts_with("Failed node/a: broken node/c is not responding") && said.ends_with("unhealthy"),
+        "{said}"
+    );
 }
 
 #[test]

@@ -21,7 +21,10 @@ const CAP_CHOWN: u64 = 1;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("it was written without root's capabilities, as in a master's sandbox, and does not run with them")]
+    #[error(
+        "the build was written without root's capabilities (for example, in a master's sandbox), so it is not allowed \
+         to run with them"
+    )]
     LessPrivileged,
     #[error(transparent)]
     Open(#[from] std::io::Error),
@@ -54,8 +57,9 @@ impl Program {
 pub fn protect(program: &File) -> Result<()> {
     if is_privileged() {
         program.set_permissions(Permissions::from_mode(0o555))?;
-        fchown(program, Some(OWNER), None)
-            .with_context(|| format!("cannot change its owner to user {OWNER} (or upgrade with a package)"))?;
+        fchown(program, Some(OWNER), None).with_context(|| {
+            format!("cannot change the binary's owner to user {OWNER} (upgrade with a package instead)")
+        })?;
     }
     Ok(())
 }

@@ -93,7 +93,7 @@ impl UpgradesService {
     }
 
     fn store(&self) -> Result<&Member, Status> {
-        let text = "roles that run as separate processes are upgraded with a package";
+        let text = "roles that run as separate processes must be upgraded with a package";
         self.local.store.as_ref().ok_or_else(|| Status::failed_precondition(text))
     }
 
@@ -161,7 +161,7 @@ impl UpgradesService {
         let mut streams = self.streams.lock().await;
         let open = streams.entry(machine).or_default();
         if open.strong_count() >= STREAMS_MAX {
-            return Err(Status::resource_exhausted(format!("this machine has {STREAMS_MAX} streams open")));
+            return Err(Status::resource_exhausted(format!("this machine already has {STREAMS_MAX} streams open")));
         }
         let (held, shutdown) = (open.upgrade().unwrap_or_default(), self.shutdown.clone());
         *open = Arc::downgrade(&held);
@@ -312,7 +312,7 @@ impl Upgrades for UpgradesService {
         let wire::DownloadBuildRequest { file_sha256, machine } = request.into_inner();
         let builds = self.upgrade_of(&machine)?.spec.unwrap_or_default().builds;
         if !builds.iter().any(|build| build.file_sha256 == file_sha256) {
-            return Err(Status::not_found("the upgrade has no such build"));
+            return Err(Status::not_found("the upgrade does not include this build"));
         }
         let pieces = transfer::send(&self.builds().file(&file_sha256)).await?;
         self.respond(machine, pieces.map_ok(|piece| wire::DownloadBuildResponse { piece }).boxed()).await

@@ -37,12 +37,13 @@ pub struct Finalization {
 /// # Errors
 /// Why the machine takes none.
 pub fn admit<'a>(flags: &UpgradeFlags, spec: &'a UpgradeSpec) -> Result<&'a Build> {
-    ensure!(flags.allow_upgrades, "it runs with --allow-upgrades=false");
+    ensure!(flags.allow_upgrades, "upgrades are disabled by --allow-upgrades=false");
     plan::validate(spec)?;
     let build = spec.builds.iter().find(|build| build.architecture == ARCH);
-    let build = build.with_context(|| format!("it needs a build for {ARCH}: pass one for each architecture"))?;
+    let build =
+        build.with_context(|| format!("the machine needs a build for {ARCH}: pass one for each architecture"))?;
     if let Some(keys) = flags.public_keys()? {
-        ensure!(!spec.signature.is_empty(), "it runs with --upgrade-public-key, but the build is not signed");
+        ensure!(!spec.signature.is_empty(), "--upgrade-public-key is set, but the build is not signed");
         ensure!(
             keys.have_signed(&spec.checksums, &spec.signature),
             "the signature does not match any key in its --upgrade-public-key"
@@ -100,11 +101,11 @@ pub async fn probe(program: &Path) -> Result<u32> {
             }
         }
     };
-    let output = tokio::time::timeout(PROBE_TIMEOUT, run).await.context("the new build hangs at startup")?;
-    let output = output.context("the new build does not start")?;
+    let output = tokio::time::timeout(PROBE_TIMEOUT, run).await.context("the new build timed out during startup")?;
+    let output = output.context("the new build failed to start")?;
     let (said, complaint) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     ensure!(!complaint.contains(PROBE), "the new build does not support `stay upgrade`: install it with a package");
-    ensure!(output.status.success(), "the new build does not start ({}) {}", output.status, complaint.trim());
+    ensure!(output.status.success(), "the new build failed to start ({}) {}", output.status, complaint.trim());
     said.lines().find_map(|line| line.strip_prefix("store ")?.parse().ok()).context("the binary is not forestay")
 }
 

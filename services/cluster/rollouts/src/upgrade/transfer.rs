@@ -65,12 +65,12 @@ pub async fn receive(builds: &Builds, build: &Build, mut pieces: Pieces) -> Resu
     while let Some(piece) = tokio::time::timeout(PIECE_TIMEOUT, pieces.next()).await.context("the transfer stalled")? {
         let piece = piece.map_err(|status| anyhow!("{}", status.message()))?;
         bytes += piece.len() as u64;
-        ensure!(bytes <= build.file_bytes, "the file has more than the {} bytes that were announced", build.file_bytes);
+        ensure!(bytes <= build.file_bytes, "the file is larger than the expected {} bytes", build.file_bytes);
         hash.update(&piece);
         file.write_all(&piece).await?;
     }
     let sha256 = hex::encode(hash.finish());
-    ensure!(sha256 == build.file_sha256, "the file has the SHA-256 digest {sha256}, not {}", build.file_sha256);
+    ensure!(sha256 == build.file_sha256, "the file's SHA-256 digest is {sha256}, expected {}", build.file_sha256);
     file.flush().await?;
     file.sync_all().await?;
     Ok(fs::rename(&partial.0, path)?)

@@ -86,7 +86,7 @@ fn check_name(name: &str) -> Result<(), Rejection> {
         return Ok(());
     }
     Err(Rejection::Unsupported(format!(
-        "CSI driver {name:?} must have a domain name of at most {LENGTH_MAX} characters as its name"
+        "CSI driver name {name:?} must be a domain name of at most {LENGTH_MAX} characters"
     )))
 }
 
@@ -99,7 +99,7 @@ fn check_versions(plugin: &Plugin) -> Result<(), Rejection> {
     }
     let versions = plugin.versions.join(", ");
     Err(Rejection::Unsupported(format!(
-        "CSI driver {:?} supports the versions [{versions}], none of them 1.x",
+        "CSI driver {:?} supports versions [{versions}], but 1.x is required",
         plugin.name
     )))
 }

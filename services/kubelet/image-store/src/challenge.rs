@@ -74,7 +74,7 @@ pub fn bearer(response: &[u8]) -> Result<HeaderValue, Error> {
     let grant = serde_json::from_slice::<Grant>(response).ok();
     let token = grant.and_then(|grant| grant.token.filter(|token| !token.is_empty()).or(grant.access_token));
     let value = token.and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
-    value.ok_or_else(|| Error("the response has no token".into()))
+    value.ok_or_else(|| Error("the response does not contain a token".into()))
 }
 
 #[cfg(test)]

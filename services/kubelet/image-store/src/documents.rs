@@ -57,7 +57,9 @@ pub fn for_this_machine(manifests: &[Descriptor]) -> Result<&Descriptor, Error> 
         Some((image_platform::rank(platform, ARCHITECTURE)?, entry))
     });
     let found = ranked.min_by_key(|(rank, _)| *rank).map(|(_, entry)| entry);
-    found.ok_or_else(|| Error(format!("no match for platform in manifest: the image lacks linux/{ARCHITECTURE}")))
+    found.ok_or_else(|| {
+        Error(format!("no match for platform in manifest: the image is not available for linux/{ARCHITECTURE}"))
+    })
 }
 
 /// How the containers of an image start, unless their pod says otherwise.

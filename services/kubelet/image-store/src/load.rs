@@ -88,7 +88,7 @@ impl Archive {
             location => location,
         };
         let Some(Location::At { offset, size }) = location else {
-            return Err(Error(format!("the archive lacks {name:?}: create it with `docker save NAME`")));
+            return Err(Error(format!("the archive does not contain {name:?}: create it with `docker save NAME`")));
         };
         (&self.file).seek(SeekFrom::Start(*offset)).map_err(unreadable)?;
         Ok((&self.file).take(*size))

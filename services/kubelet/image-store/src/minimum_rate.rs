@@ -25,7 +25,7 @@ impl MinimumRate {
         if self.waited >= WINDOW {
             let kib = BYTES_MIN >> 10;
             return Err(Error(format!(
-                "the registry sent less than {kib} KiB in {WINDOW:?}: check it, or use a mirror"
+                "the registry sent less than {kib} KiB in {WINDOW:?}: check the registry, or use a mirror"
             )));
         }
         Ok(())

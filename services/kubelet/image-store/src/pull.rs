@@ -81,7 +81,10 @@ impl Store {
         login: Option<&Login>,
         progress: &Progress,
     ) -> Result<(), Error> {
-        let place = name.repository.split_once('/').ok_or_else(|| Error("the name has no registry".into()))?;
+        let place = name
+            .repository
+            .split_once('/')
+            .ok_or_else(|| Error("the image name does not include a registry".into()))?;
         let mut failures = Vec::new();
         for endpoint in sources.endpoints(place.0)? {
             let (server, sources, asked) =

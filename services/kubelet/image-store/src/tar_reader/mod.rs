@@ -176,7 +176,7 @@ impl<R: BufRead> TarReader<R> {
     /// Returns fewer bytes only at the end of the input.
     fn header_bytes(&mut self, count: u64) -> io::Result<Vec<u8>> {
         if (self.position - self.content_end).saturating_add(count) > HEADER_BYTES_MAX {
-            return Err(io::Error::other("the headers of an entry exceed 1 MiB"));
+            return Err(io::Error::other("an entry's headers exceed 1 MiB"));
         }
         let mut bytes = Vec::with_capacity(BLOCK_BYTES);
         self.position += self.input.by_ref().take(count).read_to_end(&mut bytes)? as u64;

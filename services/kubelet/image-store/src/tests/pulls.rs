@@ -346,7 +346,7 @@ async fn nothing_is_kept_of_what_a_registry_has_changed() {
         (index.clone(), vec![b' '; 5 << 20], "more than 4 MiB"),
         (Digest::of(&config(&layers)), config(&[file("wrong")]), "one of the image's blobs is invalid"),
         (Digest::of(&gzip(&layers[0])), other_layer, "digest mismatch"),
-        (Digest::of(&gzip(&layers[0])), Vec::new(), "shorter than its manifest says"),
+        (Digest::of(&gzip(&layers[0])), Vec::new(), "shorter than the size in its manifest"),
     ];
     for (digest, changed, expected) in cases {
         registry.push("1", &layers);
@@ -380,7 +380,7 @@ async fn a_saved_archive_is_loaded_whole_or_not_at_all() {
         ]);
         store.load(stream::iter([archive.into()]).boxed(), |name| std::io::Result::Ok(format!("full/{name}"))).await
     };
-    assert!(load("/etc/passwd").await.unwrap_err().to_string().contains("the archive lacks"));
+    assert!(load("/etc/passwd").await.unwrap_err().to_string().contains("the archive does not contain"));
     assert_eq!(store.images(), []);
     assert_eq!(load("a/layer.tar").await.unwrap(), ["full/web:1", Digest::of(settings.as_bytes()).as_str()]);
     assert_eq!((texts(&store, "full/web:1"), count(&dir, "drafts")), (vec!["one".to_owned()], 0));

@@ -71,7 +71,7 @@ pub async fn find_runtime(
     let pods = options.volumes().uids().len();
     ensure!(
         pods == 0 || unreachable == UnreachableRuntime::LeaveContainers,
-        "{name} may still have containers of {pods} pods: {remedy}, or leave them in {name} with --force ({error})"
+        "{name} may still have containers for {pods} pods: {remedy}, or leave them in {name} with --force ({error})"
     );
     if pods > 0 {
         warn!(pods, %error, "{name} is not responding, leaving stopped containers in it");

@@ -97,8 +97,8 @@ pub fn parse_label(text: &str) -> Result<(String, String), String> {
     }
     if !label::is_allowed_for_kubelet(key) {
         return Err(format!(
-            "a node may not set this reserved label on itself: run `stay label node NAME {key}={value}`, or choose a key \
-             below node.kubernetes.io or a domain of your own"
+            "a node may not set this reserved label on itself: run `stay label node NAME {key}={value}`, or choose a \
+             key under node.kubernetes.io or your own domain"
         ));
     }
     Ok((key.to_owned(), value.to_owned()))

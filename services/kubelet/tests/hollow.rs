@@ -545,7 +545,8 @@ async fn log_lines_of_a_worker_and_of_its_tasks_name_their_pod() {
         .init();
     let hollow = start().await;
     hollow.fake.fail_to_stop("stuck");
-    for (name, message) in [("stuck", "cannot stop or remove a container"), ("removed", "pod removed")] {
+    for (name, message) in [("stuck", "cannot stop or remove one of the pod's containers"), ("removed", "pod removed")]
+    {
         hollow.client.create(&pod(name, &[name])).await.unwrap();
         let span = format!("pod{{name=default/{name} uid={}}}", hollow.until_ready(name).await.meta().uid);
         hollow.client.delete::<Pod>("default", name, DeleteOptions::default()).await.unwrap();

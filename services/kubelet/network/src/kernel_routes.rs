@@ -179,7 +179,7 @@ impl KernelRoutes {
         for (to, next_hop) in &changes.set {
             let route = self.route(*to, *next_hop, local, tunnel);
             let added = self.handle.route().add(route).replace().execute().await;
-            added.map_err(netlink_error(format!("cannot add the route to the pods of {to}")))?;
+            added.map_err(netlink_error(format!("cannot add the route to pods at {to}")))?;
             info!(pods = %to, ?next_hop, "route added");
         }
         for to in &changes.removed {

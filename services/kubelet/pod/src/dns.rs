@@ -50,7 +50,7 @@ pub struct FqdnTooLong(String);
 
 /// Text of a pod that would end its line in `/etc/hosts` or `/etc/resolv.conf`.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
-#[error("{field}: {text:?} has a line break or another control character: create the pod again without it")]
+#[error("{field}: {text:?} contains a line break or another control character: recreate the pod without it")]
 pub struct LineBreak {
     field: &'static str,
     text: String,

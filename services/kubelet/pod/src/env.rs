@@ -55,7 +55,7 @@ pub enum Error {
     FieldPath(String),
     #[error("resource \"{0}\" is not supported: use limits or requests of cpu, memory or ephemeral-storage")]
     ResourceName(String),
-    #[error("container \"{0}\" of a resourceFieldRef is not in the pod")]
+    #[error("container \"{0}\" referenced by resourceFieldRef is not in the pod")]
     NoContainer(String),
     #[error("environment variable key \"{key}\" not found in file \"{path}\" of volume \"{volume}\"")]
     NoKeyInFile { key: String, path: String, volume: String },

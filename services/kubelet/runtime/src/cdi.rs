@@ -23,9 +23,9 @@ const BIND_OPTIONS: [&str; 8] = ["bind", "rbind", "rw", "private", "rprivate", "
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("unresolvable CDI device {0}: no spec in /etc/cdi or /var/run/cdi has it")]
+    #[error("unresolvable CDI device {0}: no spec in /etc/cdi or /var/run/cdi defines it")]
     Unknown(String),
-    #[error("unresolvable CDI device {0}: several specs in one directory have it")]
+    #[error("unresolvable CDI device {0}: several specs in one directory define it")]
     Ambiguous(String),
     #[error("CDI device {device}: {edit} needs Docker 25 or newer, with the cdi feature enabled")]
     Unsupported { device: String, edit: String },

@@ -31,7 +31,7 @@ pub async fn follow_events(
             let is_new = *known != now;
             match &now {
                 Some(error) if is_new => {
-                    warn!(error, "container runtime unavailable: no pods are started or stopped until it is back")
+                    warn!(error, "container runtime unavailable: pods cannot be started or stopped until it recovers")
                 }
                 None if is_new => info!("container runtime available"),
                 _ => {}

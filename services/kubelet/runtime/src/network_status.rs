@@ -26,7 +26,7 @@ pub async fn update(runtime: &dyn Runtime, problem: &watch::Sender<Option<String
     let now = now.map(|why| format!("container runtime network not ready: {why}"));
     if *problem.borrow() != now {
         match &now {
-            Some(error) => warn!(error, "only pods in the host's network can start"),
+            Some(error) => warn!(error, "only host-network pods can start"),
             None => info!("pod network ready"),
         }
         problem.send_replace(now);

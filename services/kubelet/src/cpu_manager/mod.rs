@@ -95,9 +95,8 @@ impl CpuManager {
             ReservedCpus::Listed(cpus) => Some(cpus.clone()).filter(|cpus| cpus.is_subset(&all)),
             ReservedCpus::Count(count) => topology.take(&all, *count),
         };
-        let reserved = reserved.with_context(|| {
-            format!("more CPUs are reserved than this machine has: it has {}", topology::text(&all))
-        })?;
+        let reserved = reserved
+            .with_context(|| format!("more CPUs are reserved than this machine has ({})", topology::text(&all)))?;
         ensure!(!reserved.is_empty(), "no CPU is reserved: set --reserved-cpus");
         let read =
             state_file::read(&checkpoint).with_context(|| format!("cannot read {}: remove it", checkpoint.display()));
@@ -144,7 +143,9 @@ impl CpuManager {
         let uid = &pod.meta().uid;
         if !exclusive_counts(pod).is_empty() {
             self.assign(pod)?;
-            self.apply().await.map_err(|error| format!("cannot move other containers off this one's CPUs: {error}"))?;
+            self.apply()
+                .await
+                .map_err(|error| format!("cannot move other containers off this container's CPUs: {error}"))?;
         }
         Ok(topology::text(&self.cpus_of(uid, container)))
     }
@@ -210,7 +211,7 @@ impl CpuManager {
                 match self.apply().await {
                     Ok(()) => _ = retry.reset(),
                     Err(error) if retry.should_log(&error) => {
-                        warn!(%error, "cannot set the CPUs of a container, retrying")
+                        warn!(%error, "cannot set a container's CPUs, retrying")
                     }
                     Err(_) => {}
                 }

@@ -40,7 +40,7 @@ pub async fn serve(folder: PathBuf, devices: Arc<DeviceManager>, beside: impl Fu
         }
         Err(error) => return warn!(folder = %folder.display(), %error, "device plugins cannot register"),
     };
-    info!(socket = %folder.join(SOCKET).display(), "device plugins can register");
+    info!(socket = %folder.join(SOCKET).display(), "accepting device plugin registrations");
     let service = RegistrationServer::new(RegistrationService { folder: folder.clone(), devices });
     let serving = async move {
         if let Err(error) = serve_unix(Routes::new(service), listener, shutdown).await {

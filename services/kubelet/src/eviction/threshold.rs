@@ -170,7 +170,7 @@ impl ThresholdFlags {
         for (signal, level) in levels(&self.soft)? {
             let grace = graces.get(&signal);
             let grace =
-                grace.ok_or("each threshold of --eviction-soft needs a duration in --eviction-soft-grace-period")?;
+                grace.ok_or("each threshold in --eviction-soft needs a duration in --eviction-soft-grace-period")?;
             let grace = user_time::duration::parse(grace).map_err(|error| format!("\"{grace}\": {error}"))?;
             thresholds.push(Threshold { grace, ..Threshold::hard(signal, level) });
         }

@@ -91,7 +91,7 @@ impl PodExecutor {
         let given = state.containers.iter().find(|container| container.id == id).and_then(|found| found.resources);
         // Otherwise it would be updated again at once, without end.
         if given.is_some_and(|given| Resources { oom_score_adj: resources.oom_score_adj, ..given } != *resources) {
-            return Err(failed(format!("the runtime did not apply the new resources of container \"{name}\"")));
+            return Err(failed(format!("the runtime did not apply the new resources to container \"{name}\"")));
         }
         Ok(())
     }

@@ -64,7 +64,7 @@ impl PodExecutor {
             StopReason::FailedStartup => format!("Container {name} failed startup probe{then}"),
             StopReason::FailedPostStart => "FailedPostStartHook".to_owned(),
             StopReason::SpecChanged => format!("Container {name} definition changed, will be restarted"),
-            StopReason::Superseded => format!("Stopping an earlier attempt of container {name} that was started again"),
+            StopReason::Superseded => format!("Stopping an earlier instance of container {name} that was restarted"),
         };
         let failed_probe = match reason {
             StopReason::FailedLiveness => Some(ProbeType::Liveness),

@@ -61,7 +61,7 @@ impl Entry {
         let decoded = STANDARD_NO_PAD.decode(self.auth.trim().trim_end_matches('=')).ok();
         let text = decoded.and_then(|decoded| String::from_utf8(decoded).ok());
         let login = text.as_ref().and_then(|text| text.split_once(':'));
-        let (username, password) = login.ok_or("auth is not base64 of username:password")?;
+        let (username, password) = login.ok_or("auth must be username:password encoded in base64")?;
         Ok(RegistryCredentials { username: username.to_owned(), password: password.to_owned() })
     }
 }
@@ -330,7 +330,10 @@ mod tests {
         for (config, problem) in [
             (json!("s3cret"), "secret shop/login: a value of the wrong type at line 1, column 8"),
             (json!({ "auths": { "quay.example": "s3cret" } }), "secret shop/login: a value of the wrong type"),
-            (json!({ "auths": { "quay.example": { "auth": "eA==" } } }), "\"quay.example\": auth is not base64"),
+            (
+                json!({ "auths": { "quay.example": { "auth": "eA==" } } }),
+                "\"quay.example\": auth must be username:password",
+            ),
         ] {
             let mut secret = secret(CONFIG_JSON, &config);
             (secret.meta_mut().namespace, secret.meta_mut().name) = ("shop".into(), "login".into());

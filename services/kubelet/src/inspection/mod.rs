@@ -25,7 +25,7 @@ pub async fn machine(disks: impl Future<Output = impl IntoIterator<Item = Disk>>
     let mut machine = Machine { received_millis, disks: disks.into_iter().collect(), ..Machine::default() };
     match firewalls {
         Ok(firewalls) => machine.firewalls = firewalls,
-        Err(_) => machine.unchecked.push(format!("cannot list the firewall rules within {TIMEOUT:?}")),
+        Err(_) => machine.unchecked.push(format!("listing the firewall rules timed out after {TIMEOUT:?}")),
     }
     machine.answered_millis = Timestamp::now().as_millisecond();
     machine

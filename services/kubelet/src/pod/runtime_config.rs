@@ -146,7 +146,8 @@ pub enum ConfigError {
     )]
     InvalidUser { id: i64, pod: String, container: String },
     #[error(
-        "appArmorProfile.localhostProfile {0:?} must name a profile on the node. For none, use the type Unconfined"
+        "appArmorProfile.localhostProfile {0:?} must name a profile on the node. To run without a profile, use type \
+         Unconfined"
     )]
     AppArmorProfile(String),
     #[error("seccompProfile.localhostProfile {0:?} must be a relative path without \"..\"")]
@@ -158,7 +159,8 @@ pub enum ConfigError {
     #[error("missing value for {0}")]
     MissingVariables(String),
     #[error(
-        "volumeMounts \"{0}\": mountPropagation Bidirectional is only for privileged containers: use HostToContainer"
+        "volumeMounts \"{0}\": mountPropagation Bidirectional is allowed only for privileged containers: use \
+         HostToContainer"
     )]
     Bidirectional(String),
     #[error("volumeMounts \"{0}\": the pod has no volume with this name")]

@@ -758,7 +758,7 @@ impl Worker {
         }
         // Failed starts have Events; failed stops and removals are logged.
         if is_new && (failed.reason == FailureReason::Stop || name == plan::REMOVAL) {
-            warn!(error = failed.message, "cannot stop or remove a container of the pod, retrying");
+            warn!(error = failed.message, "cannot stop or remove one of the pod's containers, retrying");
         } else {
             debug!(container = name, error = failed.message, "pod action failed");
         }

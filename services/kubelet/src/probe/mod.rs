@@ -289,7 +289,7 @@ impl Prober {
 
     async fn grpc(&self, action: &GrpcAction, target: &ProbeTarget, timeout: Duration) -> Result<(), ProbeError> {
         let Some(node_ip) = self.node_ip() else { return Ok(()) };
-        let port = u16::try_from(action.port).map_err(|_| format!("{} is not a port", action.port))?;
+        let port = u16::try_from(action.port).map_err(|_| format!("{} is not a valid port", action.port))?;
         let host = target.ip.unwrap_or(node_ip).to_string();
         grpc::check(&host, port, action.service(), timeout).await
     }
@@ -326,7 +326,7 @@ async fn within<T>(limit: Duration, answer: impl Future<Output = Result<T, Probe
 /// A port given by number or by the name of a container port.
 fn port(port: Option<&IntOrString>, container: &Container) -> Result<u16, String> {
     const TEXT: i64 = 1;
-    let Some(port) = port else { return Err("the probe has no port".to_owned()) };
+    let Some(port) = port else { return Err("the probe does not specify a port".to_owned()) };
     let number = match port.r#type {
         TEXT => match port.str_val.parse::<i32>() {
             Ok(number) => number,
@@ -339,7 +339,7 @@ fn port(port: Option<&IntOrString>, container: &Container) -> Result<u16, String
         },
         _ => port.int_val,
     };
-    u16::try_from(number).ok().filter(|port| *port > 0).ok_or_else(|| format!("{number} is not a port"))
+    u16::try_from(number).ok().filter(|port| *port > 0).ok_or_else(|| format!("{number} is not a valid port"))
 }
 
 #[cfg(test)]

@@ -174,7 +174,7 @@ impl ClaimManager {
         let mut retry = Retry::new(RETRY, RETRY_MAX);
         while let Err(error) = self.delete_slices(driver).await {
             if retry.should_log(&error) {
-                warn!(driver, %error, "cannot withdraw the devices of a driver that is gone, retrying");
+                warn!(driver, %error, "cannot withdraw the devices of an unregistered driver, retrying");
             }
             sleep(retry.wait()).await;
         }
@@ -185,7 +185,7 @@ impl ClaimManager {
             let name = &slice.meta().name;
             match self.client.delete::<ResourceSlice>("", name, DeleteOptions::default()).await {
                 Err(error) if !error.is_not_found() => return Err(error),
-                _ => info!(driver, name, "deleted a ResourceSlice: its driver is gone"),
+                _ => info!(driver, name, "deleted a ResourceSlice because its driver is no longer registered"),
             }
         }
         Ok(())

@@ -184,7 +184,7 @@ impl ClaimManager {
             if let Some(prepared) = self.claims.lock().0.get_mut(&claim.uid) {
                 prepared.devices.insert(driver.to_owned(), devices.collect());
             }
-            info!(driver, claim = claim.name, namespace = claim.namespace, "a driver has prepared a claim");
+            info!(driver, claim = claim.name, namespace = claim.namespace, "ResourceClaim prepared");
         }
         Ok(())
     }

@@ -195,7 +195,7 @@ impl StatsProvider {
         match self.runtime.pods().await {
             Ok(all) => Some(all.into_iter().filter(|summary| summary.running && summary.container.is_some()).collect()),
             Err(error) => {
-                debug!(%error, "cannot list containers to measure them");
+                debug!(%error, "cannot list containers to collect stats");
                 None
             }
         }

@@ -124,7 +124,8 @@ impl VolumesService {
         let inodes = headroom::inodes(&self.thresholds, disk.f_files);
         if disk.f_bavail.saturating_mul(disk.f_frsize) < bytes.saturating_add(needed) || disk.f_ffree < inodes {
             return Err(io::Error::other(format!(
-                "no room on the node's disk, where {} MiB and {inodes} inodes must stay free so that no pod is evicted: free some space, or lower the node's --eviction-hard and --eviction-soft",
+                "not enough space on the node's disk, where {} MiB and {inodes} inodes must stay free so that no pod \
+                 is evicted: free some space, or lower the node's --eviction-hard and --eviction-soft",
                 bytes >> 20
             )));
         }
@@ -168,12 +169,15 @@ impl VolumesService {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             entries => entries?.next().is_none(),
         };
-        anyhow::ensure!(is_empty || request.overwrite, "the volume has files: --overwrite replaces them");
+        anyhow::ensure!(is_empty || request.overwrite, "the volume has files: use --overwrite to replace them");
         for pod in self.node.pods.list() {
             let (namespace, name) = (&pod.meta().namespace, &pod.meta().name);
             let has_claim = *namespace == request.claim_namespace
                 && claims_of(&pod).iter().any(|used| used.claim == request.claim_name);
-            anyhow::ensure!(!has_claim || is_terminal(&pod), "pod {namespace}/{name} uses it: stop that pod first");
+            anyhow::ensure!(
+                !has_claim || is_terminal(&pod),
+                "pod {namespace}/{name} is using the volume: stop that pod first"
+            );
         }
         Ok(())
     }

@@ -79,7 +79,7 @@ impl Host for RealHost {
     async fn open_network(&self, context: &Context<'_>, pod_cidr: Cidrs) -> anyhow::Result<Option<Arc<Network>>> {
         let Context { options, runtime, tasks, shutdown, .. } = context;
         if options.pod_network == PodNetwork::Cni {
-            runtime.set_pod_cidr(pod_cidr).await.context("cannot tell the runtime the node's pod CIDR")?;
+            runtime.set_pod_cidr(pod_cidr).await.context("cannot send the node's pod CIDR to the runtime")?;
             return Ok(None);
         }
         if !options.wireguard {

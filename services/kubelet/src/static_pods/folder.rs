@@ -107,7 +107,7 @@ impl ManifestFolder {
         let file = path.display().to_string();
         let size = fs::metadata(path).map_err(|error| format!("{file}: {error}"))?.len();
         if size > BYTES_MAX {
-            return Err(format!("{file}: the manifest has {size} bytes, but the limit is {BYTES_MAX}"));
+            return Err(format!("{file}: the manifest is {size} bytes, but the limit is {BYTES_MAX}"));
         }
         let text = config_file::read(path).map_err(|error| format!("{file}: {error}"))?;
         let read = manifest::read(&text, &file, &self.node, Timestamp::now())?;

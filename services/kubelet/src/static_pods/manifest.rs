@@ -49,7 +49,7 @@ pub fn is_mirror(pod: &Pod) -> bool {
 pub fn read(text: &str, file: &str, node: &str, now: Timestamp) -> Result<Manifest, String> {
     let mut documents =
         user_files::documents::parse_within(text, file, VALUES_MAX).map_err(|error| error.to_string())?;
-    let document = documents.pop().ok_or_else(|| format!("{file}: the file contains no pod"))?;
+    let document = documents.pop().ok_or_else(|| format!("{file}: the file does not contain a pod"))?;
     if !documents.is_empty() {
         return Err(format!("{file}: the file has several documents: put each pod in its own file"));
     }
@@ -126,7 +126,7 @@ fn problems(pod: &Pod) -> Vec<(String, String)> {
         validate::dns_label(&meta.namespace).iter().for_each(|problem| refuse("metadata.namespace", problem));
     }
     if spec.containers.is_empty() {
-        refuse("spec.containers", "the pod has no container");
+        refuse("spec.containers", "the pod must have at least one container");
     }
     for (path, value, choices) in [
         ("spec.restartPolicy", &spec.restart_policy, &["Always", "OnFailure", "Never"][..]),

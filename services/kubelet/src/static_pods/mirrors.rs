@@ -192,7 +192,7 @@ impl MirrorPods {
             Action::Blocked(pod) => {
                 let (namespace, name) = name_of(&pod);
                 return Err(format!(
-                    "{namespace}/{name} has the name of a static pod: delete it, or rename the static pod"
+                    "{namespace}/{name} has the same name as a static pod: delete it, or rename the static pod"
                 ));
             }
         }

@@ -35,9 +35,7 @@ pub fn read(pod: &Pod, container: &Container, volumes: &BTreeMap<String, PodVolu
         let text = read_file(&volume.path, Path::new(path.trim_start_matches('/'))).map_err(&failed)?;
         read_bytes += text.as_ref().map_or(0, String::len);
         if read_bytes > READ_BYTES_MAX {
-            return Err(failed(format!(
-                "the files of all variables have more than {READ_BYTES_MAX} bytes: use smaller ones"
-            )));
+            return Err(failed(format!("the env files total more than {READ_BYTES_MAX} bytes: use smaller files")));
         }
         files.extend(text.map(|text| ((name.clone(), path.clone()), text)));
     }
@@ -48,7 +46,7 @@ pub fn read(pod: &Pod, container: &Container, volumes: &BTreeMap<String, PodVolu
 fn read_file(volume: &Path, path: &Path) -> Result<Option<String>, String> {
     match UntrustedFile::beneath(volume, path).and_then(|file| file.read_text(FILE_BYTES_MAX)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) if error.kind() == ErrorKind::CrossesDevices => Err("it points outside its volume".to_owned()),
+        Err(error) if error.kind() == ErrorKind::CrossesDevices => Err("the path points outside its volume".to_owned()),
         text => text.map(Some).map_err(|error| error.to_string()),
     }
 }
@@ -73,7 +71,7 @@ mod tests {
         fs::File::create(volume.join("huge")).unwrap().set_len(FILE_BYTES_MAX + 1).unwrap();
         let read = |name: &str| read_file(&volume, Path::new(name));
         assert_eq!((read("file"), read("missing")), (Ok(Some("B='b'".to_owned())), Ok(None)));
-        assert_eq!(read("link").unwrap_err(), "it points outside its volume");
+        assert_eq!(read("link").unwrap_err(), "the path points outside its volume");
         assert!(["pipe", "huge"].into_iter().all(|name| read(name).unwrap_err().contains("regular file")));
     }
 

@@ -109,7 +109,7 @@ pub(crate) fn existing(path: &Path) -> Result<PathBuf, String> {
     match fs::metadata(path) {
         Ok(found) if found.is_dir() => Ok(path.to_owned()),
         Ok(_) => Err(format!("{} is not a directory", path.display())),
-        Err(error) => Err(format!("the volume's directory {} cannot be found: {error}", path.display())),
+        Err(error) => Err(format!("cannot find the volume's directory {}: {error}", path.display())),
     }
 }
 

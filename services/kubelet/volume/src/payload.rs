@@ -57,7 +57,10 @@ impl Files<'_> {
 pub(crate) fn count(allowance: &mut Allowance, path: &Path, content_bytes: usize) -> Result<(), String> {
     allowance.take(content_bytes + path.components().count() * ENTRY_BYTES).map_err(|_| {
         let mebibytes = POD_BYTES_MAX >> 20;
-        format!("the pod's configMap, secret, downwardAPI and projected volumes take more than {mebibytes} MiB: mount fewer keys")
+        format!(
+            "the pod's configMap, secret, downwardAPI and projected volumes total more than {mebibytes} MiB: mount \
+             fewer keys"
+        )
     })
 }
 

@@ -106,7 +106,7 @@ fn seccomp_profile(path: &Path) -> Result<serde_json::Value, Error> {
     let failed = |error: String| Error::Refused(format!("cannot load seccomp profile {path:?}: {error}"));
     let text = config_file::read(path).map_err(|error| failed(error.to_string()))?;
     let profile: serde_json::Value = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
-    if profile["defaultAction"].is_string() { Ok(profile) } else { Err(failed("it has no defaultAction".into())) }
+    if profile["defaultAction"].is_string() { Ok(profile) } else { Err(failed("defaultAction is missing".into())) }
 }
 
 fn with_cdi_devices(config: ContainerConfig, hooks: &mut Vec<cdi::Hook>) -> Result<ContainerConfig, Error> {

@@ -161,12 +161,12 @@ impl Shared {
         {
             let name = handler.runtime.name();
             return Err(Error::Refused(format!(
-                "recursiveReadOnly: Enabled: this {name} does not support it: use IfPossible"
+                "recursiveReadOnly: Enabled is not supported by this version of {name}: use IfPossible"
             )));
         }
         let stop_signal = if config.stop_signal.is_empty() { &image.stop_signal } else { &config.stop_signal };
         let stop_signal = spec::signal_number(stop_signal).map(|_| stop_signal.clone()).ok_or_else(|| {
-            Error::Refused(format!("the stop signal {stop_signal:.40?} is unknown: set lifecycle.stopSignal"))
+            Error::Refused(format!("unknown stop signal {stop_signal:.40?}: set lifecycle.stopSignal"))
         })?;
         let (dir, sandbox_dir) = (self.container_dir(id), self.sandbox_dir(&config.sandbox_id));
         let mut namespaces = sandbox::namespaces(&sandbox_dir, &config.sandbox);
@@ -333,9 +333,10 @@ impl Shared {
         let exit = match (start_error, monitor::exit_code(&dir, &record.id)) {
             (Some(error), _) => failure(START_FAILED, &error),
             _ if record.started_at.is_none() => failure(START_FAILED, "the container exited during startup"),
-            (None, None) => {
-                failure(EXIT_UNKNOWN, "its exit code is lost: the machine went down, or its conmon was killed")
-            }
+            (None, None) => failure(
+                EXIT_UNKNOWN,
+                "the exit code is unknown: the machine went down, or the container's conmon process was killed",
+            ),
             (None, Some((code, at))) => Exit {
                 code,
                 // The clock of files is coarser.

@@ -30,7 +30,8 @@ pub fn of(config: &ContainerConfig) -> Result<Vec<DeviceNode>, Error> {
         let before = nodes.len();
         let found = fs::canonicalize(&device.host_path);
         let added = found.and_then(|path| add(&path, &device.container_path, &device.permissions, &mut nodes));
-        let added = added.and_then(|()| if nodes.len() > before { Ok(()) } else { Err(io::Error::other("no device")) });
+        let added =
+            added.and_then(|()| if nodes.len() > before { Ok(()) } else { Err(io::Error::other("no device found")) });
         added.map_err(super::file_error(&device.host_path))?;
     }
     if config.security.privileged {

@@ -313,7 +313,8 @@ impl Runtime for Builtin {
         let (is_saved, archive) = archive::detect_saved_image(archive).await;
         if !is_saved {
             return Err(Error::Refused(
-                "an image from a root file system needs Docker: send an archive created by `docker save`".into(),
+                "creating an image from a root file system needs Docker: send an archive created by `docker save`"
+                    .into(),
             ));
         }
         self.load_images(archive).await?;

@@ -75,7 +75,7 @@ pub async fn create(
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(host.is_service);
     let mut child = command.spawn().map_err(file_error(conmon))?;
     let Some((stdout, stderr)) = child.stdout.take().zip(child.stderr.take()) else {
-        return Err(Error::Refused("conmon has no output".into()));
+        return Err(Error::Refused("cannot read conmon's output".into()));
     };
     let reported = async {
         let mut text = Vec::new();

@@ -115,7 +115,7 @@ fn open_folder(dir: &Path) -> Result<(File, Store), Error> {
     let lock = make().map_err(file_error(dir))?;
     // Unlike `flock`, it is not inherited by a child that is about to start.
     let locked = rustix::fs::fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive);
-    locked.map_err(|_| Error::Unavailable(format!("another kubelet uses {}: stop it first", dir.display())))?;
+    locked.map_err(|_| Error::Unavailable(format!("another kubelet is using {}: stop it first", dir.display())))?;
     let pause = dir.join("pause/pause");
     let written = state_file::replace(&pause, pause::PROGRAM, 0o755, Durability::Intact);
     written

@@ -145,7 +145,9 @@ fn command(config: &ContainerConfig, image: &RunSettings) -> Result<Vec<String>,
         ([], args) => [entrypoint, args].concat(),
         (command, args) => [command, args].concat(),
     };
-    Some(words).filter(|words| !words.is_empty()).ok_or_else(|| "no command specified: the image has none".to_owned())
+    Some(words)
+        .filter(|words| !words.is_empty())
+        .ok_or_else(|| "no command specified in the container or its image".to_owned())
 }
 
 /// A later value replaces an earlier one in its place.

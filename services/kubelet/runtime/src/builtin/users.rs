@@ -145,7 +145,8 @@ impl Staging {
             let mapping = libc::mount_attr { attr_set: libc::MOUNT_ATTR_IDMAP, userns_fd, ..UNCHANGED };
             set_attributes(&copy, true, &mapping).map_err(|error| {
                 io::Error::other(format!(
-                    "cannot map its IDs: {error}: its file system needs id-mapped mounts (tmpfs has them since Linux 6.3, NFS has none)"
+                    "cannot map user and group IDs: {error}: the file system must support id-mapped mounts (tmpfs \
+                     requires Linux 6.3; NFS is not supported)"
                 ))
             })?;
         }

@@ -261,6 +261,6 @@ impl Cni {
     }
 
     fn record_error(&self, id: &str, error: &io::Error) -> Error {
-        Error::Refused(format!("the record of the pod's network, {}: {error}", self.path(id).display()))
+        Error::Refused(format!("cannot access the pod's network record {}: {error}", self.path(id).display()))
     }
 }

@@ -161,7 +161,10 @@ impl Cri {
 
     /// A runtime ignores the fields that it does not know.
     fn lacks(&self, field: &str, remedy: &str) -> Error {
-        Error::Refused(format!("{field}: {} {} does not support it here: {remedy}", self.name, self.version))
+        Error::Refused(format!(
+            "{field}: {} {} does not support this field on this node: {remedy}",
+            self.name, self.version
+        ))
     }
 
     /// Waits until a container has exited and its output is complete.
@@ -270,7 +273,7 @@ impl Runtime for Cri {
         if config.first_host_id.is_some()
             && !settings::features(&self.status(false).await?, &runtime_handler).user_namespaces
         {
-            return Err(self.lacks("hostUsers: false", "it needs containerd 2.0 and runc 1.2, or newer"));
+            return Err(self.lacks("hostUsers: false", "use containerd 2.0 and runc 1.2, or newer"));
         }
         let request = api::RunPodSandboxRequest { config: Some(config::sandbox(&self.node, config)), runtime_handler };
         let sandbox = match self.client.call::<api::Id>(RUNTIME, "RunPodSandbox", request, 2 * CALL_TIMEOUT).await {
@@ -310,7 +313,7 @@ impl Runtime for Cri {
             return Err(self.lacks("supplementalGroupsPolicy: Strict", "use Merge, or containerd 2.0"));
         }
         if !config.cdi_devices.is_empty() && !self.settings().await?.has_cdi {
-            return Err(self.lacks("a CDI device", "it needs containerd 1.7 with enable_cdi, or 2.0"));
+            return Err(self.lacks("a CDI device", "use containerd 1.7 with enable_cdi, or 2.0"));
         }
         let (sandbox, container) =
             (config::sandbox(&self.node, &config.sandbox), config::container(&self.node, config, is_recursive));

@@ -58,7 +58,7 @@ pub fn problem(status: &StatusResponse, condition: &str) -> Option<String> {
     match conditions.find(|found| found.r#type == condition) {
         Some(found) if found.status => None,
         Some(found) => Some(format!("{condition}=false reason:{} message:{}", found.reason, found.message)),
-        None => Some(format!("the runtime's status lacks the condition {condition}")),
+        None => Some(format!("the runtime did not report the condition {condition}")),
     }
 }
 
@@ -94,6 +94,6 @@ mod tests {
         for config in ["", "[1]", r#"{"cni": 7, "containerd": {"runtimes": []}}"#] {
             assert_eq!(settings(config), Settings { has_cdi: true, ..Settings::default() });
         }
-        assert!(problem(&StatusResponse::default(), "RuntimeReady").unwrap().contains("lacks"));
+        assert!(problem(&StatusResponse::default(), "RuntimeReady").unwrap().contains("did not report"));
     }
 }

@@ -36,7 +36,7 @@ pub async fn open(url: &str, streams: &Streams) -> Result<Session, Error> {
     let opened = tokio::time::timeout(OPEN_TIMEOUT, connect(url, streams)).await;
     let opened = opened.map_err(|_| Error::Timeout { what: "the runtime's streaming server", limit: OPEN_TIMEOUT })?;
     let (sender, receiver) =
-        opened.map_err(|error| Error::Refused(format!("the runtime's streaming server: {error}")))?;
+        opened.map_err(|error| Error::Refused(format!("cannot connect to the runtime's streaming server: {error}")))?;
     let (input, stdin) = tokio::io::duplex(CHUNK_BYTES);
     let (size, sizes) = watch::channel((0, 0));
     let stdin = streams.stdin.then_some(stdin);
@@ -60,7 +60,7 @@ pub async fn open(url: &str, streams: &Streams) -> Result<Session, Error> {
 async fn connect(url: &str, streams: &Streams) -> Result<(Sender, Receiver), client::Error> {
     let url: Uri = url.parse().map_err(io::Error::other)?;
     let (Some("http"), Some(authority)) = (url.scheme_str(), url.authority()) else {
-        return Err(io::Error::other("it is not plain HTTP: turn enable_tls_streaming off").into());
+        return Err(io::Error::other("only plain HTTP is supported: disable enable_tls_streaming").into());
     };
     let stream = TcpStream::connect(authority.as_str()).await?;
     stream.set_nodelay(true)?;

@@ -36,8 +36,8 @@ pub fn image_error(name: &str, error: BollardError) -> Error {
     match error {
         BollardError::JsonDataError { message, .. } if message.starts_with("missing field `Type`") => {
             Error::Refused(format!(
-                "Docker has only part of image {name}: upgrade Docker, or remove it and the other images with \
-                 its layers, and pull it again"
+                "Docker has only part of image {name}: upgrade Docker, or remove the image and any others that share \
+                 its layers, then pull it again"
             ))
         }
         other => runtime_error(other),

@@ -241,7 +241,7 @@ impl Docker {
         let Some(label) = found.mount_label.filter(|label| is_confined && !label.is_empty()) else { return Ok(()) };
         let relabel = move || {
             let failed =
-                |path: &Path, error| format!("cannot give {} the SELinux label {label}: {error}", path.display());
+                |path: &Path, error| format!("cannot relabel {} with SELinux label {label}: {error}", path.display());
             paths.iter().try_for_each(|path| se_linux::relabel(path, &label).map_err(|error| failed(path, error)))
         };
         // There may be many files.

@@ -8,17 +8,18 @@ use bollard::models::{SystemInfo, SystemVersion};
 pub fn refusal(version: &SystemVersion, info: &SystemInfo) -> Option<&'static str> {
     if version.components.iter().flatten().any(|component| component.name.starts_with("Podman")) {
         Some(
-            "this is Podman, whose logs the node cannot read: install Docker Engine, and specify its socket with --docker-socket",
+            "Podman is not supported because the node cannot read its logs: install Docker Engine, and specify its \
+             socket with --docker-socket",
         )
     } else if info.operating_system.as_deref().is_some_and(|name| name.starts_with("Docker Desktop")) {
         Some(
-            "this is Docker Desktop, whose containers run in a virtual machine of its own: install Docker Engine on this \
-             machine, and specify its socket with --docker-socket",
+            "Docker Desktop is not supported because its containers run in a separate virtual machine: install Docker \
+             Engine on this machine, and specify its socket with --docker-socket",
         )
     } else if info.security_options.iter().flatten().any(|option| option == "name=rootless") {
         Some(
-            "this is rootless Docker, whose containers cannot have the node's mounts and cgroups: start Docker as root, and \
-             specify its socket with --docker-socket",
+            "rootless Docker is not supported because its containers cannot use the node's mounts and cgroups: start \
+             Docker as root, and specify its socket with --docker-socket",
         )
     } else {
         None
@@ -42,12 +43,12 @@ mod tests {
         let refused = |component: &str, system: &str, option: &str| {
             let version = from_value(json!({"Components": [{"Name": component, "Version": "1"}]})).unwrap();
             let info = from_value(json!({"OperatingSystem": system, "SecurityOptions": [option]})).unwrap();
-            refusal(&version, &info).map(|why| why.split(',').next().unwrap())
+            refusal(&version, &info).map(|why| why.split(" is not supported").next().unwrap())
         };
         assert_eq!(refused("Engine", "Debian GNU/Linux 12 (bookworm)", "name=cgroupns"), None);
-        assert_eq!(refused("Podman Engine", "debian", "name=rootless"), Some("this is Podman"));
-        assert_eq!(refused("Engine", "Docker Desktop", "name=cgroupns"), Some("this is Docker Desktop"));
-        assert_eq!(refused("Engine", "Ubuntu 24.04", "name=rootless"), Some("this is rootless Docker"));
+        assert_eq!(refused("Podman Engine", "debian", "name=rootless"), Some("Podman"));
+        assert_eq!(refused("Engine", "Docker Desktop", "name=cgroupns"), Some("Docker Desktop"));
+        assert_eq!(refused("Engine", "Ubuntu 24.04", "name=rootless"), Some("rootless Docker"));
     }
 
     #[test]

@@ -425,7 +425,10 @@ impl Runtime for Fake {
         match script {
             Some(Script::Fail) => {
                 self.end(&uid, id, START_FAILED);
-                return Err(Error::Refused(format!("the annotation {} says that it fails", objects::annotation::FAKE)));
+                return Err(Error::Refused(format!(
+                    "simulated failure requested by annotation {}",
+                    objects::annotation::FAKE
+                )));
             }
             Some(Script::Exit { code, after }) if after.is_zero() => self.end(&uid, id, code),
             Some(Script::Exit { code, after }) => {
@@ -579,7 +582,7 @@ impl Runtime for Fake {
     }
 
     async fn logs(&self, id: &str, _options: &LogOptions) -> Result<BoxStream<'static, Result<Bytes, Error>>, Error> {
-        let line = Bytes::from(format!("container {id} runs on a hollow node and says nothing\n"));
+        let line = Bytes::from(format!("container {id} runs on a hollow node and produces no logs\n"));
         Ok(futures::stream::iter([Ok(line)]).boxed())
     }
 

@@ -138,7 +138,9 @@ impl LogFiles {
         files.drain(..known.map_or(0, |known| known + 1));
         self.files.extend(files);
         if known.is_none() || self.files.len() > HELD_MAX {
-            return Err(io::Error::other("lines were lost: the container writes faster than they are read"));
+            return Err(io::Error::other(
+                "lines were lost: the container is logging faster than its output can be read",
+            ));
         }
         Ok(())
     }

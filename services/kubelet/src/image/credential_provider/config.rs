@@ -49,7 +49,8 @@ fn provider(item: &Field<'_>) -> Result<ProviderConfig, Error> {
     let tokens = item.get("tokenAttributes");
     if !tokens.value.is_null() {
         return Err(tokens.error(
-            "service account tokens for plugins are not supported: remove it, and give the plugin the node's identity",
+            "service account tokens for plugins are not supported: remove this field, and give the plugin the node's \
+             identity",
         ));
     }
     item.has_only(&["name", "matchImages", "defaultCacheDuration", "apiVersion", "args", "env"])?;
@@ -64,7 +65,7 @@ fn provider(item: &Field<'_>) -> Result<ProviderConfig, Error> {
 }
 
 fn name(field: &Field<'_>) -> Result<String, Error> {
-    const REMEDY: &str = "give the name of the plugin's file in --image-credential-provider-bin-dir";
+    const REMEDY: &str = "specify the file name of a plugin in --image-credential-provider-bin-dir";
     let name = field.required(REMEDY)?;
     if name.contains(['/', ' ']) || name == "." || name == ".." {
         return Err(field.invalid(&format!("provider name cannot contain '/' or spaces, or be '.' or '..': {REMEDY}")));
@@ -141,7 +142,7 @@ impl Field<'_> {
     }
 
     fn has_only(&self, known: &[&str]) -> Result<(), Error> {
-        let remedy = format!("the fields are {}", known.join(", "));
+        let remedy = format!("valid fields are {}", known.join(", "));
         let fields = self.value.as_object().ok_or_else(|| self.error(&format!("must be a map: {remedy}")))?;
         match fields.keys().find(|name| !known.contains(&name.as_str())) {
             Some(name) => Err(self.get(name).error(&format!("unknown field: {remedy}"))),

@@ -68,7 +68,7 @@ pub enum Error {
     KeyType(String),
     #[error("generate a key: {0}")]
     Key(#[from] rcgen::Error),
-    #[error("cannot create a PodCertificateRequest: the API has no Node with this name")]
+    #[error("cannot create a PodCertificateRequest: this node is not registered")]
     NoNode,
     #[error("cannot create a PodCertificateRequest: {0}")]
     Api(#[from] api_client::Error),

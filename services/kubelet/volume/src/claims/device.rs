@@ -43,7 +43,7 @@ pub enum Error {
         "the device has no known file system, and is not empty. If its data is not needed, format it on the node: mkfs.{0}"
     )]
     UnknownData(String),
-    #[error("the device has no file system, and a read-only mount never formats it")]
+    #[error("the device has no file system, and cannot be formatted for a read-only mount")]
     UnformattedReadOnly,
     #[error("the device is mounted read-only, and becomes writable after its current pods terminate")]
     MountedReadOnly,

@@ -118,7 +118,7 @@ fn shown(path: &Path) -> String {
 async fn an_empty_device_is_formatted_once_shared_by_pods_and_unmounted_after_the_last() {
     let Some(testbed) = testbed().await else { return };
     testbed.put_claim(&testbed.device, None, &["noexec"]);
-    assert!(testbed.mount("reader", true).await.unwrap_err().contains("never formats it"));
+    assert!(testbed.mount("reader", true).await.unwrap_err().contains("cannot be formatted"));
     let (one, two) = tokio::join!(testbed.mount("one", false), testbed.mount("two", false));
     let (one, two) = (one.unwrap(), two.unwrap());
     assert!(shown(&one.path).starts_with("ext4") && shown(&one.path).contains("noexec"), "{}", shown(&one.path));

@@ -427,7 +427,7 @@ fn raw_device(path: &Path) -> Result<PathBuf, String> {
     match std::fs::metadata(path) {
         Ok(_) if device::is_device(path) => Ok(path.to_owned()),
         Ok(_) => Err(format!("{} is not a block device", path.display())),
-        Err(error) => Err(format!("the volume's device {} cannot be found: {error}", path.display())),
+        Err(error) => Err(format!("cannot find the volume's device {}: {error}", path.display())),
     }
 }
 

@@ -219,7 +219,7 @@ fn record(root: &Path, from: &str, to: &str) -> Result<()> {
 fn mark_purged(root: &Path, directory: &Directory) -> Result<()> {
     let path = directory.path(root);
     check_removable(&path)?;
-    info!(directory = %path.display(), "deleting the files of a volume");
+    info!(directory = %path.display(), "deleting a volume's files");
     let unique = format!("{:016x}", rand::random::<u64>());
     match rename(&path, &Directory::deleted(&unique, PURGED).path(root)) {
         Err(error) if error.kind() == io::ErrorKind::StorageFull => file_tree::remove(&path),
@@ -229,7 +229,7 @@ fn mark_purged(root: &Path, directory: &Directory) -> Result<()> {
 }
 
 fn check_removable(path: &Path) -> Result<()> {
-    ensure!(!path.is_symlink(), "{} is a symbolic link: remove it yourself", path.display());
+    ensure!(!path.is_symlink(), "{} is a symbolic link: remove it manually", path.display());
     match mounts_below(path)?.first() {
         Some(mounted) => bail!("{} is a mount point: unmount it", mounted.display()),
         None => Ok(()),

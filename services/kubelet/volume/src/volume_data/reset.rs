@@ -65,7 +65,7 @@ fn reset_linked(root_dir: &Path, volumes: OnReset) -> io::Result<Vec<PathBuf>> {
     if volumes == OnReset::Keep {
         return Ok(list(&root)?.iter().map(|directory| directory.path(&root)).collect());
     }
-    warn!(?target, "removed only the symbolic link to the volumes: delete their files yourself");
+    warn!(?target, "removed only the symbolic link to the volumes: delete their files manually");
     file_tree::remove(root_dir).map(|()| Vec::new())
 }
 
@@ -86,7 +86,7 @@ pub fn take_over(former_root_dir: &Path, root_dir: &Path) -> io::Result<()> {
         let moved: Vec<_> = list(&from)?.iter().map(|found| rename(&found.path(&from), &found.path(&to))).collect();
         moved.into_iter().collect::<io::Result<()>>()?;
     }
-    info!(from = %from.display(), to = %to.display(), "moved the volumes that a reset had kept");
+    info!(from = %from.display(), to = %to.display(), "moved the volumes kept by `forestay reset`");
     reset(former_root_dir, OnReset::Keep).map(drop)
 }
 

@@ -300,11 +300,11 @@ mod tests {
         verify(&mut whole.as_slice()).unwrap();
         for (archive, fault) in [
             (whole[..whole.len() - 2000].to_vec(), "EOF"),
-            (Vec::new(), "no directory \"data\""),
-            (entry(EntryType::Symlink, "data"), "does not follow its directory"),
-            (entry(EntryType::Regular, "data/missing/rows"), "does not follow its directory"),
+            (Vec::new(), "not contain the directory \"data\""),
+            (entry(EntryType::Symlink, "data"), "must come after its parent"),
+            (entry(EntryType::Regular, "data/missing/rows"), "must come after its parent"),
             (entry(EntryType::Directory, "data/.."), "invalid file name"),
-            (entry(EntryType::Symlink, "data/link"), "\"data/link\": its link target is missing"),
+            (entry(EntryType::Symlink, "data/link"), "\"data/link\": the link target is missing"),
             (entry(EntryType::Fifo, "data/pipe"), "not a directory, file or link"),
             (with_entry(EntryType::Regular, "data/rows", b"", |header| header.set_uid(1 << 32)), "out of range"),
             (large(EntryType::GNULongName), "over 8 MiB of headers"),

@@ -59,7 +59,9 @@ pub(super) fn read(
         }
         let is_folder = entry.header().entry_type().is_dir();
         if open_folders.is_empty() && !(is_folder && name == Path::new(ROOT)) {
-            return Err(io::Error::other(format!("{name:?} does not follow its directory below \"{ROOT}\"")));
+            return Err(io::Error::other(format!(
+                "{name:?} must come after its parent directory and be under \"{ROOT}\""
+            )));
         }
         check_entry(&name, &mut entry).map_err(|error| io::Error::other(format!("{name:?}: {error}")))?;
         check_room(bytes)?;
@@ -71,7 +73,7 @@ pub(super) fn read(
         }
     }
     if open_folders.is_empty() {
-        return Err(io::Error::other(format!("the archive has no directory \"{ROOT}\"")));
+        return Err(io::Error::other(format!("the archive does not contain the directory \"{ROOT}\"")));
     }
     open_folders.iter_mut().rev().try_for_each(|(_, folder)| place(folder))
 }
@@ -95,8 +97,8 @@ fn check_entry(name: &Path, entry: &mut Entry<Bounded>) -> io::Result<()> {
     require(entry.pax_extensions()?.is_none(), "PAX headers are not supported")?;
     require(name.file_name().is_some_and(|last| !last.as_bytes().contains(&0)), "invalid file name")?;
     let owners = [entry.header().uid()?, entry.header().gid()?];
-    require(owners.into_iter().all(|id| u32::try_from(id).is_ok()), "its user or group is out of range")?;
+    require(owners.into_iter().all(|id| u32::try_from(id).is_ok()), "the user or group ID is out of range")?;
     let target = entry.link_name_bytes().unwrap_or_default();
     let is_valid = target.len() <= TARGET_BYTES_MAX && !target.contains(&0);
-    require(is_valid && matches!(kind, Link | Symlink) != target.is_empty(), "its link target is missing or invalid")
+    require(is_valid && matches!(kind, Link | Symlink) != target.is_empty(), "the link target is missing or invalid")
 }

@@ -64,7 +64,9 @@ fn remove_entry(root: BorrowedFd, found: Found, folder: BorrowedFd, name: &CStr)
         Found::Folder => unlinkat(folder, name, AtFlags::REMOVEDIR),
         // At the root, it is within reach.
         Found::TooDeep => renameat(folder, name, root, format!(".removed-{:032x}", rand::random::<u128>())),
-        Found::Mount => return Err(io::Error::new(io::ErrorKind::ResourceBusy, "it is a mount point: unmount it")),
+        Found::Mount => {
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, "the path is a mount point: unmount it"));
+        }
     };
     match removed {
         // It has changed since. The next walk finds what is left.
@@ -89,7 +91,7 @@ pub fn visit(root: &Path, each: impl Fn(&Path, &fs::Metadata) -> io::Result<()>)
         let folder = fs::File::open(path_of(&root))?;
         walk(folder.as_fd(), MEMORY_BYTES_MAX, |found, folder, name| match found {
             Found::Mount => Ok(()),
-            Found::TooDeep => Err(io::Error::other("its directories are nested too deeply: remove the deepest ones")),
+            Found::TooDeep => Err(io::Error::other("directories are nested too deeply: remove the deepest ones")),
             Found::File | Found::Folder => match walk::open_below(folder, &[name], OFlags::PATH) {
                 Ok(file) => each_opened(&file),
                 Err(Errno::NOENT | Errno::XDEV | Errno::LOOP) => Ok(()),

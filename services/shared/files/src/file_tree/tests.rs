@@ -139,6 +139,6 @@ fn mounts_below_the_root_are_not_entered() {
     let removed = remove(&root);
     umount2(&point, MntFlags::MNT_DETACH).unwrap();
     visited.unwrap();
-    assert_eq!(removed.unwrap_err().to_string(), "cannot remove \"mounted\": it is a mount point: unmount it");
+    assert_eq!(removed.unwrap_err().to_string(), "cannot remove \"mounted\": the path is a mount point: unmount it");
     assert_eq!((used.unwrap().inodes, outside.join("file").exists()), (1, true));
 }

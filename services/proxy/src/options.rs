@@ -37,7 +37,7 @@ impl FromStr for Mode {
             "ipvs" => Ok(Self::Ipvs),
             "iptables" => Ok(Self::Iptables),
             "recording" => Ok(Self::Recording),
-            _ => Err(format!("{text:?} is not a proxy mode: use auto, nftables, ipvs, iptables or recording")),
+            _ => Err(format!("{text:?} is not a valid proxy mode: use auto, nftables, ipvs, iptables or recording")),
         }
     }
 }

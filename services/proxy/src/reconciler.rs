@@ -287,7 +287,7 @@ impl Reconciler {
             }
             Err(error) => {
                 self.rule_state.write().counters.failures += 1;
-                warn!(error = format!("{error:#}"), "cannot change service rules; rebuilding all rules");
+                warn!(error = format!("{error:#}"), "cannot update service rules; rebuilding all rules");
                 self.rebuild(RETRY_FIRST).await
             }
         }

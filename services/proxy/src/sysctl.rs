@@ -130,7 +130,7 @@ pub fn restore(state_dir: &Path) -> anyhow::Result<()> {
             [CONNTRACK_MAX, ESTABLISHED, CLOSE_WAIT, LIBERAL].contains(&name) || known.any(|(known, _)| *known == name);
         // Those of IPVS disappear with its module.
         if is_known && path(name).exists() {
-            fs::write(path(name), before).with_context(|| format!("cannot set {} back to {before}", dotted(name)))?;
+            fs::write(path(name), before).with_context(|| format!("cannot restore {} to {before}", dotted(name)))?;
         }
     }
     fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))

@@ -353,7 +353,7 @@ impl Announcing<'_> {
                         self.follow_held();
                     }
                     Reaction::Conflict => {
-                        warn!(%address, %machine, "another machine uses a load balancer's address");
+                        warn!(%address, %machine, "another machine is using a load balancer address");
                         let message = format!(
                             "{address} is also used by {machine}, which is not a node: change that machine's address, \
                  or remove the address from --load-balancer-addresses"

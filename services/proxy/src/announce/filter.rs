@@ -44,7 +44,7 @@ impl Filter {
             let reason = format!("{error:#}");
             match self.rules {
                 Rules::DropArpReplies => {
-                    warn!(reason, "this node also answers for load balancer addresses of other nodes")
+                    warn!(reason, "this node is also answering for other nodes' load balancer addresses")
                 }
                 Rules::RefuseOtherPorts => {
                     warn!(reason, "cannot reject connections to unused ports of load balancer addresses")

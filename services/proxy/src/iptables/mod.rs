@@ -60,7 +60,7 @@ impl Dataplane for Iptables {
     async fn apply(&mut self, changes: &Changes) -> anyhow::Result<()> {
         changes.apply_to(&mut self.rules);
         let present = std::mem::replace(&mut self.programmed, Chains::new(NAMES));
-        self.program(&present).await.context("cannot change the service chains")
+        self.program(&present).await.context("cannot update the service chains")
     }
 
     async fn maintenance_due(&mut self) {

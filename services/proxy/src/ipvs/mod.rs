@@ -64,7 +64,8 @@ impl Ipvs {
             let first = kernel.services().next().await.transpose()?;
             if let Some(service) = first {
                 bail!(
-                    "another program uses IPVS on this machine ({}): remove its services with `ipvsadm --clear`, or use --proxy-mode nftables",
+                    "another program is using IPVS on this machine ({}): remove its services with `ipvsadm --clear`, \
+                     or use --proxy-mode nftables",
                     service.object.target
                 );
             }
@@ -102,7 +103,7 @@ impl Ipvs {
         let (added, deleted) = (nft_table::routed(family, "add", &come), nft_table::routed(family, "delete", &gone));
         let script = [script, &added, &deleted].concat();
         if !script.is_empty() {
-            nft(&["--file", "-"], &script).await.context("cannot change the nftables table for IPVS mode")?;
+            nft(&["--file", "-"], &script).await.context("cannot update the nftables table for IPVS mode")?;
         }
         if let Some((_, refusal)) = self.kernel.change_all(steps).await?.into_iter().next() {
             return Err(refusal.into());

@@ -69,7 +69,7 @@ impl Dataplane for Nftables {
         let affinity = self.table_state.affinity(family, changes).await?;
         let script = self.table_state.change(&self.ranges, changes, &affinity);
         if !script.is_empty() {
-            nft(&["--file", "-"], &script).await.context("cannot change the service table")?;
+            nft(&["--file", "-"], &script).await.context("cannot update the service table")?;
         }
         delete_late_affinity(&self.table_state, family, changes).await
     }
@@ -130,7 +130,7 @@ async fn list_affinity(family: Family, frontends: impl Iterator<Item = &Frontend
     let mut listings = Vec::new();
     for map in maps {
         let listing = nft(&["--json", "list", "map", header(family), TABLE, &map], "").await;
-        listings.push(listing.context("cannot list session affinity")?);
+        listings.push(listing.context("cannot list session affinity entries")?);
     }
     AffinityEntries::parse(&listings)
 }

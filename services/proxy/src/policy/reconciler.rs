@@ -232,7 +232,7 @@ impl Enforcement {
                 }
                 // A change that fails is followed by a rebuild at once.
                 Err(error) if is_in_force => {
-                    warn!(error = format!("{error:#}"), "cannot change network policies; rebuilding the table");
+                    warn!(error = format!("{error:#}"), "cannot update network policies; rebuilding the table");
                     (is_in_force, due) = (false, Instant::now());
                 }
                 Err(error) => {

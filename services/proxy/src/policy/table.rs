@@ -42,7 +42,7 @@ impl Table {
     pub async fn apply(&self, index: &mut Index) -> anyhow::Result<()> {
         let script = script::change(index.elements());
         if !script.is_empty() {
-            nft(&["--file", "-"], &script).await.context("cannot change the network policy table")?;
+            nft(&["--file", "-"], &script).await.context("cannot update the network policy table")?;
         }
         index.commit();
         Ok(())

@@ -422,7 +422,7 @@ spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
             let (_, login) = ask("/ui/login", code, "").await;
             let token = login["token"].as_str().unwrap().to_owned();
             let (code, refusal) = ask("/ui/forward", &token, wanted).await;
-            assert!(code == 400 && refusal["message"].as_str().unwrap().contains("no pod"), "{refusal}");
+            assert!(code == 400 && refusal["message"].as_str().unwrap().contains("no ready pods"), "{refusal}");
             fixture.fake.edit::<Pod>("default", "web", |pod| {
                 let ready = proto::k8s::core::v1::PodCondition {
                     r#type: "Ready".into(),

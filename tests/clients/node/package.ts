@@ -58,7 +58,7 @@ async function logs(client: Client): Promise<void> {
   }
   const lines = [];
   for await (const line of client.logs(prefix)) lines.push(line);
-  assert.match(lines.join("|"), /^[^|]* says nothing$/);
+  assert.match(lines.join("|"), /^[^|]* produces no logs$/);
   await client.delete(PodSchema, prefix, { graceSeconds: 0 });
 }
 

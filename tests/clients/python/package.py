@@ -79,7 +79,7 @@ def logs(client: Client) -> None:
         if event.object.status.phase == "Running":
             break
     lines = list(client.logs(prefix))
-    assert len(lines) == 1 and lines[0].endswith("says nothing"), lines
+    assert len(lines) == 1 and lines[0].endswith("produces no logs"), lines
     client.delete(Pod, prefix, grace_seconds=0)
 
 

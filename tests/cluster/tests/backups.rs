@@ -100,7 +100,7 @@ async fn changes_are_backed_up_and_a_reset_machine_goes_back_to_a_time() {
     assert_eq!(fs::read_dir(&machine.settings.data_dir).unwrap().count(), 2, "only `backups` and `isolated` remain");
     // As if only the store had been lost.
     fs::write(&series, id).unwrap();
-    machine.refuses("restore --to-time=2020-01-01T00:00Z", "no backup is as old");
+    machine.refuses("restore --to-time=2020-01-01T00:00Z", "no backup was taken");
     assert!(machine.run(&format!("restore --to-time={time}")).unwrap().contains(&early));
     let client = machine.start("up").await;
     eventually("the cluster knows the backup that it came from", || async {
@@ -146,10 +146,16 @@ async fn a_failure_is_an_event_a_metric_and_a_line_of_doctor_and_deletes_nothing
     machine.until_run("failed").await;
     assert_eq!(machine.metric("forestay_backup_failing").await, 1);
     let said = machine.stay("doctor");
-    assert!(said.contains("the last backup of m1 failed: no room in") && !said.contains("No problems"), "{said}");
+    assert!(
+        said.contains("the last backup of m1 failed: not enough space in") && !said.contains("No problems"),
+        "{said}"
+    );
     eventually("an event names the cause", || async {
         let (events, _) = client.list::<Event>("kube-system", Selection::default()).await.ok()?;
-        events.iter().any(|event| event.reason == "BackupFailed" && event.message.contains("no room")).then_some(())
+        events
+            .iter()
+            .any(|event| event.reason == "BackupFailed" && event.message.contains("not enough space"))
+            .then_some(())
     })
     .await;
     assert_eq!(machine.backups("").pop(), good);
@@ -241,7 +247,7 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     let trial = format!("restore --from={kept} --dry-run --backup-free-percent=0");
     replace(&kept, "claim-1.tar", &whole[512..]);
     master.refuses(&trial, "the claim default/db cannot be restored from claim-1.tar");
-    master.refuses(&format!("{restore}=all"), "does not follow its directory");
+    master.refuses(&format!("{restore}=all"), "must come after its parent");
     replace(&kept, "claim-1.tar", &whole);
     assert!(master.run(&trial).unwrap().contains("the data of 1 claims"));
     assert!(!folder.exists());

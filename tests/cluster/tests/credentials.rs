@@ -177,8 +177,7 @@ async fn a_deleted_node_stays_out_until_it_joins_with_a_token() {
         assert!(until_refused(&master.settings, identity).await.contains("the node w1 was deleted"));
     }
     eventually("the node misses its Node, and logs why it is refused", || async {
-        let is_refusal =
-            |line: &str| line.contains("kubelet::node::status") && line.contains("the node w1 was deleted");
+        let is_refusal = |line: &str| line.contains("kubelet::node::status") && line.contains("node w1 was deleted");
         fs::read_to_string(&log).ok()?.lines().any(is_refusal).then_some(())
     })
     .await;

@@ -338,5 +338,5 @@ async fn a_backup_that_fails_is_named() {
     let Some(sandbox) = Sandbox::enter() else { return };
     let flags = ["--backup-interval=1s", "--backup-free-percent=100"].map(str::to_owned);
     let up = sandbox.start(&[], "up", sandbox.settings("a"), &flags);
-    until_first_line(&[admin(&up)], "warning: the last backup of a failed: no room").await;
+    until_first_line(&[admin(&up)], "warning: the last backup of a failed: not enough space").await;
 }

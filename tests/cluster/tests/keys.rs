@@ -147,7 +147,7 @@ async fn a_key_encrypts_once_all_masters_have_it_and_outlasts_crashes_and_recove
     })
     .await;
     m3.process.kill();
-    stops_for(&m1, "rotate-encryption", "master m3 does not respond").await;
+    stops_for(&m1, "rotate-encryption", "master m3 is not responding").await;
     assert_eq!(active_key(&m1), first);
     let (report, _) = m1.stay(&["doctor"]);
     assert!(report.contains("a key rotation is unfinished, at stage 1/3"), "{report}");

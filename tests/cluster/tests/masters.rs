@@ -169,7 +169,7 @@ async fn killing_the_leader_loses_no_write_and_pods_are_still_scheduled() {
         eprintln!("{lease}: {before} before, another {:?} after", killed.elapsed());
     }
     eventually("the keeper says who died", || async {
-        cluster.log_text().contains("not restarted automatically").then_some(())
+        cluster.log_text().contains("not be restarted automatically").then_some(())
     })
     .await;
     assert!(cluster.up.is_running(), "two of three are enough");

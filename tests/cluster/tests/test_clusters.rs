@@ -229,7 +229,7 @@ async fn fake_pods_do_what_their_annotation_says() {
     }
     eventually("it is ready", || async { client.get("default", "runs").await.ok().filter(objects::pod::is_ready) })
         .await;
-    assert!(stay("logs runs").contains("says nothing"));
+    assert!(stay("logs runs").contains("produces no logs"));
     eventually("a probe times out", || async { stay("get events").contains("no response within 1s").then_some(()) })
         .await;
     assert!(!objects::pod::is_ready(&client.get("default", "hangs").await.unwrap()));

@@ -190,7 +190,7 @@ async fn a_single_master_goes_back_however_the_new_build_fails() {
     fs::write(&config, "max-pods: 77").unwrap();
     let mut machine = Machine::start(&["--config", config.path().to_str().unwrap()]).await;
     let (settings, sound) = (&machine.settings.clone(), Build::sound("one"));
-    upgrade(settings, &[&Build::faulty("--upgrade-probe", "return 127").archive], 1, "the new build does not start");
+    upgrade(settings, &[&Build::faulty("--upgrade-probe", "return 127").archive], 1, "the new build failed to start");
     upgrade(settings, &[&Build::faulty("up", "pause()").archive, AT_ONCE, "--timeout=1s"], 1, "not healthy within 1s");
 
     machine.begin_trial(&sound).await;
@@ -302,14 +302,14 @@ async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators(
     let (settings, archive) = (&machine.settings.clone(), build.archive.as_str());
 
     upgrade(settings, &[archive, "--sha256", &build.program_sha256], 1, "is not in --sha256");
-    upgrade(settings, &[archive], 1, "master/n1: it runs with --upgrade-public-key, but the build is not signed");
+    upgrade(settings, &[archive], 1, "master/n1: --upgrade-public-key is set, but the build is not signed");
     build.sign(&theirs);
     upgrade(settings, &[archive, "--public-key", &key], 1, "is not a valid signature of");
     upgrade(settings, &[archive], 1, "any key in its --upgrade-public-key");
     build.sign(&ours);
     upgrade(settings, &[archive, "--public-key", &key, "--dry-run"], 0, "can start");
     fs::write(&policy, sound.replace("None", "Nine")).unwrap();
-    upgrade(settings, &[archive], 1, "it could not restart");
+    upgrade(settings, &[archive], 1, "a restart would fail");
     upgrade(settings, &[archive, "--as=eve", "--as-group=system:masters"], 1, "need a client certificate");
 
     let foreign = Build::sound("two");
@@ -317,7 +317,7 @@ async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators(
     // The ELF machines x86_64 and aarch64.
     program[18] ^= 62 ^ 183;
     fs::write(foreign.program(), program).unwrap();
-    upgrade(settings, &[&Build::pack(foreign.folder).archive], 1, "master/n1: it needs a build for");
+    upgrade(settings, &[&Build::pack(foreign.folder).archive], 1, "master/n1: the machine needs a build for");
 
     let channel = ProcessContext::new(settings.clone()).channel_as(&Holder::Node("n1".into())).unwrap();
     let mut node = UpgradesClient::new(channel);
@@ -329,7 +329,7 @@ async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators(
 
     machine.kill_and_start(&["--allow-upgrades=false"]).await;
     upgrade(settings, &[archive], 1, "master/n1 has --allow-upgrades=false");
-    upgrade(settings, &[archive, "--dry-run"], 1, "master/n1: it runs with --allow-upgrades=false");
+    upgrade(settings, &[archive, "--dry-run"], 1, "master/n1: upgrades are disabled by --allow-upgrades=false");
     assert_eq!(machine.stored_programs(), 0);
 }
 

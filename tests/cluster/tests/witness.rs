@@ -170,7 +170,7 @@ async fn a_witness_takes_part_in_upgrades_and_follows_settings() {
     until_stay_says(&a, "doctor", 0, "").await;
     let variables = fs::read_to_string(format!("/proc/{}/environ", witness.process.id())).unwrap();
     assert!(variables.contains(&format!("FORESTAY_BUILD={}", sound.program_sha256)), "it has lost the build");
-    upgrade(&faulty, &["--dry-run"], 1, "witness/w: it runs with --allow-upgrades=false");
+    upgrade(&faulty, &["--dry-run"], 1, "witness/w: upgrades are disabled by --allow-upgrades=false");
     upgrade(&faulty, &["--dry-run", "--skip-witness"], 0, "can start");
 
     let (state, starts) = (own.join("settings.json"), witness.log_text().matches("witness serving").count());

@@ -288,7 +288,7 @@ mod tests {
                 "error: Forestay does not support PodSecurityPolicy in policy/v1beta1: podsecuritypolicys/p",
                 "error: Forestay does not recognize the field newField in a Pod: pods/a/1, pods/a/2, pods/a/3 and 2 more",
                 "error: Forestay does not attach volumes of type iscsi: pods/a/1, pods/a/2, pods/a/3 and 2 more",
-                "warning: `forestay import` does not carry over these  flagskube-apiserver: --client-ca-file, --oidc-client-id",
+                "warning: `forestay import` does not carry over these kube-apiserver flags: --client-ca-file, --oidc-client-id",
             ]
         );
     }
@@ -298,7 +298,10 @@ mod tests {
         let annotations = json!({k3s::NODE_ARGS: r#"["server","--kube-apiserver-arg","oidc-client-id=a"]"#});
         let found = said(&[("v1", "Node", json!({"metadata": {"name": "n", "annotations": annotations}}))]);
         assert!(found.iter().all(|line| line.starts_with("warning")) && found.len() == 3, "{found:?}");
-        assert!(found[0].ends_with("nodes/n") && found[1].ends_with("kube-apiserver: --oidc-client-id"), "{found:?}");
+        assert!(
+            found[0].ends_with("nodes/n") && found[1].ends_with("kube-apiserver flags: --oidc-client-id"),
+            "{found:?}"
+        );
     }
 
     #[test]

@@ -117,7 +117,7 @@ async fn restore_across_a_rotation_reports_the_second_cluster_and_nodes_rejoin()
     // The first token is valid again, but must not make the node trust a CA that it has dropped.
     node.kill();
     node = start("node", &w1, &[&join, &first_token]);
-    until_logged(&w1.data_dir.with_extension("log"), "does not trust the CA of this node's certificate").await;
+    until_logged(&w1.data_dir.with_extension("log"), "does not trust the CA that issued this node's certificate").await;
     assert_ne!(pki(&w1, "ca.crt"), pki(&m1.settings, "ca.crt"));
     node.kill();
     join_node(&m1, &w1).await;

@@ -277,7 +277,7 @@ fn objects_of_every_kind_come_back_as_they_were() {
         assert!(run(testbed, &format!("{import} --dry-run"), "").contains("objects can be imported"));
         run(testbed, &import, "");
         until_says(testbed, &import, "already belongs to a cluster").await;
-        until_says(testbed, "forestay up --runtime fake --proxy-mode recording", "has an imported cluster").await;
+        until_says(testbed, "forestay up --runtime fake --proxy-mode recording", "contains an imported cluster").await;
         go_back(testbed, &CONTROL_PLANE[..1]).await;
         let after = all_objects(testbed);
         assert_eq!(after.keys().collect::<Vec<_>>(), before.keys().collect::<Vec<_>>());

@@ -82,8 +82,7 @@ async fn ports_are_reached(testbed: &Testbed) {
     until_says(testbed, &forward(81), "connection refused").await;
     let proxied = "kubectl get --raw /api/v1/namespaces/default/services/web:80/proxy/index.html";
     until_says(testbed, proxied, "ready").await;
-    for (resource, expected) in
-        [("services/proxy", "a proxied request is a port-forward"), ("pods/portforward", "ready")]
+    for (resource, expected) in [("services/proxy", "requires port-forward permission"), ("pods/portforward", "ready")]
     {
         let grant = format!(
             "name=$(echo {resource} | tr / -); kubectl create role $name --verb get,create --resource {resource}; \

@@ -78,7 +78,7 @@ async fn restore_in_place_keeps_volumes_ranges_and_the_replaced_state() {
     let replaced = saved_backup(&master.run(&["restore", &from, "--replace"]));
     assert!(!master.run(&["backups"]).contains("replaced"));
 
-    assert_start_fails(&mut master, &["up", "--cluster-domain=other.test"], "contradicts the restored").await;
+    assert_start_fails(&mut master, &["up", "--cluster-domain=other.test"], "conflicts with the restored").await;
     start(&mut master, &["up"]);
     assert_has_all(&master.settings, &["early".to_owned()]).await;
     assert!(admin_client(&master.settings).await.get::<ConfigMap>("default", "late").await.is_err());

@@ -9,7 +9,7 @@ use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _, Parser, Subco
 
 use crate::{flags::Connection, verb};
 
-/// Controls a Forestay (Kubernetes) cluster.
+/// Manage a Forestay (Kubernetes) cluster.
 #[derive(Debug, Parser)]
 #[command(name = "stay", max_term_width = 110, args_override_self = true)]
 pub struct Args {

@@ -14,19 +14,19 @@ use crate::{
 /// Flags for the deletions of commands other than `delete`.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct DeletionFlags {
-    /// Delete and recreate objects; with apply, only those that cannot be patched
+    /// Delete and recreate objects; with apply, this affects only objects that cannot be patched
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
     /// How to delete dependent objects: background, foreground or orphan [default: background]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "background", value_parser = propagation)]
     pub cascade: Option<String>,
-    /// Seconds to allow pods to terminate; -1 uses each pod's grace period
+    /// Termination grace period, in seconds; -1 uses each pod's own setting
     #[arg(long, allow_negative_numbers = true)]
     pub grace_period: Option<i64>,
-    /// How long to wait for an object to be deleted, such as 30s or 5m; 0s waits indefinitely
+    /// Maximum time to wait for an object to be deleted, such as 30s or 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
-    /// Wait until pruned objects are gone; --force always waits
+    /// Wait until pruned objects have been deleted; --force always waits
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub wait: bool,
 }

@@ -14,19 +14,19 @@ pub struct Connection {
     /// Path to the kubeconfig file [default: $KUBECONFIG, ~/.kube/config, /var/lib/forestay/admin.kubeconfig]
     #[arg(long, global = true, value_name = "FILE")]
     pub kubeconfig: Option<String>,
-    /// The kubeconfig context to use
+    /// Name of the kubeconfig context to use
     #[arg(long, global = true)]
     pub context: Option<String>,
-    /// The kubeconfig cluster to use
+    /// Name of the kubeconfig cluster to use
     #[arg(long, global = true)]
     pub cluster: Option<String>,
-    /// The kubeconfig user to use
+    /// Name of the kubeconfig user to use
     #[arg(long, global = true)]
     pub user: Option<String>,
     /// Address of the API server; multiple comma-separated addresses are tried in order
     #[arg(short, long, global = true, value_name = "URL")]
     pub server: Option<String>,
-    /// The namespace to use
+    /// Namespace to use
     #[arg(short, long, global = true)]
     pub namespace: Option<String>,
     /// Path to the CA certificate used to verify the server
@@ -35,7 +35,7 @@ pub struct Connection {
     /// Path to the client certificate
     #[arg(long, global = true, value_name = "FILE")]
     pub client_certificate: Option<String>,
-    /// Path to the client certificate's key
+    /// Path to the private key for the client certificate
     #[arg(long, global = true, value_name = "FILE")]
     pub client_key: Option<String>,
     /// Bearer token to use instead of the user's other credentials
@@ -53,16 +53,16 @@ pub struct Connection {
     /// Extra attribute for the impersonated user; can be repeated
     #[arg(long, global = true, value_name = "KEY=VALUE")]
     pub as_user_extra: Vec<String>,
-    /// Name to verify the server's certificate against, instead of its hostname
+    /// Server name to use instead of the hostname when verifying the server's certificate
     #[arg(long, global = true, value_name = "NAME")]
     pub tls_server_name: Option<String>,
     /// Do not verify the server's certificate; an attacker on the network can then read and change all requests
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub insecure_skip_tls_verify: bool,
-    /// How long to wait for the server to start responding, such as 500ms or 5s; 0 means no timeout
+    /// Maximum time to wait for the server to start responding, such as 500ms or 5s; 0 means no timeout
     #[arg(long, global = true, value_name = "SPAN", default_value = "0", value_parser = duration::limit)]
     pub request_timeout: Duration,
-    /// Verbosity; at 6 or higher, requests for objects are printed to standard error
+    /// Log verbosity; at level 6 or higher, requests for objects are printed to standard error
     #[arg(short = 'v', long = "v", global = true, value_name = "LEVEL", default_value_t = 0)]
     pub verbosity: u32,
     /// Exit with code 1 if the server sends a warning
@@ -125,13 +125,13 @@ impl SelectorFlags {
 /// Flags of commands that write.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct WriteFlags {
-    /// Print what would be done: "client" sends no request, "server" runs all checks without saving changes
+    /// Preview the changes; "client" sends no request, and "server" runs all checks without saving anything
     #[arg(long, global = true, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
     /// Name of the field manager
     #[arg(long, global = true, default_value = "stay")]
     pub field_manager: String,
-    /// How to handle unknown and duplicate fields: "strict" (true) fails, "warn" prints warnings, "ignore" (false)
+    /// How to handle unknown and duplicate fields: "strict" (true) fails, "warn" prints warnings, and "ignore" (false)
     /// accepts them silently
     #[arg(long, global = true, value_enum, num_args = 0..=1, require_equals = true, default_value = "strict", default_missing_value = "strict")]
     pub validate: Validate,
@@ -140,7 +140,7 @@ pub struct WriteFlags {
 /// Flags of commands that modify existing objects.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct PatchFlags {
-    /// Print what would be done: "client" sends no request, "server" runs all checks without saving changes
+    /// Preview the changes; "client" sends no request, and "server" runs all checks without saving anything
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
     /// Name of the field manager

@@ -513,7 +513,7 @@ pub mod tests {
             warning: m2 is 8000 entries behind
             warning: the store on m2 is using 90 of 100 bytes
             warning: node w1 lacks Vxlan
-            warning: the masters run different builds: 0.1.0, 0.2.0
+            warning: the masters are running different builds: 0.1.0, 0.2.0
             warning: there is no backup
         "#]]
         .assert_eq(&text(&cluster));

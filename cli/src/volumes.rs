@@ -46,7 +46,7 @@ impl Inventory {
                 let listed = match timeout_at(deadline.min(Instant::now() + TIMEOUT), listing).await {
                     Ok(Ok(listed)) => Ok(listed.into_inner()),
                     Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                        Err("masters and nodes need Forestay 0.4 or later".to_owned())
+                        Err("masters and nodes must be running Forestay 0.4 or later".to_owned())
                     }
                     Ok(Err(status)) => Err(status.message().to_owned()),
                     Err(_) => Err("the node did not respond in time".to_owned()),

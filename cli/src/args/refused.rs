@@ -9,12 +9,12 @@ use clap::{
 
 const NO_CACHE: &str = "stay does not use a cache: omit the flag";
 const NO_MANAGED_FIELDS: &str = "this output does not include managedFields: omit the flag";
-const LAST_APPLIED: &str = "the text is in the kubectl.kubernetes.io/last-applied-configuration annotation: use `stay get`, \
+const LAST_APPLIED: &str = "the configuration is stored in the kubectl.kubernetes.io/last-applied-configuration annotation: use `stay get`, \
                             `stay edit` or `stay apply`";
 
 /// Commands, separated by commas, or none for all; their flags or subcommands; what to do in their place.
 const REFUSED: &[(&str, &str, &str)] = &[
-    ("", "proxy", "use `stay get --raw PATH` for single requests, or `stay ui`"),
+    ("", "proxy", "use `stay get --raw PATH` for individual requests, or run `stay ui`"),
     ("", "kustomize", "run `kustomize build DIR`, or pass -k DIR to a command"),
     ("", "plugin", "run kubectl-NAME directly"),
     ("", "kuberc --kuberc", "stay does not read kuberc: use shell aliases"),
@@ -25,13 +25,17 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("", "--username --password", "the API server does not accept passwords: use --token or a client certificate"),
     ("", "--profile --profile-output", "Go profiling does not apply to stay: use perf"),
     ("", "--log-flush-frequency --vmodule", "use -v=6, which prints each request immediately"),
-    ("", "--record", "set the annotation kubernetes.io/change-cause"),
+    ("", "--record", "set the kubernetes.io/change-cause annotation"),
     ("api-resources", "--cached", NO_CACHE),
     ("api-resources, auth whoami, config view", "--show-managed-fields", NO_MANAGED_FIELDS),
     ("apply", "view-last-applied set-last-applied edit-last-applied", LAST_APPLIED),
     ("apply", "--openapi-patch", "stay knows the merge keys of all built-in kinds: omit the flag"),
     ("apply", "--applyset", "use --prune with -l"),
-    ("attach, run", "--detach-keys", "to detach, stop stay from another terminal; the container keeps running"),
+    (
+        "attach, run",
+        "--detach-keys",
+        "to detach, stop the stay process from another terminal; the container keeps running",
+    ),
     ("cluster-info", "dump", "use `stay support-bundle`"),
     ("config", "set unset set-cluster set-credentials", "edit the kubeconfig file"),
     ("config", "delete-cluster delete-user rename-context", "edit the kubeconfig file"),
@@ -46,7 +50,11 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("edit, taint", "--validate", "the change is always validated: omit the flag"),
     ("exec", "--filename -f", "specify a pod name or TYPE/NAME"),
     ("explain", "--output -o", "there is only one format; `stay get --raw /openapi/v3` lists the schemas"),
-    ("expose", "--overrides --override-type", "pipe --dry-run=client -o yaml into `stay patch --local -f -`"),
+    (
+        "expose",
+        "--overrides --override-type",
+        "pipe the output of --dry-run=client -o yaml into `stay patch --local -f -`",
+    ),
     ("get", "--server-print", "choose columns with -o custom-columns"),
     ("logs", "--insecure-skip-tls-verify-backend", "`stay doctor` diagnoses problems with a node's certificate"),
     ("run", "--filename -f --kustomize -k --recursive -R", "use `stay create` for manifests"),

@@ -13,7 +13,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         let address: IpAddr = node.meta().annotations.get(LOST_ADDRESS)?.parse().ok()?;
         Some(error(
             format!("node {} no longer has its address {address}", node.meta().name),
-            "restore that address on the machine, or change or remove its --advertise-address and --bind-address and restart it",
+            "restore that address on the machine, or change or remove its --advertise-address and --bind-address flags and restart the node",
         ))
     });
     let mut of_masters = cluster.address_problems.clone();

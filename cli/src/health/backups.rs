@@ -67,7 +67,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
             Some(status) if state == "ok" => is_current |= status.is_ok(),
             Some(_) => problems.push(warning(
                 format!("the last backup of {master} failed: {state}"),
-                "fix the cause; the master retries within an hour",
+                "fix the cause; the master will retry within an hour",
             )),
         }
     }
@@ -75,7 +75,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     match cluster.last_backup {
         None => problems.push(warning(
             "there is no backup",
-            format!("by default a master creates one 5 minutes after it starts; or {remedy}"),
+            format!("by default, a master creates one 5 minutes after it starts; to create one now, {remedy}"),
         )),
         Some(time) if !is_current && now.duration_since(time) > BACKUP_AGE_MAX => {
             let days = now.duration_since(time).as_hours() / 24;
@@ -120,7 +120,7 @@ fn check_volumes(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         warning(
             format!("the backups hold the last copy of a lost volume for {claim}, saved at {copied}"),
             format!(
-                "on {master}, run `forestay restore --to-time now --claims {claim} --volume {uid}`; or, to delete its files permanently, run `forestay backups --give-up-volume {uid}`"
+                "on {master}, run `forestay restore --to-time now --claims {claim} --volume {uid}`; to permanently delete the volume's files instead, run `forestay backups --give-up-volume {uid}`"
             ),
         )
     }));

@@ -11,7 +11,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     versions.sort_unstable();
     versions.dedup();
     if versions.len() > 1 {
-        let what = format!("the masters run different builds: {}", versions.join(", "));
+        let what = format!("the masters are running different builds: {}", versions.join(", "));
         problems.push(warning(what, "finish the upgrade, one master at a time"));
     }
     problems

@@ -11,8 +11,8 @@ use super::{Cluster, Problem, error, warning};
 
 /// Leases, and what stops without their holders.
 const ELECTED: [(&str, &str); 2] = [
-    ("kube-scheduler", "the scheduler is not working, so new pods are not scheduled"),
-    ("kube-controller-manager", "the controllers are not working, so pods are not replaced"),
+    ("kube-scheduler", "the scheduler is not working, so new pods are not being scheduled"),
+    ("kube-controller-manager", "the controllers are not working, so pods are not being replaced"),
 ];
 /// Work that waits longer is stuck, or behind a long queue: a warning, as the two look alike.
 const WAIT_SECONDS_MAX: i64 = 60;

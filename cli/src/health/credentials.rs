@@ -49,7 +49,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         ),
         (Some((_, why)), _) if why.contains("expired") => error(
             format!("the API server's certificate has expired, assuming the current time is {now:.0}"),
-            "compare the clocks of this machine and the master; if both are right, restart the master",
+            "compare the clocks on this machine and the master; if both are correct, restart the master",
         ),
         (Some((_, why)), _) => error(
             format!("the API server's certificate does not match this kubeconfig: {why}"),
@@ -61,7 +61,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
             COPY,
         ),
         (None, None) if cluster.is_refused => error(
-            format!("the cluster rejects this kubeconfig's credentials: {reason}"),
+            format!("the cluster rejected this kubeconfig's credentials: {reason}"),
             "doctor needs administrator credentials: use admin.kubeconfig from a master",
         ),
         (None, None) => return Vec::new(),

@@ -55,8 +55,7 @@ fn of_space(name: &str, disk: &Disk) -> Option<Problem> {
         bytes += &format!(", and the store needs {} MiB to accept writes", required >> 20);
     }
     let inodes = format!("{path} has {} of {} inodes free", disk.inodes_free, disk.inodes);
-    let remedy =
-        "delete files or unused images there, or enlarge the disk; running processes recover without a restart";
+    let remedy = "delete files or unused images on that machine, or expand the disk; running processes will recover without a restart";
     let full = |detail| error(format!("the disk on {name} is full: {detail}"), remedy);
     let nearly_full = |detail| warning(format!("the disk on {name} is nearly full: {detail}"), remedy);
     if available < required {

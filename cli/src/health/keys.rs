@@ -59,7 +59,7 @@ fn outdated_backup(cluster: &Cluster) -> Option<Problem> {
     let dropped = cluster.examined.keys.ca_dropped?;
     (cluster.last_backup?.as_second() < dropped).then(|| {
         warning(
-            "the last backup is older than the CA rotation: restoring it would bring back the old CAs and lock out all nodes",
+            "the last backup is older than the CA rotation: restoring it would reinstate the old CAs and lock out all nodes",
             format!("run `forestay backup --to /var/backups/forestay-{dropped}` on a master"),
         )
     })
@@ -72,7 +72,7 @@ fn unregistered(cluster: &Cluster) -> Vec<Problem> {
         warning(
             format!("the machine at {address} holds the certificates for node {name}, but there is no such Node"),
             format!(
-                "this is expected while it starts, or with --runtime none; if you do not recognize the machine, run `forestay revocations create user:system:node:{name}` on a master"
+                "this is expected while the machine is starting or if it uses --runtime none; if you do not recognize it, run `forestay revocations create user:system:node:{name}` on a master"
             ),
         )
     };

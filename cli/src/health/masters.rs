@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use super::{Cluster, Problem, error};
 
 /// The way on without a majority.
-pub const RECOVER: &str = "if half or more of them are permanently lost, run `forestay recover` on a surviving master; this keeps that \
-    master's writes and discards those that only the lost masters have";
+pub const RECOVER: &str = "if half or more of the masters are permanently lost, run `forestay recover` on a surviving master; this keeps that \
+    master's writes and discards any that exist only on the lost masters";
 
 /// How to turn a master of another cluster into a member of the cluster of `successor`. `--force` is safe, because
 /// `--master-only` always saves the data; it is needed because the master's former peers may be gone.
@@ -31,7 +31,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
             ),
             format!(
                 "choose the cluster to keep; {}",
-                rejoin("each master of the other clusters", "a master that you keep")
+                rejoin("each master in the other clusters", "a master that you are keeping")
             ),
         ));
     }
@@ -78,7 +78,7 @@ impl Cluster {
         let problem = |((old, successor), serves)| {
             let state = if serves { "it is still running and may accept writes" } else { "it has stopped serving" };
             let what = format!(
-                "old master {old} belongs to a different cluster from {successor}, where this one was recovered or restored: {state}; it may have writes that the cluster of {successor} lacks"
+                "old master {old} belongs to a different cluster from {successor}, where this cluster was recovered or restored: {state}; it may have writes that are missing from {successor}'s cluster"
             );
             error(what, rejoin(old, successor))
         };

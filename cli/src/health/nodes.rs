@@ -17,7 +17,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         let is_stock = cluster.nodes.iter().any(|node| node.meta().name == name && has_stock_kubelet(node));
         let remedy = match why.to_lowercase().contains("certificate") {
             true if is_stock => {
-                "set `serverTLSBootstrap: true` on the kubelet, and approve its request: `kubectl get csr` lists it"
+                "set `serverTLSBootstrap: true` on the kubelet, and approve its certificate signing request, which `kubectl get csr` lists"
                     .to_owned()
             }
             true => "compare the node's clock with the masters' clocks, and check its log to see why its certificate was not renewed"
@@ -32,7 +32,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     let of_ca = |name: &&str| {
         error(
             format!(
-                "node {name} has a certificate from a CA that the masters do not trust: it missed a CA rotation, or a backup from before one was restored"
+                "node {name} has a certificate from a CA that the masters do not trust: either the node missed a CA rotation, or a backup that predates a rotation was restored"
             ),
             format!(
                 "run `forestay token create --print-join-command` on a master, and restart the node on {name} with the printed command"
@@ -80,7 +80,7 @@ fn of_node(node: &Node) -> Vec<Problem> {
     }
     let pressures = conditions(node).filter(|(condition, holds)| *holds && condition.ends_with("Pressure"));
     problems.extend(pressures.map(|(condition, _)| {
-        warning(format!("node {name} has {condition}"), "free resources on the node, or move pods to other nodes")
+        warning(format!("node {name} has {condition}"), "free up resources on the node, or move pods to other nodes")
     }));
     problems
 }

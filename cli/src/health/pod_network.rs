@@ -72,7 +72,7 @@ async fn lost(
 }
 
 pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
-    let remedy = "allow --pod-cidr in the node's firewall, and check the node's log for proxy errors";
+    let remedy = "allow the --pod-cidr range through the node's firewall, and check the node's log for proxy errors";
     let problem = |LostProbe { node, what }: &LostProbe| error(format!("pods on {node} cannot reach {what}"), remedy);
     cluster.examined.lost_probes.iter().map(problem).collect()
 }

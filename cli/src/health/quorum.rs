@@ -17,7 +17,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     let leads = cluster.stores().any(|(_, store)| store.members.iter().any(|member| member.leads));
     if cluster.stores().next().is_some() && !leads {
         let remedy = format!(
-            "more than half of the masters must be running and able to reach each other on the store's port, 2380; {RECOVER}"
+            "more than half of the masters must be running and able to reach each other on the store's port (2380); {RECOVER}"
         );
         problems.push(error("the masters have no leader, so the cluster cannot accept writes", remedy));
     }
@@ -30,7 +30,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         let (count, less) = (cluster.masters.len(), cluster.masters.len() - 1);
         problems.push(warning(
             format!("{count} masters tolerate no more failures than {less}"),
-            "add another master: `forestay token create --for master --print-join-command` on a master prints the join command; with `--for witness`, a small machine without data is enough",
+            "add another master: `forestay token create --for master --print-join-command` on a master prints the join command; with `--for witness`, a small machine that stores no data is sufficient",
         ));
     }
     problems

@@ -200,7 +200,7 @@ pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
         } else if node.is_answered {
             (
                 format!("pods on {name} are unreachable, although the node is reachable: {}", small.error),
-                "open UDP port 8472 between all nodes, in both directions; if a router or a cloud drops packets with \
+                "open UDP port 8472 between all nodes, in both directions; if a router or cloud network drops packets with \
                  pod addresses, start all nodes with --always-tunnel"
                     .to_owned(),
             )

@@ -32,7 +32,7 @@ pub fn problems(nodes: &[Node]) -> Vec<Problem> {
         (
             plain,
             "the other nodes use WireGuard",
-            "check forestay's log on those nodes: the kernel or the build may lack WireGuard",
+            "check forestay's log on those nodes: the kernel or the build may lack WireGuard support",
         )
     } else if hidden.len() == nodes.len() {
         (

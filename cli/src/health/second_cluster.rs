@@ -10,10 +10,10 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
     let problem = |(url, name)| {
         error(
             format!(
-                "master {name} at {url} belongs to a second cluster with different CAs, and both clusters may accept writes: a backup from before a CA rotation was restored"
+                "master {name} at {url} belongs to a second cluster with different CAs, and both clusters may accept writes: a backup that predates a CA rotation was restored"
             ),
             format!(
-                "to keep this cluster, stop the master on {name}, run `forestay reset --master-only --force` there, and join it again; to keep the other cluster, do that on the masters of this one"
+                "to keep this cluster, stop the master on {name}, run `forestay reset --master-only --force` there, and join it again; to keep the other cluster, follow these steps on this cluster's masters instead"
             ),
         )
     };

@@ -32,14 +32,14 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
     let has_leader = cluster.stores().any(|(_, store)| store.members.iter().any(|member| member.leads));
     for alarm in store.errors.iter().filter(|alarm| has_leader || !alarm.contains("no leader")) {
         let remedy = match alarm.contains("NOSPACE") || alarm.contains("disk is full") {
-            true => "delete unused objects, or free disk space: writes resume automatically",
+            true => "delete unused objects, or free up disk space; writes will resume automatically",
             false => "docs/store/run.md explains what each alarm means and how it clears",
         };
         problems.push(error(format!("the store on {name} reports: {}", alarm.trim()), remedy));
     }
     let lag = cluster.lag_of(store);
     if lag > LAG_MAX {
-        let remedy = "it should catch up automatically; if it does not, its disk or its network is too slow";
+        let remedy = "the master should catch up automatically; if it does not, its disk or network is too slow";
         problems.push(warning(format!("{name} is {lag} entries behind"), remedy));
     }
     if store.quota_bytes > 0 && store.size_bytes > store.quota_bytes / 5 * 4 {

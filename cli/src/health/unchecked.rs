@@ -36,7 +36,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         }
     }
     for (name, found) in found.machines() {
-        found.machine.unchecked.iter().for_each(|why| add(format!("all of {name}"), why.as_str()));
+        found.machine.unchecked.iter().for_each(|why| add(format!("everything on {name}"), why.as_str()));
     }
     found.unchecked.iter().for_each(|(what, why)| add(what.clone(), why.as_str()));
     let problem = |(why, mut names): (&str, Vec<String>)| {
@@ -44,7 +44,8 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
             let more = names.split_off(NAMES_MAX).len();
             names.push(format!("and {more} more"));
         }
-        let remedy = "problems there may be missed; for a full check, run doctor on a master with its admin.kubeconfig";
+        let remedy =
+            "some problems may have been missed; for a full check, run doctor on a master with its admin.kubeconfig";
         warning(format!("could not check {}: {why}", names.join(", ")), remedy)
     };
     by_reason.into_iter().map(problem).collect()

@@ -82,7 +82,7 @@ fn unavailable(
     let home = cluster.nodes.iter().find(|found| found.meta().name == node);
     let (what, remedy) = match cluster.examined.volumes.nodes.get(node) {
         Some(Ok(listed)) if listed.directories.iter().any(|deleted| deleted.name == directory) => (
-            format!("the files of claim {name} are still among the deleted volumes of node {node}"),
+            format!("the files for claim {name} are still among the deleted volumes on node {node}"),
             format!("wait for {node} to move them back; if it does not, check its log"),
         ),
         Some(Ok(listed)) => {
@@ -90,7 +90,7 @@ fn unavailable(
             (
                 format!("the directory for claim {name} is missing on node {node}"),
                 format!(
-                    "run `{restore}` on a master; to start empty and let its backups expire, run `mkdir -p -m 777 {path}` on {node}"
+                    "run `{restore}` on a master; to start with an empty volume and let its backups expire, run `mkdir -p -m 777 {path}` on {node}"
                 ),
             )
         }
@@ -102,8 +102,8 @@ fn unavailable(
                 None => "join another node so that the claim can be restored to it from a backup".to_owned(),
             };
             (
-                format!("the files of claim {name} are on node {node}, which {state}"),
-                format!("bring {node} back; if it is permanently lost, {otherwise}"),
+                format!("the files for claim {name} are on node {node}, which {state}"),
+                format!("bring {node} back online; if it is permanently lost, {otherwise}"),
             )
         }
     };
@@ -117,7 +117,7 @@ fn unavailable(
         return Some(error(what, format!("the node still has the files: run `{adopt}`")));
     }
     // Another node's copy may be stale. Adopting it lets newer backups expire, whereas an orphan outlasts a restore.
-    Some(error(what, format!("{remedy}. Node {} has a copy; if that is newer than the backup, run `{adopt}`", copy.0)))
+    Some(error(what, format!("{remedy}. Node {} has a copy; if it is newer than the backup, run `{adopt}`", copy.0)))
 }
 
 /// A node moves back only its own volumes. A restored claim may have been moved away from `home` before it was deleted.
@@ -130,7 +130,7 @@ fn deleted_copy(inventory: &Inventory, claim: &PersistentVolumeClaim, home: &str
     };
     let copy = inventory.directories().filter(is_candidate).max_by_key(|(_, found)| found.deleted_seconds)?;
     Some(format!(
-        ". Node {} keeps the files of a deleted claim of this name until their retention ends; if they belong to this claim and are newer than the backup, run `{}`",
+        ". Node {} is keeping the files from a deleted claim with the same name until their retention period ends; if they belong to this claim and are newer than the backup, run `{}`",
         copy.0,
         adopt(copy, namespace, name)
     ))
@@ -270,11 +270,11 @@ mod tests {
         let cluster = cluster(&[("missing", "w1"), ("lost", "w9"), ("renamed", "w9")], &[("shop_renamed_pv", 1)]);
         expect![[r#"
             error: the directory for claim shop/missing is missing on node w1
-              run `forestay restore --to-time now --claims shop/missing` on a master; to start empty and let its backups expire, run `mkdir -p -m 777 /v/shop_missing_pv` on w1
-            error: the files of claim shop/lost are on node w9, which has left the cluster
-              bring w9 back; if it is permanently lost, run `forestay restore --to-time now --claims shop/lost --to-node w1` on a master
-            error: the files of claim shop/renamed are on node w9, which has left the cluster
-              bring w9 back; if it is permanently lost, run `forestay restore --to-time now --claims shop/renamed --to-node w1` on a master. Node w1 has a copy; if that is newer than the backup, run `stay volume adopt shop_renamed_pv --node w1 --claim renamed -n shop`
+              run `forestay restore --to-time now --claims shop/missing` on a master; to start with an empty volume and let its backups expire, run `mkdir -p -m 777 /v/shop_missing_pv` on w1
+            error: the files for claim shop/lost are on node w9, which has left the cluster
+              bring w9 back online; if it is permanently lost, run `forestay restore --to-time now --claims shop/lost --to-node w1` on a master
+            error: the files for claim shop/renamed are on node w9, which has left the cluster
+              bring w9 back online; if it is permanently lost, run `forestay restore --to-time now --claims shop/renamed --to-node w1` on a master. Node w1 has a copy; if it is newer than the backup, run `stay volume adopt shop_renamed_pv --node w1 --claim renamed -n shop`
         "#]].assert_eq(&report(&cluster));
     }
 
@@ -308,7 +308,7 @@ mod tests {
         cluster.examined.nodes.insert("w1".into(), Ok(inspection));
         expect![[r#"
             error: the disk on w1 is full: / has 0 of 100 MiB free; its largest volumes: claim shop/db (60Mi), directory shop_deleted_pv (30Mi)
-              delete files or unused images there, or enlarge the disk; running processes recover without a restart. `stay volume list` shows deleted volumes that are kept for undo; to free 30Mi now, run `stay volume purge shop_deleted_pv --node w1 --delete-files`
+              delete files or unused images on that machine, or expand the disk; running processes will recover without a restart. `stay volume list` shows deleted volumes that are kept for undo; to free 30Mi now, run `stay volume purge shop_deleted_pv --node w1 --delete-files`
             warning: claim shop/db uses 60Mi on node w1, more than its size of 10Mi
               sizes are not enforced, so the volume can fill the disk; delete files in it, or run `stay patch pvc db -n shop -p '{"spec":{"resources":{"requests":{"storage":"120Mi"}}}}'`
         "#]].assert_eq(&report(&cluster));

@@ -52,7 +52,7 @@ fn of_masters(cluster: &Cluster) -> Vec<Problem> {
             problems.push(error(what, "open that port to all masters"));
         } else if *is_ahead {
             let what = format!(
-                "{master} lacks writes that another master has committed with the witness, and cannot become the leader"
+                "{master} lacks writes that another master has committed with the witness, so it cannot become the leader"
             );
             problems.push(match leader {
                 Some(leader) => warning(what, format!("keep {leader} running until the other master has caught up")),
@@ -94,7 +94,7 @@ fn of_itself(cluster: &Cluster, witness: &WitnessStatus, now: Timestamp) -> Vec<
     }
     // After the plus sign stands the version of the state machine, which a witness lacks.
     if !cluster.answering().any(|master| master.version.split('+').next() == Some(version.as_str())) {
-        let what = format!("witness {name} runs a different version from the masters: {version}");
+        let what = format!("witness {name} is running a different version from the masters: {version}");
         problems.push(warning(
             what,
             "run `stay upgrade` with the masters' build, or install the same package on the witness and restart it",

@@ -22,28 +22,28 @@ const FAR: isize = isize::MAX;
 
 const HELP: &str = "\
 Tables
-  1 2 3 4, Tab    nodes, workloads, pods, events
-  Up, Down        select; also j and k, PageUp and PageDown, Home and End
-  Enter, w        details: problems, suggested fixes and events
-  l               follow the logs of a pod, or of all pods of a workload
-  s               a shell in a container
-  y               YAML
-  p               the pods of a node or a workload
-  r               set the replicas of a workload
+  1 2 3 4, Tab    switch between nodes, workloads, pods and events
+  Up, Down        select a row (also j, k, PageUp, PageDown, Home and End)
+  Enter, w        show problems, suggested fixes and events
+  l               follow the logs of a pod or of all pods in a workload
+  s               open a shell in a container
+  y               show the object as YAML
+  p               show the pods on a node or in a workload
+  r               scale a workload
   d               delete a pod or a workload, after confirmation
-  :               list any other kind: configmaps, ing, pvc
-  o               order by name, CPU or memory
+  :               list any other kind, such as configmaps, ing or pvc
+  o               sort by name, CPU or memory
   n               choose a namespace
-  /               filter by typing; Esc shows all again
-  !               only failing; again or Esc: all
+  /               filter as you type; Esc clears the filter
+  !               show only failing objects; press ! or Esc to show all
   q               quit
 
-Texts
+Text views
   /               filter lines
-  p               in a log: show the log from before the last restart
-  Esc, q          back to the table
+  p               in the log view, show the log from before the last restart
+  Esc, q          return to the table
 
-Red means failing, and yellow means changing. The number after ! counts failures.";
+Red means failing, and yellow means changing. The number after ! is the failure count.";
 
 impl State {
     pub(super) fn press(&mut self, key: KeyEvent) -> Vec<Command> {

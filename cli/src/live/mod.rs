@@ -188,7 +188,7 @@ impl<'a> View<'a> {
         let command = SHELL.map(str::to_owned).to_vec();
         let flags = StreamFlags { stdin: true, tty: true, quiet: false };
         let has_none = format!(
-            "Container {name:?} has no shell: stay debug -it {pod} -n {namespace} --image=busybox --target={name}"
+            "Container {name:?} has no shell: run stay debug -it {pod} -n {namespace} --image=busybox --target={name}"
         );
         match connect(self.session, container, Some(command), flags, streams).await {
             Ok(Some(code)) if NOT_RUN.contains(&code) => has_none,

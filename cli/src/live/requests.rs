@@ -82,7 +82,7 @@ impl Requests {
                 source.client.delete_object(subject.target, options).await.map(drop)
             }),
             Command::Scale(subject, count) => {
-                self.write(format!("{} is scaled to {count}", subject.title()), async move {
+                self.write(format!("{} was scaled to {count}", subject.title()), async move {
                     let target = Target { subresource: "scale".to_owned(), ..subject.target };
                     let patch = serde_json::json!({"spec": {"replicas": count}}).to_string();
                     source.client.patch_object(target, PatchKind::Merge, patch.into()).await.map(drop)

@@ -130,7 +130,7 @@ fn progress(meta: &ObjectMeta, replicas: &Replicas) -> (String, Health) {
     } else if replicas.observed_generation < meta.generation {
         ("Waiting for its controller".to_owned(), Health::Progressing)
     } else if updated < desired {
-        (format!("{updated} of {desired} pods run the new revision"), Health::Progressing)
+        (format!("{updated} of {desired} pods are running the new revision"), Health::Progressing)
     } else if old > 0 {
         (format!("{old} pods from old revisions remain"), Health::Progressing)
     } else if ready < desired {
@@ -226,7 +226,7 @@ mod tests {
         });
         expect![[r#"
             3/3 Progressing: Waiting for its controller
-            3/3 Progressing: 1 of 3 pods run the new revision
+            3/3 Progressing: 1 of 3 pods are running the new revision
             3/3 Progressing: 1 pods from old revisions remain
             2/3 Progressing: 1 of 3 pods are not ready
             3/3 Healthy: All pods are ready

@@ -74,7 +74,7 @@ fn kustomized(folder: &str, builders: &[(&str, &str)]) -> anyhow::Result<String>
         return String::from_utf8(output.stdout).with_context(|| format!("cannot read the output of {program}"));
     }
     bail!(
-        "-k needs kustomize or kubectl in PATH to build {folder:?}: install one of them, or pass built manifests with -f"
+        "-k requires kustomize or kubectl in PATH to build {folder:?}: install one of them, or pass prebuilt manifests with -f"
     )
 }
 
@@ -150,6 +150,6 @@ mod tests {
         assert_eq!(kustomized("web", &[missing, ("echo", "kustomize")]).unwrap(), "kustomize -- web\n");
         let failed = kustomized("web", &[("false", "build"), ("echo", "kustomize")]).unwrap_err();
         assert!(failed.to_string().starts_with("`false build web` failed"), "{failed}");
-        assert!(kustomized("web", &[missing]).unwrap_err().to_string().contains("needs kustomize or kubectl"));
+        assert!(kustomized("web", &[missing]).unwrap_err().to_string().contains("requires kustomize or kubectl"));
     }
 }

@@ -36,11 +36,12 @@ pub use template::{Template, TemplateFlags};
 /// Output flags.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct PrintFlags {
-    /// Output format: wide, yaml, kyaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=TEMPLATE, go-template=TEMPLATE,
-    /// custom-columns=TITLE:PATH,...; jsonpath-file=, go-template-file= and custom-columns-file= read a file
+    /// Output format: wide, yaml, kyaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=TEMPLATE,
+    /// go-template=TEMPLATE, custom-columns=TITLE:PATH,...; jsonpath-file=, go-template-file= and custom-columns-file=
+    /// read the template from a file
     #[arg(short = 'o', long = "output", global = true, value_name = "FORMAT")]
     pub output: Option<Format>,
-    /// Show managedFields in YAML and JSON
+    /// Show managedFields in YAML and JSON output
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub show_managed_fields: bool,
 }

@@ -3,7 +3,7 @@
 use super::label::{Field, MetadataFlags};
 use crate::{output::Streams, session::Session};
 
-/// Set and remove annotations: `stay annotate pod web note=tested old-`
+/// Set and remove annotations. Example: `stay annotate pod web note=tested old-`
 #[derive(Debug, clap::Args)]
 pub struct Annotate {
     #[command(flatten)]

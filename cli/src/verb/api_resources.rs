@@ -25,7 +25,7 @@ pub struct ApiResources {
     /// List only resources that support all of these verbs
     #[arg(long, value_delimiter = ',')]
     pub verbs: Vec<String>,
-    /// Omit headers
+    /// Omit column headers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
     /// Sort by name or kind [default: group and name]

@@ -54,12 +54,12 @@ pub struct Apply {
     /// Apply to a subresource, such as status or scale; requires --server-side
     #[arg(long)]
     pub subresource: Option<String>,
-    /// Overwrite fields that others have changed; cannot be set to false (use --server-side to detect conflicts)
+    /// Overwrite fields that other clients have changed; cannot be set to false (use --server-side to detect conflicts)
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub overwrite: bool,
     #[command(flatten)]
     pub prune_flags: PruneFlags,
-    /// Allow --prune to consider all objects, without a selector
+    /// Allow --prune to consider all objects when no selector is specified
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
     #[command(flatten)]
@@ -314,7 +314,7 @@ impl Apply {
             Err(error) => Err(match session.create(manifest.target(), former, self.options()).await {
                 Ok(_) => error.context("the previous object was recreated"),
                 Err(lost) => {
-                    error.context(format!("the previous object was deleted and cannot be restored ({lost:#})"))
+                    error.context(format!("the previous object was deleted and could not be restored ({lost:#})"))
                 }
             }),
         }

@@ -9,10 +9,10 @@ use crate::{
     session::Session,
 };
 
-/// Attach to the main process of a container: `stay attach -it web`
+/// Attach to the main process of a container. Example: `stay attach -it web`
 #[derive(Debug, clap::Args)]
 pub struct Attach {
-    /// POD, or TYPE/NAME of a resource that selects pods
+    /// Pod name, or the TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: String,
     /// Container name
@@ -21,7 +21,7 @@ pub struct Attach {
     /// Pass standard input to the container
     #[arg(short = 'i', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub stdin: bool,
-    /// Standard input is a TTY
+    /// Treat standard input as a TTY
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub tty: bool,
     /// Print only the container's output

@@ -23,7 +23,7 @@ use reconcile::Reconcile;
 
 mod reconcile;
 
-/// Check permissions: `stay auth can-i create deployments`, `stay auth whoami`
+/// Check permissions. Examples: `stay auth can-i create deployments`, `stay auth whoami`
 #[derive(Debug, clap::Args)]
 pub struct Auth {
     #[command(subcommand)]
@@ -37,10 +37,10 @@ pub enum Action {
     Whoami(Whoami),
 }
 
-/// Check whether an action is allowed; exits with 1 if it is not
+/// Check whether an action is allowed. Exits with code 1 if it is not
 #[derive(Debug, clap::Args)]
 pub struct CanI {
-    /// Action to check: VERB followed by TYPE, TYPE/NAME or a path such as /healthz; * matches all
+    /// Action to check: VERB followed by TYPE, TYPE/NAME or a path such as /healthz; * is a wildcard
     #[arg(value_name = "VERB TYPE | TYPE/NAME | PATH", num_args = 0..=2)]
     pub words: Vec<String>,
     /// Subresource to check, such as log or scale
@@ -52,7 +52,7 @@ pub struct CanI {
     /// List all allowed actions
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub list: bool,
-    /// Omit headers with --list
+    /// Omit column headers from the --list output
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
     /// Print nothing; only set the exit code
@@ -60,7 +60,7 @@ pub struct CanI {
     pub quiet: bool,
 }
 
-/// Show the user name and groups that the server authenticates you as
+/// Show your username and groups, as authenticated by the server
 #[derive(Debug, clap::Args)]
 pub struct Whoami {
     /// Output format: yaml, json or jsonpath=TEMPLATE

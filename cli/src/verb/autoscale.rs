@@ -14,12 +14,12 @@ use crate::{
     session::{Session, write_options},
 };
 
-/// Scale a workload based on its resource usage: `stay autoscale deployment/web --max=10 --cpu=70%`
+/// Scale a workload based on its resource usage. Example: `stay autoscale deployment/web --max=10 --cpu=70%`
 #[derive(Debug, clap::Args)]
 pub struct Autoscale {
-    /// TYPE NAME... or TYPE/NAME...
+    /// Workloads to autoscale, as TYPE NAME... or TYPE/NAME...
     pub words: Vec<String>,
-    /// Minimum number of replicas; 1 by default
+    /// Minimum number of replicas [default: 1]
     #[arg(long, allow_negative_numbers = true)]
     pub min: Option<i32>,
     /// Maximum number of replicas
@@ -28,7 +28,7 @@ pub struct Autoscale {
     /// Target average CPU usage, as a percentage of requests (70%) or a quantity (500m)
     #[arg(long)]
     pub cpu: Option<String>,
-    /// Same as --cpu, in percent
+    /// Same as --cpu, but specified as a percentage
     #[arg(long, conflicts_with = "cpu", hide = true)]
     pub cpu_percent: Option<i32>,
     /// Target average memory usage, as a percentage of requests (70%) or a quantity (200Mi)
@@ -39,13 +39,13 @@ pub struct Autoscale {
     pub name: Option<String>,
     #[command(flatten)]
     pub files: Filenames,
-    /// Print what would be done: "client" sends no request, "server" runs all checks without saving changes
+    /// Preview the changes; "client" sends no request, and "server" runs all checks without saving anything
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
     /// Name of the field manager
     #[arg(long, default_value = "stay")]
     pub field_manager: String,
-    /// Save the configuration in an annotation, for a later `stay apply`
+    /// Save the configuration in an annotation for later use by `stay apply`
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub save_config: bool,
     #[command(flatten)]
@@ -125,7 +125,8 @@ impl Autoscale {
         let (api_version, kind) = ("autoscaling/v2", "HorizontalPodAutoscaler");
         let metadata = json!({"name": name, "namespace": namespace});
         let value = json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec});
-        let info = resource::of_kind(api_version, kind).context("cannot find HorizontalPodAutoscalers")?;
+        let info =
+            resource::of_kind(api_version, kind).context("cannot find the HorizontalPodAutoscaler resource type")?;
         let manifest = Manifest { source: String::new(), info, value, namespace: namespace.to_owned(), name };
         let declared = if self.save_config { last_applied::annotated(&manifest.value) } else { manifest.value.clone() };
         let mut object = manifest.object(&declared)?;

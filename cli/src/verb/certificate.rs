@@ -19,7 +19,7 @@ use crate::{
 /// Tries, if somebody else changes the request at the same time.
 const ATTEMPTS: usize = 10;
 
-/// Approve or deny certificate requests: `stay certificate approve jane`
+/// Approve or deny certificate signing requests. Example: `stay certificate approve jane`
 #[derive(Debug, clap::Args)]
 pub struct Certificate {
     #[command(subcommand)]
@@ -37,7 +37,7 @@ pub enum Action {
 /// The requests of a command.
 #[derive(Debug, clap::Args)]
 pub struct Requests {
-    /// Names of CertificateSigningRequests
+    /// Names of the CertificateSigningRequests
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
     #[command(flatten)]
@@ -108,7 +108,7 @@ impl Decision {
                 written => return written,
             }
         }
-        bail!("the request is being modified concurrently: try again")
+        bail!("the certificate request is being modified concurrently: try again")
     }
 
     /// Adds the condition; false if the request has it. The server dates it.

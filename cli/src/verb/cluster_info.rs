@@ -6,7 +6,7 @@ use crate::{output::Streams, session::Session};
 
 const CLUSTER_SERVICE: &str = "kubernetes.io/cluster-service=true";
 
-/// Show the addresses of the control plane and of cluster services
+/// Show the addresses of the control plane and cluster services
 #[derive(Debug, clap::Args)]
 pub struct ClusterInfo {}
 

@@ -21,7 +21,7 @@ pub const COMPLETE: &str = "__complete";
 /// The shell waits for the answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// Print a completion script for a shell: `source <(stay completion bash)`
+/// Print a shell completion script. Example: `source <(stay completion bash)`
 #[derive(Debug, clap::Args)]
 pub struct Completion {
     /// Shell to generate completions for

@@ -31,7 +31,7 @@ const HIDDEN: [(&str, &str); 5] = [
 /// Fields that name a file; those with the same name and `-data` have its content.
 const FILES: [&str; 3] = ["certificate-authority", "client-certificate", "client-key"];
 
-/// Show and change kubeconfig files: `stay config use-context home`
+/// View and modify kubeconfig files. Example: `stay config use-context home`
 #[derive(Debug, clap::Args)]
 pub struct Config {
     #[command(subcommand)]
@@ -62,7 +62,7 @@ pub enum Action {
     },
 }
 
-/// Show the merged kubeconfig files
+/// Show the merged kubeconfig settings
 #[derive(Debug, clap::Args)]
 pub struct View {
     /// Show only the entries used by the current context
@@ -71,7 +71,7 @@ pub struct View {
     /// Include certificates, keys and other secrets
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub raw: bool,
-    /// Include the content of referenced files; implies --raw
+    /// Include the contents of referenced files; implies --raw
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub flatten: bool,
     /// Output format: yaml, json or jsonpath=TEMPLATE
@@ -82,24 +82,24 @@ pub struct View {
 /// List contexts; * marks the current one
 #[derive(Debug, clap::Args)]
 pub struct GetContexts {
-    /// Contexts to list; defaults to all
+    /// Names of the contexts to list; by default, all are listed
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
     /// Print only names
     #[arg(short, long, value_name = "FORMAT", value_parser = ["name"])]
     pub output: Option<String>,
-    /// Omit headers
+    /// Omit column headers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
 }
 
-/// Create or change a context using --cluster, --user and --namespace
+/// Create or modify a context using --cluster, --user and --namespace
 #[derive(Debug, clap::Args)]
 pub struct SetContext {
     /// Name of the context
     #[arg(required_unless_present = "current", conflicts_with = "current")]
     pub name: Option<String>,
-    /// Change the current context
+    /// Modify the current context
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub current: bool,
 }

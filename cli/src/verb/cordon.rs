@@ -11,7 +11,7 @@ use crate::{
     session::Session,
 };
 
-/// Mark nodes as unschedulable: new pods go to other nodes
+/// Mark nodes as unschedulable so that new pods are scheduled elsewhere
 #[derive(Debug, clap::Args)]
 pub struct Cordon {
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub struct Uncordon {
 /// The nodes of a command.
 #[derive(Debug, clap::Args)]
 pub struct Nodes {
-    /// Names of nodes
+    /// Names of the nodes
     #[arg(value_name = "NODE")]
     pub names: Vec<String>,
     /// Label selector for the nodes, such as key1=value1,key2!=value2,key3 in (a,b)

@@ -24,12 +24,13 @@ use crate::{output::Streams, remote_command::open, session::Session};
 /// Bound of the queue between the network and the archive.
 const QUEUED_MAX: usize = 16;
 
-/// Copy files to or from a container that has tar: `stay cp web:/etc/hosts hosts`, `stay cp site web:/srv -c app`
+/// Copy files to or from a container that has tar installed. Examples: `stay cp web:/etc/hosts hosts`,
+/// `stay cp site web:/srv -c app`
 #[derive(Debug, clap::Args)]
 pub struct Cp {
-    /// File or directory to copy: PATH or [NAMESPACE/]POD:PATH
+    /// File or directory to copy, as PATH or [NAMESPACE/]POD:PATH
     pub source: String,
-    /// File or directory to copy: PATH or [NAMESPACE/]POD:PATH
+    /// Destination path, as PATH or [NAMESPACE/]POD:PATH
     pub destination: String,
     /// Container name
     #[arg(short, long)]
@@ -53,7 +54,7 @@ impl<'a> Location<'a> {
             _ if Path::new(text).is_absolute() => Self::Local(text),
             // `./a:b` and `/a:b` are local.
             Some((pod, path)) if !pod.starts_with(['.', '/']) && !pod.is_empty() => match pod.split_once('/') {
-                Some((_, pod)) if pod.contains('/') => bail!("pod should have the form [NAMESPACE/]POD: {text}"),
+                Some((_, pod)) if pod.contains('/') => bail!("the pod must be specified as [NAMESPACE/]POD: {text}"),
                 Some((namespace, pod)) => Self::Remote { namespace: Some(namespace), pod, path },
                 None => Self::Remote { namespace: None, pod, path },
             },
@@ -194,7 +195,7 @@ async fn run(
             Some(Output::ExitCode(0)) => return Ok(()),
             Some(Output::ExitCode(code)) => {
                 let errors = String::from_utf8_lossy(&errors);
-                bail!("{} in the container exited with code {code}: {}", command[0], errors.trim());
+                bail!("the {} command in the container exited with code {code}: {}", command[0], errors.trim());
             }
             None => {}
         }

@@ -23,20 +23,20 @@ mod workload;
 
 pub use service::target_port;
 
-/// Create objects from files or from the command line: `stay create deployment web --image=nginx`
+/// Create objects from files or from the command line. Example: `stay create deployment web --image=nginx`
 #[derive(Debug, clap::Args)]
 pub struct Create {
-    /// `namespace NAME` or `serviceaccount NAME`; for other kinds, use a subcommand or -f
+    /// Object to create, as `namespace NAME` or `serviceaccount NAME`; for other kinds, use a subcommand or -f
     #[arg(value_name = "KIND NAME", num_args = 0..=2)]
     pub words: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,
     #[command(flatten)]
     pub flags: CreateFlags,
-    /// Create only objects with these labels, such as key1=value1,key2!=value2
+    /// Create only objects that match this label selector, such as key1=value1,key2!=value2
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// Send the file unchanged with POST to a REST API path, and print the response
+    /// Send the unmodified file to this REST API path in a POST request, and print the response
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
     #[command(subcommand)]
@@ -50,7 +50,7 @@ pub struct CreateFlags {
     pub write_flags: WriteFlags,
     #[command(flatten)]
     pub print_flags: PrintFlags,
-    /// Save the configuration in an annotation, for a later `stay apply`
+    /// Save the configuration in an annotation for later use by `stay apply`
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub save_config: bool,
 }

@@ -29,7 +29,7 @@ use crate::{
 };
 use profile::{Keep, Profile, Style};
 
-/// Debug a pod or a node: `stay debug -it web --image=busybox`, `stay debug -it node/n1 --image=busybox`
+/// Debug a pod or a node. Examples: `stay debug -it web --image=busybox`, `stay debug -it node/n1 --image=busybox`
 #[derive(Debug, clap::Args)]
 pub struct Debug {
     /// Pod or node to debug: POD, pod/NAME or node/NAME
@@ -37,25 +37,25 @@ pub struct Debug {
     pub targets: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,
-    /// Image of the new container
+    /// Image to use for the new container
     #[arg(long)]
     pub image: Option<String>,
-    /// Name of the new container, or with --copy-to, of an existing container to change
+    /// Name of the new container; with --copy-to, this can also be an existing container to modify
     #[arg(short, long)]
     pub container: Option<String>,
     /// Share this container's process namespace
     #[arg(long, value_name = "CONTAINER", conflicts_with = "copy_to")]
     pub target: Option<String>,
-    /// Make a copy of the pod with this name, and leave the original unchanged
+    /// Copy the pod under this name, leaving the original unchanged
     #[arg(long, value_name = "NAME")]
     pub copy_to: Option<String>,
     /// Delete the original pod when making a copy
     #[arg(long, requires = "copy_to", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub replace: bool,
-    /// Run the copy on the same node
+    /// Run the copy on the same node as the original pod
     #[arg(long, requires = "copy_to", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub same_node: bool,
-    /// Change container images in the copy; * matches all
+    /// Change container images in the copy; * matches all containers
     #[arg(long, requires = "copy_to", value_name = "CONTAINER=IMAGE", value_delimiter = ',')]
     pub set_image: Vec<String>,
     /// Let the containers in the copy see each other's processes [default: true, unless the pod specifies otherwise]
@@ -66,10 +66,10 @@ pub struct Debug {
     /// Environment variable to set in the container
     #[arg(long, value_name = "NAME=VALUE", value_delimiter = ',')]
     pub env: Vec<String>,
-    /// When to pull the image
+    /// Image pull policy for the container
     #[arg(long, value_parser = ["Always", "IfNotPresent", "Never"])]
     pub image_pull_policy: Option<String>,
-    /// Security profile of the container
+    /// Security profile to apply to the container
     #[arg(long, value_enum, default_value_t = Profile::General)]
     pub profile: Profile,
     /// JSON or YAML file with a partial container spec to merge into the new container
@@ -78,10 +78,10 @@ pub struct Debug {
     /// Pass standard input to the container
     #[arg(short = 'i', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub stdin: bool,
-    /// Standard input is a TTY
+    /// Treat standard input as a TTY
     #[arg(short, long, requires = "stdin", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub tty: bool,
-    /// Attach to the container once it is running; the default with -i
+    /// Attach to the container once it is running; enabled by default with -i
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub attach: Option<bool>,
     /// Print only the container's output
@@ -90,7 +90,7 @@ pub struct Debug {
     /// Pass everything after -- as arguments instead of as the command
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub arguments_only: bool,
-    /// The command and its arguments, after --
+    /// Command to run and its arguments, specified after --
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }

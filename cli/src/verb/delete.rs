@@ -16,10 +16,10 @@ use crate::{
     watch,
 };
 
-/// Delete objects: `stay delete pod web`, `stay delete -f web.yaml`, `stay delete pods -l app=web`
+/// Delete objects. Examples: `stay delete pod web`, `stay delete -f web.yaml`, `stay delete pods -l app=web`
 #[derive(Debug, clap::Args)]
 pub struct Delete {
-    /// TYPE NAME..., TYPE/NAME..., or TYPE with -l or --all
+    /// Objects to delete, as TYPE NAME..., TYPE/NAME..., or TYPE with -l or --all
     pub words: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,
@@ -31,19 +31,20 @@ pub struct Delete {
     /// Select all objects of this type in the namespace
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
-    /// Wait until the objects are gone
+    /// Wait until the objects have been deleted
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub wait: bool,
-    /// How long to wait, such as 30s or 5m; 0s waits indefinitely
+    /// Maximum time to wait, such as 30s or 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
-    /// Seconds to allow pods to terminate; -1 uses each pod's grace period; 0 is treated as 1 unless --force is set
+    /// Termination grace period, in seconds; -1 uses each pod's own setting, and 0 is treated as 1 unless --force is
+    /// set
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub grace_period: i64,
     /// Use a grace period of 1 second
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub now: bool,
-    /// Delete immediately, without waiting for the node to confirm
+    /// Delete immediately, without waiting for confirmation from the node
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
     /// How to delete dependent objects: background, foreground or orphan
@@ -52,13 +53,13 @@ pub struct Delete {
     /// Ignore objects that do not exist
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub ignore_not_found: bool,
-    /// Print what would be done: "client" sends no request, "server" runs all checks without saving changes
+    /// Preview the changes; "client" sends no request, and "server" runs all checks without saving anything
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
-    /// List the objects, and ask before deleting them
+    /// List the objects and ask for confirmation before deleting them
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub interactive: bool,
-    /// Send DELETE to a REST API path, with the -f file as the body, and print the response
+    /// Send a DELETE request to this REST API path, with the -f file as the body, and print the response
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
 }

@@ -36,10 +36,10 @@ mod workload;
 pub use access::rule_rows;
 pub use pod::template as pod_template;
 
-/// Show objects in full, with their events: `stay describe pod web`
+/// Show detailed information about objects, including their events. Example: `stay describe pod web`
 #[derive(Debug, clap::Args)]
 pub struct Describe {
-    /// TYPE, TYPE NAME-OR-PREFIX..., or TYPE/NAME...
+    /// Objects to describe, as TYPE, TYPE NAME-OR-PREFIX..., or TYPE/NAME...
     pub words: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,

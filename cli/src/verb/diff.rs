@@ -23,7 +23,8 @@ fn is_safe(argument: &&str) -> bool {
     argument.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '=')
 }
 
-/// Show what apply would change, or with --at what has changed since a time; exits with 1 if there are differences
+/// Show what apply would change or, with --at, what has changed since a given time. Exits with code 1 if there are
+/// differences
 #[derive(Debug, clap::Args)]
 pub struct Diff {
     /// Objects to compare when using --at: TYPE or TYPE/NAME...; defaults to the whole namespace
@@ -37,7 +38,7 @@ pub struct Diff {
     /// Name of the field manager
     #[arg(long, default_value = "stay")]
     pub field_manager: String,
-    /// Include managedFields
+    /// Include managedFields in the diff
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub show_managed_fields: bool,
     /// Show the values of Secrets

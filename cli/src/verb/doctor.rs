@@ -9,7 +9,7 @@ use crate::{
     session::Session,
 };
 
-/// Diagnose the cluster: print problems with suggested fixes; exits with 1 on errors
+/// Diagnose cluster problems and suggest fixes. Exits with code 1 if errors are found
 #[derive(Debug, clap::Args)]
 pub struct Doctor {
     /// Output format: yaml, json or jsonpath=TEMPLATE

@@ -35,17 +35,17 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Bound of the queue of output lines.
 const LINES_QUEUED_MAX: usize = 64;
 
-/// Prepare nodes for maintenance: cordon them and evict their pods
+/// Prepare nodes for maintenance by cordoning them and evicting their pods
 #[derive(Debug, clap::Args)]
 pub struct Drain {
     #[command(flatten)]
     pub nodes: Nodes,
     #[command(flatten)]
     pub filters: PodFilters,
-    /// Seconds to allow pods to terminate; -1 uses each pod's grace period
+    /// Termination grace period, in seconds; -1 uses each pod's own setting
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub grace_period: i64,
-    /// How long to wait, such as 30s or 5m; 0s waits indefinitely
+    /// Maximum time to wait, such as 30s or 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
     /// Label selector for the pods to evict
@@ -70,7 +70,7 @@ pub struct PodFilters {
     /// Also evict pods that use emptyDir volumes; their data will be lost
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", alias = "delete-local-data")]
     pub delete_emptydir_data: bool,
-    /// Do not wait for pods that have been terminating for more than this many seconds; 0 waits for all
+    /// Do not wait for pods that have been terminating for more than this many seconds; 0 waits for all pods
     #[arg(long, default_value_t = 0)]
     pub skip_wait_for_delete_timeout: u32,
 }

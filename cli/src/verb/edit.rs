@@ -23,14 +23,14 @@ use crate::{
 
 const HEADER: &str = "\
 # Change the objects below and save the file. These lines are ignored; an empty file cancels the edit.
-# If the server rejects a change, the file is reopened with the reason.
+# If the server rejects a change, the file is reopened with the error message.
 #
 ";
 
-/// Edit objects with $KUBE_EDITOR, $EDITOR or vi: `stay edit deployment web`
+/// Edit objects with $KUBE_EDITOR, $EDITOR or vi. Example: `stay edit deployment web`
 #[derive(Debug, clap::Args)]
 pub struct Edit {
-    /// TYPE NAME..., TYPE/NAME..., or TYPE for all of its objects
+    /// Objects to edit, as TYPE NAME..., TYPE/NAME..., or TYPE alone for all objects of that type
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
     #[command(flatten)]
@@ -213,7 +213,7 @@ fn has_content(path: &Path, text: &str) -> bool {
 
 /// Keeps the edited file, and fails.
 fn keep(file: TempPath, streams: &mut Streams<'_>, problem: &str) -> anyhow::Result<()> {
-    let path = file.keep().context("cannot keep the edited file")?;
+    let path = file.keep().context("cannot preserve the edited file")?;
     writeln!(streams.err, "A copy of your changes has been stored to {:?}", path.display().to_string())?;
     bail!("{problem}")
 }

@@ -16,13 +16,13 @@ use crate::{
     session::{Session, target},
 };
 
-/// Show events in chronological order: `stay events --for pod/web --watch`
+/// Show events in chronological order. Example: `stay events --for pod/web --watch`
 #[derive(Debug, clap::Args)]
 pub struct Events {
     /// Show only events for this object
     #[arg(long = "for", value_name = "TYPE/NAME")]
     pub object: Option<String>,
-    /// Show only events of these types: Normal, Warning
+    /// Show only events of these types (Normal or Warning)
     #[arg(long, value_delimiter = ',', value_parser = ["Normal", "Warning"], ignore_case = true)]
     pub types: Vec<String>,
     /// Include all namespaces
@@ -31,7 +31,7 @@ pub struct Events {
     /// After listing the events, watch for new ones
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub watch: bool,
-    /// Omit headers
+    /// Omit column headers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
     #[command(flatten)]

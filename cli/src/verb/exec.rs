@@ -9,10 +9,10 @@ use crate::{
     session::Session,
 };
 
-/// Run a command in a container: `stay exec -it web -- sh`
+/// Run a command in a container. Example: `stay exec -it web -- sh`
 #[derive(Debug, clap::Args)]
 pub struct Exec {
-    /// POD, or TYPE/NAME of a resource that selects pods
+    /// Pod name, or the TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: String,
     /// Container name
@@ -21,7 +21,7 @@ pub struct Exec {
     /// Pass standard input to the container
     #[arg(short = 'i', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub stdin: bool,
-    /// Standard input is a TTY
+    /// Treat standard input as a TTY
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub tty: bool,
     /// Print only the output of the remote command
@@ -29,7 +29,7 @@ pub struct Exec {
     pub quiet: bool,
     #[command(flatten)]
     pub pod_flags: PodFlags,
-    /// The command and its arguments, after --
+    /// Command to run and its arguments, specified after --
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }

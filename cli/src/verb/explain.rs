@@ -15,7 +15,7 @@ use crate::{
     session::Session,
 };
 
-/// Explain a resource or one of its fields: `stay explain pod.spec.containers`
+/// Explain a resource or one of its fields. Example: `stay explain pod.spec.containers`
 #[derive(Debug, clap::Args)]
 pub struct Explain {
     /// Resource or field to explain: TYPE or TYPE.field.field

@@ -20,10 +20,10 @@ use crate::{
 /// Longest name of a Service.
 const NAME_LENGTH_MAX: usize = 63;
 
-/// Create a Service for a workload: `stay expose deployment web --port=80 --target-port=8080`
+/// Create a Service for a workload. Example: `stay expose deployment web --port=80 --target-port=8080`
 #[derive(Debug, clap::Args)]
 pub struct Expose {
-    /// TYPE NAME or TYPE/NAME
+    /// Object to expose, as TYPE NAME or TYPE/NAME
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
     #[command(flatten)]
@@ -40,22 +40,22 @@ pub struct Expose {
     /// Name of the Service [default: the name of the exposed object]
     #[arg(long)]
     pub name: Option<String>,
-    /// Labels that select the pods [default: the selector of the exposed object]
+    /// Label selector for the pods [default: the selector of the exposed object]
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
     pub selector: Vec<String>,
-    /// Labels of the Service [default: the labels of the exposed object]
+    /// Labels to set on the Service [default: the labels of the exposed object]
     #[arg(short, long, value_name = "KEY=VALUE", value_delimiter = ',')]
     pub labels: Vec<String>,
     /// Type of the Service
     #[arg(long = "type", value_name = "TYPE", value_parser = ["ClusterIP", "NodePort", "LoadBalancer", "ExternalName"])]
     pub kind: Option<String>,
-    /// Address of the Service; None for a headless Service
+    /// Cluster IP address of the Service; use None for a headless Service
     #[arg(long = "cluster-ip", value_name = "ADDRESS")]
     pub cluster_ip: Option<String>,
-    /// An additional address at which nodes accept traffic for the Service
+    /// Additional IP address on which nodes accept traffic for the Service
     #[arg(long = "external-ip", value_name = "ADDRESS")]
     pub external_ip: Option<String>,
-    /// Address of the load balancer
+    /// IP address of the load balancer
     #[arg(long = "load-balancer-ip", value_name = "ADDRESS")]
     pub load_balancer_ip: Option<String>,
     /// Session affinity; ClientIP sends all connections from a client to the same pod

@@ -26,10 +26,10 @@ mod served;
 use printer::Printer;
 use rows::Rows;
 
-/// Show objects: `stay get pods`, `stay get rc/web svc/web`, `stay get all -A`
+/// Show objects. Examples: `stay get pods`, `stay get rc/web svc/web`, `stay get all -A`
 #[derive(Debug, Default, clap::Args)]
 pub struct Get {
-    /// TYPE, TYPE NAME..., or TYPE/NAME...; separate multiple types with commas
+    /// Objects to show, as TYPE, TYPE NAME..., or TYPE/NAME...; separate multiple types with commas
     pub words: Vec<String>,
     #[command(flatten)]
     pub files: Filenames,
@@ -40,13 +40,13 @@ pub struct Get {
     /// After listing the objects, watch for changes
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub watch: bool,
-    /// Watch for changes without listing first
+    /// Watch for changes without listing the objects first
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub watch_only: bool,
     /// Print the type of each watch event: ADDED, MODIFIED or DELETED
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub output_watch_events: bool,
-    /// Omit headers
+    /// Omit column headers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
     /// Show all labels in the last column
@@ -64,13 +64,13 @@ pub struct Get {
     /// Ignore objects that do not exist
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub ignore_not_found: bool,
-    /// Show a subresource of the named objects: status, scale, resize
+    /// Show a subresource of the named objects, such as status, scale or resize
     #[arg(long)]
     pub subresource: Option<String>,
-    /// Fetch lists in pages of this size; 0 disables paging
+    /// Fetch lists in pages of this size; 0 disables pagination
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     pub chunk_size: u32,
-    /// Show the objects, without their status, as they were at this time, such as 09:30 or 1h (one hour ago)
+    /// Show the objects as they were at this time, such as 09:30 or 1h (one hour ago); status is not included
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true, conflicts_with_all = ["watch", "watch_only", "subresource", "raw", "field_selector"])]
     pub at: Option<i64>,
     /// Print the server's response for a REST API path, such as /readyz
@@ -228,7 +228,7 @@ impl Get {
             return Ok(());
         }
         if self.at.is_some() && matches!(self.print_flags.output, None | Some(Format::Wide)) {
-            writeln!(streams.err, "The history does not record status: status columns are empty or 0.")?;
+            writeln!(streams.err, "The history does not record status, so status columns are empty or show 0.")?;
         }
         let rows = self.rows(is_mixed);
         let is_one_table =

@@ -11,21 +11,21 @@ use crate::{
     session::Session,
 };
 
-/// Show who changed what, in chronological order: `stay history deployment/web`, `stay history --since 1h`
+/// Show who changed what, in chronological order. Examples: `stay history deployment/web`, `stay history --since 1h`
 #[derive(Debug, clap::Args)]
 pub struct History {
-    /// TYPE, TYPE NAME... or TYPE/NAME...; defaults to the whole namespace
+    /// Objects to show changes for, as TYPE, TYPE NAME... or TYPE/NAME...; defaults to the whole namespace
     pub words: Vec<String>,
     /// Include all namespaces and cluster-scoped objects
     #[arg(short = 'A', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all_namespaces: bool,
-    /// Show only changes since this time, such as 1h, 09:30, 2026-01-31 09:30
+    /// Show only changes since this time, such as 1h, 09:30 or 2026-01-31 09:30
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true)]
     pub since: Option<i64>,
     /// Maximum number of changes to show
     #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: u32,
-    /// Show the values of Secrets, if they are kept
+    /// Show the values of Secrets, if they are stored in the history
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub show_secrets: bool,
     /// Permanently delete the history of the named objects

@@ -31,7 +31,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Messages that wait for the network.
 const QUEUED_MAX: usize = 4;
 
-/// List, import and remove images on nodes: `stay image import web.tar`
+/// List, import and remove images on nodes. Example: `stay image import web.tar`
 #[derive(Debug, clap::Args)]
 pub struct Image {
     #[command(subcommand)]
@@ -48,14 +48,14 @@ pub enum ImageAction {
     Remove(RemoveImages),
 }
 
-/// Show the images on nodes
+/// List the images stored on nodes
 #[derive(Debug, clap::Args)]
 pub struct ListImages {
     #[command(flatten)]
     pub nodes: ImageNodes,
 }
 
-/// Copy images to nodes, from `docker save` archives, or from directories or archives in the OCI layout
+/// Copy images to nodes from `docker save` archives or OCI layouts (directories or archives)
 #[derive(Debug, clap::Args)]
 pub struct ImportImages {
     /// Archives or directories to import; use - to read an archive from standard input
@@ -68,10 +68,10 @@ pub struct ImportImages {
     pub nodes: ImageNodes,
 }
 
-/// Remove images from nodes, except images in use
+/// Remove images from nodes, unless the images are in use
 #[derive(Debug, clap::Args)]
 pub struct RemoveImages {
-    /// Names or IDs of images
+    /// Names or IDs of the images to remove
     #[arg(value_name = "IMAGE", required = true)]
     pub images: Vec<String>,
     #[command(flatten)]

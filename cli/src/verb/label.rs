@@ -15,7 +15,7 @@ use crate::{
     session::{Session, write_options},
 };
 
-/// Set and remove labels: `stay label pod web tier=front old-`
+/// Set and remove labels. Example: `stay label pod web tier=front old-`
 #[derive(Debug, clap::Args)]
 pub struct Label {
     #[command(flatten)]
@@ -31,7 +31,7 @@ impl Label {
 /// Flags of `label` and `annotate`.
 #[derive(Debug, clap::Args)]
 pub struct MetadataFlags {
-    /// TYPE NAME... or TYPE/NAME..., then KEY=VALUE to set or KEY- to remove
+    /// Objects to update, as TYPE NAME... or TYPE/NAME..., followed by KEY=VALUE to set a key or KEY- to remove one
     #[arg(value_name = "TYPE NAME | TYPE/NAME | KEY=VALUE | KEY-")]
     pub words: Vec<String>,
     #[command(flatten)]
@@ -41,13 +41,13 @@ pub struct MetadataFlags {
     /// Select all objects of this type in the namespace
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
-    /// Allow changing keys that already have a value
+    /// Allow overwriting keys that already have a value
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub overwrite: bool,
     /// Print the resulting key-value pairs without changing anything
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub list: bool,
-    /// Change the manifests given with -f and print them; the server is not contacted
+    /// Modify the manifests passed with -f and print them without contacting the server
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub local: bool,
     /// Update only if the object has this resourceVersion

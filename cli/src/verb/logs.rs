@@ -27,15 +27,15 @@ const POLL_DELAY: Duration = Duration::from_millis(500);
 /// Flags of commands that choose a pod of a workload.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub struct PodFlags {
-    /// How long to wait for a workload to have a pod, such as 5s or 2m
+    /// Maximum time to wait for a workload to have at least one pod, such as 5s or 2m
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub pod_running_timeout: Duration,
 }
 
-/// Print container logs: `stay logs web`, `stay logs -f deploy/web -c app`
+/// Print container logs. Examples: `stay logs web`, `stay logs -f deploy/web -c app`
 #[derive(Debug, clap::Args)]
 pub struct Logs {
-    /// POD, or TYPE/NAME of a resource that selects pods
+    /// Pod name, or the TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: Option<String>,
     /// Container name; same as -c
@@ -56,19 +56,19 @@ pub struct Logs {
     /// Prefix each line with its timestamp
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub timestamps: bool,
-    /// Number of recent lines to show; -1 for all (10 with a selector)
+    /// Number of recent lines to show; -1 shows all lines [default: all, or 10 with a selector]
     #[arg(long, value_name = "LINES", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(-1..))]
     pub tail: Option<i64>,
     /// Show only lines newer than this duration, such as 5s, 2m or 3h
     #[arg(long, value_name = "SPAN", value_parser = seconds)]
     pub since: Option<i64>,
-    /// Show only lines newer than this time, such as 09:30 or 2026-01-31T09:30:00Z
+    /// Show only lines logged after this time, such as 09:30 or 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     pub since_time: Option<Time>,
     /// Maximum number of bytes to show
     #[arg(long, value_name = "BYTES")]
     pub limit_bytes: Option<i64>,
-    /// Prefix each line with the pod and container name
+    /// Prefix each line with the pod and container names
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub prefix: bool,
     /// Label selector for the pods, such as key1=value1,key2!=value2,key3 in (a,b)
@@ -80,7 +80,7 @@ pub struct Logs {
     /// Continue with the other containers if a log cannot be read
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub ignore_errors: bool,
-    /// Maximum number of logs to follow [default: no limit]
+    /// Maximum number of log streams to follow [default: no limit]
     #[arg(long, value_name = "COUNT")]
     pub max_log_requests: Option<usize>,
     #[command(flatten)]

@@ -19,7 +19,7 @@ const PAGE: usize = 250;
 /// They say nothing about what works, and Secrets are not ours to read.
 const UNREAD: [&str; 3] = ["secrets", "events", "componentstatuses"];
 
-/// Move a cluster from Kubernetes to Forestay: `stay migrate check`
+/// Migrate a cluster from Kubernetes to Forestay. Example: `stay migrate check`
 #[derive(Debug, clap::Args)]
 pub struct Migrate {
     #[command(subcommand)]
@@ -28,8 +28,8 @@ pub struct Migrate {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Inspect the current Kubernetes cluster, and report what would and would not work on Forestay. Does not modify
-    /// the cluster
+    /// Inspect the current Kubernetes cluster without modifying it, and report what would and would not work on
+    /// Forestay
     Check,
 }
 

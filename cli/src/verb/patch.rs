@@ -14,26 +14,26 @@ use crate::{
     session::{Session, write_options},
 };
 
-/// Update fields with a patch: `stay patch deployment web -p '{"spec":{"replicas":3}}'`
+/// Update fields with a patch. Example: `stay patch deployment web -p '{"spec":{"replicas":3}}'`
 #[derive(Debug, clap::Args)]
 pub struct Patch {
-    /// TYPE NAME... or TYPE/NAME...
+    /// Objects to patch, as TYPE NAME... or TYPE/NAME...
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
-    /// The patch, in JSON or YAML
+    /// Patch to apply, in JSON or YAML format
     #[arg(short, long, conflicts_with = "patch_file")]
     pub patch: Option<String>,
     /// File containing the patch
     #[arg(long, value_name = "FILE")]
     pub patch_file: Option<String>,
-    /// Patch type: "strategic" merges lists by key, "merge" replaces lists (RFC 7386), "json" applies a list of
+    /// Patch type: "strategic" merges lists by key, "merge" replaces lists (RFC 7386), and "json" applies a list of
     /// operations (RFC 6902)
     #[arg(long = "type", value_name = "TYPE", default_value = "strategic", value_parser = ["json", "merge", "strategic"], ignore_case = true)]
     pub kind: String,
-    /// Patch a subresource: status or scale
+    /// Subresource to patch (status or scale)
     #[arg(long, value_parser = ["status", "scale", "resize"])]
     pub subresource: Option<String>,
-    /// Patch the manifests given with -f and print them; the server is not contacted
+    /// Patch the manifests passed with -f and print them without contacting the server
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub local: bool,
     #[command(flatten)]

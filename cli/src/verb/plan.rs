@@ -22,9 +22,9 @@ use crate::{
     session::{Session, is_not_found},
 };
 
-/// Show what applying manifests, a drain, a lost node or a deletion would do; changes nothing
+/// Preview the effects of an apply, drain, node failure or deletion without changing anything
 ///
-/// Exits with 1 if something would be rejected or lost, or a pod would not run.
+/// Exits with code 1 if anything would be rejected or lost, or if a pod would not run.
 #[derive(Debug, clap::Args)]
 pub struct Plan {
     #[command(subcommand)]

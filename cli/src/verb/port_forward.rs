@@ -26,13 +26,14 @@ use crate::{output::Streams, resource, session::Session};
 /// Bound of each connection's request queue: backpressure on the local client.
 const QUEUED_MAX: usize = 16;
 
-/// Forward local ports to a pod: `stay port-forward svc/web 8080:80`
+/// Forward local ports to a pod. Example: `stay port-forward svc/web 8080:80`
 #[derive(Debug, clap::Args)]
 pub struct PortForward {
-    /// POD, or TYPE/NAME of a resource that selects pods
+    /// Pod name, or the TYPE/NAME of a resource that selects pods
     #[arg(value_name = "POD | TYPE/NAME")]
     pub target: String,
-    /// Local and remote port; the local port defaults to a free one. Port names refer to the container or the Service
+    /// Local and remote ports; :REMOTE picks a free local port. Named ports are looked up in the container or the
+    /// Service
     #[arg(required = true, value_name = "[LOCAL]:REMOTE | PORT")]
     pub ports: Vec<String>,
     /// Local addresses to listen on

@@ -24,10 +24,10 @@ pub struct Replace {
     /// Replace a subresource, such as status
     #[arg(long)]
     pub subresource: Option<String>,
-    /// Send the file unchanged with PUT to a REST API path, and print the response
+    /// Send the unmodified file to this REST API path in a PUT request, and print the response
     #[arg(long, value_name = "PATH")]
     pub raw: Option<String>,
-    /// Save the configuration in an annotation, for a later `stay apply`
+    /// Save the configuration in an annotation for later use by `stay apply`
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub save_config: bool,
     #[command(flatten)]

@@ -20,7 +20,7 @@ mod undo;
 
 pub use status::until_ready;
 
-/// Manage rollouts: `stay rollout status deployment/web`
+/// Manage rollouts. Example: `stay rollout status deployment/web`
 #[derive(Debug, clap::Args)]
 pub struct Rollout {
     #[command(subcommand)]
@@ -32,9 +32,9 @@ pub enum Action {
     Status(status::RolloutStatus),
     History(history::History),
     Undo(undo::Undo),
-    /// Restart the pods of a workload with a new rollout
+    /// Restart a workload's pods by triggering a new rollout
     Restart(Change),
-    /// Pause a Deployment: changes to its pod template do not start a rollout
+    /// Pause a Deployment so that changes to its pod template do not trigger a rollout
     Pause(Change),
     /// Resume a paused Deployment
     Resume(Change),
@@ -43,7 +43,7 @@ pub enum Action {
 /// The workloads of a command. A type alone selects all of its objects.
 #[derive(Debug, clap::Args)]
 pub struct Workloads {
-    /// TYPE NAME..., TYPE/NAME..., or TYPE for all of its objects
+    /// Target workloads, as TYPE NAME..., TYPE/NAME..., or TYPE alone for all objects of that type
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
     #[command(flatten)]

@@ -23,12 +23,12 @@ use crate::{
     watch::ObjectWatch,
 };
 
-/// Run a pod: `stay run web --image=nginx`, `stay run -it --rm shell --image=busybox -- sh`
+/// Run a pod. Examples: `stay run web --image=nginx`, `stay run -it --rm shell --image=busybox -- sh`
 #[derive(Debug, clap::Args)]
 pub struct Run {
     /// Name of the pod
     pub name: String,
-    /// Container arguments, preferably after --; with --command, the command to run
+    /// Container arguments, preferably specified after --; with --command, they form the command to run
     #[arg(value_name = "ARGUMENT")]
     pub arguments: Vec<String>,
     /// Image to run
@@ -40,7 +40,7 @@ pub struct Run {
     /// Environment variable to set in the container
     #[arg(long, value_name = "NAME=VALUE")]
     pub env: Vec<String>,
-    /// Labels of the pod [default: run=NAME]
+    /// Labels to set on the pod [default: run=NAME]
     #[arg(short, long, value_name = "KEY=VALUE", value_delimiter = ',')]
     pub labels: Vec<String>,
     /// Annotation to set on the pod
@@ -52,10 +52,10 @@ pub struct Run {
     /// Also create a Service for the port
     #[arg(long, requires = "port", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub expose: bool,
-    /// Restart policy; OnFailure by default with -i
+    /// Restart policy for the pod; defaults to OnFailure with -i
     #[arg(long, value_parser = ["Always", "OnFailure", "Never"])]
     pub restart: Option<String>,
-    /// When to pull the image
+    /// Image pull policy for the container
     #[arg(long, value_parser = ["Always", "IfNotPresent", "Never"])]
     pub image_pull_policy: Option<String>,
     /// Run the container in privileged mode
@@ -70,10 +70,10 @@ pub struct Run {
     /// Pass standard input to the container
     #[arg(short = 'i', long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub stdin: bool,
-    /// Standard input is a TTY
+    /// Treat standard input as a TTY
     #[arg(short, long, requires = "stdin", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub tty: bool,
-    /// Attach to the container once it is running; the default with -i
+    /// Attach to the container once it is running; enabled by default with -i
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub attach: Option<bool>,
     /// Keep the container's standard input open after the first client disconnects
@@ -85,7 +85,7 @@ pub struct Run {
     /// Print only the container's output
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub quiet: bool,
-    /// How long to wait for the pod to start, such as 30s or 5m
+    /// Maximum time to wait for the pod to start, such as 30s or 5m
     #[arg(long, value_name = "SPAN", default_value = "1m", value_parser = seconds)]
     pub pod_running_timeout: i64,
     #[command(flatten)]

@@ -19,12 +19,12 @@ use crate::{
 /// Time between two looks at the number of replicas.
 const POLL_DELAY: Duration = Duration::from_millis(250);
 
-/// Set the number of replicas: `stay scale rc/web --replicas=5`
+/// Set the number of replicas. Example: `stay scale rc/web --replicas=5`
 #[derive(Debug, clap::Args)]
 pub struct Scale {
-    /// TYPE NAME... or TYPE/NAME...
+    /// Objects to scale, as TYPE NAME... or TYPE/NAME...
     pub words: Vec<String>,
-    /// The desired number of replicas
+    /// Desired number of replicas
     #[arg(long, required = true)]
     pub replicas: u32,
     /// Scale only if spec.replicas currently has this value
@@ -33,10 +33,10 @@ pub struct Scale {
     /// Update only if the object has this resourceVersion
     #[arg(long)]
     pub resource_version: Option<String>,
-    /// Print what would be done: "client" sends no request, "server" runs all checks without saving changes
+    /// Preview the changes; "client" sends no request, and "server" runs all checks without saving anything
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_value = "none", default_missing_value = "client")]
     pub dry_run: DryRun,
-    /// How long to wait for scaling to finish, such as 30s or 5m; 0s does not wait
+    /// Maximum time to wait for scaling to finish, such as 30s or 5m; 0s does not wait
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
     /// Select all objects of this type

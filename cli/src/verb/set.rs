@@ -19,7 +19,7 @@ mod service_account;
 
 pub use resources::quantities;
 
-/// Change fields of pod templates: `stay set image deployment/web web=nginx:1.29`
+/// Update fields in pod templates. Example: `stay set image deployment/web web=nginx:1.29`
 #[derive(Debug, clap::Args)]
 pub struct Set {
     #[command(subcommand)]
@@ -46,7 +46,7 @@ pub struct SetFlags {
     /// Select all objects of this type in the namespace
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
-    /// Change the manifests given with -f and print them; the server is not contacted
+    /// Modify the manifests passed with -f and print them without contacting the server
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub local: bool,
     #[command(flatten)]

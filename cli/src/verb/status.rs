@@ -9,7 +9,7 @@ use crate::{
     session::Session,
 };
 
-/// Show the health of masters and nodes; exits with 1 on errors
+/// Show the health of masters and nodes. Exits with code 1 if errors are found
 #[derive(Debug, clap::Args)]
 pub struct Status {
     /// Output format: yaml, json or jsonpath=TEMPLATE
@@ -40,7 +40,7 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
     for (name, master) in &cluster.masters {
         let mut row = vec![name.clone(), cluster.part_of(name).to_owned()];
         match master {
-            Err(_) => row.push("does not respond".to_owned()),
+            Err(_) => row.push("not responding".to_owned()),
             Ok(status) => {
                 row.extend(match &status.store {
                     Some(store) => [
@@ -64,7 +64,7 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
         let mut row = vec![witness.name.as_str(), "witness"];
         match &days {
             Some(days) => row.extend(["-", "-", "-", "-", days.as_str(), witness.version.as_str()]),
-            None => row.push("does not respond"),
+            None => row.push("not responding"),
         }
         rows.push(row.into_iter().map(str::to_owned).collect());
     }
@@ -125,10 +125,10 @@ mod tests {
         let (mut out, mut err) = (Vec::new(), Vec::new());
         print(&cluster, now(), &mut Streams { out: &mut out, err: &mut err }).unwrap();
         expect![[r#"
-            MASTER   PART    TERM               APPLIED   LAG   SYNC P99   CERTIFICATE   VERSION
-            m1       leads   7                  9000      0     4.0ms      60d           0.1.0
-            m2       votes   7                  9000      0     4.0ms      60d           0.1.0
-            m3       votes   does not respond
+            MASTER   PART    TERM             APPLIED   LAG   SYNC P99   CERTIFICATE   VERSION
+            m1       leads   7                9000      0     4.0ms      60d           0.1.0
+            m2       votes   7                9000      0     4.0ms      60d           0.1.0
+            m3       votes   not responding
 
             NODE   STATUS   ROLES
             w1     Ready    worker

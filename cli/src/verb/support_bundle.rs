@@ -49,10 +49,10 @@ const OBJECTS_MAX: usize = 2_000;
 /// Nodes whose logs and metrics are read.
 const NODES_MAX: usize = 20;
 
-/// Collect diagnostics for a bug report into one archive, without secrets
+/// Collect diagnostics for a bug report into a single archive that excludes secrets
 #[derive(Debug, clap::Args)]
 pub struct SupportBundle {
-    /// The archive to create [default: forestay-support-TIME.tar.gz]
+    /// Path of the archive to create [default: forestay-support-TIME.tar.gz]
     #[arg(long, value_name = "FILE")]
     pub to: Option<PathBuf>,
 }
@@ -85,12 +85,12 @@ impl SupportBundle {
         let (logs, metrics): (Vec<_>, Vec<_>) = processes.unzip();
         files.extend(logs);
         if cluster.nodes.len() > NODES_MAX {
-            archive.note_missing("nodes", &format!("only {NODES_MAX} of {} were queried", cluster.nodes.len()));
+            archive.note_missing("nodes", &format!("only {NODES_MAX} of {} nodes were queried", cluster.nodes.len()));
         }
         for (resource, list) in lists {
             let file = format!("objects/{resource}.jsonl");
             if list.as_ref().is_ok_and(is_partial) {
-                archive.note_missing(&file, &format!("only the first {OBJECTS_MAX} objects"));
+                archive.note_missing(&file, &format!("only the first {OBJECTS_MAX} objects were collected"));
             }
             let line = |object: &Value| format!("{}\n", allowed::object(object, &names));
             files.push((file, list.map(|list| items(&list).map(line).collect())));

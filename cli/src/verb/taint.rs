@@ -16,10 +16,11 @@ use crate::{
 
 const EFFECTS: [&str; 3] = [taint::NO_SCHEDULE, taint::PREFER_NO_SCHEDULE, taint::NO_EXECUTE];
 
-/// Set and remove node taints: `stay taint nodes n1 dedicated=db:NoSchedule old-`
+/// Set and remove node taints. Example: `stay taint nodes n1 dedicated=db:NoSchedule old-`
 #[derive(Debug, clap::Args)]
 pub struct Taint {
-    /// nodes NAME..., then KEY=VALUE:EFFECT to set, and KEY:EFFECT- or KEY- to remove
+    /// Nodes to update, as `nodes NAME...`, followed by KEY=VALUE:EFFECT to set a taint, or by KEY:EFFECT- or KEY- to
+    /// remove one
     #[arg(value_name = "nodes NAME | KEY=VALUE:EFFECT | KEY:EFFECT-")]
     pub words: Vec<String>,
     /// Label selector for the nodes, such as key1=value1,key2!=value2,key3 in (a,b)
@@ -28,7 +29,7 @@ pub struct Taint {
     /// Select all nodes
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
-    /// Allow changing taints that already have a value
+    /// Allow overwriting taints that already have a value
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub overwrite: bool,
     #[command(flatten)]

@@ -24,7 +24,7 @@ use crate::{
     session::Session,
 };
 
-/// Show a live view of the cluster: `stay top`; or only CPU and memory usage: `stay top nodes`, `stay top pods`
+/// Show a live view of the cluster. To show only CPU and memory usage, use `stay top nodes` or `stay top pods`
 #[derive(Debug, clap::Args)]
 pub struct Top {
     #[command(subcommand)]
@@ -39,7 +39,7 @@ pub enum TopOf {
     Pods(TopPods),
 }
 
-/// Show resource usage of nodes, also as a percentage of allocatable resources
+/// Show resource usage for nodes, both in absolute terms and as a percentage of allocatable resources
 #[derive(Debug, clap::Args)]
 pub struct TopNodes {
     /// Node name; defaults to all nodes
@@ -51,7 +51,7 @@ pub struct TopNodes {
     /// Sort by this resource, highest first
     #[arg(long, value_enum)]
     pub sort_by: Option<SortBy>,
-    /// Omit headers
+    /// Omit column headers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
     /// Show usage as a percentage of the node's capacity
@@ -59,7 +59,7 @@ pub struct TopNodes {
     pub show_capacity: bool,
 }
 
-/// Show resource usage of pods or their containers
+/// Show resource usage for pods or their containers
 #[derive(Debug, clap::Args)]
 pub struct TopPods {
     /// Pod name; defaults to all pods in the namespace
@@ -73,10 +73,10 @@ pub struct TopPods {
     /// Show usage for each container
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub containers: bool,
-    /// Omit headers
+    /// Omit column headers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub no_headers: bool,
-    /// Print the total
+    /// Print the total resource usage
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub sum: bool,
 }

@@ -60,7 +60,7 @@ const NOT_FORWARDED: [HeaderName; 8] = [
     header::UPGRADE,
 ];
 
-/// Open the console in the browser, with the permissions of the kubeconfig's user
+/// Open the console in a browser with the permissions of the kubeconfig user
 #[derive(Debug, clap::Args)]
 pub struct Ui {
     /// Local port to listen on; 0 picks a free port
@@ -193,7 +193,7 @@ impl Proxy {
         }
         let is_forward = request.method() == Method::POST && path == "/ui/forward";
         if (is_forward || !is_page(path)) && token.as_deref() != Some(&self.login.token) {
-            return refuse(StatusCode::UNAUTHORIZED, "run `stay ui` again, and log in with the address that it prints");
+            return refuse(StatusCode::UNAUTHORIZED, "run `stay ui` again and log in at the address it prints");
         }
         if is_forward {
             return match self.forward_port(request.into_body()).await {

@@ -21,24 +21,25 @@ const SEARCHED_MAX: usize = 100;
 const DEFINITION_ATTEMPTS: usize = 20;
 const DEFINITION_DELAY: Duration = Duration::from_millis(250);
 
-/// Revert changes, including deletions: `stay undo 4711`, `stay undo configmap/settings`, `stay undo -n shop --to 09:30`
+/// Revert changes, including deletions. Examples: `stay undo 4711`, `stay undo configmap/settings`,
+/// `stay undo -n shop --to 09:30`
 #[derive(Debug, clap::Args)]
 pub struct Undo {
-    /// Change to undo: a number from `stay history`, TYPE/NAME for an object's last change, or both to undo a change
-    /// for that object only
+    /// Change to undo, as a number from `stay history` or as TYPE/NAME for an object's last change. Specify both to
+    /// undo the change for that object only
     #[arg(value_name = "CHANGE | TYPE/NAME", required_unless_present = "to")]
     pub words: Vec<String>,
     /// Revert all changes made to the namespace or the named objects after this time, such as 09:30 or 10m (ten minutes
     /// ago)
     #[arg(long, value_name = "TIME", value_parser = past::time, allow_hyphen_values = true)]
     pub to: Option<i64>,
-    /// Also revert the other changes from the same run of kubectl or stay, such as a whole apply
+    /// Also revert the other changes made by the same kubectl or stay command, such as an entire apply
     #[arg(long, conflicts_with = "to", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub whole_command: bool,
     /// Overwrite fields that have since been changed
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force: bool,
-    /// Only show what would be done
+    /// Show what would be done without changing anything
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub dry_run: bool,
     /// Do not ask for confirmation
@@ -63,7 +64,7 @@ impl Undo {
                 if !rest.steps.is_empty() && rest.conflicts.is_empty() {
                     let stored = self.confirm_and_store(session, &request, &rest, streams).await;
                     revisions.extend(
-                        stored.context("the definition was restored, but not its objects")?.unwrap_or_default(),
+                        stored.context("the definition was restored, but its objects were not")?.unwrap_or_default(),
                     );
                     plan = rest;
                     break;
@@ -121,17 +122,17 @@ impl Undo {
         let number = self.words.first().and_then(|word| word.parse().ok());
         let words = &self.words[usize::from(number.is_some())..];
         let [scope] = &past::scopes(session, words, false).await?[..] else {
-            bail!("specify one object, or roll back to a time with --to")
+            bail!("specify one object, or roll back to a point in time with --to")
         };
         let changes = match (number, self.to) {
-            (Some(_), Some(_)) => bail!("specify a change or --to, not both"),
+            (Some(_), Some(_)) => bail!("specify either a change number or --to, not both"),
             (Some(_), None) if !words.is_empty() && scope.name.is_empty() => {
                 bail!("specify one object after the change number, as in {}/NAME", scope.resource)
             }
             (Some(revision), None) => Changes::Revision(revision),
             (None, Some(time)) => Changes::Time(time),
             (None, None) if scope.name.is_empty() => {
-                bail!("specify one object, as in {}/NAME, or roll back to a time with --to", scope.resource)
+                bail!("specify one object, as in {}/NAME, or roll back to a point in time with --to", scope.resource)
             }
             (None, None) => {
                 let (changes, ..) = past::changes(session, scope, 0, SEARCHED_MAX).await?;

@@ -30,7 +30,7 @@ const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Masters = UpgradesClient<Channel>;
 
-/// Upgrade the masters, the witness and the nodes one at a time; all roll back if one becomes unhealthy
+/// Upgrade the masters, the witness and the nodes one at a time; if any machine becomes unhealthy, all are rolled back
 #[derive(Debug, clap::Args)]
 pub struct Upgrade {
     /// Builds to install, one per architecture: release .tar.gz archives or `forestay` binaries
@@ -38,8 +38,8 @@ pub struct Upgrade {
     builds: Vec<PathBuf>,
     #[command(flatten)]
     trust: files::Trust,
-    /// Check that the builds are valid, the cluster is healthy and every machine would accept its build, without
-    /// upgrading
+    /// Do not upgrade; only check that the builds are valid, the cluster is healthy and every machine would accept its
+    /// build
     #[arg(long, conflicts_with_all = ["resume", "abort"])]
     #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     dry_run: bool,
@@ -54,13 +54,13 @@ pub struct Upgrade {
     #[arg(long, conflicts_with_all = ["resume", "abort"])]
     #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     ignore_pods: bool,
-    /// How long a machine may take to become healthy with the new build
+    /// Maximum time to wait for a machine to become healthy with the new build
     #[arg(long, value_name = "SPAN", default_value = "3m", value_parser = seconds, conflicts_with_all = ["resume", "abort"])]
     timeout: u32,
-    /// How long a machine has to stay healthy before the next one restarts
+    /// Minimum time that a machine must remain healthy before the next one restarts
     #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = seconds, conflicts_with_all = ["resume", "abort"])]
     min_ready: u32,
-    /// Follow the upgrade in progress, or show how the last one ended
+    /// Follow the upgrade in progress, or show the result of the last one
     #[arg(long, conflicts_with_all = ["builds", "abort", "Trust"])]
     #[arg(num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     resume: bool,
@@ -104,7 +104,7 @@ impl Upgrade {
             self.min_ready,
             self.timeout
         );
-        ensure!(!self.builds.is_empty(), "specify a build: a release's .tar.gz, or a forestay binary");
+        ensure!(!self.builds.is_empty(), "specify a build: a release .tar.gz archive or a forestay binary");
         let mut spec = wire::UpgradeSpec {
             timeout_seconds: self.timeout,
             min_ready_seconds: self.min_ready,
@@ -126,10 +126,7 @@ impl Upgrade {
         }
         let upgrade = masters.start(spec).await.map_err(refused)?.into_inner();
         if self.ignore_pods && !upgrade.spec.as_ref().is_some_and(|spec| spec.ignore_pods) {
-            writeln!(
-                streams.err,
-                "warning: --ignore-pods has no effect, because the master is older than version 0.4"
-            )?;
+            writeln!(streams.err, "warning: --ignore-pods has no effect because the master is older than version 0.4")?;
         }
         Ok(upgrade)
     }
@@ -209,7 +206,7 @@ async fn follow(
             Ok(newer) => {
                 ensure!(
                     newer.id == upgrade.id,
-                    "upgrade {} has ended, and {} has started another",
+                    "upgrade {} has ended, and user {} has started another",
                     upgrade.id,
                     newer.user
                 );
@@ -217,7 +214,7 @@ async fn follow(
             }
             Err(status) => ensure!(
                 answered.elapsed() < patience,
-                "{}: the upgrade continues in the background; follow it with `stay upgrade --resume`",
+                "{}: the upgrade is continuing in the background; follow it with `stay upgrade --resume`",
                 status.message()
             ),
         }

@@ -7,7 +7,7 @@ use crate::{
     session::Session,
 };
 
-/// Show the versions of the client and the server
+/// Show the client and server versions
 #[derive(Debug, clap::Args)]
 pub struct Version {
     /// Print only the client version; no server is needed

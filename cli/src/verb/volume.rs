@@ -27,28 +27,28 @@ pub struct Volume {
 
 #[derive(Debug, clap::Subcommand)]
 pub enum VolumeAction {
-    /// Show the volume directories of all nodes, with their disk usage
+    /// List the volume directories on all nodes, with their disk usage
     #[command(visible_alias = "ls")]
     List,
     Adopt(adopt::Adopt),
     Purge(Purge),
 }
 
-/// Permanently delete an orphaned directory, or that of a deleted volume before its retention ends
+/// Permanently delete an orphaned directory, or a deleted volume's directory before its retention period ends
 #[derive(Debug, clap::Args)]
 pub struct Purge {
     #[command(flatten)]
     pub location: Location,
-    /// Required: confirm that the files should be deleted, even if this is their last copy
+    /// Confirm that the files should be deleted, even if this is the last copy (required)
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub delete_files: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct Location {
-    /// The directory's name, as shown by `stay volume list`
+    /// Name of the directory, as shown by `stay volume list`
     pub directory: String,
-    /// The node that stores the directory
+    /// Node that stores the directory
     #[arg(long)]
     pub node: String,
 }
@@ -68,7 +68,7 @@ impl Location {
     fn find<'a>(&self, inventory: &'a Inventory) -> anyhow::Result<(&'a str, &'a VolumeDirectory)> {
         let Self { directory, node } = self;
         let listed = inventory.nodes.get(node).with_context(|| format!("node {node} has no built-in volumes"))?;
-        let listed = listed.as_ref().map_err(|why| anyhow!("cannot list the volumes of node {node}: {why}"))?;
+        let listed = listed.as_ref().map_err(|why| anyhow!("cannot list the volumes on node {node}: {why}"))?;
         let found = listed.directories.iter().find(|found| found.name == *directory);
         let found = found
             .with_context(|| format!("directory {directory:?} not found on node {node}: see `stay volume list`"))?;
@@ -103,7 +103,7 @@ async fn list(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()
 
 impl Purge {
     async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        ensure!(self.delete_files, "this deletes files permanently: confirm with --delete-files");
+        ensure!(self.delete_files, "this command deletes files permanently: confirm with --delete-files");
         let Location { directory: name, node } = &self.location;
         let inventory = Inventory::read(session, &[&session.client()?.get::<Node>("", node).await?]).await?;
         let (_, first) = self.location.find(&inventory)?;

@@ -21,10 +21,10 @@ const WEEK: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// Time between two searches for objects that do not exist yet.
 const SEARCH_DELAY: Duration = Duration::from_millis(500);
 
-/// Wait for objects to reach a condition: `stay wait --for=condition=Ready pod/web --timeout=60s`
+/// Wait for objects to reach a condition. Example: `stay wait --for=condition=Ready pod/web --timeout=60s`
 #[derive(Debug, clap::Args)]
 pub struct Wait {
-    /// TYPE NAME..., TYPE/NAME..., or TYPE with -l or --all
+    /// Objects to wait for, as TYPE NAME..., TYPE/NAME..., or TYPE with -l or --all
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub struct Wait {
     /// are checked in order
     #[arg(long = "for", value_name = "CONDITION", required = true, value_parser = Condition::parse)]
     pub conditions: Vec<Condition>,
-    /// How long to wait, such as 30s or 5m; 0s checks once, a negative duration waits for a week
+    /// Maximum time to wait, such as 30s or 5m; 0s checks once, and a negative duration waits for a week
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = duration::signed, allow_hyphen_values = true)]
     pub timeout: SignedDuration,
     #[command(flatten)]

@@ -10,13 +10,14 @@ use crate::{
     session::Session,
 };
 
-/// Explain why objects are failing and how to fix them: `stay why pod/web`; exits with 1 on problems
+/// Explain why objects are failing and how to fix them. Exits with code 1 if problems are found. Example:
+/// `stay why pod/web`
 #[derive(Debug, clap::Args)]
 pub struct Why {
-    /// TYPE NAME... or TYPE/NAME...; defaults to all failing objects in the namespace
+    /// Objects to diagnose, as TYPE NAME... or TYPE/NAME...; defaults to all failing objects in the namespace
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
-    /// Explain all failing objects in the namespace; the default if no object is specified
+    /// Explain all failing objects in the namespace; this is the default if no object is specified
     #[arg(long, conflicts_with = "words", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub all: bool,
     /// Explain all failing objects in the cluster, including nodes

@@ -95,7 +95,7 @@ impl<'a, 'v> Reader<'a, 'v> {
     fn position(&mut self) -> anyhow::Result<()> {
         if self.skip('[') {
             let position = self.take(|c| c.is_ascii_digit()).parse::<usize>().unwrap_or(0);
-            ensure!(position > 0 && self.skip(']'), "bad argument index in the format");
+            ensure!(position > 0 && self.skip(']'), "bad argument index in the format string");
             (self.next, self.is_reordered) = (position - 1, true);
         }
         Ok(())

@@ -70,7 +70,7 @@ impl Apply {
         for manifest in manifests {
             if session.is_aggregated(&manifest.target()) {
                 bail!(
-                    "{} belongs to another API server, so it cannot be part of the transaction: apply it separately",
+                    "{} is served by another API server, so it cannot be part of the transaction: apply it separately",
                     manifest.line_name()
                 );
             }
@@ -119,7 +119,7 @@ impl Apply {
         self.wait_or_undo(session, &planned, scope, revision, streams).await?;
         delete_all(session, &deferred, false)
             .await
-            .context("the release is ready, but pruning failed: apply it again")?;
+            .context("the release is ready, but pruning failed: run the command again")?;
         for one in deferred.iter().filter(|_| self.print_flags.output.is_none()) {
             writeln!(streams.out, "{} {}", one.object.line_name(), one.done)?;
         }
@@ -230,7 +230,7 @@ impl Apply {
         };
         let Err(error) = duration::within(timeout, all).await else { return Ok(()) };
         if error.downcast_ref::<Error>().is_some() {
-            return Err(error.context("the release was applied, but its readiness cannot be checked"));
+            return Err(error.context("the release was applied, but its readiness could not be checked"));
         }
         let why = format!("{} did not become ready ({error:#})", awaited.map(ObjectRef::line_name).unwrap_or_default());
         if let Some(object) = awaited

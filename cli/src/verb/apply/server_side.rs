@@ -26,10 +26,10 @@ const CLIENT_SIDE_MANAGER: &str = "stay";
 /// Flags of server-side apply.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct ServerSideFlags {
-    /// Merge on the server, which records the owner of each field
+    /// Merge changes on the server, which records the owner of each field
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub server_side: bool,
-    /// Take over fields that other managers own
+    /// Take ownership of fields that belong to other field managers
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub force_conflicts: bool,
 }

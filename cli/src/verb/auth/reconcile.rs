@@ -24,15 +24,15 @@ use crate::{
 /// Attempts, if others change the object meanwhile.
 const ATTEMPTS: usize = 3;
 
-/// Add missing rules and subjects to roles and bindings, and create those that do not exist
+/// Create missing roles and bindings, and add missing rules and subjects to existing ones
 #[derive(Debug, clap::Args)]
 pub struct Reconcile {
     #[command(flatten)]
     pub files: Filenames,
-    /// Remove rules that the files do not declare
+    /// Remove rules that are not declared in the files
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub remove_extra_permissions: bool,
-    /// Remove subjects that the files do not declare
+    /// Remove subjects that are not declared in the files
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub remove_extra_subjects: bool,
     #[command(flatten)]

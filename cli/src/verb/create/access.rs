@@ -27,7 +27,7 @@ const VERBS: [&str; 14] = [
     "impersonate",
 ];
 
-/// Create a Role: `stay create role reader --verb=get,list --resource=pods`
+/// Create a Role. Example: `stay create role reader --verb=get,list --resource=pods`
 #[derive(Debug, clap::Args)]
 pub struct Role {
     /// Name of the Role
@@ -36,14 +36,14 @@ pub struct Role {
     pub rule: Rule,
 }
 
-/// Create a ClusterRole: `stay create clusterrole reader --verb=get,list --resource=nodes`
+/// Create a ClusterRole. Example: `stay create clusterrole reader --verb=get,list --resource=nodes`
 #[derive(Debug, clap::Args)]
 pub struct ClusterRole {
     /// Name of the ClusterRole
     pub name: String,
     #[command(flatten)]
     pub rule: Rule,
-    /// Path that the rule covers; a trailing * matches any suffix
+    /// Non-resource URL path that the rule applies to; a trailing * matches any suffix
     #[arg(long, value_name = "PATH", value_delimiter = ',')]
     pub non_resource_url: Vec<String>,
     /// Aggregate the ClusterRoles that have these labels (key=value) instead of defining rules
@@ -64,27 +64,27 @@ pub struct Rule {
     pub resource_name: Vec<String>,
 }
 
-/// Create a RoleBinding: `stay create rolebinding readers --role=reader --user=ann`
+/// Create a RoleBinding. Example: `stay create rolebinding readers --role=reader --user=ann`
 #[derive(Debug, clap::Args)]
 pub struct RoleBinding {
     /// Name of the RoleBinding
     pub name: String,
-    /// The Role to grant
+    /// Role to grant
     #[arg(long, required_unless_present = "clusterrole", conflicts_with = "clusterrole")]
     pub role: Option<String>,
-    /// The ClusterRole to grant
+    /// ClusterRole to grant
     #[arg(long)]
     pub clusterrole: Option<String>,
     #[command(flatten)]
     pub subjects: Subjects,
 }
 
-/// Create a ClusterRoleBinding: `stay create clusterrolebinding admins --clusterrole=admin --group=ops`
+/// Create a ClusterRoleBinding. Example: `stay create clusterrolebinding admins --clusterrole=admin --group=ops`
 #[derive(Debug, clap::Args)]
 pub struct ClusterRoleBinding {
     /// Name of the ClusterRoleBinding
     pub name: String,
-    /// The ClusterRole to grant
+    /// ClusterRole to grant
     #[arg(long, required = true)]
     pub clusterrole: String,
     #[command(flatten)]

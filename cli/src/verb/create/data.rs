@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::output::{compact, sorted};
 
-/// Create a ConfigMap: `stay create configmap settings --from-literal=level=info --from-file=app.conf`
+/// Create a ConfigMap. Example: `stay create configmap settings --from-literal=level=info --from-file=app.conf`
 #[derive(Debug, clap::Args)]
 pub struct ConfigMap {
     /// Name of the ConfigMap
@@ -22,7 +22,7 @@ pub struct ConfigMap {
     pub append_hash: bool,
 }
 
-/// Create a Secret: generic, tls or docker-registry
+/// Create a generic, tls or docker-registry Secret
 #[derive(Debug, clap::Args)]
 pub struct Secret {
     #[command(subcommand)]
@@ -34,7 +34,7 @@ pub struct Secret {
 
 #[derive(Debug, clap::Subcommand)]
 pub enum SecretKind {
-    /// Create a Secret from files and values
+    /// Create a Secret from files and literal values
     Generic {
         /// Name of the Secret
         name: String,
@@ -44,7 +44,7 @@ pub enum SecretKind {
         #[command(flatten)]
         sources: Sources,
     },
-    /// Create a Secret with a certificate and its key
+    /// Create a Secret from a certificate and its private key
     Tls {
         /// Name of the Secret
         name: String,
@@ -59,7 +59,7 @@ pub enum SecretKind {
     DockerRegistry {
         /// Name of the Secret
         name: String,
-        /// User name for the registry
+        /// Username for the registry
         #[arg(long, required_unless_present = "from_file")]
         docker_username: Option<String>,
         /// Password for the registry
@@ -71,7 +71,7 @@ pub enum SecretKind {
         /// Address of the registry
         #[arg(long, default_value = "https://index.docker.io/v1/")]
         docker_server: String,
-        /// File in the format of .docker/config.json
+        /// Path to a file in .docker/config.json format
         #[arg(long, value_name = "[KEY=]FILE", value_delimiter = ',')]
         from_file: Vec<String>,
     },

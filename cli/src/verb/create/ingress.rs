@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
-/// Create an Ingress: `stay create ingress web --rule='web.example.com/*=web:80,tls=web-cert'`
+/// Create an Ingress. Example: `stay create ingress web --rule='web.example.com/*=web:80,tls=web-cert'`
 #[derive(Debug, clap::Args)]
 pub struct Ingress {
     /// Name of the Ingress
@@ -13,10 +13,10 @@ pub struct Ingress {
     /// Routing rule; a path that ends with * matches all paths below it
     #[arg(long, value_name = "HOST/PATH=SERVICE:PORT[,tls[=SECRET]]")]
     pub rule: Vec<String>,
-    /// Service for requests that do not match any rule
+    /// Service that handles requests not matched by any rule
     #[arg(long, value_name = "SERVICE:PORT")]
     pub default_backend: Option<String>,
-    /// The Ingress class
+    /// Ingress class to use
     #[arg(long)]
     pub class: Option<String>,
     /// Annotation to set on the Ingress

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::verb::set::quantities;
 
-/// Create a ResourceQuota: `stay create quota team --hard=pods=10,requests.cpu=4`
+/// Create a ResourceQuota. Example: `stay create quota team --hard=pods=10,requests.cpu=4`
 #[derive(Debug, clap::Args)]
 pub struct Quota {
     /// Name of the ResourceQuota
@@ -18,7 +18,7 @@ pub struct Quota {
     pub scopes: Vec<String>,
 }
 
-/// Create a PodDisruptionBudget: `stay create pdb web --selector=app=web --min-available=2`
+/// Create a PodDisruptionBudget. Example: `stay create pdb web --selector=app=web --min-available=2`
 #[derive(Debug, clap::Args)]
 pub struct Budget {
     /// Name of the PodDisruptionBudget
@@ -26,15 +26,15 @@ pub struct Budget {
     /// Label selector for the pods to protect, such as key=value
     #[arg(long, required = true, value_delimiter = ',', value_name = "LABELS")]
     pub selector: Vec<String>,
-    /// How many pods must be available, as a number or a percentage
+    /// Minimum number or percentage of pods that must be available
     #[arg(long, required_unless_present = "max_unavailable", conflicts_with = "max_unavailable")]
     pub min_available: Option<String>,
-    /// How many pods may be unavailable, as a number or a percentage
+    /// Maximum number or percentage of pods that can be unavailable
     #[arg(long)]
     pub max_unavailable: Option<String>,
 }
 
-/// Create a PriorityClass: `stay create priorityclass high --value=1000`
+/// Create a PriorityClass. Example: `stay create priorityclass high --value=1000`
 #[derive(Debug, clap::Args)]
 pub struct PriorityClass {
     /// Name of the PriorityClass
@@ -48,7 +48,7 @@ pub struct PriorityClass {
     /// Description of when to use this class
     #[arg(long, default_value = "")]
     pub description: String,
-    /// Whether pods in this class may preempt others
+    /// Whether pods in this class can preempt other pods
     #[arg(long, default_value = "PreemptLowerPriority", value_parser = ["PreemptLowerPriority", "Never"])]
     pub preemption_policy: String,
 }

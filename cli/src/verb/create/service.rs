@@ -4,7 +4,7 @@ use anyhow::{Context as _, bail};
 use objects::validate;
 use serde_json::{Value, json};
 
-/// Create a Service: clusterip, nodeport, loadbalancer or externalname
+/// Create a clusterip, nodeport, loadbalancer or externalname Service
 #[derive(Debug, clap::Args)]
 pub struct Service {
     #[command(subcommand)]
@@ -17,11 +17,11 @@ pub enum ServiceKind {
     Clusterip {
         #[command(flatten)]
         ports: Ports,
-        /// Address of the Service; None for a headless Service
+        /// Cluster IP address of the Service; use None for a headless Service
         #[arg(long)]
         clusterip: Option<String>,
     },
-    /// Create a Service with a port on every node
+    /// Create a Service that exposes a port on every node
     Nodeport {
         #[command(flatten)]
         ports: Ports,
@@ -29,12 +29,12 @@ pub enum ServiceKind {
         #[arg(long)]
         node_port: Option<u16>,
     },
-    /// Create a Service for an external load balancer
+    /// Create a Service that uses an external load balancer
     Loadbalancer {
         #[command(flatten)]
         ports: Ports,
     },
-    /// Create a Service that is an alias of an external DNS name
+    /// Create a Service that is an alias for an external DNS name
     Externalname {
         #[command(flatten)]
         ports: Ports,
@@ -46,9 +46,9 @@ pub enum ServiceKind {
 
 #[derive(Debug, clap::Args)]
 pub struct Ports {
-    /// Name of the Service; selects pods labeled app=NAME
+    /// Name of the Service, which selects pods labeled app=NAME
     pub name: String,
-    /// Service port, and the target port if it differs
+    /// Service port, followed by the target port if it is different
     #[arg(long, value_name = "PORT[:TARGET]", value_delimiter = ',')]
     pub tcp: Vec<String>,
 }

@@ -23,7 +23,7 @@ pub struct Token {
     /// Name of the service account
     #[arg(value_name = "SERVICE_ACCOUNT")]
     pub name: String,
-    /// Audience of the token, by default the API server; can be repeated
+    /// Audience of the token; can be repeated [default: the API server]
     #[arg(long, value_name = "NAME")]
     pub audience: Vec<String>,
     /// Lifetime of the token, such as 30m or 24h [default: 1h]

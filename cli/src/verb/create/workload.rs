@@ -9,7 +9,7 @@ use crate::{
     session::Session,
 };
 
-/// Create a Deployment: `stay create deployment web --image=nginx --replicas=3`
+/// Create a Deployment. Example: `stay create deployment web --image=nginx --replicas=3`
 #[derive(Debug, clap::Args)]
 pub struct Deployment {
     /// Name of the Deployment
@@ -23,12 +23,12 @@ pub struct Deployment {
     /// Port that the first container exposes
     #[arg(long)]
     pub port: Option<u16>,
-    /// Container command and arguments, after --
+    /// Container command and arguments, specified after --
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
 
-/// Create a Job, from an image or from a CronJob: `stay create job now --from=cronjob/nightly`
+/// Create a Job from an image or a CronJob. Example: `stay create job now --from=cronjob/nightly`
 #[derive(Debug, clap::Args)]
 pub struct Job {
     /// Name of the Job
@@ -39,12 +39,12 @@ pub struct Job {
     /// CronJob to create the Job from, as cronjob/NAME
     #[arg(long, value_name = "CRONJOB", conflicts_with = "command")]
     pub from: Option<String>,
-    /// Container command and arguments, after --
+    /// Container command and arguments, specified after --
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
 
-/// Create a CronJob: `stay create cronjob nightly --image=backup --schedule='0 3 * * *'`
+/// Create a CronJob. Example: `stay create cronjob nightly --image=backup --schedule='0 3 * * *'`
 #[derive(Debug, clap::Args)]
 pub struct CronJob {
     /// Name of the CronJob
@@ -55,10 +55,10 @@ pub struct CronJob {
     /// Schedule in cron format: minute, hour, day of month, month, day of week
     #[arg(long, required = true)]
     pub schedule: String,
-    /// Restart policy of the pods
+    /// Restart policy for the pods
     #[arg(long, default_value = "OnFailure", value_parser = ["OnFailure", "Never"])]
     pub restart: String,
-    /// Container command and arguments, after --
+    /// Container command and arguments, specified after --
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }

@@ -93,7 +93,8 @@ pub fn merged(container: &Value, text: &str, file: &str) -> anyhow::Result<Value
     if NOT_CUSTOM.iter().any(|field| custom.get(field).is_some()) {
         bail!("name, command, image, lifecycle and volume devices are not modifiable via custom profile");
     }
-    let message = schema().message("k8s.api.core.v1.Container").context("the schema does not define containers")?;
+    let message =
+        schema().message("k8s.api.core.v1.Container").context("the schema does not define the Container type")?;
     let merged = patch::strategic(message, container, custom.to_string().as_bytes());
     merged.with_context(|| format!("{file} does not contain a valid container spec"))
 }

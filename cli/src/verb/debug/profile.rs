@@ -8,7 +8,7 @@ use super::container::{push, remove};
 /// What the copy of a pod keeps.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Keep {
-    /// Keep the labels in the copy: Services and workloads may treat it as one of their pods
+    /// Keep the labels in the copy; Services and workloads may then treat it as one of their pods
     #[arg(long, requires = "copy_to", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub keep_labels: bool,
     /// Keep the annotations in the copy
@@ -47,9 +47,9 @@ impl Keep {
 pub enum Profile {
     /// Allow process tracing and, on a node, access to the host's files and namespaces
     General,
-    /// Comply with the Pod Security Standard "baseline"
+    /// Comply with the "baseline" Pod Security Standard
     Baseline,
-    /// Comply with the Pod Security Standard "restricted"
+    /// Comply with the "restricted" Pod Security Standard
     Restricted,
     /// Grant network administration privileges
     Netadmin,

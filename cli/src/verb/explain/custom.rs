@@ -29,7 +29,7 @@ pub async fn explain(
     let name = format!("{}.{}", info.resource.plural, info.resource.group);
     if session.is_aggregated(&session.target(info, "")) {
         anyhow::bail!(
-            "another API server serves {name}: to see its schema, run `stay get --raw /openapi/v3/apis/{}`",
+            "{name} is served by another API server: to see its schema, run `stay get --raw /openapi/v3/apis/{}`",
             info.api_version()
         );
     }

@@ -176,7 +176,7 @@ fn images(folder: &Path, architecture: &str, given: Option<&str>) -> anyhow::Res
         let manifest = manifest(folder, entry, architecture, INDEX_DEPTH_MAX)?;
         let manifest = manifest.with_context(|| format!("{name} is not available for linux/{architecture}"))?;
         let layers = manifest["layers"].as_array().map(Vec::as_slice).unwrap_or_default();
-        ensure!(layers.len() <= LAYERS_MAX, "{name} has more than {LAYERS_MAX} layers, which no node can run");
+        ensure!(layers.len() <= LAYERS_MAX, "{name} has more than {LAYERS_MAX} layers, so no node can run it");
         let layers = layers.iter().map(blob).collect::<anyhow::Result<_>>()?;
         images.push(OciImage { name, config: blob(&manifest["config"])?, layers });
     }

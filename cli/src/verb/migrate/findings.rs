@@ -67,10 +67,10 @@ impl Findings {
         if !MINORS.contains(&minor) {
             let (first, last) = (MINORS.start(), MINORS.end());
             let what = format!(
-                "the cluster runs {}, but Forestay supports 1.{first} to 1.{last}",
+                "the cluster is running {}, but Forestay supports 1.{first} to 1.{last}",
                 text(&version["gitVersion"])
             );
-            self.add(warning(what, "test the migration and its rollback on a copy first"), "");
+            self.add(warning(what, "test the migration and its rollback on a copy of the cluster first"), "");
         }
     }
 
@@ -81,7 +81,7 @@ impl Findings {
 
     pub fn unreadable(&mut self, path: &str, why: &anyhow::Error) {
         let what = format!("{path} was not checked: {why:#}");
-        self.add(error(what, "run this as a user who may list all resources except Secrets"), "");
+        self.add(error(what, "run this command as a user who can list all resources except Secrets"), "");
     }
 
     pub fn object(&mut self, resource: Resource<'_>, object: &Value) {
@@ -139,7 +139,7 @@ impl Findings {
                 let volumes = || list(&spec["volumes"]).chain([spec]);
                 for source in ATTACHED.iter().filter(|source| volumes().any(|volume| volume[**source].is_object())) {
                     let what = format!("Forestay does not attach volumes of type {source}");
-                    self.add(error(what, "move them to PersistentVolumes of a CSI driver"), name);
+                    self.add(error(what, "move them to PersistentVolumes backed by a CSI driver"), name);
                 }
             }
             _ => {}
@@ -207,15 +207,18 @@ impl Findings {
                 "",
             );
         } else if !self.has_kubeadm {
-            let what = "this is not a kubeadm or k3s cluster, and `forestay import` supports only those";
+            let what = "this is not a kubeadm or k3s cluster, and `forestay import` supports only those two types";
             self.add(error(what, "create a Forestay cluster, and apply your manifests there"), "");
         } else if !self.has_signed_kubelets {
-            let remedy = "set `serverTLSBootstrap: true` in the ConfigMap kube-system/kubelet-config and on each node, restart the kubelets, and approve their requests";
+            let remedy = "set `serverTLSBootstrap: true` in the ConfigMap kube-system/kubelet-config and on each node, restart the kubelets, and approve their certificate signing requests";
             let what = "kubelets have self-signed certificates, which Forestay does not trust";
             self.add(warning(format!("{what}: logs and exec would fail"), remedy), "");
             for name in std::mem::take(&mut self.callers) {
                 self.add(
-                    error(format!("{what}: the API server could not call the pods behind these objects"), remedy),
+                    error(
+                        format!("{what}: the API server would be unable to call the pods behind these objects"),
+                        remedy,
+                    ),
                     &name,
                 );
             }
@@ -233,7 +236,7 @@ impl Findings {
     pub fn summary(&self) -> String {
         let taken: Vec<String> = self.taken.iter().map(|(plural, count)| format!("{count} {plural}")).collect();
         format!(
-            "\nForestay accepts these unchanged: {}.\nSecrets, Events and custom objects were not read. `forestay import --dry-run` checks every stored object.\n",
+            "\nForestay accepts these objects unchanged: {}.\nSecrets, Events and custom objects were not read. `forestay import --dry-run` checks every stored object.\n",
             taken.join(", ")
         )
     }

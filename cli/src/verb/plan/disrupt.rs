@@ -15,19 +15,19 @@ use crate::{
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Disrupt {
-    /// Show where the pods of drained nodes would go, and which disruption budgets would block the drain
+    /// Show where the pods on drained nodes would be rescheduled and which disruption budgets would block the drain
     Drain(Nodes),
     /// Show what would happen if nodes or a zone failed
     Lose {
         #[command(flatten)]
         nodes: Nodes,
-        /// Select all nodes in these zones, by the label topology.kubernetes.io/zone
+        /// Select all nodes in these zones, based on the topology.kubernetes.io/zone label
         #[arg(long, value_name = "ZONE", value_delimiter = ',', conflicts_with_all = ["names", "selector"])]
         zone: Vec<String>,
     },
     /// Show what else a deletion would remove, and what depends on the deleted objects
     Delete {
-        /// TYPE NAME..., TYPE/NAME..., or TYPE with a selector
+        /// Objects to delete, as TYPE NAME..., TYPE/NAME..., or TYPE with a selector
         #[arg(value_name = "TYPE NAME | TYPE/NAME")]
         words: Vec<String>,
         #[command(flatten)]

@@ -30,7 +30,7 @@ use crate::{
     verb::{describe::pod_template, logs::selector_of},
 };
 
-/// Show the revisions of a workload
+/// Show the revision history of a workload
 #[derive(Debug, clap::Args)]
 pub struct History {
     #[command(flatten)]

@@ -28,10 +28,10 @@ pub struct RolloutStatus {
     /// Watch until the rollout is complete
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub watch: bool,
-    /// Revision to watch, failing if a different one is rolled out; 0 follows the latest revision
+    /// Revision to watch; the command fails if a different one is rolled out. Use 0 to follow the latest revision
     #[arg(long, default_value_t = 0)]
     pub revision: u32,
-    /// How long to wait, such as 30s or 5m; 0s waits indefinitely
+    /// Maximum time to wait, such as 30s or 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
 }

@@ -38,7 +38,7 @@ const NOT_RESTORED: [&str; 6] = [
 pub struct Undo {
     #[command(flatten)]
     pub workloads: Workloads,
-    /// The revision to restore; 0 for the previous one
+    /// Revision to roll back to; 0 selects the previous revision
     #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
     pub to_revision: i64,
     #[command(flatten)]

@@ -15,13 +15,14 @@ use crate::{
     session::Session,
 };
 
-/// Change container environment variables: `stay set env deployment/web MODE=fast DEBUG-`
+/// Change container environment variables. Example: `stay set env deployment/web MODE=fast DEBUG-`
 #[derive(Debug, clap::Args)]
 pub struct Env {
-    /// TYPE NAME... or TYPE/NAME..., then NAME=VALUE to set or NAME- to remove
+    /// Objects to update, as TYPE NAME... or TYPE/NAME..., followed by NAME=VALUE to set a variable or NAME- to remove
+    /// one
     #[arg(value_name = "TYPE NAME | TYPE/NAME | NAME=VALUE | NAME-")]
     pub words: Vec<String>,
-    /// Variable to set, as NAME=VALUE; - reads one per line from standard input
+    /// Variable to set, as NAME=VALUE; use - to read one variable per line from standard input
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub env: Vec<String>,
     /// Import variables from a ConfigMap or a Secret, such as configmap/settings
@@ -36,13 +37,13 @@ pub struct Env {
     /// Containers to change; * is a wildcard
     #[arg(short, long, default_value = "*")]
     pub containers: String,
-    /// Allow changing variables that already have a value
+    /// Allow overwriting variables that already have a value
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub overwrite: bool,
     /// Print the variables without changing them
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub list: bool,
-    /// With --list: print the values of referenced ConfigMaps and Secrets
+    /// With --list, print the values of referenced ConfigMaps and Secrets
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub resolve: bool,
     #[command(flatten)]

@@ -5,10 +5,10 @@ use anyhow::bail;
 use super::{SetFlags, containers_mut};
 use crate::{output::Streams, pairs, session::Session};
 
-/// Change container images: `stay set image deployment/web web=nginx:1.29`
+/// Change container images. Example: `stay set image deployment/web web=nginx:1.29`
 #[derive(Debug, clap::Args)]
 pub struct Image {
-    /// TYPE NAME... or TYPE/NAME..., then CONTAINER=IMAGE...; * matches all containers
+    /// Objects to update, as TYPE NAME... or TYPE/NAME..., followed by CONTAINER=IMAGE...; * matches all containers
     #[arg(value_name = "TYPE NAME | TYPE/NAME | CONTAINER=IMAGE")]
     pub words: Vec<String>,
     #[command(flatten)]

@@ -8,10 +8,10 @@ use serde_json::Value;
 use super::{SetFlags, containers_mut};
 use crate::{output::Streams, session::Session};
 
-/// Change container requests and limits: `stay set resources deployment/web --limits=cpu=200m,memory=512Mi`
+/// Change container requests and limits. Example: `stay set resources deployment/web --limits=cpu=200m,memory=512Mi`
 #[derive(Debug, clap::Args)]
 pub struct Resources {
-    /// TYPE NAME... or TYPE/NAME...
+    /// Objects to update, as TYPE NAME... or TYPE/NAME...
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
     /// Resource limits, such as cpu=200m,memory=512Mi

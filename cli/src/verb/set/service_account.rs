@@ -6,10 +6,10 @@ use serde_json::Value;
 use super::SetFlags;
 use crate::{output::Streams, session::Session};
 
-/// Change the service account of pods: `stay set serviceaccount deployment/web reader`
+/// Change the service account that pods use. Example: `stay set serviceaccount deployment/web reader`
 #[derive(Debug, clap::Args)]
 pub struct ServiceAccount {
-    /// TYPE NAME... or TYPE/NAME..., then the name of the service account
+    /// Objects to update, as TYPE NAME... or TYPE/NAME..., followed by the name of the service account
     #[arg(value_name = "TYPE NAME | TYPE/NAME | SERVICE_ACCOUNT")]
     pub words: Vec<String>,
     #[command(flatten)]

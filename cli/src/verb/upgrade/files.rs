@@ -19,7 +19,7 @@ pub struct Trust {
     /// the first build]
     #[arg(long, value_name = "FILE")]
     checksums: Option<PathBuf>,
-    /// PEM file of Ed25519 public keys; the checksum list must have a valid signature from one of them
+    /// PEM file containing Ed25519 public keys; the checksum list must have a valid signature from one of them
     #[arg(long, value_name = "FILE")]
     public_key: Option<PathBuf>,
 }
@@ -64,7 +64,7 @@ impl Trust {
         let signature = read_small(&path)?;
         ensure!(
             keys.have_signed(checksums, &signature),
-            "{} is not a valid signature of {} by {}",
+            "{} is not a valid signature of {} by any key in {}",
             path.display(),
             list.display(),
             key.display()
@@ -77,7 +77,7 @@ fn read_build(path: &Path, checksums: &[u8], origin: &str) -> Result<Build> {
     let file = build_files::copy(&mut File::open(path)?, &mut io::sink())?;
     ensure!(
         build_files::is_listed(checksums, &file.sha256),
-        "its SHA-256 digest {} is not in {origin}: the file is damaged, or is a different build",
+        "its SHA-256 digest {} is not in {origin}: the file is corrupted or is a different build",
         file.sha256
     );
     let program = build_files::unpack(&mut File::open(path)?, &mut io::sink())?;

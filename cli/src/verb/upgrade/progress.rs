@@ -24,7 +24,7 @@ pub fn lines(upgrade: &Upgrade) -> Vec<String> {
             Phase::Rolling | Phase::Succeeded if turn <= upgrade.accepted => {
                 format!("is healthy with {}", report.version)
             }
-            Phase::Rolling if turn == upgrade.switched => "restarts".to_owned(),
+            Phase::Rolling if turn == upgrade.switched => "is restarting".to_owned(),
             Phase::RollingBack if turn == upgrade.switched => "is rolling back".to_owned(),
             _ => continue,
         };
@@ -50,6 +50,6 @@ pub fn outcome(upgrade: &Upgrade) -> String {
     };
     match unconfirmed(upgrade).as_slice() {
         [] => outcome.to_owned(),
-        machines => format!("{outcome}, but these machines have not confirmed it: {}", machines.join(", ")),
+        machines => format!("{outcome}, but these machines have not confirmed the outcome: {}", machines.join(", ")),
     }
 }

@@ -87,7 +87,9 @@ impl Adopt {
         match inventory.volume_in(&self.location.node, directory) {
             None => {}
             owner if owner == current => return Ok(()),
-            Some(owner) => bail!("directory {} is not orphaned: volume {} uses it", directory.name, owner.meta().name),
+            Some(owner) => {
+                bail!("directory {} is not orphaned: volume {} is using it", directory.name, owner.meta().name)
+            }
         }
         let may_have_files = current.is_some_and(|volume| {
             let is_unknown = local::node(volume).and_then(|node| inventory.nodes.get(node)).is_some_and(Result::is_err);

@@ -233,7 +233,7 @@ mod tests {
             (vec![set(json!({"replicas": 100, "volumeClaimTemplates": claims}))], "413 \"the plan would have 20100"),
             (vec![set(json!({"replicas": 5000, "template": large}))], "413 \"the plan would need"),
             (vec![set(json!({"replicas": 0})); 1001], "413 \"the plan has 1001 objects"),
-            (vec![long_name], "400 \"a name or namespace has 300 bytes"),
+            (vec![long_name], "400 \"a name or namespace is 300 bytes"),
         ] {
             let answer = ask(objects).await;
             assert!(answer.starts_with(expected), "{answer}");

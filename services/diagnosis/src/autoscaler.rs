@@ -62,7 +62,8 @@ pub fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps:
         steps.evidence(&limited.message);
         return Some(at_limit(&object, &target, &limited.reason, min, max));
     }
-    steps.ok(object, format!("keeps {target} at {} replicas, as its metrics require", status.current_replicas));
+    steps
+        .ok(object, format!("is keeping {target} at {} replicas, as required by its metrics", status.current_replicas));
     None
 }
 
@@ -74,11 +75,11 @@ fn at_limit(object: &ObjectRef, target: &ObjectRef, reason: &str, min: i32, max:
     match reason {
         reason::TOO_MANY_REPLICAS => {
             Cause::new(format!("{object} has reached its maximum of {max} replicas, and {target} needs more."))
-                .run("Raise the maximum", patch("maxReplicas"))
+                .run("Raise the maximum number of replicas", patch("maxReplicas"))
         }
         reason::TOO_FEW_REPLICAS => {
             Cause::normal(format!("{object} is at its minimum of {min} replicas, although {target} needs fewer."))
-                .run("Lower the minimum", patch("minReplicas"))
+                .run("Lower the minimum number of replicas", patch("minReplicas"))
         }
         _ => Cause::normal(format!("{object} is scaling {target} at the maximum rate that its spec.behavior allows.")),
     }

@@ -57,7 +57,7 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
         _ => "it sets neither minAvailable nor maxUnavailable".to_owned(),
     };
     let pods = if expected == 1 { "its only pod".to_owned() } else { format!("any of its {expected} pods") };
-    let cause = Cause::new(format!("The PodDisruptionBudget {name:?} does not allow evicting {pods}: {rule}."));
+    let cause = Cause::new(format!("The PodDisruptionBudget {name:?} does not allow the eviction of {pods}: {rule}."));
     let owner = covered.first().map(|pod| template_owner(pod));
     let cause = match owner.filter(|owner| SCALABLE.contains(&owner.kind.as_str())) {
         Some(owner) => {

@@ -56,7 +56,7 @@ pub fn explain(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut S
             return Some(
                 Cause::new(format!("The volume {volume:?} bound to the claim {name:?} was deleted: its data is lost."))
                     .run(
-                        "Delete the claim, and recreate it to get an empty volume",
+                        "Delete the claim and recreate it to get an empty volume",
                         format!("stay delete {}", argument(&object)),
                     )
                     .advise(format!("Or recreate the PersistentVolume {volume:?} if its data still exists")),
@@ -114,7 +114,7 @@ fn named_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, volume: &str
 fn release(volume: &PersistentVolume, text: String) -> Cause {
     let patch = r#"'{"spec":{"claimRef":null}}'"#;
     Cause::new(text).run(
-        "If that claim is gone and others may access its data, release the volume",
+        "If that claim no longer exists and others are allowed to access its data, release the volume",
         format!("stay patch pv/{} --type=merge -p {patch}", volume.meta().name),
     )
 }
@@ -149,7 +149,7 @@ fn no_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Ste
         .advise("Create a matching PersistentVolume, or recreate the claim with a smaller request");
     }
     if let Some(released) = of_class.iter().find(|volume| phase(volume) == phase::volume::RELEASED) {
-        steps.problem(ObjectRef::of(&***released), "is released, and still holds the data of its previous claim");
+        steps.problem(ObjectRef::of(&***released), "was released and still holds the data of its previous claim");
         let volume = &released.meta().name;
         let text = format!("The claim {name:?} has no volume: {volume:?} still holds data from a deleted claim.");
         return release(released, text);
@@ -183,7 +183,9 @@ fn consumer(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Step
     let uses = |pod: &Pod| claims_of(pod).iter().any(|used| used.claim == *name) && !is_deleting(pod.meta());
     let Some(user) = pods.into_iter().find(|pod| uses(pod)) else {
         steps.ok(object, "is waiting for the first pod that uses it");
-        return Some(Cause::normal(format!("The claim {name:?} will be bound once a pod uses it; no pod does yet.")));
+        return Some(Cause::normal(format!(
+            "The claim {name:?} will be bound once a pod uses it; no pod uses it yet."
+        )));
     };
     let reference = ObjectRef::of(&**user);
     steps.problem(object, format!("is waiting for {reference} to be scheduled"));
@@ -204,7 +206,7 @@ fn by_event(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Step
     warning.or(events.first()).iter().for_each(|event| steps.evidence(&event.message));
     if let Some(warning) = warning {
         return Cause::new(format!("The claim {name:?} has no volume: {}.", quoted(&warning.message))).advise(
-            "Recreate the claim without the options that its StorageClass does not support, or with another class",
+            "Recreate the claim without the options that its StorageClass does not support, or use another class",
         );
     }
     if provisioner.is_empty() || local::is_provisioner(provisioner) {
@@ -225,8 +227,8 @@ pub fn explain_volume(_: &Snapshot, volume: &PersistentVolume, steps: &mut Steps
     let owner = format!("{}/{}", owner.namespace, owner.name);
     match phase(volume) {
         phase::volume::RELEASED => {
-            steps.problem(object, format!("its claim {owner} was deleted, and its data is kept"));
-            let text = "and its reclaim policy keeps the data, so no other claim can use it";
+            steps.problem(object, format!("its claim {owner} was deleted, and its data was kept"));
+            let text = "and the volume's reclaim policy keeps the data, so no other claim can use the volume";
             Some(release(volume, format!("The claim {owner} that used the volume {name:?} was deleted, {text}.")))
         }
         phase::volume::FAILED => {

@@ -44,7 +44,9 @@ pub fn of_pod(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
         Found::Present(found) if !node::is_ready(found) => {
             let cause = node::explain(snapshot, found, steps).unwrap_or_default();
             cause
-                .after(format!("{object} still exists because {name} cannot report that its containers have stopped."))
+                .after(format!(
+                    "{object} still exists because node {name} cannot confirm that its containers have stopped."
+                ))
                 .run("If you are sure that the machine is off, force-delete the pod", force)
         }
         _ => {

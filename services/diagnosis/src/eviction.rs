@@ -44,8 +44,12 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod) -> Cause {
 fn shortage(pod: &Pod, resource: &str) -> Option<Cause> {
     let (_, what) = RESOURCES.into_iter().find(|(name, _)| *name == resource)?;
     let (object, node) = (ObjectRef::of(pod), &spec(pod).node_name);
-    let request =
-        remedies::set(pod, "Set requests that match its usage", "resources", &format!("--requests={resource}=AMOUNT"));
+    let request = remedies::set(
+        pod,
+        "Set resource requests that match its usage",
+        "resources",
+        &format!("--requests={resource}=AMOUNT"),
+    );
     let request = matches!(resource, "memory" | STORAGE).then_some(request);
     Some(Cause::new(format!("{object} was evicted because {node} was low on {what}.")).with(request))
 }

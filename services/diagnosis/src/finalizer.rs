@@ -60,14 +60,14 @@ pub fn explain(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps
         return Cause::normal(format!("{object} is about to be removed."));
     };
     let finalizers = meta.finalizers.join(", ");
-    steps.problem(object.clone(), format!("was deleted {since} ago, and has the finalizer {finalizers}"));
+    steps.problem(object.clone(), format!("was deleted {since} ago and has the finalizer {finalizers}"));
     match finalizer.as_str() {
         CLAIM_PROTECTION => claim_in_use(snapshot, object, steps),
         VOLUME_PROTECTION => volume_in_use(snapshot, object, steps),
         local::FOLDER => folder(snapshot, object, steps),
         FOREGROUND_DELETION => dependents(snapshot, object, meta, steps),
         ORPHAN => {
-            Cause::normal(format!("{object} will be removed once its dependents no longer name it as their owner."))
+            Cause::normal(format!("{object} will be removed once its dependents no longer list it as their owner."))
         }
         TRACKING_FINALIZER => Cause::normal(format!("{object} will be removed once its Job has counted it.")),
         CUSTOM_RESOURCE_CLEANUP => {
@@ -83,7 +83,7 @@ fn claim_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> C
     let pods = snapshot.list::<Pod>(&object.namespace).unwrap_or_default();
     let uses = |pod: &Pod| is_scheduled(pod) && claims_of(pod).iter().any(|used| used.claim == object.name);
     let Some(user) = pods.into_iter().find(|pod| uses(pod)) else {
-        return Cause::normal(format!("{object} is no longer in use, and is about to be removed."));
+        return Cause::normal(format!("{object} is no longer in use and is about to be removed."));
     };
     let user = ObjectRef::of(&**user);
     steps.problem(user.clone(), "uses it");
@@ -94,7 +94,7 @@ fn claim_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> C
     let cause = match (name, claim_recovery::command(snapshot, object, None)) {
         (None, _) => cause,
         (_, Some(command)) => {
-            cause.run("To keep its data, stop the workload, restore the claim and start again", command)
+            cause.run("To keep its data, stop the workload, restore the claim and start the workload again", command)
         }
         (_, None) => cause
             .advise("To keep its data, copy the files out of the pod, or set the volume's reclaim policy to Retain"),
@@ -144,7 +144,7 @@ fn dependents(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps:
     let set = sets.into_iter().find(|set| is_owned(set.meta())).map(|set| (ObjectRef::of(&**set), set.meta()));
     let Some((dependent, meta)) = pod.or(set) else {
         return Cause::new(format!("{object} will be removed once all its dependents have been deleted."))
-            .run("List what is left in the namespace", format!("stay get all -n {}", object.namespace));
+            .run("List the remaining objects in the namespace", format!("stay get all -n {}", object.namespace));
     };
     let sentence = format!("{object} will be removed once its dependent {dependent} has been deleted.");
     if steps.has(&dependent) || !is_deleting(meta) {
@@ -186,7 +186,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
     match (ready, programs.first()) {
         (Some(program), _) => {
             let program = ObjectRef::of(&***program);
-            steps.problem(program.clone(), "is probably the controller that removes the finalizer, and is running");
+            steps.problem(program.clone(), "is running and is probably the controller that removes the finalizer");
             Cause::new(format!(
                 "{object} will remain until its finalizer {finalizer:?} is removed, probably by {program}."
             ))
@@ -195,7 +195,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
         }
         (None, Some(program)) => {
             let program = ObjectRef::of(&***program);
-            steps.problem(program.clone(), "is probably the controller that removes the finalizer, and is not ready");
+            steps.problem(program.clone(), "is probably the controller that removes the finalizer, but is not ready");
             Cause::new(format!(
                 "{object} still exists because {program}, which probably removes its finalizer {finalizer:?}, is not ready."
             ))

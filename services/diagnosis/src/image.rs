@@ -45,13 +45,13 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
                 .advise(format!("Or select matching nodes: add kubernetes.io/arch: ARCH to {field}"))
         }
         Some(PullError::RateLimited) => not_pulled(format!("{registry} has rate-limited pulls from this address"))
-            .with(credentials(pod, registry, "Pull as a user with a higher limit"))
+            .with(credentials(pod, registry, "Pull the image as a user with a higher rate limit"))
             .advise("Or wait: the pull is retried every few minutes"),
         Some(PullError::Unauthorized) => {
-            refused(snapshot, pod, container, registry).with([other_image("Or correct the name, if it is wrong")])
+            refused(snapshot, pod, container, registry).with([other_image("Or correct the image name if it is wrong")])
         }
         Some(PullError::NotFound) => cause(format!("{registry} does not have the image {image:?}"))
-            .with([other_image("Use a name and tag that exist")]),
+            .with([other_image("Use an existing image name and tag")]),
         Some(PullError::Untrusted) => not_pulled(format!("{node} does not trust the certificate of {registry}"))
             .advise(format!(
                 "On the node, save the registry's CA certificate as /etc/docker/certs.d/{registry}/ca.crt"
@@ -67,8 +67,8 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
             .run("See how much space its images use", format!("stay image list --node={node}"))
             .advise("Free up disk space on the node, or give it a larger disk"),
         Some(PullError::UnknownHost) => not_pulled(format!("{node} cannot resolve the registry name {registry}"))
-            .with([other_image("Correct the name, if it is wrong")])
-            .advise("Otherwise check DNS on the node: /etc/resolv.conf"),
+            .with([other_image("Correct the image name if it is wrong")])
+            .advise("Otherwise, check the node's DNS settings in /etc/resolv.conf"),
         Some(PullError::Unreachable) => not_pulled(format!("{node} cannot reach the registry {registry}"))
             .advise("Check the node's network, firewall and proxy settings")
             .run("Or copy the image to the nodes", "stay image import ARCHIVE"),
@@ -98,7 +98,7 @@ fn refused(snapshot: &Snapshot, pod: &Pod, container: &Container, registry: &str
     }
     let names: Vec<&str> = secrets.iter().map(|secret| secret.name.as_str()).collect();
     Cause::new(format!("{start} with the credentials in the Secret {}, or the image does not exist.", names.join(", ")))
-        .advise(format!("Check that the Secret names {registry} exactly, and that its password is valid"))
+        .advise(format!("Check that the Secret specifies exactly {registry}, and that its password is valid"))
 }
 
 fn credentials(pod: &Pod, registry: &str, text: &str) -> [Remedy; 2] {

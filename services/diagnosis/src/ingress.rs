@@ -79,7 +79,7 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
         ),
     };
     steps.problem(object.clone(), finding);
-    let remedy = format!("Set spec.ingressClassName to one of these: {}", names.join(", "));
+    let remedy = format!("Set spec.ingressClassName to one of these classes: {}", names.join(", "));
     Some(Cause::new(text).run(remedy, format!("stay edit {}", argument(object))))
 }
 

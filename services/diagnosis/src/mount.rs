@@ -50,7 +50,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps)
     if let Some(other) = others.first() {
         let others = others.join(", ");
         let other = argument(&ObjectRef::named::<Pod>(&object.namespace, other));
-        return Cause::new(format!("A volume of {object} is attached to another node, where {others} uses it."))
+        return Cause::new(format!("A volume of {object} is attached to another node, where {others} is using it."))
             .run("See why that pod still exists", format!("stay why {other}"))
             .advise("Or use a volume with the access mode ReadWriteMany");
     }
@@ -60,9 +60,10 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps)
             "Check that the driver is running on this node",
             format!("stay get pods -A -o wide --field-selector=spec.nodeName={node}"),
         ),
-        false => {
-            cause.advise(format!("Fix the reported problem; the volumes are in {}", remedies::field(pod, "volumes")))
-        }
+        false => cause.advise(format!(
+            "Fix the reported problem; the volumes are defined in {}",
+            remedies::field(pod, "volumes")
+        )),
     }
 }
 
@@ -114,7 +115,7 @@ fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     }
     let seconds = meta.creation_timestamp.as_ref().map_or(0, |time| snapshot.now - time.seconds).max(0);
     let time = span(seconds);
-    steps.problem(object.clone(), format!("was created {time} ago, and is starting on {node}"));
+    steps.problem(object.clone(), format!("was created {time} ago and is starting on {node}"));
     if seconds < START_SECONDS {
         return Cause::normal(format!("{object} is starting on {node}."));
     }

@@ -56,7 +56,7 @@ pub fn explain(
         steps.ok(first, format!("allows only these sources on port {port}: {shown}"));
         return None;
     }
-    steps.problem(first, format!("allows only these sources on port {port}, and none exists: {shown}"));
+    steps.problem(first, format!("allows only these sources on port {port}, but none of them exists: {shown}"));
     Some(
         Cause::new(format!(
             "The NetworkPolicy {names} lets only {shown} connect to port {port} on the pods behind {service}, but none exist."

@@ -60,7 +60,7 @@ pub fn explain(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Ca
             && (condition.r#type.starts_with(KERNEL_LACKS) || condition.r#type == CERTIFICATE_OVERDUE)
     });
     if let Some(lacking) = lacking {
-        steps.problem(object, format!("is ready, and has the condition {}", lacking.r#type));
+        steps.problem(object, format!("is ready, but has the condition {}", lacking.r#type));
         steps.evidence(&lacking.message);
         let message = quoted(&lacking.message);
         return Some(match lacking.r#type.strip_prefix(KERNEL_LACKS) {
@@ -82,7 +82,7 @@ fn not_ready(node: &Node, reason: &str, message: &str) -> Cause {
         return Cause::new(format!("{name} is not ready: {}.", quoted(message))).run(LOG.0, LOG.1);
     }
     if message.contains(condition::NETWORK_NOT_READY) {
-        return Cause::new(format!("{name} is not ready: its CNI plugins cannot connect pods."))
+        return Cause::new(format!("{name} is not ready: its CNI plugins cannot connect pods to the network."))
             .run("Install a network add-on, or check its pod on this node", "stay get pods -A -o wide");
     }
     let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
@@ -101,7 +101,7 @@ fn silent(snapshot: &Snapshot, object: ObjectRef, ready: Option<&NodeCondition>,
         return Cause::new(format!("The kubelet on {name} has never reported to the API server.")).run(LOG.0, LOG.1);
     };
     let silence = span((snapshot.now - since.seconds).max(0));
-    steps.problem(object, format!("its kubelet has not reported for {silence}"));
+    steps.problem(object, format!("its kubelet has not reported its status for {silence}"));
     steps.evidence(ready.map_or("", |ready| &ready.message));
     let cause = Cause::new(format!(
         "{name} has not responded for {silence}: the machine is off, its network is down, or its kubelet is not running."
@@ -185,7 +185,7 @@ fn cordoned(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Cause
         };
         Some((*pod, *budgets.iter().find(is_blocking)?))
     });
-    steps.problem(object, format!("is cordoned, and has {} (excluding DaemonSet pods)", counted(left.len(), "pod")));
+    steps.problem(object, format!("is cordoned and has {} (excluding DaemonSet pods)", counted(left.len(), "pod")));
     let Some((pod, budget)) = blocked else {
         return Some(
             Cause::new(format!("{name} is cordoned: its pods keep running, but no new pods are scheduled on it."))
@@ -194,7 +194,7 @@ fn cordoned(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Cause
         );
     };
     let pod = ObjectRef::of(&**pod);
-    steps.problem(pod.clone(), "cannot be evicted now");
+    steps.problem(pod.clone(), "cannot be evicted right now");
     let cause = budget::explain(snapshot, budget, steps)?;
     Some(cause.after(format!("{name} cannot be drained, because {pod} cannot be evicted.")))
 }

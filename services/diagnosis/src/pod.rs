@@ -94,7 +94,7 @@ fn gates(pod: &Pod, steps: &mut Steps) -> Cause {
     }
     if missing.is_empty() {
         steps.problem(object.clone(), "all its containers are ready");
-        return Cause::normal(format!("{object} is about to be ready."));
+        return Cause::normal(format!("{object} is about to become ready."));
     }
     let missing = missing.join(", ");
     steps.problem(object.clone(), format!("its containers are ready, but its readiness gate {missing} is not true"));

@@ -54,8 +54,8 @@ pub fn explain(
     let started_at = running.and_then(|running| running.started_at.as_ref());
     let seconds = started_at.map_or(0, |time| snapshot.now - time.seconds).max(0);
     let Some(probe) = probe else {
-        steps.problem(object.clone(), format!("container {name:?} is running, but is not reported as ready yet"));
-        return Cause::normal(format!("{object} is about to be ready."));
+        steps.problem(object.clone(), format!("container {name:?} is running, but has not been reported as ready yet"));
+        return Cause::normal(format!("{object} is about to become ready."));
     };
     steps.problem(
         object.clone(),
@@ -139,8 +139,11 @@ fn reason(pod: &Pod, container: &Container, probe: &Probe, event: &Event) -> Str
         (_, Some(ConnectError::Refused)) => {
             let others = container.ports.iter().map(|port| port.container_port).filter(|other| *other != port);
             let others: Vec<String> = others.map(|port| port.to_string()).collect();
-            let declared =
-                if others.is_empty() { String::new() } else { format!("; it declares {}", others.join(", ")) };
+            let declared = if others.is_empty() {
+                String::new()
+            } else {
+                format!("; the container declares {}", others.join(", "))
+            };
             format!("nothing is listening on port {port}{declared}")
         }
         (_, None) => format!("{asked}: {}", quoted(os_error(message).unwrap_or(message))),

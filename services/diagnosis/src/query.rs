@@ -58,8 +58,8 @@ impl fmt::Display for Query {
             Self::Resources => out.write_str("the list of resources"),
             Self::Events { namespace, .. } => write!(out, "events in {namespace}"),
             Self::Log { namespace, .. } => write!(out, "logs in {namespace}"),
-            Self::Port { namespace, .. } => write!(out, "ports of pods in {namespace}"),
-            Self::Reach { namespace, .. } => write!(out, "the network of pods in {namespace}"),
+            Self::Port { namespace, .. } => write!(out, "pod ports in {namespace}"),
+            Self::Reach { namespace, .. } => write!(out, "the pod network in {namespace}"),
         }
     }
 }

@@ -107,5 +107,5 @@ impl fmt::Display for Diagnosis {
 
 /// Says what is not known.
 pub fn write_unreadable(out: &mut fmt::Formatter<'_>, unreadable: &[String]) -> fmt::Result {
-    writeln!(out, "\nSome objects could not be read, and may be the cause: {}", unreadable.join(", "))
+    writeln!(out, "\nSome objects could not be read and may be the cause: {}", unreadable.join(", "))
 }

@@ -181,7 +181,7 @@ pub fn of_claims(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Ca
                 if claim::waits_for_consumer(snapshot, found) {
                     continue;
                 }
-                steps.problem(ObjectRef::of(pod), format!("is waiting for the volume of its claim {:?}", used.claim));
+                steps.problem(ObjectRef::of(pod), format!("is waiting for the volume for its claim {:?}", used.claim));
                 return claim::explain(snapshot, found, steps);
             }
             _ => {}

@@ -44,7 +44,7 @@ pub fn explain(snapshot: &Snapshot, service: &Service, steps: &mut Steps) -> Opt
         "" => {
             steps.problem(object.clone(), format!("{name}, and no address"));
             return Some(
-                Cause::new(format!("{object} has no address: the range of Service addresses may be exhausted."))
+                Cause::new(format!("{object} has no address: the Service address range may be exhausted."))
                     .run("List the address ranges", "stay get servicecidrs"),
             );
         }
@@ -157,9 +157,9 @@ fn without_selector(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) 
         steps.ok(object.clone(), format!("has no selector; its EndpointSlices list {}", shown(&addresses)));
         return None;
     }
-    steps.problem(object.clone(), "has no selector, and no EndpointSlice with addresses");
+    steps.problem(object.clone(), "has no selector and no EndpointSlice with addresses");
     Some(
-        Cause::new(format!("{object} has no endpoints, because it has no selector."))
+        Cause::new(format!("{object} has no endpoints because it has no selector."))
             .run(
                 "Set spec.selector to the labels of its pods",
                 format!("stay edit {}", crate::remedies::argument(object)),
@@ -189,7 +189,7 @@ fn endpoints(
         steps.problem(object.clone(), "has ready pods, but no EndpointSlice lists them");
         return Some(
             Cause::new(format!(
-                "No node forwards requests to {object} yet: the controllers have not published its pods."
+                "No node is forwarding requests to {object} yet: the controllers have not published its pods."
             ))
             .run("Check the masters", "stay doctor"),
         );
@@ -241,8 +241,7 @@ fn from_outside(
     let why = match said {
         Some(message) => quoted(message),
         None if load_balancer::is_own(service) => {
-            "the cluster has no addresses for load balancers: start its masters with --load-balancer-addresses"
-                .to_owned()
+            "the cluster has no load balancer addresses: start its masters with --load-balancer-addresses".to_owned()
         }
         None => format!("no load balancer of class {:?} has assigned one", spec.load_balancer_class()),
     };

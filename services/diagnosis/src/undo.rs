@@ -71,7 +71,7 @@ pub async fn plan(client: &Client, request: &PlanUndoRequest) -> Result<ShownPla
         let claim = ObjectRef::named::<PersistentVolumeClaim>(&target.namespace, &target.name);
         let decide = |snapshot: &Snapshot| claim_recovery::command(snapshot, &claim, Some(blocked.revision));
         let command = read::complete(&client.into(), &mut snapshot, decide).await?;
-        let cost = if blocked.replaced { " and discard those of the new claim" } else { "" };
+        let cost = if blocked.replaced { " and discard the files in the new claim" } else { "" };
         shown.warnings.extend(command.map(|command| format!("to restore the files of {claim}{cost}, run: {command}")));
     }
     Ok(shown)
@@ -108,7 +108,7 @@ pub async fn carry_out(
             Err(error) => {
                 let mut status = error.status().clone();
                 status.message =
-                    format!("the undo was only partly applied, as changes {revisions:?}: {}", status.message);
+                    format!("the undo was only partly applied (recorded as changes {revisions:?}): {}", status.message);
                 return Err(Error::from_status(status));
             }
         }

@@ -69,7 +69,7 @@ impl ClaimBinder {
 
     async fn prepare(&self, binding: &mut Binding) -> Result<(), String> {
         let bound = timeout(binding.pod.profile.volume_binding_timeout, self.bind_claims(binding)).await;
-        let bound = bound.unwrap_or_else(|_| Err("timed out waiting for the claims".to_owned()));
+        let bound = bound.unwrap_or_else(|_| Err("timed out waiting for the claims to be bound".to_owned()));
         bound.map_err(|why| format!("binding volumes: {why}"))?;
         let reserved = self.devices.reserve(&binding.pod, &mut binding.devices, &self.changed).await;
         reserved.map_err(|why| format!("allocating devices: {why}"))

@@ -104,7 +104,7 @@ impl DeviceReserver {
                 None => self.client.get(namespace, name).await.map_err(|error| error.to_string())?,
             };
             if claim.meta().uid != binding.uid {
-                return Err(format!("claim {name:?} was replaced by another one"));
+                return Err(format!("claim {name:?} was replaced by another claim"));
             }
             let written = match next(&claim)? {
                 Write::Nothing => return Ok(claim),
@@ -214,7 +214,7 @@ fn reserved(claim: &ResourceClaim, pod: &PodInfo, binding: &DeviceBinding, now: 
         return Ok(Write::Nothing);
     }
     if status.reserved_for.len() >= CONSUMERS_MAX {
-        return Err(format!("claim {name:?} is already used by {CONSUMERS_MAX} pods"));
+        return Err(format!("claim {name:?} is already in use by {CONSUMERS_MAX} pods"));
     }
     status.reserved_for.push(ResourceClaimConsumerReference {
         api_group: String::new(),

@@ -73,7 +73,7 @@ pub async fn discard(client: &Client, pod: &PodInfo, names: BTreeSet<String>) ->
         for name in &names {
             match delete(client, pod, name).await {
                 Err(error) if !error.is_not_found() => return Err(error),
-                _ => info!(claim = name, "discarded the claim of a pod that was not bound"),
+                _ => info!(claim = name, "discarded the claim created for a pod that was not bound"),
             }
         }
         Ok::<_, Error>(true)

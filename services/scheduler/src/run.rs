@@ -187,7 +187,7 @@ async fn serve(
     shutdown: &Shutdown,
 ) -> anyhow::Result<()> {
     let Some(address) = options.listen else { return Ok(()) };
-    let tls = options.tls.clone().context("the scheduler's --listen requires a serving certificate")?;
+    let tls = options.tls.clone().context("the scheduler's --listen flag requires a serving certificate")?;
     let listener = tokio::net::TcpListener::bind(address)
         .await
         .with_context(|| format!("cannot listen on {address} for forestay.scheduler.v1"))?;

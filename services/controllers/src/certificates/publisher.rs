@@ -78,7 +78,7 @@ impl Controller for ServingBundle {
         let of_signer =
             Selection { fields: format!("spec.signerName={}", signer::APISERVER_SERVING), ..Default::default() };
         let listed = self.client.list::<ClusterTrustBundle>("", of_signer).await;
-        let listed = listed.inspect_err(|error| debug!(%error, "cannot list ClusterTrustBundles, retrying"));
+        let listed = listed.inspect_err(|error| debug!(%error, "cannot list ClusterTrustBundles; retrying"));
         *self.present.lock() = listed.ok().map(|(bundles, _)| bundles);
     }
 

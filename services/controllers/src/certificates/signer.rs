@@ -91,7 +91,7 @@ impl Signer {
             Self::LegacyUnknown => Ok(()),
             // kubectl shows the approver the last common name, and the API would take the first.
             Self::ApiServerClient if subject.common_names.len() > 1 => {
-                Err("subject has several common names: specify only one".to_owned())
+                Err("subject has multiple common names: specify only one".to_owned())
             }
             Self::ApiServerClient if subject.organizations.iter().any(|group| group == SYSTEM_MASTERS) => {
                 Err(format!("subject organization {SYSTEM_MASTERS} is not allowed"))
@@ -251,7 +251,7 @@ mod tests {
             kube-apiserver-client: signs
             kube-apiserver-client: invalid usage for client certificate: server auth
             kube-apiserver-client: missing required usage for client certificate: client auth
-            kube-apiserver-client: subject has several common names: specify only one
+            kube-apiserver-client: subject has multiple common names: specify only one
             kube-apiserver-client: subject organization system:masters is not allowed
             kube-apiserver-client-kubelet: signs
             kube-apiserver-client-kubelet: usages did not match [client auth digital signature key encipherment]

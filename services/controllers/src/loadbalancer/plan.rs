@@ -138,7 +138,7 @@ impl<'a> Allocation<'a> {
         if !pool.iter().any(|range| range.contains(address)) {
             let pool = pool.iter().map(AddressRange::to_string).collect::<Vec<_>>().join(", ");
             return Err(format!(
-                "{address} is not in --load-balancer-addresses: choose one of {pool}, or add it there"
+                "{address} is not in --load-balancer-addresses: choose one of {pool}, or add the address to that flag"
             ));
         }
         if let Some(machine) = self.snapshot.machines.get(&address) {
@@ -185,10 +185,10 @@ impl<'a> Allocation<'a> {
             let name = family.name();
             match self.snapshot.pool.iter().any(|range| range.family() == family) {
                 true => format!(
-                    "all {name} addresses of --load-balancer-addresses are in use: add more addresses, or delete a Service \
+                    "all {name} addresses in --load-balancer-addresses are in use: add more addresses, or delete a Service \
                      of type LoadBalancer"
                 ),
-                false => format!("--load-balancer-addresses has no {name} addresses: add a range of that family"),
+                false => format!("--load-balancer-addresses has no {name} addresses: add a range for that IP family"),
             }
         })
     }

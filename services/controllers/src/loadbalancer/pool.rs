@@ -34,7 +34,7 @@ pub enum RangeError {
     Syntax,
     #[error("{0} and {1} belong to different IP families")]
     MixedFamilies(IpAddr, IpAddr),
-    #[error("{0} comes after {1}")]
+    #[error("the start address {0} comes after the end address {1}")]
     Reversed(IpAddr, IpAddr),
     #[error("addresses in {0} cannot be used for load balancers")]
     Unusable(IpNet),
@@ -131,7 +131,7 @@ mod tests {
             ("fd00::/120", "fd00::1-fd00::ff"),
             ("fd00::1-fd00::9", "fd00::1-fd00::9"),
             ("fd00::7/128", "fd00::7"),
-            ("10.0.0.9-10.0.0.7", "10.0.0.9 comes after 10.0.0.7"),
+            ("10.0.0.9-10.0.0.7", "the start address 10.0.0.9 comes after the end address 10.0.0.7"),
             ("10.0.0.9-fd00::7", "10.0.0.9 and fd00::7 belong to different IP families"),
             ("10.0.0", "use a range such as 192.168.1.240-192.168.1.250, or a CIDR such as 10.0.0.0/28"),
             ("0.0.0.0/0", "addresses in 0.0.0.0/8 cannot be used for load balancers"),

@@ -89,8 +89,8 @@ fn the_oldest_get_the_lowest_addresses_and_the_last_hears_that_there_are_none_le
             event service/web Normal IPAllocated: Assigned IP 10.0.0.7
             status service/a Assigned IP 10.0.0.1
             event service/a Normal IPAllocated: Assigned IP 10.0.0.1
-            status service/b all IPv4 addresses of --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
-            event service/b Warning AllocationFailed: all IPv4 addresses of --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
+            status service/b all IPv4 addresses in --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
+            event service/b Warning AllocationFailed: all IPv4 addresses in --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
         "#]],
     );
 }
@@ -108,7 +108,7 @@ fn an_address_is_free_again_once_its_service_is_gone_or_no_longer_of_this_type()
     // Nobody gets the address before its former holder's status is written.
     expect![[r#"
         status service/b released
-        status service/d all IPv4 addresses of --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
+        status service/d all IPv4 addresses in --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
         --
         status service/d Assigned IP 10.0.0.2
     "#]]
@@ -137,7 +137,7 @@ fn a_wished_address_is_given_if_it_is_free() {
             status service/b Assigned IP 10.0.0.2
             status service/c Assigned IP 10.0.0.1
             status service/d 10.0.0.2 belongs to the Service default/b: choose another address, or share it using the annotation metallb.io/allow-shared-ip
-            status service/e 10.0.9.1 is not in --load-balancer-addresses: choose one of 10.0.0.1-10.0.0.9, or add it there
+            status service/e 10.0.9.1 is not in --load-balancer-addresses: choose one of 10.0.0.1-10.0.0.9, or add the address to that flag
             status service/f spec.loadBalancerIP: "web.example" is not an IP address
             status service/g 10.0.0.5 is the address of node n1: choose another one
         "#]],
@@ -249,7 +249,7 @@ fn a_service_gets_an_address_of_each_of_its_families_that_the_pool_has() {
     expect![[r#"
         status service/a Assigned IP fd00::1, 10.0.0.1
         status service/b Assigned IP 10.0.0.2
-        status service/c all IPv6 addresses of --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
+        status service/c all IPv6 addresses in --load-balancer-addresses are in use: add more addresses, or delete a Service of type LoadBalancer
         status service/d spec.loadBalancerIP: "fd00::9" does not match the Service's IP family: choose an IPv4 address
     "#]]
     .assert_eq(&written("10.0.0.1-10.0.0.9 fd00::1", &mut fake_objects));
@@ -257,7 +257,7 @@ fn a_service_gets_an_address_of_each_of_its_families_that_the_pool_has() {
     expect![[r#"
         status service/a Assigned IP 10.0.0.1
         status service/b Assigned IP 10.0.0.2
-        status service/c --load-balancer-addresses has no IPv6 addresses: add a range of that family
+        status service/c --load-balancer-addresses has no IPv6 addresses: add a range for that IP family
         status service/d spec.loadBalancerIP: "fd00::9" does not match the Service's IP family: choose an IPv4 address
     "#]]
     .assert_eq(&written("10.0.0.1-10.0.0.9", &mut fake_objects));

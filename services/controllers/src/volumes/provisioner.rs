@@ -70,7 +70,10 @@ pub fn provision(
         return actions;
     };
     let Some(folders) = site.node.meta().annotations.get(local::FOLDERS) else {
-        return fail(format!("node {} does not report a volume directory: upgrade its kubelet", site.node.meta().name));
+        return fail(format!(
+            "node {} has not reported a volume directory: upgrade its kubelet",
+            site.node.meta().name
+        ));
     };
     let volume = local_volume(claim, class, &site.node, folders);
     let remark = format!("of StorageClass {:?} on node {}", class.meta().name, site.node.meta().name);

@@ -103,7 +103,7 @@ fn note_refusals(trial: &mut Trial<'_>, budgets: &[Budget<'_>], left: &[&Pod]) {
         let why = match by.iter().max() {
             None => continue,
             Some(1) => {
-                format!("{} would be healthy, and the minimum is {}", status.current_healthy, status.desired_healthy)
+                format!("{} would be healthy, but the minimum is {}", status.current_healthy, status.desired_healthy)
             }
             Some(_) => "a pod covered by multiple budgets cannot be evicted".to_owned(),
         };

@@ -153,7 +153,7 @@ impl<'a> Trial<'a> {
             else {
                 return true;
             };
-            self.add(object, true, format!("would fail: a terminated pod counts against its backoffLimit, {limit}"));
+            self.add(object, true, format!("would fail: a terminated pod counts against its backoffLimit of {limit}"));
             false
         });
     }

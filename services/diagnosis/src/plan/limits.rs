@@ -33,7 +33,8 @@ impl Limits<'_> {
             let meta = envelope::metadata(&one.object.raw).unwrap_or_default();
             let longest = meta.name.len().max(meta.namespace.len());
             if longest > NAME_BYTES_MAX && pods_may_have_name_of(&one.object) {
-                let why = format!("a name or namespace has {longest} bytes, but at most {NAME_BYTES_MAX} are allowed");
+                let why =
+                    format!("a name or namespace is {longest} bytes long, but at most {NAME_BYTES_MAX} are allowed");
                 return Err(Error::from_status(failure(400, "BadRequest", why)));
             }
         }
@@ -60,12 +61,12 @@ impl Limits<'_> {
             return Ok(());
         }
         let (needed, limit) = (bytes.div_ceil(1 << 20), self.bytes_max >> 20);
-        Err(too_large(&format!("would need {needed} MiB of memory, but at most {limit} MiB are allowed")))
+        Err(too_large(&format!("would need {needed} MiB of memory, but the limit is {limit} MiB")))
     }
 
     pub(super) fn check_cancelled(&self) -> Result<(), Error> {
         if (self.is_cancelled)() {
-            Err(Error::from_status(failure(504, "Timeout", "the plan was cancelled")))
+            Err(Error::from_status(failure(504, "Timeout", "the plan was canceled")))
         } else {
             Ok(())
         }

@@ -78,7 +78,7 @@ pub fn explain(
         no_pods(workload, &format!("the LimitRange {:?} forbids them: {}", range.meta().name, found.join("; ")))
             .with([set_at(
                 workload,
-                "Set allowed requests and limits",
+                "Set requests and limits within the allowed range",
                 "resources",
                 "--requests=RESOURCE=AMOUNT --limits=RESOURCE=AMOUNT",
             )])
@@ -100,14 +100,14 @@ fn broken_bounds(item: &LimitRangeItem, requests: &Resources, limits: &Resources
     for (name, max) in Resources::of(&item.max).0 {
         match limits.0.get(&name).map(|limit| requests.get(&name).max(*limit)) {
             None => found.push(format!("has no {name} limit, but the maximum is {max}")),
-            Some(most) if most > max => found.push(format!("asks for {name} {most}, but the maximum is {max}")),
+            Some(most) if most > max => found.push(format!("specifies {name} {most}, but the maximum is {max}")),
             Some(_) => {}
         }
     }
     for (name, ratio) in Resources::of(&item.max_limit_request_ratio).0 {
         let (request, limit) = (requests.get(&name), limits.get(&name));
         if request.is_zero() || limit.is_zero() || limit.ratio_to(request) > ratio.ratio_to(Amount::count(1)) {
-            found.push(format!("needs a {name} request, and a limit of at most {ratio} times that"));
+            found.push(format!("needs a {name} request and a limit of at most {ratio} times the request"));
         }
     }
     found

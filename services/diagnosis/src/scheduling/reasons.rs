@@ -109,7 +109,7 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
         }
         Reason::TooManyVolumes => (
             format!("{nodes} {have} reached the volume limit of its CSI driver"),
-            vec![advice("Add a node, or remove pods with volumes of this driver")],
+            vec![advice("Add a node, or remove pods with volumes that use this driver")],
         ),
         Reason::NotEnoughStorage => (
             format!("{nodes} {have} too little storage left for its claims"),
@@ -275,7 +275,7 @@ fn ports(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str) -> Judgemen
         wanted.iter().any(|(_, wanted_protocol, wanted)| wanted_protocol == protocol && wanted == port)
     });
     let field = remedies::field(pod, "containers[].ports[].hostPort");
-    let remedy = advice(format!("Remove {field} and use a Service, or run no more of these pods than there are nodes"));
+    let remedy = advice(format!("Remove {field} and use a Service, or run at most one of these pods per node"));
     let text = match taken {
         Some((other, protocol, port)) => {
             let node = &spec(other).node_name;
@@ -333,7 +333,7 @@ fn volumes(snapshot: &Snapshot, pod: &Pod, nodes: &str) -> Judgement {
         || "a node that has left the cluster".to_owned(),
         |node| format!("{node}, which has left the cluster"),
     );
-    let mut remedies = vec![advice("Bring that node back")];
+    let mut remedies = vec![advice("Bring that node back into the cluster")];
     remedies.extend(restore);
     remedies.push(command(
         "Or discard the data: delete the claim, and recreate it unless a StatefulSet does so",

@@ -71,7 +71,7 @@ pub fn declared(
         }
     };
     let declared = declared.map_or_else(|| "declare none".to_owned(), |ports| format!("declare {ports}"));
-    steps.problem(object.clone(), format!("its port {} targets the port {what} of the pods", port.port));
+    steps.problem(object.clone(), format!("its port {} targets the port {what} on the pods", port.port));
     steps.problem(ObjectRef::of(pod), format!("its containers {declared}"));
     let text =
         format!("Port {} of {object} targets a port {what}, which its pods do not have: they {declared}.", port.port);
@@ -125,7 +125,7 @@ fn refused(
             "{object} routes to port {number} of {reference}, which listens only on 127.0.0.1, so other pods cannot \
              connect."
         ))
-        .advise("Make the application listen on all addresses, 0.0.0.0");
+        .advise("Make the application listen on all addresses (0.0.0.0)");
     }
     let declared = declared_ports(pod).map_or_else(String::new, |ports| format!(" Its containers declare {ports}."));
     Cause::new(format!("{object} routes to port {number} of {reference}, but nothing is listening there.{declared}"))

@@ -90,9 +90,9 @@ fn broken(
         steps.evidence(why);
         return Some(
             Cause::new(format!(
-                "{node} does not forward connections to {object}: {from} reaches its pods, but not its address."
+                "{node} is not forwarding connections to {object}: {from} can reach its pods, but not its address."
             ))
-            .run(format!("On {node}, see why its Service rules are not applied"), LOG)
+            .run(format!("On {node}, see why its Service rules are not being applied"), LOG)
             .run("Check the masters and nodes", "stay doctor"),
         );
     };
@@ -101,13 +101,13 @@ fn broken(
     steps.evidence(why);
     Some(if there == node {
         Cause::new(format!(
-            "{from} cannot reach {to}, though both are on {node}: a firewall on that node is dropping packets."
+            "{from} cannot reach {to}, although both are on {node}: a firewall on that node is dropping packets."
         ))
         .run(format!("On {node}, look for rules that drop forwarded packets"), "nft list ruleset")
     } else {
         Cause::new(format!(
             "{from} on {node} cannot reach {to}, which accepts connections on {there}: packets between these nodes are \
-             lost."
+             being lost."
         ))
         .run("Check the network between the nodes", "stay doctor")
     })

@@ -98,7 +98,7 @@ fn a_budget_lets_the_next_pod_go_once_a_replacement_runs() {
         &drain("n2"),
         expect![[r#"
         ! replicaset/web in shop: 1 pod would not run. No node fits a pod of replicaset/web: it requests cpu 3, but the largest node, n1, has only 2 in total; n2 is cordoned.
-        ! poddisruptionbudget/web in shop: blocks the eviction of web-2, so the drain would not finish: 1 would be healthy, and the minimum is 1
+        ! poddisruptionbudget/web in shop: blocks the eviction of web-2, so the drain would not finish: 1 would be healthy, but the minimum is 1
 
         1 of 1 replacements would not run. Nothing was changed.
     "#]],
@@ -163,7 +163,7 @@ PersistentVolume/one:
         expect![[r#"
           replicaset/web in shop: 1 pod would start on n2
         ! node/n1: is part of the control plane, which would keep 0 of 1 nodes. Unless masters that are not nodes form a majority, the API would stop and no pods would be replaced
-        ! persistentvolumeclaim/data in shop: its files can be reached only from n1
+        ! persistentvolumeclaim/data in shop: its files are accessible only from n1
         ! statefulset/db in shop: db-0 would not be replaced until n1 is deleted or has the taint node.kubernetes.io/out-of-service
         ! replicaset/loyal in shop: tolerates node.kubernetes.io/unreachable indefinitely, so it stays on n1
         ! job/sum in shop: sum-1 would not be replaced until n1 is deleted or has the taint node.kubernetes.io/out-of-service
@@ -375,7 +375,7 @@ fn jobs_fail_at_their_limit_and_a_cron_job_does_not_make_one_again() {
         &drain("n1"),
         expect![[r#"
           job/patient in shop: 1 pod would start on n2
-        ! job/once in shop: would fail: a terminated pod counts against its backoffLimit, 1
+        ! job/once in shop: would fail: a terminated pod counts against its backoffLimit of 1
 
         1 pod would be replaced. Nothing was changed.
     "#]],

@@ -28,7 +28,7 @@ objects:
     expect![[r#"
         deployment/web -n shop
           Container "web" of pod/web-6d4b75cb6d-x7k2p cannot start: docker.io does not have the image "web:1".
-          Use a name and tag that exist: stay set image deployment/web -n shop web=IMAGE
+          Use an existing image name and tag: stay set image deployment/web -n shop web=IMAGE
 
         Not running (expected):
           deployment/idle has no pods because it is scaled to 0.

@@ -49,7 +49,7 @@ fn no_node(snapshot: &Snapshot, set: &DaemonSet, object: &ObjectRef) -> Cause {
     let template = set.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.clone()).unwrap_or_default();
     let Some(nodes) = snapshot.list::<Node>("") else { return Cause::unreadable(object, "nodes") };
     if nodes.is_empty() {
-        return Cause::new(format!("{object} has no pods, because the cluster has no nodes."));
+        return Cause::new(format!("{object} has no pods because the cluster has no nodes."));
     }
     let is_meant = |node: &&Arc<Node>| is_selected(&template, &node.meta().name, &node.meta().labels);
     let taint = nodes.into_iter().filter(is_meant).find_map(|node| {
@@ -58,7 +58,7 @@ fn no_node(snapshot: &Snapshot, set: &DaemonSet, object: &ObjectRef) -> Cause {
     });
     if let Some(Taint { key, effect, .. }) = taint {
         return Cause::new(format!(
-            "{object} has no pods: it does not tolerate the taint {key}:{effect} of its nodes."
+            "{object} has no pods: it does not tolerate the taint {key}:{effect} on its nodes."
         ))
         .advise(format!("Add {{key: {key}, operator: Exists}} to spec.template.spec.tolerations of {object}"));
     }

@@ -68,7 +68,7 @@ pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) 
         return Some(refusal::explain(snapshot, &object, &failed, steps));
     }
     let Some(newest) = sets.first() else {
-        return Some(Cause::normal(format!("The ReplicaSet of {object} is being created.")));
+        return Some(Cause::normal(format!("The ReplicaSet for {object} is being created.")));
     };
     let cause = replicas::of_replica_set(snapshot, newest, steps)
         .unwrap_or_else(|| of_old_sets(snapshot, &object, &sets[1..], steps));
@@ -83,7 +83,7 @@ fn revision(set: &ReplicaSet) -> i64 {
 fn of_old_sets(snapshot: &Snapshot, object: &ObjectRef, old: &[&Arc<ReplicaSet>], steps: &mut Steps) -> Cause {
     let has_pods = |set: &&&Arc<ReplicaSet>| set.status.as_ref().is_some_and(|status| status.replicas > 0);
     let Some(left) = old.iter().find(has_pods) else {
-        return Cause::normal(format!("{object} is about to be available."));
+        return Cause::normal(format!("{object} is about to become available."));
     };
     let pods = pods_of(snapshot, &***left).unwrap_or_default();
     steps.problem(ObjectRef::of(&***left), "still has pods from the previous template");

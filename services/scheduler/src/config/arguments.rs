@@ -198,7 +198,7 @@ impl Arguments<'_> {
                 Ok(())
             }
             Some(_) if self.value == json!({}) => Ok(()),
-            Some(_) => Err(self.file.wrong(&self.path, format!("{plugin} takes no arguments"))),
+            Some(_) => Err(self.file.wrong(&self.path, format!("{plugin} does not accept arguments"))),
             None => Err(self.file.wrong(&self.path, format!("unknown plugin {plugin:?}"))),
         }
     }
@@ -313,7 +313,7 @@ impl Arguments<'_> {
                     constraint.label_selector.is_some(),
                     "must be omitted: the selector is derived from each pod",
                 ),
-                ("topologyKey", is_repeated, "another constraint has the same key and whenUnsatisfiable"),
+                ("topologyKey", is_repeated, "another constraint has the same key and whenUnsatisfiable value"),
             ] {
                 if is_wrong {
                     return Err(self.wrong(&format!("defaultConstraints[{at}].{field}"), why));

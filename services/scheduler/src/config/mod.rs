@@ -175,6 +175,6 @@ fn percentage(file: &ConfigurationFile, path: &str, given: Option<i64>) -> Resul
     match given.map(|given| checked(given).ok_or(given)) {
         None => Ok(None),
         Some(Ok(percentage)) => Ok(Some(percentage)),
-        Some(Err(given)) => Err(file.wrong(path, format!("{given} is not a percentage from 0 to 100"))),
+        Some(Err(given)) => Err(file.wrong(path, format!("{given} is not a percentage between 0 and 100"))),
     }
 }

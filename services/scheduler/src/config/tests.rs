@@ -166,7 +166,7 @@ fn what_is_wrong_is_named_with_its_position() {
     );
     refused(
         "percentageOfNodesToScore: 101",
-        expect!["s.yaml:3:1: percentageOfNodesToScore: 101 is not a percentage from 0 to 100"],
+        expect!["s.yaml:3:1: percentageOfNodesToScore: 101 is not a percentage between 0 and 100"],
     );
     refused(
         "podInitialBackoffSeconds: 20",
@@ -197,7 +197,7 @@ fn what_is_wrong_is_named_with_its_position() {
     );
     refused(
         &args("NodeName", "{a: 1}"),
-        expect!["s.yaml:6:5: profiles[0].pluginConfig[0].args: NodeName takes no arguments"],
+        expect!["s.yaml:6:5: profiles[0].pluginConfig[0].args: NodeName does not accept arguments"],
     );
     assert!(
         Configuration::parse("kind: Pod", "s.yaml").unwrap_err().to_string().contains("KubeSchedulerConfiguration")

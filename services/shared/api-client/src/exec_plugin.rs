@@ -101,7 +101,7 @@ impl ExecPlugin {
 
     fn parse(&self, printed: &[u8]) -> Result<ExecCredential, String> {
         let wrong = |problem: &str| format!("{} printed {problem}", self.command);
-        let printed: Value = serde_json::from_slice(printed).map_err(|_| wrong("no ExecCredential in JSON"))?;
+        let printed: Value = serde_json::from_slice(printed).map_err(|_| wrong("no valid ExecCredential JSON"))?;
         if printed["apiVersion"] != self.api_version.as_str() {
             return Err(wrong(&format!(
                 "apiVersion {}, but the kubeconfig expects {}",
@@ -153,7 +153,7 @@ mod tests {
     fn what_a_plugin_does_wrong_is_told() {
         let problem = |script: &str| run(script).err().unwrap();
         assert!(problem("exit 3").contains("exit status: 3"));
-        assert_eq!(problem("echo hello"), "sh printed no ExecCredential in JSON");
+        assert_eq!(problem("echo hello"), "sh printed no valid ExecCredential JSON");
         let empty = r#"echo '{"apiVersion":"client.authentication.k8s.io/v1","status":{}}'"#;
         assert_eq!(problem(empty), "sh printed neither a token nor a certificate");
         assert!(problem(r#"echo '{"apiVersion":"v1"}'"#).contains("the kubeconfig expects"));

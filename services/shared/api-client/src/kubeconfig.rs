@@ -124,7 +124,7 @@ impl Kubeconfig {
                 .collect::<Vec<_>>(),
         };
         if servers.is_empty() {
-            return Err(self.problem("no server is configured: choose a context whose cluster has one"));
+            return Err(self.problem("no server is configured: choose a context whose cluster specifies one"));
         }
         let settings = cluster.map_or(&Value::Null, |cluster| cluster.value);
         let transport = cluster::transport(settings, overrides, flags).map_err(|problem| self.problem(&problem))?;

@@ -50,6 +50,6 @@ fn report(controller: &'static str, object: &dyn Display, payload: &(dyn Any + S
     let text = payload.downcast_ref::<&str>().copied().or_else(|| payload.downcast_ref::<String>().map(String::as_str));
     let message = text.unwrap_or("no message").to_owned();
     *COUNTS.lock().entry(controller).or_default() += 1;
-    error!(controller, %object, panic = message, "panic while handling an object; others are not affected");
+    error!(controller, %object, panic = message, "panic while handling an object; other objects are not affected");
     Panic { message }
 }

@@ -49,7 +49,9 @@ impl Sandbox {
         }
         let Some(path) = line.strip_suffix(b"\n") else {
             let status = sandbox.process.wait()?;
-            return Err(io::Error::other(format!("{name} sandbox ended with {status}; its standard error says why")));
+            return Err(io::Error::other(format!(
+                "{name} sandbox exited with {status}; see its standard error for details"
+            )));
         };
         sandbox.kubeconfig = OsStr::from_bytes(path).into();
         Ok(sandbox)

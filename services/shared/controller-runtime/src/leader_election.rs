@@ -157,7 +157,7 @@ impl Elector {
                 Ok(Ok(false)) => {}
                 Ok(Err(error)) => debug!(lease = self.options.name, %error, "cannot acquire the lease"),
                 Err(_) => {
-                    debug!(lease = self.options.name, "acquiring the lease timed out");
+                    debug!(lease = self.options.name, "timed out acquiring the lease");
                     self.late_at = Some(Instant::now());
                 }
             }

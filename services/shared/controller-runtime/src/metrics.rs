@@ -55,13 +55,22 @@ impl Metrics {
         let request_durations =
             HistogramOpts::new("rest_client_request_duration_seconds", "Latency of requests to the API server.");
         Self {
-            depth: registered(&registry, IntGaugeVec::new(of_queue("depth", "Keys waiting for a worker."), &["name"])),
-            adds: registered(&registry, IntCounterVec::new(of_queue("adds_total", "Keys added."), &["name"])),
+            depth: registered(
+                &registry,
+                IntGaugeVec::new(of_queue("depth", "The number of keys waiting for a worker."), &["name"]),
+            ),
+            adds: registered(
+                &registry,
+                IntCounterVec::new(of_queue("adds_total", "The number of keys added to the queue."), &["name"]),
+            ),
             retries: registered(
                 &registry,
-                IntCounterVec::new(of_queue("retries_total", "Keys added again after a failure."), &["name"]),
+                IntCounterVec::new(
+                    of_queue("retries_total", "The number of keys requeued after a failure."),
+                    &["name"],
+                ),
             ),
-            waited: durations("queue_duration_seconds", "Time keys spent waiting for a worker."),
+            waited: durations("queue_duration_seconds", "Time that keys spent waiting for a worker."),
             worked: durations("work_duration_seconds", "Time spent processing a key."),
             unfinished: registered(
                 &registry,
@@ -81,7 +90,7 @@ impl Metrics {
             requests: registered(
                 &registry,
                 IntCounterVec::new(
-                    Opts::new("rest_client_requests_total", "Requests to the API server."),
+                    Opts::new("rest_client_requests_total", "The number of requests sent to the API server."),
                     &["code", "method"],
                 ),
             ),
@@ -99,7 +108,10 @@ impl Metrics {
             panics: Mutex::new(registered(
                 &registry,
                 IntCounterVec::new(
-                    Opts::new("controller_runtime_reconcile_panics_total", "Panics while reconciling an object."),
+                    Opts::new(
+                        "controller_runtime_reconcile_panics_total",
+                        "The number of panics while reconciling an object.",
+                    ),
                     &["controller"],
                 ),
             )),

@@ -78,7 +78,7 @@ impl<C: Controller> Reconciler<C> {
 
     async fn reconcile(&self, key: &Key) {
         if !self.wait_until_visible(key).await {
-            debug!("the caches lag behind this controller's writes; waiting");
+            debug!("the caches are lagging behind this controller's writes; waiting");
             return self.queue.add(key.clone());
         }
         tokio::select! {

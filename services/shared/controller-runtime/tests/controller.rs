@@ -20,7 +20,7 @@ use proto::{
     k8s::core::v1::{ConfigMap, Secret},
 };
 
-const LAGGING: &str = "the caches lag behind";
+const LAGGING: &str = "the caches are lagging behind";
 
 /// Creates as many secrets as a config map's data asks for.
 struct Copies;

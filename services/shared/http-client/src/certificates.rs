@@ -40,7 +40,8 @@ impl ClientCertificate {
         if chain.is_empty() {
             return Err(Error::invalid("the certificate must be in PEM format"));
         }
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| Error::invalid("the key must be unencrypted PEM"))?;
+        let key = PrivateKeyDer::from_pem_slice(key)
+            .map_err(|_| Error::invalid("the key must be in unencrypted PEM format"))?;
         let pair =
             CertifiedKey::new(chain, rustls::crypto::ring::sign::any_supported_type(&key).map_err(Error::invalid)?);
         if pair.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {

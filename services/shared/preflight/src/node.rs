@@ -65,7 +65,7 @@ pub fn check(facts: &Facts, needs: Needs) -> Vec<Finding> {
 
 /// Only meaningful on a running node: the kubelet enables forwarding when it sets up the pod network.
 pub fn check_forwarding(facts: &Facts) -> Option<Finding> {
-    let fix = "find what disabled it (/etc/sysctl.conf, /etc/sysctl.d), then run `sysctl -w net.ipv4.ip_forward=1`";
+    let fix = "find the setting that disabled it (/etc/sysctl.conf, /etc/sysctl.d), then run `sysctl -w net.ipv4.ip_forward=1`";
     let problem = "IP forwarding is disabled, so the pod network does not work";
     facts.lacks_forwarding.then(|| Finding::error(problem, fix).reported_as(FORWARDING))
 }
@@ -79,7 +79,8 @@ pub fn check_builtin_runtime(facts: &Facts, has_custom_oci_runtime: bool) -> Vec
     let preferred = if facts.cgroups.is_divided { "runc" } else { "crun" };
     let lacks_oci_runtime = !has_custom_oci_runtime && facts.lacks_program(preferred) && facts.lacks_program("runc");
     let old_kernel = facts.kernel.filter(|version| *version < BUILTIN_KERNEL_MIN).map(|(major, minor)| {
-        let problem = format!("--runtime builtin requires Linux 5.6 or newer, but this machine runs {major}.{minor}");
+        let problem =
+            format!("--runtime builtin requires Linux 5.6 or newer, but this machine is running {major}.{minor}");
         Finding::error(problem, "upgrade the kernel, or use Docker or containerd")
     });
     let conmon = facts.lacks_program("conmon").then(|| missing("conmon"));

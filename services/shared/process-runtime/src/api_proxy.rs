@@ -142,7 +142,7 @@ async fn accept(
             accepted = listener.accept() => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    debug!(%error, "accept failed");
+                    debug!(%error, "cannot accept a connection");
                     tokio::time::sleep(Duration::from_millis(10)).await;
                     continue;
                 }

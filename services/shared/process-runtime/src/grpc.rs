@@ -154,7 +154,7 @@ fn accept_within(
                     }
                     // No free file descriptor, or the client has gone: the server continues.
                     Err(error) => {
-                        debug!(%error, "accept failed");
+                        debug!(%error, "cannot accept a connection");
                         tokio::time::sleep(Duration::from_millis(10)).await;
                     }
                 },

@@ -60,7 +60,7 @@ pub enum PortConflict {
     #[error("{0} and {1} are both configured for port {2}: choose another with {3} or {4}")]
     Duplicate(&'static str, &'static str, u16, &'static str, &'static str),
     #[error(
-        "port {port} for the {owner} is in use ({reason}): stop the program that uses it, or choose another with {flag}"
+        "port {port} for the {owner} is in use ({reason}): stop the program that is using it, or choose another with {flag}"
     )]
     InUse { owner: &'static str, port: u16, flag: &'static str, reason: String },
 }

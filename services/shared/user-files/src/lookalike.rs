@@ -5,7 +5,7 @@
 pub enum SettingError {
     #[error("{} at the start or end of the value: remove it", describe_blank(*.0))]
     Blank(char),
-    #[error("the value is in typographic quotes: use straight quotes")]
+    #[error("the value is enclosed in typographic quotes: use straight quotes")]
     TypographicQuotes,
     #[error("the path is empty")]
     EmptyPath,

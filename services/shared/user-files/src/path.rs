@@ -28,7 +28,7 @@ pub fn select(file: &Path, extensions: &[&str]) -> Selection {
 }
 
 pub fn skipped_message(extensions: &[&str]) -> String {
-    format!("skipped, because the file name must end in .{} (lowercase)", extensions.join(" or ."))
+    format!("skipped because the file name must end in .{} (lowercase)", extensions.join(" or ."))
 }
 
 /// Parses the value of a flag. See [`resolve`].

@@ -30,7 +30,7 @@ export function route(service, slices, pods, ingresses) {
   steps.push(rule(service));
 
   if (isApi(service) || isDns(service)) {
-    const text = isApi(service) ? "Each node forwards connections to an available API server" : "Each node answers its own pods' queries";
+    const text = isApi(service) ? "Each node forwards connections to an available API server" : "Each node answers DNS queries from its own pods";
     steps.push({ title: "Endpoints", text, problem: "" });
     return { steps, backends: [] };
   }
@@ -78,16 +78,16 @@ export function schemeOf({ name = "", port, appProtocol = "" }) {
  */
 function rule({ spec = {}, status }) {
   const ports = (spec.ports ?? []).map(({ port, targetPort, nodePort, protocol = "TCP" }) => {
-    const outside = nodePort ? `, port ${nodePort} of every node` : "";
+    const outside = nodePort ? `, port ${nodePort} on every node` : "";
     return `${port}/${protocol}${outside} → port ${targetPort ?? port} of a pod`;
   });
   const notes = [];
   if (spec.sessionAffinity === "ClientIP") notes.push("each client is routed to the same pod");
-  if (spec.internalTrafficPolicy === "Local") notes.push("only pods on the client's node");
+  if (spec.internalTrafficPolicy === "Local") notes.push("traffic goes only to pods on the client's node");
   if (spec.externalTrafficPolicy === "Local") notes.push("external traffic goes only to pods on the receiving node");
   const balancers = (status?.loadBalancer?.ingress ?? []).map(({ ip, hostname }) => ip ?? hostname ?? "");
   if (balancers.length > 0) notes.push(`load balancer at ${balancers.join(", ")}`);
-  else if (spec.type === "LoadBalancer") notes.push("no load balancer address is assigned yet");
+  else if (spec.type === "LoadBalancer") notes.push("no load balancer address has been assigned yet");
   return { title: "Rule", text: [ports.join("; ") || "no port", ...notes].join("; "), problem: "" };
 }
 
@@ -124,7 +124,7 @@ function whyNone({ spec = {} }, selected) {
   const names = (spec.ports ?? []).map(({ targetPort }) => targetPort).filter((port) => typeof port === "string");
   const known = selected.flatMap(({ spec }) => spec?.containers ?? []).flatMap(({ ports }) => ports ?? []);
   const missing = names.find((name) => !known.some((port) => port.name === name));
-  if (missing) return `No container of the selected pods has a port named ${missing}: connections are refused.`;
+  if (missing) return `No container in the selected pods has a port named ${missing}: connections are refused.`;
   return `None of the ${selected.length} pods with the labels ${labels} is ready: connections are refused.`;
 }
 

@@ -72,7 +72,7 @@ export function applyPage(app) {
     const namespace = resource?.isNamespaced === false ? "" : document.namespace || app.namespace || "default";
     const object = { kind: document.kind || "Object", namespace, name: document.name };
     const failed = (/** @type {string} */ error, isConflict = false) => ({ ...object, error, isConflict, changes: [] });
-    if (!resource) return failed(`The server has no kind ${document.kind || "(missing)"} in ${document.apiVersion || "(no apiVersion)"}.`);
+    if (!resource) return failed(`The server does not serve the kind ${document.kind || "(missing)"} in ${document.apiVersion || "(no apiVersion)"}.`);
     if (!document.name) return failed("metadata.name is missing.");
     const path = pathOf(resource, namespace, document.name);
     const query = { fieldManager: "console", fieldValidation: "Strict", force, dryRun: isDryRun ? "All" : undefined };
@@ -133,7 +133,7 @@ export function applyPage(app) {
           action(outcomes.some(({ isConflict }) => isConflict), "Force conflicts", () => applyAll(false, true), "danger"),
           h("label", { class: "button" }, "Open files", h("input", { class: "hidden", type: "file", accept: ".yaml,.yml,.json", multiple: true, onchange: opened })),
           !hasText && Object.entries(EXAMPLES).map(([name, title]) => h("button", { key: name, onclick: () => void load(name) }, `Example: ${title}`)),
-          h("span", { class: "quiet" }, hasText && !mayApply && !isApplied && "Preview the changes, then apply them. ", `Objects without a namespace go to ${app.namespace || "default"}.`),
+          h("span", { class: "quiet" }, hasText && !mayApply && !isApplied && "Preview the changes, then apply them. ", `Objects without a namespace are placed in ${app.namespace || "default"}.`),
         ),
         outcomes.map((outcome, at) => h("div", { key: `${at}` }, outcomeView(outcome, isApplied, outcomes.length > 1))),
         planView(plan),

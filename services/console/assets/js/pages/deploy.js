@@ -15,7 +15,7 @@ export function deployPage(app) {
   };
   const field = (/** @type {string} */ label, /** @type {Dom.Props} */ props) =>
     h("label", null, h("span", null, label), h("input", { autocomplete: "off", autocapitalize: "off", ...props }));
-  const rule = "Lowercase letters, digits and hyphens, starting with a letter";
+  const rule = "Use lowercase letters, digits and hyphens, starting with a letter";
   return {
     title: "Deploy an image",
     view: () =>

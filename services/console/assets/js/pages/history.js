@@ -69,7 +69,7 @@ export function undoPage(app, revision) {
     plan = undefined;
     app.update();
     const { page } = app;
-    const done = `Change ${revision} is ${body?.omissions.length ? "only partly undone" : "undone"}.`;
+    const done = `Change ${revision} was ${body?.omissions.length ? "only partly undone" : "undone"}.`;
     if (!(await app.act(done, () => app.api.json("ui/api/undo", { method: "POST", query, body })))) await ask();
     else if (app.page === page) location.hash = link("history");
   };

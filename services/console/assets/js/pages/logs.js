@@ -117,12 +117,12 @@ export function logsPage(app) {
           !pod && h("label", null, h("span", null, "Pods"), h("input", { value: wanted, placeholder: "all", onchange: chose, size: 14 })),
           h("label", null, h("input", { type: "checkbox", checked: isPrevious, onchange: turnedBack }), "Before the last restart"),
           h("label", null, h("input", { type: "checkbox", checked: isWrapped, onchange: wrapped }), "Wrap lines"),
-          h("span", { class: "quiet", role: "status" }, `${count(lines.length, "line")} of ${count(streams.size, "container")}`),
+          h("span", { class: "quiet", role: "status" }, `${count(lines.length, "line")} from ${count(streams.size, "container")}`),
           !isFollowing && h("button", { onclick: toEnd }, "Follow"),
           lines.length > 0 && h("button", { onclick: () => save(lines, pod || "pods") }, "Download"),
         ),
         found > STREAMS_MAX && h("p", { class: "busy box" }, `Showing the first ${STREAMS_MAX} of ${found} containers. Select fewer pods to see the others.`),
-        found === 0 && pods.state === "live" && h("p", { class: "quiet" }, isPrevious ? "None of these containers was restarted." : "None of these containers has been started yet."),
+        found === 0 && pods.state === "live" && h("p", { class: "quiet" }, isPrevious ? "None of these containers has been restarted." : "None of these containers has been started yet."),
         errors.length > 0 &&
           h(
             "details",
@@ -130,7 +130,7 @@ export function logsPage(app) {
             h("summary", null, `${count(errors.length, "log")} cannot be read: ${errors[0]?.error}`),
             errors.map(({ source, container, error }) => h("p", { key: source || container }, `${source || container}: ${error}`)),
           ),
-        isWrapped && lines.length > WRAPPED_MAX && h("p", { class: "quiet" }, `The last ${count(WRAPPED_MAX, "line")} are shown when line wrapping is on.`),
+        isWrapped && lines.length > WRAPPED_MAX && h("p", { class: "quiet" }, `Only the last ${count(WRAPPED_MAX, "line")} are shown when line wrapping is on.`),
         lineList(isWrapped ? lines.slice(-WRAPPED_MAX) : lines, search, isWrapped, box, (node) => (box = node), scrolled),
       ];
     },

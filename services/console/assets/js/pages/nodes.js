@@ -91,7 +91,7 @@ export function nodePage(app, name) {
       const cordon = () => {
         const body = { spec: { unschedulable: spec.unschedulable ? null : true } };
         const request = { method: "PATCH", type: "application/merge-patch+json", body, query: { fieldManager: "console" } };
-        const done = spec.unschedulable ? `${name} is uncordoned` : `${name} is cordoned`;
+        const done = spec.unschedulable ? `${name} was uncordoned` : `${name} was cordoned`;
         return app.act(done, () => app.api.fetch(pathOf(NODES, "", name), request));
       };
       return [

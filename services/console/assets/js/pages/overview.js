@@ -69,7 +69,7 @@ export function overviewPage(app) {
         ),
         !hasProblems && found,
         graphs(app.cluster.usage(app.namespace), () => true),
-        disks.unmeasured > 0 && h("p", { class: "quiet" }, `The disks of ${count(disks.unmeasured, "node")} were not measured: no warning appears until pods are evicted.`),
+        disks.unmeasured > 0 && h("p", { class: "quiet" }, `The disks of ${count(disks.unmeasured, "node")} were not measured: no warning will appear until pods are evicted.`),
       ];
     },
   };
@@ -112,9 +112,9 @@ function nodeDisks(app, nodes) {
     const figures = fullDisks(node, stats.get(name));
     const isShort = hasDiskPressure(node);
     if (figures.length === 0 && !isShort) return [];
-    const effect = isShort ? "The node is low on disk space, so it rejects new pods and evicts running ones." : "When space runs short, the node evicts pods.";
+    const effect = isShort ? "The node is low on disk space, so it rejects new pods and evicts running ones." : "When disk space runs low, the node evicts pods.";
     return warning(`Node ${name}`, objectLink("Node", "", name, `Node ${name}`), isShort, [...figures, effect].join(" "), [
-      h("p", null, "Delete files on the machine, or enlarge its disk. Remove unused images with ", h("code", null, "stay image remove"), ". To list its images:"),
+      h("p", null, "Delete files on the machine, or enlarge its disk. Remove unused images with ", h("code", null, "stay image remove"), ". To list the node's images:"),
       commandLine(`stay image list --node=${name}`),
     ]);
   });
@@ -160,7 +160,7 @@ function problems(app, hasWarnings) {
   if (error) return section("Problems", problem(error));
   if (!value) return section("Problems", h("p", { class: "quiet", role: "status" }, "Checking…"));
   const age = [since(new Date(readAt).toISOString()), " ago."];
-  if (value.problems.length === 0) return section("Problems", h("p", { class: "quiet" }, hasWarnings ? "No others were found " : "None were found ", age));
+  if (value.problems.length === 0) return section("Problems", h("p", { class: "quiet" }, hasWarnings ? "No other problems were found " : "No problems were found ", age));
   return section(
     "Problems",
     h("p", { class: "quiet" }, "Found ", age),

@@ -119,7 +119,7 @@ export function podPage(app, namespace, name) {
  * @param {{ container?: string, previous?: string }} [of]
  */
 function logsLink(namespace, pod, of = {}) {
-  const text = of.previous ? "Log before the restart" : of.container ? "Log" : "Logs";
+  const text = of.previous ? "Log from before the restart" : of.container ? "Log" : "Logs";
   return h("a", { class: "button", href: withQuery(link("logs"), { namespace, pod, ...of }) }, text);
 }
 

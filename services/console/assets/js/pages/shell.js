@@ -51,7 +51,7 @@ export function shellPage(app, namespace, name) {
           containers.length > 1 && h("label", null, h("span", null, "Container"), h("select", { value: container, onchange: choose }, options)),
           terminal.result && badge(terminal.isFailed ? "bad" : "done", terminal.result),
           terminal.result && h("button", { onclick: () => terminal?.open() }, "Reconnect"),
-          h("span", { class: "quiet" }, "Shift+Tab leaves the terminal."),
+          h("span", { class: "quiet" }, "Press Shift+Tab to leave the terminal."),
         ),
         terminal.view(),
       ];
@@ -82,7 +82,7 @@ class Terminal {
   /** @param {HTMLElement} node */
   async mount(node) {
     const library = await import("../../vendor/xterm.js").catch(() => undefined);
-    if (!library) return this.app.notify("The terminal cannot be loaded: reload the page", true);
+    if (!library) return this.app.notify("The terminal could not be loaded: reload the page", true);
     if (!node.isConnected) return;
     const [screen, fit] = [new library.Terminal({ ...LOOK, minimumContrastRatio: 4.5, screenReaderMode: true }), new library.FitAddon()];
     screen.loadAddon(fit);
@@ -132,7 +132,7 @@ class Terminal {
       else if (channel === RESULT && bytes.length > 1) this.finish(new TextDecoder().decode(bytes.subarray(1)));
     };
     socket.onclose = () => {
-      if (!wasOpen) [this.result, this.isFailed] = ["The shell cannot be started: check that the container is running", true];
+      if (!wasOpen) [this.result, this.isFailed] = ["The shell could not be started: check that the container is running", true];
       else if (!this.result) this.result = "The connection was closed";
       this.app.update();
     };

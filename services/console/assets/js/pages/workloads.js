@@ -176,10 +176,10 @@ function actions(app, resource, workload) {
       change(app, resource, workload, `The pods of ${name} are being replaced`, restart(new Date().toISOString())),
     ),
     action(mayPatch && ACTIONS.pause.has(resource), spec.paused ? "Resume rollouts" : "Pause rollouts", () =>
-      change(app, resource, workload, spec.paused ? `Rollouts of ${name} are resumed` : `Rollouts of ${name} are paused`, pause(!spec.paused)),
+      change(app, resource, workload, spec.paused ? `Rollouts of ${name} were resumed` : `Rollouts of ${name} were paused`, pause(!spec.paused)),
     ),
     action(mayPatch && ACTIONS.suspend.has(resource), spec.suspend ? "Resume" : "Suspend", () =>
-      change(app, resource, workload, spec.suspend ? `${name} is resumed` : `${name} is suspended`, suspend(!spec.suspend)),
+      change(app, resource, workload, spec.suspend ? `${name} was resumed` : `${name} was suspended`, suspend(!spec.suspend)),
     ),
   ];
 }

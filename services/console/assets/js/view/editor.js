@@ -38,7 +38,7 @@ export class Editor {
       });
       this.app.update();
     } catch (error) {
-      this.app.notify(`The editor cannot be loaded: reload the page. ${error}`, true);
+      this.app.notify(`The editor could not be loaded: reload the page. ${error}`, true);
     }
   }
 

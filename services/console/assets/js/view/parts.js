@@ -101,7 +101,7 @@ export function state(...collections) {
     return h("p", { class: "bad box", role: "alert" }, broken.error.message, ". Choose a namespace that you have permission to read.");
   }
   if (broken?.error?.code === 400) return problem(broken.error);
-  if (broken) return h("p", { class: "bad box", role: "alert" }, `${broken.error?.message} This may be out of date; trying again.`);
+  if (broken) return h("p", { class: "bad box", role: "alert" }, `${broken.error?.message} This data may be out of date; trying again.`);
   if (collections.some(({ state }) => state === "loading")) return h("p", { class: "quiet", role: "status" }, "Loading…");
   return gaps(collections.flatMap(({ warnings = [] }) => warnings));
 }
@@ -220,7 +220,7 @@ export function diagnosis({ cause, steps, remedies, unreadable, changes = [], re
         null,
         h("summary", null, "How this was found"),
         h("ul", null, steps.map(step)),
-        unreadable.length > 0 && h("p", null, `You do not have permission to read: ${unreadable.join(", ")}. The cause may lie there.`),
+        unreadable.length > 0 && h("p", null, `You do not have permission to read: ${unreadable.join(", ")}. The cause may be in those resources.`),
       ),
   );
 }

@@ -36,5 +36,5 @@ export const withoutPast = () =>
     h("a", { href: link("workloads") }, "workloads"),
     " or the ",
     h("a", { href: link("map") }, "map"),
-    " at that time, or go back to now.",
+    " at that time, or return to the present.",
   );

@@ -94,7 +94,7 @@ impl Stream {
             self.reflector.0.continuity.lock().disconnected();
             match outcome {
                 Err(error) if error.is_expired() => {
-                    info!(revision = self.resume, "watch revision is compacted; listing again");
+                    info!(revision = self.resume, "watch revision was compacted; relisting");
                     self.list_again();
                 }
                 Err(error) if error.is_not_found() || error.is_invalid() => {
@@ -149,7 +149,7 @@ impl Stream {
                 warn!(
                     from = self.resume,
                     to = message.revision,
-                    "store revision went backward, possibly because of a restore; listing again"
+                    "store revision went backward, possibly because of a restore; relisting"
                 );
                 self.list_again();
                 return Ok(());

@@ -57,7 +57,9 @@ fn merge_fields(
             continue;
         }
         if [DELETE_FROM_LIST, ELEMENT_ORDER].iter().any(|prefix| prefix.strip_suffix('/') == Some(name.as_str())) {
-            return Err(malformed(format!("invalid patch format: {name} must be followed by a slash and a field")));
+            return Err(malformed(format!(
+                "invalid patch format: {name} must be followed by a slash and a field name"
+            )));
         }
         if let Some(field) = name.strip_prefix(DELETE_FROM_LIST) {
             let gone = wanted.as_array().ok_or_else(|| malformed(format!("{name} must be a list")))?;

@@ -56,7 +56,7 @@ pub static CERTIFICATE_REQUESTS: Printer = printer!(
         AGE,
         Column::text("SignerName", "The requested signer."),
         Column::text("Requestor", "The user who requested the certificate."),
-        Column::text("RequestedDuration", "How long the certificate should be valid."),
+        Column::text("RequestedDuration", "The requested validity period of the certificate."),
         Column::text("Condition", "Whether the request was approved, denied or issued."),
     ],
     CertificateSigningRequest,

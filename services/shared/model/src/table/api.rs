@@ -101,7 +101,7 @@ fn binding_row(meta: &ObjectMeta, policy: &str, params: Option<&ParamRef>, now: 
 pub static API_SERVICES: Printer = printer!(
     &[
         NAME,
-        Column::text("Service", "The Service of the backing API server, or Local."),
+        Column::text("Service", "The Service for the backing API server, or Local."),
         Column::text("Available", "Whether the backing API server is available."),
         AGE,
     ],
@@ -127,9 +127,9 @@ pub static API_SERVICES: Printer = printer!(
 pub static FLOW_SCHEMAS: Printer = printer!(
     &[
         NAME,
-        Column::text("PriorityLevel", "The priority level of the requests that match."),
-        Column::text("MatchingPrecedence", "The matching schema with the lowest number applies."),
-        Column::text("DistinguisherMethod", "How requests are divided into flows."),
+        Column::text("PriorityLevel", "The priority level assigned to matching requests."),
+        Column::text("MatchingPrecedence", "The precedence: the matching schema with the lowest number applies."),
+        Column::text("DistinguisherMethod", "The method used to divide requests into flows."),
         AGE,
         Column::text("MissingPL", "Whether the priority level is missing."),
     ],
@@ -152,10 +152,10 @@ pub static FLOW_SCHEMAS: Printer = printer!(
 pub static PRIORITY_LEVELS: Printer = printer!(
     &[
         NAME,
-        Column::text("Type", "Limited, or Exempt from all limits."),
+        Column::text("Type", "The type: Limited, or Exempt from all limits."),
         Column::text("NominalConcurrencyShares", "The level's share of concurrent requests."),
         Column::text("Queues", "The number of queues for waiting requests."),
-        Column::text("HandSize", "How many queues one flow of requests may use."),
+        Column::text("HandSize", "The number of queues that one flow of requests may use."),
         Column::text("QueueLengthLimit", "The maximum length of a queue."),
         AGE,
     ],
@@ -182,7 +182,7 @@ pub static STORAGE_MIGRATIONS: Printer = printer!(
     &[
         Column::text("Name", NAME.description),
         Column::text("Resource", "The resource whose objects are migrated."),
-        Column::text("Status", "Running, Succeeded or Failed."),
+        Column::text("Status", "The migration status: Running, Succeeded or Failed."),
     ],
     StorageVersionMigration,
     |migration: &StorageVersionMigration, _now| {

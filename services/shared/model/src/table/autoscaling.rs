@@ -55,8 +55,8 @@ const SCALE_COLUMNS: &[Column] = &[
 
 const METRICS_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("cpu", "Mean usage in cores."),
-    Column::text("memory", "Working set in bytes."),
+    Column::text("cpu", "The mean CPU usage in cores."),
+    Column::text("memory", "The memory working set in bytes."),
     Column::text("Window", "The measurement window."),
 ];
 

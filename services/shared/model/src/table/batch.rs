@@ -24,11 +24,11 @@ pub static CRON_JOBS: Printer = printer!(CRON_JOB_COLUMNS, CronJob, cron_job);
 const JOB_COLUMNS: &[Column] = &[
     NAME,
     Column::text("Status", "The status of the Job."),
-    Column::text("Completions", "Succeeded pods out of the required number."),
-    Column::text("Duration", "How long the Job ran, or has been running."),
+    Column::text("Completions", "The number of succeeded pods out of the total required."),
+    Column::text("Duration", "How long the Job ran or has been running."),
     AGE,
-    Column::text("Containers", "Names of the template's containers.").wide(),
-    Column::text("Images", "Images of the template's containers.").wide(),
+    Column::text("Containers", "The names of the template's containers.").wide(),
+    Column::text("Images", "The images used by the template's containers.").wide(),
     Column::text("Selector", "The label selector for pods.").wide(),
 ];
 
@@ -40,8 +40,8 @@ const CRON_JOB_COLUMNS: &[Column] = &[
     Column::integer("Active", "The number of active Jobs."),
     Column::text("Last Schedule", "Time since the last Job was scheduled."),
     AGE,
-    Column::text("Containers", "Names of the template's containers.").wide(),
-    Column::text("Images", "Images of the template's containers.").wide(),
+    Column::text("Containers", "The names of the template's containers.").wide(),
+    Column::text("Images", "The images used by the template's containers.").wide(),
     Column::text("Selector", "The label selector for pods.").wide(),
 ];
 

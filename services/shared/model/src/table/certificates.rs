@@ -25,7 +25,7 @@ pub static POD_REQUESTS: Printer = printer!(
         Column::text("ServiceAccountName", "The service account that the pod runs as."),
         Column::text("NodeName", "The node that runs the pod."),
         Column::text("SignerName", "The requested signer."),
-        Column::text("State", "Pending, Issued, Denied or Failed."),
+        Column::text("State", "The request status: Pending, Issued, Denied or Failed."),
         Column::text("UnverifiedUserAnnotations", "Annotations that the pod passes to the signer."),
     ],
     PodCertificateRequest,

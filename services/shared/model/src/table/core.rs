@@ -17,7 +17,7 @@ use proto::{
 use super::{AGE, Column, NAME, Printer, Row, age, selector, text, workloads::containers};
 
 pub static NAMESPACES: Printer = printer!(
-    &[NAME, Column::text("Status", "Active, or Terminating while its content is deleted."), AGE],
+    &[NAME, Column::text("Status", "Active, or Terminating while the namespace's contents are being deleted."), AGE],
     Namespace,
     |namespace: &Namespace, now| {
         let phase = namespace.status.as_ref().map_or("", |status| &status.phase);
@@ -69,7 +69,7 @@ pub static LEASES: Printer =
 pub static COMPONENT_STATUSES: Printer = printer!(
     &[
         NAME,
-        Column::text("Status", "Healthy or Unhealthy, if known."),
+        Column::text("Status", "The component status: Healthy or Unhealthy, if known."),
         Column::text("Message", "The result of the health check."),
         Column::text("Error", "The error from the health check."),
     ],
@@ -89,8 +89,8 @@ pub static COMPONENT_STATUSES: Printer = printer!(
 pub static POD_TEMPLATES: Printer = printer!(
     &[
         NAME,
-        Column::text("Containers", "Names of the template's containers."),
-        Column::text("Images", "Images of the template's containers."),
+        Column::text("Containers", "The names of the template's containers."),
+        Column::text("Images", "The images used by the template's containers."),
         Column::text("Pod Labels", "The labels of pods created from this template."),
     ],
     PodTemplate,

@@ -17,7 +17,7 @@ pub static EVENTS: Printer = printer!(COLUMNS, NewEvent, new);
 
 const COLUMNS: &[Column] = &[
     Column::text("Last Seen", "Time since the event last occurred."),
-    Column::text("Type", "Normal or Warning."),
+    Column::text("Type", "The event type: Normal or Warning."),
     Column::text("Reason", "A short, machine-readable reason."),
     Column::text("Object", "The object that the event is about."),
     Column::text("Subobject", "The part of the object that the event is about.").wide(),

@@ -17,7 +17,7 @@ pub static INGRESSES: Printer = printer!(
         Column::text("Class", "The IngressClass of this Ingress."),
         Column::text("Hosts", "The host names that this Ingress routes; * for all."),
         Column::text("Address", "The address assigned by the ingress controller."),
-        Column::text("Ports", "80, and 443 if TLS is configured."),
+        Column::text("Ports", "The ports: 80, and 443 if TLS is configured."),
         AGE,
     ],
     Ingress,
@@ -89,7 +89,7 @@ pub static NETWORK_POLICIES: Printer = printer!(
 );
 
 pub static SERVICE_CIDRS: Printer = printer!(
-    &[NAME, Column::text("CIDRs", "The ranges that Services get their addresses from."), AGE],
+    &[NAME, Column::text("CIDRs", "The ranges from which Service addresses are allocated."), AGE],
     ServiceCidr,
     |ranges: &ServiceCidr, now| {
         let cidrs = ranges.spec.as_ref().map(|spec| spec.cidrs.join(",")).unwrap_or_default();

@@ -13,14 +13,14 @@ pub static PRINTER: Printer = printer!(COLUMNS, Pod, row);
 
 const COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Ready", "Ready containers out of the total."),
+    Column::text("Ready", "The number of ready containers out of the total."),
     Column::text("Status", "The pod's phase, or the reason why it is not running."),
     Column::text("Restarts", "The number of container restarts, and the time since the last one."),
     AGE,
-    Column::text("IP", "The pod's address.").wide(),
+    Column::text("IP", "The pod's IP address.").wide(),
     Column::text("Node", "The node that runs the pod.").wide(),
     Column::text("Nominated Node", "The node nominated for the pod by preemption.").wide(),
-    Column::text("Readiness Gates", "Satisfied readiness gates out of the total.").wide(),
+    Column::text("Readiness Gates", "The number of satisfied readiness gates out of the total.").wide(),
 ];
 
 fn row(pod: &Pod, now: i64) -> Row {

@@ -25,7 +25,7 @@ const ACCESS_MODES: Column = Column::text(
 const CLASS: Column = Column::text("StorageClass", "The StorageClass.");
 const ATTRIBUTES_CLASS: Column =
     Column::text("VolumeAttributesClass", "The class of mutable attributes, such as throughput.");
-const MODE: Column = Column::text("VolumeMode", "Filesystem, or Block for a raw device.").wide();
+const MODE: Column = Column::text("VolumeMode", "The volume mode: Filesystem, or Block for a raw device.").wide();
 
 pub static VOLUMES: Printer = printer!(
     &[
@@ -33,7 +33,7 @@ pub static VOLUMES: Printer = printer!(
         CAPACITY,
         ACCESS_MODES,
         Column::text("Reclaim Policy", "What happens to the data once the claim is deleted."),
-        Column::text("Status", "Available, Bound, or Released after its claim is gone."),
+        Column::text("Status", "The volume status: Available, Bound, or Released after its claim is deleted."),
         Column::text("Claim", "The bound claim."),
         CLASS,
         ATTRIBUTES_CLASS,
@@ -64,7 +64,7 @@ pub static VOLUMES: Printer = printer!(
 pub static CLAIMS: Printer = printer!(
     &[
         NAME,
-        Column::text("Status", "Pending until the claim has a volume, then Bound."),
+        Column::text("Status", "The claim status: Pending until the claim has a volume, then Bound."),
         Column::text("Volume", "The bound volume."),
         CAPACITY,
         ACCESS_MODES,
@@ -127,7 +127,7 @@ pub static CSI_DRIVERS: Printer = printer!(
         Column::text("StorageCapacity", "Whether the driver publishes its storage capacity."),
         Column::text("TokenRequests", "The audiences of the tokens that the driver receives."),
         Column::text("RequiresRepublish", "Whether mounted volumes are periodically republished."),
-        Column::text("Modes", "Persistent, Ephemeral or both."),
+        Column::text("Modes", "The supported volume modes: Persistent, Ephemeral or both."),
         AGE,
     ],
     CsiDriver,
@@ -149,7 +149,7 @@ pub static CSI_DRIVERS: Printer = printer!(
 );
 
 pub static CSI_NODES: Printer = printer!(
-    &[NAME, Column::integer("Drivers", "How many drivers run on the node."), AGE],
+    &[NAME, Column::integer("Drivers", "The number of drivers running on the node."), AGE],
     CsiNode,
     |node: &CsiNode, now| {
         let drivers = node.spec.as_ref().map_or(0, |spec| spec.drivers.len()) as i64;

@@ -24,44 +24,44 @@ const COLUMNS: &[Column] = &[
     NAME,
     Column::integer("Desired", "The desired number of pods."),
     Column::integer("Current", "The current number of pods."),
-    Column::integer("Ready", "Pods that are ready."),
+    Column::integer("Ready", "The number of ready pods."),
     AGE,
-    Column::text("Containers", "Names of the template's containers.").wide(),
-    Column::text("Images", "Images of the template's containers.").wide(),
+    Column::text("Containers", "The names of the template's containers.").wide(),
+    Column::text("Images", "The images used by the template's containers.").wide(),
     Column::text("Selector", "The label selector for pods.").wide(),
 ];
 
 const DEPLOYMENT_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Ready", "Ready pods out of the desired number."),
+    Column::text("Ready", "The number of ready pods out of the desired total."),
     // Numbers, though the columns are described as text.
-    Column::text("Up-to-date", "Pods that match the current template."),
-    Column::text("Available", "Pods that have been ready for at least minReadySeconds."),
+    Column::text("Up-to-date", "The number of pods that match the current template."),
+    Column::text("Available", "The number of pods that have been ready for at least minReadySeconds."),
     AGE,
-    Column::text("Containers", "Names of the template's containers.").wide(),
-    Column::text("Images", "Images of the template's containers.").wide(),
+    Column::text("Containers", "The names of the template's containers.").wide(),
+    Column::text("Images", "The images used by the template's containers.").wide(),
     Column::text("Selector", "The label selector for pods.").wide(),
 ];
 
 const STATEFUL_SET_COLUMNS: &[Column] = &[
     NAME,
-    Column::text("Ready", "Ready pods out of the desired number."),
+    Column::text("Ready", "The number of ready pods out of the desired total."),
     AGE,
-    Column::text("Containers", "Names of the template's containers.").wide(),
-    Column::text("Images", "Images of the template's containers.").wide(),
+    Column::text("Containers", "The names of the template's containers.").wide(),
+    Column::text("Images", "The images used by the template's containers.").wide(),
 ];
 
 const DAEMON_SET_COLUMNS: &[Column] = &[
     NAME,
-    Column::integer("Desired", "Nodes that should run a pod."),
-    Column::integer("Current", "Nodes that run a pod."),
-    Column::integer("Ready", "Nodes whose pod is ready."),
-    Column::integer("Up-to-date", "Nodes whose pod matches the current template."),
-    Column::integer("Available", "Nodes whose pod has been ready for at least minReadySeconds."),
+    Column::integer("Desired", "The number of nodes that should run a pod."),
+    Column::integer("Current", "The number of nodes that are running a pod."),
+    Column::integer("Ready", "The number of nodes whose pod is ready."),
+    Column::integer("Up-to-date", "The number of nodes whose pod matches the current template."),
+    Column::integer("Available", "The number of nodes whose pod has been ready for at least minReadySeconds."),
     Column::text("Node Selector", "The node selector."),
     AGE,
-    Column::text("Containers", "Names of the template's containers.").wide(),
-    Column::text("Images", "Images of the template's containers.").wide(),
+    Column::text("Containers", "The names of the template's containers.").wide(),
+    Column::text("Images", "The images used by the template's containers.").wide(),
     Column::text("Selector", "The label selector for pods.").wide(),
 ];
 

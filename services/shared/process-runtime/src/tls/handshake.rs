@@ -72,7 +72,7 @@ fn of_client(error: &CertificateError) -> (&'static str, &'static str) {
 fn of_server(alert: AlertDescription) -> Option<(&'static str, &'static str)> {
     match alert {
         AlertDescription::UnknownCA => Some((
-            "the client does not trust the CA of this server's certificate",
+            "the client does not trust the CA that signed this server's certificate",
             "give the client the CA certificate",
         )),
         AlertDescription::BadCertificate
@@ -94,7 +94,7 @@ impl Problems {
     pub fn report(&self, address: IpAddr, error: &io::Error) {
         match Problem::of(error) {
             Some(Problem { reason, remedy }) if self.is_due(address, reason, Instant::now()) => {
-                warn!(%address, reason, remedy, %error, "TLS handshake failed; further failures from this client are not logged for 24 hours");
+                warn!(%address, reason, remedy, %error, "TLS handshake failed; further failures from this client will not be logged for 24 hours");
             }
             _ => debug!(%address, %error, "TLS handshake failed"),
         }
@@ -188,7 +188,7 @@ mod tests {
         let server = server_config(&server_of(&ca), ca.cert_pem(), ClientAuth::Optional, &["h2"]).unwrap();
         let client = client_config(other.cert_pem(), None).unwrap();
         let reason = handshake(TlsAcceptor::from(server), TlsConnector::from(client)).await;
-        assert_eq!(reason, Some("the client does not trust the CA of this server's certificate"));
+        assert_eq!(reason, Some("the client does not trust the CA that signed this server's certificate"));
     }
 
     #[test]

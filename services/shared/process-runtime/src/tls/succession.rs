@@ -39,7 +39,7 @@ pub enum Unfit {
         "the certificates do not form a chain: each must be followed by its issuer's certificate, up to {CHAIN_MAX} in total"
     )]
     Chain,
-    #[error("the key is encrypted, or not in PEM format: convert it with `openssl pkey`")]
+    #[error("the key is encrypted or is not in PEM format: convert it with `openssl pkey`")]
     UnreadableKey,
     #[error(
         "the key does not match the certificate, or is neither RSA with 2048 to 4096 bits nor ECDSA on P-256 or P-384"

@@ -12,8 +12,9 @@ struct Refused {
 
 const OFF: &[&str] = &["false", "False", "FALSE", "f", "F", "0"];
 const NAME_MEMBERS: &str = "list the members in --initial-cluster";
-const ADMITS: &str = "every certificate signed by --trusted-ca-file is accepted: use a dedicated CA for this store";
-const ADMITS_PEERS: &str = "every certificate signed by --peer-trusted-ca-file that is valid for a member's host is accepted: use a dedicated CA for this store";
+const ADMITS: &str =
+    "every certificate signed by the CA in --trusted-ca-file is accepted: use a dedicated CA for this store";
+const ADMITS_PEERS: &str = "every certificate signed by the CA in --peer-trusted-ca-file is accepted if it is valid for a member's host: use a dedicated CA for this store";
 const ISSUE: &str = "create certificates and set --cert-file, --key-file and --trusted-ca-file";
 const ISSUE_FOR_PEERS: &str =
     "create certificates and set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file";
@@ -59,7 +60,7 @@ const REFUSED: &[Refused] = &[
     refused(
         "ETCD_HOST_WHITELIST",
         &["*"],
-        "requests with any Host header are accepted: listen on loopback or use https",
+        "requests with any Host header are accepted: listen on a loopback address or use HTTPS",
     ),
     refused("ETCD_LISTEN_CLIENT_HTTP_URLS", &[], "HTTP is served on --listen-client-urls, together with gRPC"),
     refused("ETCD_PROXY", &["off"], "there is no proxy mode: start a member, or connect the clients to the members"),

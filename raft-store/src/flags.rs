@@ -24,7 +24,7 @@ use user_time::duration;
 pub struct Flags {
     #[command(subcommand)]
     pub subcommand: Option<StoreCommand>,
-    /// etcd configuration file in YAML. If set, other flags and environment variables are ignored, as in etcd
+    /// Path to an etcd YAML configuration file. If set, other flags and environment variables are ignored, as in etcd
     #[arg(long, env = "ETCD_CONFIG_FILE")]
     config_file: Option<PathBuf>,
     /// What was set, and has no effect.
@@ -36,26 +36,26 @@ pub struct Flags {
     /// Data directory of this member; defaults to <name>.etcd
     #[arg(long, env = "ETCD_DATA_DIR")]
     data_dir: Option<PathBuf>,
-    /// URLs to listen on for clients
+    /// URLs to listen on for client traffic
     #[arg(long, env = "ETCD_LISTEN_CLIENT_URLS", default_value = "http://localhost:2379")]
     pub listen_client_urls: Urls,
     /// URLs to advertise to clients; defaults to the listen URLs
     #[arg(long, env = "ETCD_ADVERTISE_CLIENT_URLS")]
     advertise_client_urls: Option<Urls>,
-    /// Additional URLs to listen on, for health and metrics only; over http, anyone can read them
+    /// Additional URLs that serve only health checks and metrics; over HTTP, anyone can access them
     #[arg(long, env = "ETCD_LISTEN_METRICS_URLS", default_value = "")]
     pub listen_metrics_urls: Urls,
-    /// URLs to listen on for other members; default: the advertised peer URLs
+    /// URLs to listen on for peer traffic; defaults to the advertised peer URLs
     #[arg(long, env = "ETCD_LISTEN_PEER_URLS")]
     listen_peer_urls: Option<Urls>,
-    /// Peer URLs advertised to other members
+    /// Peer URLs to advertise to other members
     #[arg(long, env = "ETCD_INITIAL_ADVERTISE_PEER_URLS", default_value = "http://localhost:2380")]
     initial_advertise_peer_urls: Urls,
     /// Initial cluster members, such as n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380; must be the same on all
     /// members. Defaults to a single-member cluster
     #[arg(long, env = "ETCD_INITIAL_CLUSTER")]
     initial_cluster: Option<String>,
-    /// Whether a member without data creates a new cluster with the others, or joins an existing one
+    /// Whether a member without data creates a new cluster with the other members or joins an existing one
     #[arg(long, env = "ETCD_INITIAL_CLUSTER_STATE", value_enum, default_value = "new")]
     initial_cluster_state: State,
     /// Token that distinguishes clusters whose members have the same URLs
@@ -92,7 +92,7 @@ pub struct Flags {
         value_parser = parse_bool
     )]
     client_cert_auth: bool,
-    /// Accepted for compatibility with etcd: over https, other members always need certificates
+    /// Accepted for compatibility with etcd; peer certificates are always required over HTTPS
     #[arg(
         long = "peer-client-cert-auth",
         env = "ETCD_PEER_CLIENT_CERT_AUTH",
@@ -104,10 +104,10 @@ pub struct Flags {
         value_parser = parse_bool
     )]
     _peer_client_cert_auth: bool,
-    /// Accepted for compatibility with etcd: tokens are always random, and never JWTs
+    /// Accepted for compatibility with etcd; tokens are always random strings, never JWTs
     #[arg(long, env = "ETCD_AUTH_TOKEN", default_value = "simple")]
     auth_token: String,
-    /// Seconds until an unused token expires; 0 means 300
+    /// Number of seconds before an unused token expires; 0 means 300
     #[arg(long, env = "ETCD_AUTH_TOKEN_TTL", default_value_t = 300)]
     auth_token_ttl: u64,
     /// bcrypt cost for new passwords, from 4 to 31
@@ -122,7 +122,7 @@ pub struct Flags {
     /// CA certificate for verifying clients, in PEM format. Without it, HTTPS clients must authenticate with a password
     #[arg(long, env = "ETCD_TRUSTED_CA_FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
-    /// Certificate for connections between members, as server and as client, in PEM format
+    /// Server and client certificate for connections between members, in PEM format
     #[arg(long, env = "ETCD_PEER_CERT_FILE", requires = "peer_key_file", requires = "peer_trusted_ca_file")]
     peer_cert_file: Option<PathBuf>,
     /// Private key for the peer certificate, in PEM format
@@ -140,24 +140,24 @@ pub struct Flags {
     /// Number of log entries between snapshots
     #[arg(long, env = "ETCD_SNAPSHOT_COUNT")]
     snapshot_count: Option<u64>,
-    /// Number of log entries kept after a snapshot for slow followers
+    /// Number of log entries to keep for slow followers after a snapshot
     #[arg(long, alias = "experimental-snapshot-catchup-entries", env = "ETCD_SNAPSHOT_CATCHUP_ENTRIES")]
     snapshot_catchup_entries: Option<u64>,
-    /// Storage quota in bytes, including history; 0 means 8 GiB, a negative value means no quota. Must be the same on
-    /// all members
+    /// Storage quota in bytes, including history; 0 means 8 GiB, and a negative value means no quota. Must be the same
+    /// on all members
     #[arg(long, env = "ETCD_QUOTA_BACKEND_BYTES", default_value_t = 0, allow_negative_numbers = true)]
     quota_backend_bytes: i64,
-    /// Automatic compaction: keep the history by age (periodic) or by number of revisions (revision)
+    /// Whether automatic compaction retains history by age (periodic) or by number of revisions (revision)
     #[arg(long, env = "ETCD_AUTO_COMPACTION_MODE", value_enum, default_value = "periodic")]
     auto_compaction_mode: CompactionMode,
-    /// How much history automatic compaction keeps: a duration such as 30m or a number of hours (periodic mode), or a
-    /// number of revisions (revision mode); 0 disables automatic compaction
+    /// Amount of history to retain; 0 disables automatic compaction. In periodic mode, specify a number of hours or a
+    /// duration such as 30m. In revision mode, specify a number of revisions
     #[arg(long, env = "ETCD_AUTO_COMPACTION_RETENTION", default_value = "0")]
     auto_compaction_retention: String,
-    /// How often the leader compares all members to detect corruption, such as 30m; 0 disables the check
+    /// Interval at which the leader compares all members' data to detect corruption, such as 30m; 0 disables the check
     #[arg(long, alias = "experimental-corrupt-check-time", env = "ETCD_CORRUPT_CHECK_TIME", default_value = "1h")]
     corrupt_check_time: String,
-    /// Check this member's data against the other members after startup
+    /// Check this member's data against that of the other members after startup
     #[arg(
         long,
         alias = "experimental-initial-corrupt-check",
@@ -170,11 +170,12 @@ pub struct Flags {
         value_parser = parse_bool
     )]
     initial_corrupt_check: bool,
-    /// Maximum state machine version; keeping it below what the installed builds support allows a downgrade
+    /// Maximum state machine version. To allow a downgrade, keep it below the latest version that the installed builds
+    /// support
     #[arg(long, env = "RAFT_STORE_MACHINE_VERSION_MAX")]
     machine_version_max: Option<u32>,
     /// Delay before upgrading to a newer state machine version once all members support it, such as 24h; 0
-    /// means immediately. Until then a downgrade to the previous build is possible
+    /// means immediately. Until the upgrade, you can downgrade to the previous build
     #[arg(long, env = "RAFT_STORE_FINALIZE_UPGRADE_AFTER", default_value = "24h")]
     finalize_upgrade_after: String,
     /// Interval between progress notifications on idle watches, such as 10m
@@ -185,7 +186,7 @@ pub struct Flags {
         default_value = "10m"
     )]
     watch_progress_notify_interval: String,
-    /// etcd's feature gates, such as InitialCorruptCheck=true; others are accepted but ignored
+    /// etcd feature gates to set, such as InitialCorruptCheck=true; other gates are accepted but ignored
     #[arg(long, env = "ETCD_FEATURE_GATES", default_value = "")]
     feature_gates: String,
     /// Minimum log level
@@ -199,10 +200,10 @@ pub struct Flags {
     /// Accepted for compatibility with etcd; has no effect
     #[arg(long = "logger", env = "ETCD_LOGGER", default_value = "zap", value_parser = ["zap", "capnslog"])]
     _logger: String,
-    /// Accepted for compatibility with etcd: log lines go to standard error
+    /// Accepted for compatibility with etcd; logs are written to standard error
     #[arg(long = "log-outputs", env = "ETCD_LOG_OUTPUTS", default_value = "default", value_parser = ["default", "stderr"])]
     _log_outputs: String,
-    /// Accepted for compatibility with etcd: a membership change that would lose the quorum is always rejected
+    /// Accepted for compatibility with etcd; a membership change that would cause quorum loss is always rejected
     #[arg(
         long = "strict-reconfig-check",
         env = "ETCD_STRICT_RECONFIG_CHECK",
@@ -328,7 +329,7 @@ impl Flags {
             let has_store = |directory: &Path| directory.join(raft_store::engine::IDENTITY).exists();
             ensure!(
                 !has_store(Path::new(&former)) || has_store(&flags.data_dir()),
-                "an earlier version ignored the keys with uppercase letters and stored its data in {former}, not in {}: set `data-dir`, in lowercase, to the directory that you want",
+                "an earlier version ignored the keys with uppercase letters and stored its data in {former}, not in {}: set `data-dir`, in lowercase, to the directory you want to use",
                 flags.data_dir().display()
             );
         }
@@ -504,7 +505,7 @@ impl Flags {
                 set.with_context(|| format!("--feature-gates contains {gate:?}: use <name>=true or <name>=false"))?;
             ensure!(
                 GATES.contains(&name),
-                "--feature-gates contains unknown gate {name:?}; valid gates are {}",
+                "--feature-gates contains an unknown gate {name:?}; valid gates are {}",
                 GATES.join(", ")
             );
             if name == wanted {
@@ -605,7 +606,7 @@ fn parse_bool(text: &str) -> Result<bool, String> {
 
 fn read(path: &Option<PathBuf>, flag: &str) -> anyhow::Result<String> {
     let path = required_path(path, flag)?;
-    std::fs::read_to_string(path).with_context(|| format!("cannot read {flag} {}", path.display()))
+    std::fs::read_to_string(path).with_context(|| format!("cannot read the {flag} file {}", path.display()))
 }
 
 /// Reads a certificate and its key. As in etcd, renewed files are used for new connections.
@@ -615,7 +616,7 @@ fn identity([certificate, key]: [(&Option<PathBuf>, &str); 2]) -> anyhow::Result
 }
 
 fn required_path<'flag>(path: &'flag Option<PathBuf>, flag: &str) -> anyhow::Result<&'flag PathBuf> {
-    path.as_ref().with_context(|| format!("an https address requires {flag}"))
+    path.as_ref().with_context(|| format!("an HTTPS address requires {flag}"))
 }
 
 /// Parses an interval; `None` for 0.

@@ -218,7 +218,7 @@ impl Member {
                     .context("cannot elect this member as the leader")?;
                 if raft_node.applied_state().position().cluster_id == 0 {
                     let found = Command { action: Some(Action::Found(Found { cluster_id: identity.cluster_id })) };
-                    raft_node.propose(&found).await.context("cannot store the cluster id")?;
+                    raft_node.propose(&found).await.context("cannot store the cluster ID")?;
                 }
                 raft_node.read_barrier().await.context("cannot apply committed log entries")?;
             }
@@ -279,7 +279,7 @@ impl Member {
             }
             if is_single_member {
                 member.update_own_peer_urls().await.context("cannot update this member's peer URLs")?;
-                member.maintain_state_machine().await.context("cannot update state machine version and quota")?;
+                member.maintain_state_machine().await.context("cannot update the state machine version and quota")?;
             }
             if member.options().peering.is_some() {
                 // Also for a single member: members that join later have to know it.

@@ -88,9 +88,13 @@ impl Metrics {
             ),
             round_trips: registered(&registry, HistogramVec::new(round_trips, &["To"])),
             started: calls("grpc_server_started_total", "Started gRPC calls", &calls::STARTED),
-            handled: calls("grpc_server_handled_total", "Completed gRPC calls by status code", &calls::HANDLED),
+            handled: calls(
+                "grpc_server_handled_total",
+                "Number of completed gRPC calls, by status code",
+                &calls::HANDLED,
+            ),
             leader_changes: counter("etcd_server_leader_changes_seen_total", "Number of leader changes"),
-            proposals_failed: counter("etcd_server_proposals_failed_total", "Failed proposals"),
+            proposals_failed: counter("etcd_server_proposals_failed_total", "Number of failed proposals"),
             clients: Traffic {
                 received: counter("etcd_network_client_grpc_received_bytes_total", "Bytes received from clients"),
                 sent: counter("etcd_network_client_grpc_sent_bytes_total", "Bytes sent to clients"),

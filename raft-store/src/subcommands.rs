@@ -9,19 +9,19 @@ use raft_store::{Cluster, Repair, Restore, RevisionBump};
 
 #[derive(Subcommand, Debug)]
 pub enum StoreCommand {
-    /// Create a data directory from a snapshot or from etcd's data, on each member of a new cluster
+    /// Create a data directory from a snapshot or from etcd data; run this on each member of a new cluster
     Restore(RestoreFlags),
     /// Write a snapshot that `etcdutl snapshot restore` accepts
     Export(ExportFlags),
-    /// Truncate the corrupt log of a single member: without --yes, only print what would be lost
+    /// Truncate the corrupt log of a single-member cluster; without --yes, only print what would be lost
     Repair(RepairFlags),
 }
 
 #[derive(Args, Debug)]
 pub struct ExportFlags {
-    /// A snapshot of this store, or the data directory of a stopped member
+    /// Path to a snapshot of this store or to the data directory of a stopped member
     source: PathBuf,
-    /// The file to create
+    /// Snapshot file to create
     #[arg(long, value_name = "FILE")]
     to: PathBuf,
 }
@@ -39,7 +39,8 @@ pub struct RepairFlags {
 /// The flags of `etcdutl snapshot restore`.
 #[derive(Args, Debug)]
 pub struct RestoreFlags {
-    /// A file written by `etcdctl snapshot save` (from this store or etcd), or the data directory of a stopped etcd
+    /// Path to a file written by `etcdctl snapshot save` (from this store or etcd) or to the data directory of a
+    /// stopped etcd member
     snapshot: PathBuf,
     /// Name of this member
     #[arg(long, default_value = "default")]
@@ -53,13 +54,13 @@ pub struct RestoreFlags {
     /// Token that distinguishes clusters whose members have the same URLs
     #[arg(long, default_value = "etcd-cluster")]
     initial_cluster_token: String,
-    /// Peer URLs of this member, advertised to the others
+    /// Peer URLs to advertise to other members
     #[arg(long, default_value = "http://localhost:2380")]
     initial_advertise_peer_urls: Urls,
-    /// Accept a file with a missing or wrong checksum
+    /// Accept a file with a missing or incorrect checksum
     #[arg(long)]
     skip_hash_check: bool,
-    /// Increase the revision by this number, so that clients never see a revision twice
+    /// Increase the revision by this amount so that clients never see a revision twice
     #[arg(long, default_value_t = 0)]
     bump_revision: u64,
     /// Mark all revisions up to the bumped revision as compacted, so that clients restart their watches and refresh
@@ -90,7 +91,7 @@ impl RepairFlags {
         writeln!(out, "{repair}")?;
         if self.yes {
             let kept = repair.run()?;
-            writeln!(out, "Done. The original log is kept in {}.", kept.display())?;
+            writeln!(out, "Done. The original log was saved in {}.", kept.display())?;
         } else {
             writeln!(out, "Nothing was changed. To truncate the log and discard these entries, add --yes.")?;
         }

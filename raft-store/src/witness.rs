@@ -90,9 +90,9 @@ impl Member {
         match request_members(url, self.options().peering.as_ref(), None).await {
             Ok(answer) if answer.supports_witness => Ok(()),
             Ok(_) => Err(Status::unimplemented(format!(
-                "{name} runs a build that does not support witnesses: upgrade it first"
+                "member {name} is running a build that does not support witnesses: upgrade it first"
             ))),
-            Err(status) => Err(Status::unavailable(format!("{name} is not responding: {}", status.message()))),
+            Err(status) => Err(Status::unavailable(format!("member {name} is not responding: {}", status.message()))),
         }
     }
 }
@@ -149,9 +149,10 @@ fn decode(stored: &[u8]) -> io::Result<WitnessState> {
     let intact = stored.split_first_chunk::<32>().filter(|(sum, encoded)| Sha256::digest(encoded)[..] == sum[..]);
     match intact.and_then(|(_, encoded)| WitnessState::decode(encoded).ok()) {
         Some(state) if state.format == FORMAT => Ok(state),
-        Some(state) => {
-            Err(io::Error::other(format!("the file has format {}, but this build supports {FORMAT}", state.format)))
-        }
+        Some(state) => Err(io::Error::other(format!(
+            "the file has format {}, but this build supports format {FORMAT}",
+            state.format
+        ))),
         None => Err(io::Error::new(io::ErrorKind::InvalidData, "the file is damaged")),
     }
 }

@@ -112,7 +112,8 @@ async fn a_member_that_differs_from_the_others_is_found_out_and_filled_anew() {
     // The leader's next check finds it.
     healed(&cluster, number).await;
     let leader = cluster.leader().await;
-    let found = (1..=3).any(|other| cluster.log(other).contains("this member's state differs from the others"));
+    let found =
+        (1..=3).any(|other| cluster.log(other).contains("a member's state differs from that of the other members"));
     assert!(found, "n{leader} said nothing");
     // Also after a restart.
     cluster.kill(number);

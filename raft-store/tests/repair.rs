@@ -84,7 +84,7 @@ async fn a_log_damaged_in_the_middle_is_cut_off_only_after_saying_what_is_lost()
     assert!((10..50).contains(&lost), "{message}");
 
     let (done, message) = repair(&cluster, 1, &["--yes"]);
-    assert!(done.status.success() && message.contains("Done. The original log is kept in"), "{message}{}", done.log);
+    assert!(done.status.success() && message.contains("Done. The original log was saved in"), "{message}{}", done.log);
     let kept = cluster.data(1).join("damaged-log-1").join(write_ahead_file_name(&content, &cluster));
     assert_eq!(fs::read(kept).unwrap(), content);
     let flags = alone(&cluster);

@@ -799,7 +799,7 @@ async fn a_certificate_speaks_for_the_member_at_its_host_and_for_no_other() {
     says(&client, 1, "PermissionDenied the certificate is a client certificate").await;
     let stranger = Subject { usage: Usage::Both, ..Subject::server("elsewhere", ["127.0.0.9"]) };
     let (_, stranger) = certified(&cluster, &ca, &stranger);
-    says(&stranger, 1, "PermissionDenied the certificate is valid for none of the members").await;
+    says(&stranger, 1, "PermissionDenied the certificate is not valid for any member").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

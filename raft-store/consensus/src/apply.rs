@@ -413,7 +413,7 @@ impl StateMachine {
         let next = |position: &Position| applied_index(position) + 1;
         if next(&position) <= reached && log.first_index() > next(&position) {
             return Err(io::Error::other(format!(
-                "the snapshot ends at log entry {}, but this member's log begins at {}",
+                "the snapshot ends at log entry {}, but this member's log begins at entry {}",
                 applied_index(&position),
                 log.first_index()
             )));

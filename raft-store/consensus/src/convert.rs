@@ -59,7 +59,7 @@ fn membership_from_proto(membership: &wire::Membership) -> io::Result<Membership
     let sets: Vec<BTreeSet<u64>> =
         membership.voters.iter().map(|voters| voters.members.iter().copied().collect()).collect();
     let peers: BTreeMap<u64, wire::Peer> = membership.peers.iter().map(|(id, peer)| (*id, peer.clone())).collect();
-    Membership::new(sets, peers).map_err(|error| invalid(format!("cannot decode a membership: {error}")))
+    Membership::new(sets, peers).map_err(|error| invalid(format!("cannot decode a membership configuration: {error}")))
 }
 
 pub fn stored_to_proto(stored: &StoredMembershipOf<TypeConfig>) -> wire::StoredMembership {
@@ -86,7 +86,7 @@ pub fn entry_to_proto(entry: &EntryOf<TypeConfig>) -> wire::Entry {
 
 pub fn entry_from_proto(entry: wire::Entry) -> io::Result<EntryOf<TypeConfig>> {
     let log_id =
-        entry.log_id.as_ref().map(log_id_from_proto).ok_or_else(|| invalid("a log entry has no id".to_owned()))?;
+        entry.log_id.as_ref().map(log_id_from_proto).ok_or_else(|| invalid("a log entry has no ID".to_owned()))?;
     let payload = match entry.payload {
         Some(wire::entry::Payload::Blank(_)) => EntryPayload::Blank,
         Some(wire::entry::Payload::Command(command)) => EntryPayload::Normal(Proposal(command)),
@@ -115,7 +115,7 @@ pub fn append_to_proto(route: wire::Route, request: &AppendEntriesRequest<TypeCo
 
 pub fn append_from_proto(request: wire::AppendRequest) -> io::Result<AppendEntriesRequest<TypeConfig>> {
     Ok(AppendEntriesRequest {
-        vote: required(request.vote.as_ref(), "an append", "vote").map(vote_from_proto)?,
+        vote: required(request.vote.as_ref(), "an append request", "vote").map(vote_from_proto)?,
         prev_log_id: request.previous.as_ref().map(log_id_from_proto),
         entries: request.entries.into_iter().map(entry_from_proto).collect::<io::Result<_>>()?,
         leader_commit: request.leader_commit.as_ref().map(log_id_from_proto),
@@ -135,7 +135,7 @@ pub fn appended_to_proto(appended: &AppendResult<TypeConfig>) -> wire::AppendRes
 
 pub fn appended_from_proto(response: &wire::AppendResponse) -> io::Result<AppendResult<TypeConfig>> {
     use wire::append_response::Answer;
-    Ok(match required(response.answer.as_ref(), "the response to an append", "kind")? {
+    Ok(match required(response.answer.as_ref(), "the response to an append request", "kind")? {
         Answer::Matching(matching) => Ok(Some(log_id_from_proto(matching))),
         Answer::Empty(_) => Ok(None),
         Answer::Conflict(at) => Err(AppendError::Conflict { log_id: log_id_from_proto(at), hint: None }),
@@ -212,7 +212,7 @@ pub fn snapshot_to_proto(meta: &SnapshotMetaOf<TypeConfig>, files: Vec<wire::Sna
 pub fn snapshot_from_proto(meta: &wire::SnapshotMeta) -> io::Result<SnapshotMetaOf<TypeConfig>> {
     if meta.format != SNAPSHOT_FORMAT {
         return Err(invalid(format!(
-            "the snapshot has format {}, but this build supports {SNAPSHOT_FORMAT}: start a build that supports both",
+            "the snapshot has format {}, but this build supports format {SNAPSHOT_FORMAT}: start a build that supports both",
             meta.format
         )));
     }

@@ -89,7 +89,7 @@ impl DiskMonitor {
         let found = self.data_dir.check_free_space(PUTS_MIN_BYTES);
         match (space, found) {
             (DiskSpace::Low, Err(error)) => {
-                tracing::warn!(%error, "low disk space: puts are rejected while this member is the leader, until space is freed")
+                tracing::warn!(%error, "low disk space: until space is freed, puts are rejected while this member is the leader")
             }
             (DiskSpace::Exhausted, Err(error)) => {
                 tracing::error!(%error, "out of disk space: writes are rejected until space is freed")

@@ -90,7 +90,7 @@ impl Log {
                 {
                     return Err(io::Error::new(
                         io::ErrorKind::NotFound,
-                        "the data directory contains state but no raft log: restore the log directory from a backup; or, if there are other members, remove this member and add it again with an empty data directory",
+                        "the data directory contains state but no raft log: restore the log directory from a backup or, if there are other members, remove this member and add it again with an empty data directory",
                     ));
                 }
                 let ops = vec![Op::Put(Bytes::from_static(LOG_FORMAT), Bytes::from_static(&[FORMAT]))];
@@ -101,7 +101,7 @@ impl Log {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
                     format!(
-                        "the raft log has format {format:?}, but this build supports {FORMAT}: start the build that wrote it"
+                        "the raft log has format {format:?}, but this build supports format {FORMAT}: start the build that wrote it"
                     ),
                 ));
             }

@@ -173,7 +173,7 @@ impl<F: Fn(u64)> Writer<F> {
         }
         ops.extend(self.committed.lock().take());
         self.disk.check().and_then(|()| self.engine.write(Batch { ops }, durability)).map_err(|error| {
-            tracing::error!(%error, "cannot write the raft log; stopping this member");
+            tracing::error!(%error, "cannot write to the raft log; stopping this member");
             self.failed = Some(error.to_string());
             error.to_string()
         })

@@ -187,7 +187,7 @@ impl IncomingSnapshot {
     pub fn resume(self, header: SnapshotHeader) -> io::Result<IncomingSnapshot> {
         if header.resume_from != self.received() {
             return Err(io::Error::other(format!(
-                "{} bytes of the snapshot were received, but the transfer resumes at {}",
+                "{} bytes of the snapshot were received, but the transfer is resuming at byte {}",
                 self.received(),
                 header.resume_from
             )));

@@ -177,7 +177,7 @@ impl RaftNode {
         let name = format!("{id:x}");
         let log = Log::open(&name, data_dir.clone()).context("cannot open the raft log")?;
         let state = StateMachine::open(data_dir.clone(), apply_hook).context("cannot open the state")?;
-        let config = Arc::new(config(timing).validate().context("invalid Raft timing options")?);
+        let config = Arc::new(config(timing).validate().context("invalid raft timing options")?);
         let threads = Threads::start(&name).context("cannot start the consensus threads")?;
         let (of_raft, applied) = (log.clone(), state.clone());
         let raft = threads.spawn(async move { Raft::new(id, config, network, of_raft, applied).await }).await??;

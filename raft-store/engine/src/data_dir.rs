@@ -132,7 +132,7 @@ pub struct RocksDataDir {
 pub const IDENTITY: &str = "IDENTITY";
 /// The state cannot be opened; the log can.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot open the state {}: {reason}", dir.display())]
+#[error("cannot open the state in {}: {reason}", dir.display())]
 pub struct StateError {
     pub dir: PathBuf,
     pub reason: String,
@@ -393,7 +393,7 @@ impl DataDir for RocksDataDir {
     fn mark_corrupt(&self) {
         let state = data_dir_check::linked_state(&self.dir).unwrap_or_default();
         if let Err(error) = fs::write(self.dir.join(CONDEMNED), name_of(&state)) {
-            tracing::warn!(%error, "cannot record that the state is corrupt; the next start will not rebuild it");
+            tracing::warn!(%error, "cannot record that the state is corrupt; it will not be rebuilt at the next startup");
         }
     }
 

@@ -25,11 +25,11 @@ const NAMES_MAX: usize = 5;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotADataDir {
     #[error(
-        "{0} contains etcd data (in {0}/member), which this store cannot open; nothing was changed. Start with another --data-dir and, while etcd is still running, copy its keys with etcdctl make-mirror (docs/store/run.md)"
+        "{0} contains etcd data (in {0}/member), which this store cannot open; nothing was changed. Start with a different --data-dir and, while etcd is still running, copy its keys with etcdctl make-mirror (docs/store/run.md)"
     )]
     Etcd(String),
     #[error(
-        "{dir} is not empty ({names}) and contains no raft-store data; nothing was changed. Use an empty --data-dir; or, if this was a member's data directory, restore the IDENTITY file from a backup"
+        "{dir} is not empty ({names}) and contains no raft-store data; nothing was changed. Use an empty --data-dir or, if this was a member's data directory, restore the IDENTITY file from a backup"
     )]
     Other { dir: String, names: String },
 }

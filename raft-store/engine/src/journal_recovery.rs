@@ -19,7 +19,7 @@ use super::{
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the raft log {} is corrupt at byte {offset} and has {after} readable batches after that: opening it would lose acknowledged writes. \
-     Restore the file from a backup; or, if there are other members, remove this one and add it again; or, for a single member, run raft-store repair", file.display()
+     Restore the file from a backup or, if there are other members, remove this one and add it again. In a single-member cluster, you can also run raft-store repair", file.display()
 )]
 pub struct LogCorruption {
     pub file: PathBuf,
@@ -221,7 +221,7 @@ mod tests {
         newer.extend_from_slice(&[0x5a; 5_000]);
         let refused = log.rows_with(&newer).expect_err("a newer log was opened");
         assert_eq!(refused.kind(), io::ErrorKind::Unsupported);
-        assert!(refused.to_string().contains("has format 2, but this build supports 1"), "{refused}");
+        assert!(refused.to_string().contains("has format 2, but this build supports format 1"), "{refused}");
         assert!(truncate_log(log.dir.path()).is_err() && inspect_log(log.dir.path()).is_err());
         assert_eq!(fs::read(&log.file).unwrap(), newer);
     }

@@ -92,7 +92,7 @@ pub fn check_formats(dir: &Path) -> io::Result<()> {
             return Err(io::Error::new(
                 io::ErrorKind::Unsupported,
                 format!(
-                    "{path} has format {format}, but this build supports {FORMAT}: start the build that wrote it, or a newer one; nothing was changed"
+                    "{path} has format {format}, but this build supports format {FORMAT}: start the build that wrote it, or a newer one; nothing was changed"
                 ),
             ));
         }

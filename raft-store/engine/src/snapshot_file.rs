@@ -265,7 +265,7 @@ fn decode_header(header: &[u8]) -> io::Result<ArchiveHeader> {
         .map_err(|error| invalid(format!("cannot decode the snapshot header: {error}")))?;
     if header.format != FORMAT {
         return Err(invalid(format!(
-            "the file has format {}, but this build supports {FORMAT}: use the build that wrote it",
+            "the file has format {}, but this build supports format {FORMAT}: use the build that wrote it",
             header.format
         )));
     }

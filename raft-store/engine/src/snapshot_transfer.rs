@@ -312,7 +312,7 @@ pub(super) fn decode(mut bytes: Bytes) -> io::Result<BTreeMap<Bytes, Bytes>> {
         if bytes.is_empty() {
             return Ok(None);
         }
-        let len = bytes.try_get_u32().map_err(|_| invalid("a snapshot row has a truncated length".to_owned()))?;
+        let len = bytes.try_get_u32().map_err(|_| invalid("a snapshot row has a truncated length field".to_owned()))?;
         if bytes.len() < len as usize {
             return Err(invalid("a snapshot row is truncated".to_owned()));
         }

@@ -96,7 +96,7 @@ impl<R: Read + Seek> Bolt<R> {
         if meta.version != VERSION {
             let found = meta.version;
             return Err(io::Error::other(format!(
-                "the database has bbolt format {found}, but this build reads {VERSION}: use a newer build"
+                "the database has bbolt format {found}, but this build supports format {VERSION}: use a newer build"
             )));
         }
         if meta.pages > len / meta.page_bytes {

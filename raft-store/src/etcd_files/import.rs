@@ -106,7 +106,7 @@ fn hash(file: &File, checksum: Checksum) -> anyhow::Result<(u64, Sha256)> {
     if checksum == Checksum::Required {
         ensure!(
             has_checksum,
-            "the file has no trailing SHA-256: it is truncated, or a copy of {DATABASE}. Restore the whole data directory, which also has the latest writes, or add --skip-hash-check"
+            "the file has no trailing SHA-256: it is truncated or is a copy of {DATABASE}. Restore the whole data directory, which also contains the latest writes, or add --skip-hash-check"
         );
         let mut announced = [0; CHECKSUM_BYTES as usize];
         file.read_exact_at(&mut announced, len)?;
@@ -118,7 +118,7 @@ fn hash(file: &File, checksum: Checksum) -> anyhow::Result<(u64, Sha256)> {
 fn check_version(bolt: &mut Bolt<&File>, meta: &Rows) -> anyhow::Result<()> {
     let (cluster, (major, minor)) = (Rows(bolt.rows(schema::CLUSTER)?), VERSION_MAX);
     let remedy = format!(
-        "this build only reads data from etcd versions up to {major}.{minor}: downgrade etcd first, or use a newer build"
+        "this build can only read data written by etcd versions up to {major}.{minor}: downgrade etcd first, or use a newer build"
     );
     let versions = [meta.get(schema::STORAGE_VERSION), cluster.get(schema::CLUSTER_VERSION)];
     for version in versions.into_iter().flatten().filter(|version| !version.is_empty()) {

@@ -116,7 +116,7 @@ pub fn apply(rows: &mut Overlay<'_>, position: &mut Position, entry: &Entry) -> 
         // etcd 3.6.8 checks neither nested transactions, nor the `prev_kv` and the lease of a put in one.
         tracing::warn!(
             entry = entry.index,
-            "skipped an unauthorized transaction that an older etcd may have applied: to be sure, start etcd, stop it with SIGTERM, and restore again"
+            "skipped an unauthorized transaction that an older etcd version may have applied: to be safe, start etcd, stop it with SIGTERM, and restore again"
         );
     }
     Ok(())

@@ -65,8 +65,9 @@ impl Revision {
             let is_valid = (0..i64::MAX / 2).contains(&main) && separator == b'_' && matches!(rest, b"" | b"t");
             is_valid.then_some(Revision { main, sub: sub.try_into().ok()?, is_deletion: !rest.is_empty() })
         };
-        parse(bytes)
-            .ok_or_else(|| damaged(format_args!("{} is not a revision", hex::encode(&bytes[..bytes.len().min(18)]))))
+        parse(bytes).ok_or_else(|| {
+            damaged(format_args!("{} is not a valid revision", hex::encode(&bytes[..bytes.len().min(18)])))
+        })
     }
 
     pub fn to_bytes(self) -> Vec<u8> {

@@ -63,9 +63,9 @@ struct Snapshot {
 /// The log is damaged, or lacks entries.
 pub fn entries_after(dir: &Path, applied: u64) -> anyhow::Result<Vec<Entry>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(dir)
-        .context("cannot list the WAL directory; if etcd ran with --wal-dir, link that directory there")?
-    {
+    for entry in fs::read_dir(dir).context(
+        "cannot list the WAL directory; if etcd ran with --wal-dir, link that directory into the data directory",
+    )? {
         let name = entry?.file_name().to_string_lossy().into_owned();
         let index = name.strip_suffix(".wal").and_then(|name| u64::from_str_radix(name.split_once('-')?.1, 16).ok());
         files.extend(index.map(|index| (name, index)));
@@ -140,7 +140,7 @@ impl Log {
             METADATA | CRC => {}
             unknown => {
                 return Err(io::Error::other(format!(
-                    "unknown record type {unknown}: the WAL was written by a newer etcd"
+                    "unknown record type {unknown}: the WAL was written by a newer etcd version"
                 )));
             }
         }
@@ -153,7 +153,7 @@ impl Log {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "entry {} is neither in the database nor in the log: start this etcd once and stop it, or use another member's data",
+            "entry {} is neither in the database nor in the log: start and stop this etcd member once, or use another member's data",
             last + 1
         )))
     }

@@ -157,7 +157,7 @@ impl Member {
                     tracing::error!(
                         member = format!("{member:x}"),
                         revision,
-                        "corruption check failed: this member's state differs from the others"
+                        "corruption check failed: a member's state differs from that of the other members"
                     );
                     self.raise_alarm(member).await?;
                 }
@@ -166,7 +166,7 @@ impl Member {
                 tracing::error!(
                     revision,
                     ?found,
-                    "corruption check failed: the members differ, and there is no majority. All members reject requests. To resume, activate a CORRUPT alarm with the id of the member to rebuild, then disarm the one for member 0"
+                    "corruption check failed: the members' states differ, and there is no majority. All members are rejecting requests. To resume, activate a CORRUPT alarm with the ID of the member to rebuild, then disarm the alarm for member 0"
                 );
                 self.raise_alarm(0).await?;
             }

@@ -19,7 +19,11 @@ use crate::{
 /// # Errors
 /// The source is damaged or in use, the file exists, or the disk is full.
 pub fn export_to_etcd(source: &Path, to: &Path) -> anyhow::Result<i64> {
-    ensure!(!to.exists(), "--to {} already exists: choose another name, or move the existing file", to.display());
+    ensure!(
+        !to.exists(),
+        "the --to file {} already exists: choose another name, or move the existing file",
+        to.display()
+    );
     let name = to.file_name().with_context(|| format!("--to {} is not a file name", to.display()))?;
     let path = to.with_file_name(format!(".{}.exporting-{}", name.to_string_lossy(), std::process::id()));
     DirBuilder::new()

@@ -83,7 +83,7 @@ fn decode_identity(stored: Bytes) -> anyhow::Result<Identity> {
     let identity = Identity::decode(stored).context("cannot decode the IDENTITY file")?;
     ensure!(
         identity.format == FORMAT,
-        "the data directory has format {}, but this build supports {FORMAT}: start the build that wrote it",
+        "the data directory has format {}, but this build supports format {FORMAT}: start the build that wrote it",
         identity.format
     );
     Ok(identity)
@@ -149,14 +149,14 @@ fn check_flags(identity: &Identity, members: &BTreeMap<u64, Peer>, options: &Opt
         // Created as a single member; others may have joined since.
         ensure!(
             cluster.members.len() == 1 || members.len() > 1 || matches!(options.bootstrap, Bootstrap::JoinExisting(_)),
-            "the data directory {dir} belongs to a single member, but --initial-cluster has {} members: start without --initial-cluster, or with an empty --data-dir",
+            "the data directory {dir} belongs to a single-member cluster, but --initial-cluster has {} members: start without --initial-cluster, or with an empty --data-dir",
             cluster.members.len()
         );
         return Ok(());
     }
     if identity.name != options.name {
         bail!(
-            "the data directory {dir} belongs to the member {:?}, but --name is {:?}: correct one of them",
+            "the data directory {dir} belongs to member {:?}, but --name is {:?}: correct one of them",
             identity.name,
             options.name
         );
@@ -171,7 +171,7 @@ fn check_flags(identity: &Identity, members: &BTreeMap<u64, Peer>, options: &Opt
     }
     let flags = initial_identity(cluster, &options.name, &identity.restored_from)?;
     bail!(
-        "the data directory {dir} belongs to member {:x} of cluster {:x}, but --initial-cluster and --initial-cluster-token describe member {:x} of cluster {:x}: use the flags the cluster was created with, or --initial-cluster-state=existing if all members have moved, or an empty --data-dir",
+        "the data directory {dir} belongs to member {:x} of cluster {:x}, but --initial-cluster and --initial-cluster-token describe member {:x} of cluster {:x}: use the flags the cluster was created with, or an empty --data-dir. If all members have moved, use --initial-cluster-state=existing",
         identity.member_id,
         identity.cluster_id,
         flags.member_id,
@@ -227,7 +227,7 @@ async fn ensure_new_member(identity: &Identity, cluster: &Cluster, options: &Opt
             Ok(true) => return Ok(()),
             Ok(false) => {}
             Err(other) => bail!(
-                "{} knows this member ({}, {:x}), but its data directory {} is empty: restore the directory, or remove the member from the cluster and add it again",
+                "{} already knows this member ({}, {:x}), but the data directory {} is empty: restore the directory, or remove the member from the cluster and add it again",
                 other,
                 options.name,
                 identity.member_id,
@@ -263,7 +263,7 @@ async fn joining_identity(cluster: &Cluster, options: &Options) -> anyhow::Resul
         let members = store.membership.unwrap_or_default().peers;
         let Some(member_id) = members.iter().find(|(_, known)| known.peer_urls == own).map(|(id, _)| *id) else {
             bail!(
-                "{} does not list a member with the peer URLs {}: add it first, with etcdctl member add {} --peer-urls={}",
+                "{} does not list a member with the peer URLs {}: add it first with etcdctl member add {} --peer-urls={}",
                 peer.name,
                 own.join(", "),
                 options.name,
@@ -272,7 +272,7 @@ async fn joining_identity(cluster: &Cluster, options: &Options) -> anyhow::Resul
         };
         ensure!(
             !store.published.contains(&member_id),
-            "{} knows this member ({}, {member_id:x}), but its data directory {} is empty: restore the directory, or remove the member from the cluster and add it again",
+            "{} already knows this member ({}, {member_id:x}), but the data directory {} is empty: restore the directory, or remove the member from the cluster and add it again",
             peer.name,
             options.name,
             options.data_dir.display()

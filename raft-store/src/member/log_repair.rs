@@ -56,7 +56,7 @@ impl Repair {
         match voters {
             Some(1) => {}
             Some(voters) => bail!(
-                "this member is one of {voters}, and the others have the lost log entries: remove it from the cluster and add it again with an empty data directory"
+                "this member is one of {voters} voting members, and the others have the lost log entries: remove it from the cluster and add it again with an empty data directory"
             ),
             None => bail!("neither the state nor the intact part of the log contains the membership"),
         }
@@ -93,7 +93,7 @@ impl Repair {
         drop(whole);
         ensure!(
             engine::inspect_log(&log)?.is_none(),
-            "the log is still corrupt; the original is kept in {}",
+            "the log is still corrupt; the original was saved in {}",
             kept.display()
         );
         Ok(kept)
@@ -105,7 +105,7 @@ fn position(dir: &Path) -> anyhow::Result<Option<Position>> {
     let Some(state) = RocksDataDir::state_dir(dir)?.filter(|state| state.exists()) else { return Ok(None) };
     let rocks = Rocks::open(&state, &Tuning::state())
         .map_err(io::Error::other)
-        .with_context(|| format!("cannot open the state {}", state.display()))?;
+        .with_context(|| format!("cannot open the state in {}", state.display()))?;
     let position = layout::read_position(&rocks);
     rocks.close();
     position.context("cannot read the state")

@@ -132,7 +132,7 @@ pub fn decide(members: &[(u64, Peer, bool)], requested: RequestedChange) -> Resu
         RequestedChange::Admit(peer) => match members.iter().find(|(_, known, _)| known.name == peer.name) {
             Some((_, known, _)) if known.peer_urls == peer.peer_urls => Ok(None),
             Some((_, known, _)) => Err(Status::already_exists(format!(
-                "a member named {} already exists, at {}: use another name, or remove that member first",
+                "a member named {} already exists at {}: use another name, or remove that member first",
                 known.name,
                 known.peer_urls.join(", ")
             ))),
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn a_name_stands_for_one_member() {
         let taken = decide(&two(), RequestedChange::Admit(peer("m2", "https://c:1"))).unwrap_err();
-        assert!(taken.message().contains("m2 already exists, at https://b:1"), "{taken}");
+        assert!(taken.message().contains("m2 already exists at https://b:1"), "{taken}");
         assert_eq!(
             decide(&two(), RequestedChange::Dismiss("m2".to_owned())).unwrap(),
             Some(MembershipChange::Remove(2))

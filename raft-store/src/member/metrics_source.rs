@@ -83,19 +83,23 @@ impl Member {
             flag("etcd_server_is_learner", "Whether this member is a learner", is_learner),
             number(
                 "etcd_server_proposals_committed_total",
-                "The last committed log entry",
+                "Index of the last committed log entry",
                 applied_index + raft_node.backlog(),
             ),
-            number("etcd_server_proposals_applied_total", "The last applied log entry", applied_index),
-            number("etcd_server_proposals_pending", "Proposals in progress", self.inner.limits.pending() as u64),
+            number("etcd_server_proposals_applied_total", "Index of the last applied log entry", applied_index),
+            number(
+                "etcd_server_proposals_pending",
+                "Number of proposals in progress",
+                self.inner.limits.pending() as u64,
+            ),
             number(
                 "raft_store_log_first_index",
-                "The first entry in the raft log; a follower that needs an earlier one is sent a snapshot",
+                "Index of the first entry in the raft log; a follower that needs an earlier one is sent a snapshot",
                 raft_node.log_first_index(),
             ),
             number("etcd_mvcc_db_total_size_in_bytes", "Estimated size of the state on disk", size),
             number("etcd_mvcc_db_total_size_in_use_in_bytes", "Estimated size of the live data in the state", in_use),
-            number("etcd_server_quota_backend_bytes", "The storage quota; 0 is unlimited", quota),
+            number("etcd_server_quota_backend_bytes", "The storage quota; 0 means unlimited", quota),
             number("etcd_debugging_mvcc_current_revision", "The current revision", position.revision as u64),
             number(
                 "etcd_debugging_mvcc_compact_revision",

@@ -63,7 +63,7 @@ impl Peering {
 
     fn server_config(&self, url: &str) -> anyhow::Result<Arc<ServerConfig>> {
         let tls = self.tls.as_ref().with_context(|| {
-            format!("--listen-peer-urls {url:?} needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
+            format!("--listen-peer-urls {url:?} requires --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
         })?;
         process_runtime::tls::server_config(&tls.identity, &tls.authority_pem, ClientAuth::Required, &["h2"])
             .context("cannot read the peer certificates")

@@ -23,7 +23,7 @@ use tonic::{
 use super::peer::PeerService;
 use crate::{member::Listener, metrics::Traffic};
 
-const NEW: &str = "this member is new, too";
+const NEW: &str = "this member is also new";
 
 /// Answers every request with the status "new".
 #[derive(Clone)]

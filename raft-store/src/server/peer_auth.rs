@@ -63,7 +63,7 @@ impl PeerIdentity {
         let members = members();
         match verify(claimed, &members, |host| certificate.is_valid_for(host))? {
             Verdict::IsMember => self.verified_as.store(claimed, Ordering::Relaxed),
-            Verdict::IsNew if knows_all => return Err(refused(claimed, &members, "valid for none of the members")),
+            Verdict::IsNew if knows_all => return Err(refused(claimed, &members, "not valid for any member")),
             Verdict::IsNew => {}
         }
         Ok(())
@@ -107,7 +107,7 @@ fn refused(claimed: u64, members: &[(u64, Peer, bool)], shown: &str) -> Status {
     let known = members.iter().find(|(id, ..)| *id == claimed);
     let at = known.map_or_else(|| "an unknown address".to_owned(), |(_, peer, _)| peer.peer_urls.join(", "));
     Status::permission_denied(format!(
-        "the certificate is {shown}, but it is used by member {claimed:x}, which is reached at {at}: use a --peer-cert-file that is valid for each member's host"
+        "the certificate is {shown}, but it is used by member {claimed:x}, which is at {at}: use a --peer-cert-file that is valid for each member's host"
     ))
 }
 

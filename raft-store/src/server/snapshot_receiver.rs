@@ -39,7 +39,7 @@ impl SnapshotReceiver {
             match tokio::task::spawn_blocking(move || raft_node.partial_snapshot()).await {
                 Ok(Ok(left)) => *found.broken_off.lock() = left,
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "cannot read a partial snapshot; the transfer will start again")
+                    tracing::warn!(%error, "cannot read a partial snapshot; the transfer will restart")
                 }
                 Err(error) => tracing::error!(%error, "panic while loading a partial snapshot"),
             }
@@ -76,7 +76,7 @@ impl PeerService {
         mut chunks: Streaming<SnapshotChunk>,
     ) -> Result<SnapshotResponse, Status> {
         let Some(Part::Header(header)) = chunks.message().await?.and_then(|chunk| chunk.part) else {
-            return Err(Status::invalid_argument("the snapshot does not begin with its header"));
+            return Err(Status::invalid_argument("the snapshot does not begin with a header"));
         };
         let from = self.check(&caller, header.route.as_ref())?;
         let raft_node = self.raft_node.clone();

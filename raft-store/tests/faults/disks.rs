@@ -191,7 +191,7 @@ async fn a_failed_sync_ends_the_member_and_loses_nothing() {
         fs::write(flag(victim, &cluster), "").unwrap();
         let ended = cluster.ended(victim).await;
         assert!(!ended.status.success(), "it says that all is well");
-        assert!(ended.log.contains("cannot write the raft log; stopping this member"), "{}", ended.log);
+        assert!(ended.log.contains("cannot write to the raft log; stopping this member"), "{}", ended.log);
         load.writing_again(&format!("round {round}, n{victim} cannot sync")).await;
         fs::remove_file(flag(victim, &cluster)).unwrap();
         start(victim, &mut cluster);

@@ -129,7 +129,7 @@ impl Metrics {
             requests: counters(
                 registry,
                 "apiserver_request_total",
-                "Completed requests.",
+                "Number of completed requests.",
                 &of_requests(&["component", "dry_run", "code"]),
             ),
             durations: histograms(
@@ -142,27 +142,27 @@ impl Metrics {
             own_durations: histograms(
                 registry,
                 "apiserver_request_sli_duration_seconds",
-                "Request latency, excluding time in a queue.",
+                "Request latency, excluding time spent in a queue.",
                 &of_requests(&["component"]),
                 &DURATIONS,
             ),
             in_flight: gauges(
                 registry,
                 "apiserver_current_inflight_requests",
-                "Requests in flight, excluding long-running ones.",
+                "Number of requests in flight, excluding long-running ones.",
                 &["request_kind"],
             ),
             long_running: gauges(
                 registry,
                 "apiserver_longrunning_requests",
-                "Active long-running requests, such as watches and logs.",
+                "Number of active long-running requests, such as watches and logs.",
                 &of_requests(&["component"]),
             ),
             flow: FlowFamilies::new(registry),
             terminations: counters(
                 registry,
                 "apiserver_request_terminations_total",
-                "Requests that were rejected under load or timed out.",
+                "Number of requests that were rejected under load or timed out.",
                 &of_requests(&["component", "code"]),
             ),
             client_certificate_expiration: registered(
@@ -177,16 +177,19 @@ impl Metrics {
             ),
             request_panics: registered(
                 registry,
-                IntCounter::new("forestay_request_panics_total", "Requests that failed because of a panic."),
+                IntCounter::new("forestay_request_panics_total", "Number of requests that failed because of a panic."),
             ),
             audit_events: registered(
                 registry,
-                IntCounter::new("apiserver_audit_event_total", "Events for the audit log and its webhook."),
+                IntCounter::new(
+                    "apiserver_audit_event_total",
+                    "Number of events generated for the audit log and its webhook.",
+                ),
             ),
             audit_errors: counters(
                 registry,
                 "apiserver_audit_error_total",
-                "Events lost by the audit log or its webhook.",
+                "Number of events lost by the audit log or its webhook.",
                 &["plugin"],
             ),
         };
@@ -215,23 +218,23 @@ impl FlowFamilies {
             dispatched: counters(
                 registry,
                 &name("dispatched_requests_total"),
-                "Requests dispatched by flow control.",
+                "Number of requests dispatched by flow control.",
                 &flow,
             ),
             rejected: counters(
                 registry,
                 &name("rejected_requests_total"),
-                "Requests rejected by flow control.",
+                "Number of requests rejected by flow control.",
                 &rejected,
             ),
-            waiting: gauge("current_inqueue_requests", "Requests waiting for a seat."),
-            executing: gauge("current_executing_requests", "Requests currently holding a seat."),
-            executing_seats: gauge("current_executing_seats", "Seats in use."),
+            waiting: gauge("current_inqueue_requests", "Number of requests waiting for a seat."),
+            executing: gauge("current_executing_requests", "Number of requests currently holding a seat."),
+            executing_seats: gauge("current_executing_seats", "Number of seats in use."),
             wait_seconds: seconds("request_wait_duration_seconds", "Time requests spent waiting in a queue."),
             execution_seconds: seconds("request_execution_seconds", "Time requests spent holding a seat."),
             limits: [
                 limit("nominal_limit_seats", "Nominal number of seats for a priority level, based on its shares."),
-                limit("lower_limit_seats", "Seats that a priority level never lends."),
+                limit("lower_limit_seats", "Number of seats that a priority level never lends."),
                 limit("upper_limit_seats", "Maximum number of seats for a priority level."),
                 limit("current_limit_seats", "Current seat limit for a priority level."),
             ],

@@ -221,7 +221,7 @@ async fn contained(metrics: &Metrics, router: Router, request: Request<Body>, is
         Ok(Ok(response)) => response,
         Err(_) => {
             metrics.request_panics.inc();
-            error!("a request panicked: this is a bug, please report it");
+            error!("a request panicked: this is a bug; please report it");
             refuse(StatusError::internal("the request panicked: see the server's log"), Request::default(), is_grpc)
                 .await
         }

@@ -118,7 +118,7 @@ impl Query {
 }
 
 fn unparsable(name: &str, value: &str, expected: &str) -> StatusError {
-    StatusError::bad_request(format!("invalid value {value:?} of query parameter {name}: must be {expected}"))
+    StatusError::bad_request(format!("invalid value {value:?} for query parameter {name}: must be {expected}"))
 }
 
 /// The options of a GET request for a collection.
@@ -293,11 +293,11 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_value() {
-        check("limit=many", expect![[r#"400 invalid value "many" of query parameter limit: must be a whole number"#]]);
+        check("limit=many", expect![[r#"400 invalid value "many" for query parameter limit: must be a whole number"#]]);
         check(
             "resourceVersion=x",
             expect![[
-                r#"400 invalid value "x" of query parameter resourceVersion: must be a revision of this cluster"#
+                r#"400 invalid value "x" for query parameter resourceVersion: must be a revision of this cluster"#
             ]],
         );
     }

@@ -174,7 +174,9 @@ impl Server {
                     let context = authentication::of_certificate(info.peer.as_ref());
                     match anonymous.admit(&context, info.address.ip()) {
                         Some(permit) => self.serve_connection(connection, context, Origin::Socket(info, &open, permit)),
-                        None => debug!(address = %info.address, "closed a connection: too many are unauthenticated"),
+                        None => {
+                            debug!(address = %info.address, "closed a connection: too many unauthenticated connections")
+                        }
                     }
                 }
                 Some(Err(error)) => warn!(%error, "cannot accept a connection"),
@@ -196,7 +198,7 @@ impl Server {
         if let Some(audit) = &self.middleware.audit
             && tokio::time::timeout(GRACE, audit.flush()).await.is_err()
         {
-            warn!("timed out sending the last audit events to their webhook: they are lost");
+            warn!("timed out sending the last audit events to the webhook: they were lost");
         }
         Ok(self.tasks.check()?)
     }

@@ -150,7 +150,7 @@ pub async fn delete_flows(flows: &BTreeSet<Flow>, family: Family) {
         }
         // The command also fails if no flow matches.
         let Some(status) = run_tool(command.status()).await else { return };
-        debug!(?flow, %status, "flows deleted");
+        debug!(?flow, %status, "conntrack entries deleted");
     }
 }
 
@@ -168,8 +168,9 @@ async fn run_tool<T>(run: impl Future<Output = io::Result<T>>) -> Option<T> {
     match tokio::time::timeout(TIMEOUT, run).await {
         Ok(Ok(outcome)) => Some(outcome),
         Ok(Err(error)) => {
-            WARNED
-                .call_once(|| warn!(%error, "cannot run conntrack: UDP clients may keep sending to removed backends"));
+            WARNED.call_once(
+                || warn!(%error, "cannot run conntrack: UDP clients may keep sending traffic to removed backends"),
+            );
             None
         }
         Err(_) => {

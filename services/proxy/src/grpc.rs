@@ -37,7 +37,7 @@ pub struct ProxyService {
 /// Where the port is in use, or there is no certificate.
 pub async fn serve(options: &Options, service: ProxyService, tasks: &Tasks, shutdown: &Shutdown) -> anyhow::Result<()> {
     let Some(address) = options.listen else { return Ok(()) };
-    let tls = options.tls.clone().context("the proxy's --listen requires a serving certificate")?;
+    let tls = options.tls.clone().context("the proxy's --listen flag requires a serving certificate")?;
     let listener = TcpListener::bind(address)
         .await
         .with_context(|| format!("cannot listen on {address} for forestay.proxy.v1"))?;

@@ -275,7 +275,7 @@ impl Reconciler {
         let began = Instant::now();
         match self.dataplane.apply(changes).await {
             Ok(()) => {
-                debug!(keys = changes.0.len(), took = ?began.elapsed(), "rules changed");
+                debug!(keys = changes.0.len(), took = ?began.elapsed(), "service rules changed");
                 self.mark_in_sync(|counters| counters.changes += 1);
                 if self.has_kernel() {
                     for services in self.service_cidr.iter() {
@@ -311,7 +311,7 @@ impl Reconciler {
         let rules = self.rule_state.read().merged.rules().clone();
         match self.dataplane.rebuild(&rules).await {
             Ok(()) => {
-                debug!(keys = rules.len(), "all rules rebuilt");
+                debug!(keys = rules.len(), "all service rules rebuilt");
                 self.mark_in_sync(|counters| counters.rebuilds += 1);
                 if self.has_kernel() {
                     for services in self.service_cidr.iter() {

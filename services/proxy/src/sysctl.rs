@@ -68,7 +68,8 @@ pub fn enable_forwarding(state_dir: &Path, family: Family) -> anyhow::Result<()>
         Family::IPv4 => set(state_dir, &[ipv4]),
         Family::IPv6 => {
             if read(ipv6.0).is_ok_and(|present| present == "0") {
-                netfilter::keep_advertised_routes().context("cannot preserve routes from router advertisements")?;
+                netfilter::keep_advertised_routes()
+                    .context("cannot preserve routes learned from router advertisements")?;
             }
             set(state_dir, &[ipv6])
         }

@@ -100,7 +100,7 @@ impl CachedNamespace {
     /// `None` if it cannot be decoded.
     fn read(name: &str, raw: &[u8]) -> Option<Self> {
         let decoded = Namespace::decode(raw);
-        let object = decoded.inspect_err(|error| warn!(name, %error, "cannot decode Namespace, ignoring it")).ok()?;
+        let object = decoded.inspect_err(|error| warn!(name, %error, "cannot decode a Namespace, ignoring it")).ok()?;
         let (pod_security, _) = pod_security::Policy::of(&object.meta().labels);
         Some(Self { object: Arc::new(object), pod_security })
     }
@@ -319,7 +319,7 @@ impl AdmissionCache {
     pub(crate) fn set_quota(&self, namespace: &str, name: &str, revision: i64, raw: &[u8]) {
         match ResourceQuota::decode(raw) {
             Ok(object) => self.insert_quota(namespace, name, revision, Arc::new(object)),
-            Err(error) => warn!(namespace, name, %error, "cannot decode ResourceQuota, ignoring it"),
+            Err(error) => warn!(namespace, name, %error, "cannot decode a ResourceQuota, ignoring it"),
         }
     }
 

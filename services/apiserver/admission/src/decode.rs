@@ -36,7 +36,7 @@ pub fn decode_sent(
 fn check_footprint(Footprint { bytes, json_depth }: Footprint) -> Result<()> {
     if bytes > DECODED_BYTES_MAX {
         let message = format!(
-            "Request entity too large: the object would take {} MiB of memory, but the limit is {} MiB; shorten its lists",
+            "Request entity too large: the object would use {} MiB of memory, but the limit is {} MiB; shorten its lists",
             bytes.div_ceil(1 << 20),
             DECODED_BYTES_MAX >> 20
         );

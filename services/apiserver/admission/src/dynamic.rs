@@ -190,7 +190,7 @@ impl DynamicAdmission {
             let requested = target.resource;
             let unchangeable = |by: String| {
                 let why = format!(
-                    "{by} changes the options of this connection, which is not supported: it may only reject the connection"
+                    "{by} tried to change this connection's options, which is not supported: it may only reject the connection"
                 );
                 Err(StatusError::forbidden(requested, target.name, &why))
             };

@@ -18,7 +18,7 @@ const FIELDS: &[(&str, &str, &str, &str)] = &[
 const POD_FIELDS: &[(&str, &str)] = &[
     (
         "hostUsers=false",
-        "needs a node with the built-in runtime or containerd 2: Docker does not support per-pod user namespaces",
+        "requires a node with the built-in runtime or containerd 2: Docker does not support per-pod user namespaces",
     ),
     ("securityContext.windowsOptions", WINDOWS_ONLY),
     ("containers[].securityContext.windowsOptions", WINDOWS_ONLY),

@@ -146,7 +146,7 @@ impl ServiceClient {
         } else if server.ca_bundle.is_empty() {
             Trust::Certificates(http_client::system_roots())
         } else {
-            Trust::from_pem(std::str::from_utf8(&server.ca_bundle).context("the caBundle is not valid PEM text")?)?
+            Trust::from_pem(std::str::from_utf8(&server.ca_bundle).context("the caBundle is not valid PEM data")?)?
         };
         let mut options = Options::new(trust);
         if let Some(identity) = identity {

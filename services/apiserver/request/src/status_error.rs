@@ -148,7 +148,7 @@ impl StatusError {
 
     pub fn too_large(size_bytes: usize, limit_bytes: usize) -> Self {
         let message = format!(
-            "Request entity too large: the object is {size_bytes} bytes, the limit is {limit_bytes} bytes; \
+            "Request entity too large: the object is {size_bytes} bytes, but the limit is {limit_bytes} bytes; \
              split it into several objects"
         );
         Self::new(413, "RequestEntityTooLarge", message)

@@ -114,7 +114,7 @@ fn object_reference(info: &RequestInfo) -> Value {
 pub(super) const ABORTED: u16 = 499;
 
 pub(super) fn aborted() -> Value {
-    json!({ "kind": "Status", "status": "Failure", "message": "the client disconnected before the response" })
+    json!({ "kind": "Status", "status": "Failure", "message": "the client disconnected before the response was sent" })
 }
 
 /// `responseStatus`. Of an error's Status it has reason and message.

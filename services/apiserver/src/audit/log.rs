@@ -112,7 +112,7 @@ impl Log {
                 let Err(error) = writer.write(&batch) else { continue };
                 lost.fetch_add(batch.len(), Ordering::Relaxed);
                 if warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
-                    warn!(%error, "cannot write the audit log: its events are lost until this is fixed");
+                    warn!(%error, "cannot write the audit log: events will be lost until this is fixed");
                     warned = Some(Instant::now());
                 }
             }
@@ -232,7 +232,7 @@ impl Writer {
         for (_, name) in backups.drain(..surplus) {
             warn!(
                 file = name,
-                "deleting the oldest audit log because its disk is over 80% full; free space or set --audit-log-maxbackup"
+                "deleting the oldest audit log because its disk is over 80% full; free up space or set --audit-log-maxbackup"
             );
             fs::remove_file(folder.join(name))?;
         }

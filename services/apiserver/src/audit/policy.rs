@@ -137,7 +137,7 @@ impl Policy {
             for url in &rule.non_resource_urls {
                 let is_valid = url == "*" || (url.starts_with('/') && !url.trim_end_matches('*').contains('*'));
                 if !is_valid {
-                    return wrong(&path, &format!("{url:?} must start with /, and may contain * only at the end"));
+                    return wrong(&path, &format!("{url:?} must start with / and may contain * only at the end"));
                 }
             }
             for GroupResources { group, resources, resource_names } in &rule.resources {
@@ -145,7 +145,7 @@ impl Policy {
                     return wrong(&path, &format!("{group:?} includes a version: specify only the group"));
                 }
                 if !resource_names.is_empty() && resources.is_empty() {
-                    return wrong(&path, "resourceNames need resources");
+                    return wrong(&path, "resourceNames requires resources to be set");
                 }
             }
         }
@@ -300,10 +300,10 @@ mod tests {
         expect![[r#"
             cannot read f as a Policy: unknown variant `Everything`, expected one of `None`, `Metadata`, `Request`, `RequestResponse`
             cannot read f as a Policy: unknown field `user`, expected one of `level`, `users`, `userGroups`, `verbs`, `resources`, `namespaces`, `nonResourceURLs`, `omitStages`, `omitManagedFields`
-            f:4:3: rules[0]: "version" must start with /, and may contain * only at the end
+            f:4:3: rules[0]: "version" must start with / and may contain * only at the end
             f:4:3: rules[0]: a rule cannot have both resources and nonResourceURLs: use two rules
             f:4:3: rules[0]: "apps/v1" includes a version: specify only the group
-            f:4:3: rules[0]: resourceNames need resources
+            f:4:3: rules[0]: resourceNames requires resources to be set
         "#]]
         .assert_eq(&shown.concat());
     }

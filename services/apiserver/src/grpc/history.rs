@@ -65,7 +65,7 @@ impl History for HistoryService {
             (Some(Changes::Time(time)), false) => Undone::After(time),
             _ => {
                 return Err(status(StatusError::bad_request(
-                    "specify a revision or a time; whole_command needs a revision",
+                    "specify a revision or a time; whole_command requires a revision",
                 )));
             }
         };

@@ -126,7 +126,7 @@ impl wire::node_server::Node for NodeService {
         &self,
         _request: Request<Streaming<wire::ImportImageRequest>>,
     ) -> RpcResult<wire::ImportImageResponse> {
-        Err(Status::unimplemented("images are imported on a single node: connect to the address of its kubelet"))
+        Err(Status::unimplemented("images must be imported directly on a node: connect to the address of its kubelet"))
     }
 }
 

@@ -249,7 +249,7 @@ pub(super) fn patch_kind(kind: patch_request::Type) -> Result<PatchKind> {
         patch_request::Type::Strategic => Ok(PatchKind::Strategic),
         patch_request::Type::Apply => Ok(PatchKind::Apply),
         patch_request::Type::Unknown => {
-            Err(StatusError::bad_request("type is required: JSON, MERGE, STRATEGIC or APPLY"))
+            Err(StatusError::bad_request("type is required: use JSON, MERGE, STRATEGIC or APPLY"))
         }
     }
 }

@@ -30,8 +30,9 @@ impl OwnedTarget {
 
     /// Decodes a target.
     pub fn read(api: &Api, target: Option<wire::Target>) -> Result<Self> {
-        let target =
-            target.ok_or_else(|| StatusError::bad_request("target is required: group, resource, namespace, name"))?;
+        let target = target.ok_or_else(|| {
+            StatusError::bad_request("target is required: specify the group, resource, namespace and name")
+        })?;
         let resource = find(api, &target)?;
         let namespace = if resource.resource.namespaced { target.namespace } else { String::new() };
         Ok(Self { resource, namespace, name: target.name, subresource: target.subresource })
@@ -67,7 +68,7 @@ impl OwnedTarget {
         let is_other_kind = expected.arm == CUSTOM_ARM && object.kind != expected.kind;
         if object.arm != expected.arm || is_other_kind {
             return Err(StatusError::bad_request(format!(
-                "{} expects a {}, but the request contains {:?} (field {})",
+                "resource {} expects a {}, but the request contains {:?} (field {})",
                 resource.resource.plural, expected.kind, object.kind, object.arm
             )));
         }

@@ -217,7 +217,8 @@ impl Session {
             }
             Err(status) => stream::iter([Err(kubelet_error(&node, status))]).boxed(),
         };
-        let stopping = || Err(StatusError::unavailable("this server is stopping and has closed the command's streams"));
+        let stopping =
+            || Err(StatusError::unavailable("this server is shutting down and has closed the command's streams"));
         let output = until_shutdown(output, self.shutdown, stopping);
         let output = DrainOnDrop::new(output, drain_timeout, StreamResponse::encoded_len);
         let status = tokio::select! {

@@ -52,7 +52,7 @@ fn options(query: &Query, pod: &str) -> Result<LogsRequest> {
         None => None,
         Some(text) => {
             let (seconds, nanos) = time::parse(text).map_err(|error| {
-                StatusError::bad_request(format!("invalid value {text:?} of query parameter sinceTime: {error}"))
+                StatusError::bad_request(format!("invalid value {text:?} for query parameter sinceTime: {error}"))
             })?;
             Some(Time { seconds, nanos })
         }

@@ -242,7 +242,7 @@ async fn generated<T: Send + 'static>(generate: impl FnOnce() -> T + Send + 'sta
 async fn openapi_v2(state: &HttpState, parts: &Parts) -> Result<Response> {
     let accept = text(&parts.headers, header::ACCEPT).unwrap_or_default();
     state.openapi.v2(&state.api, accept, &parts.headers).await?.ok_or_else(|| {
-        StatusError::not_acceptable("only application/json and the protobuf messages of OpenAPI v2 are served here")
+        StatusError::not_acceptable("only application/json and the OpenAPI v2 protobuf format are served at this path")
     })
 }
 

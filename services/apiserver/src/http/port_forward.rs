@@ -99,7 +99,7 @@ fn ports(query: &Query) -> Result<Vec<u16>> {
         let port = text.parse().ok().filter(|port| *port > 0);
         port.ok_or_else(|| {
             StatusError::bad_request(format!(
-                "invalid value {text:?} of query parameter ports: must be a port from 1 to 65535"
+                "invalid value {text:?} for query parameter ports: must be a port from 1 to 65535"
             ))
         })
     };

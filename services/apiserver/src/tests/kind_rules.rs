@@ -69,7 +69,7 @@ async fn users_are_warned_of_fields_without_effect() {
     unsafe_pod.spec.as_mut().unwrap().host_users = Some(false);
     let request = wire::CreateRequest { object: Some(Object::of(&unsafe_pod)), ..Default::default() };
     let answer = user.create(request).await.unwrap();
-    let expected = "spec.hostUsers: needs a node with the built-in runtime or containerd 2: Docker does not support per-pod user namespaces";
+    let expected = "spec.hostUsers: requires a node with the built-in runtime or containerd 2: Docker does not support per-pod user namespaces";
     assert_eq!(answer.metadata().get("warning").unwrap(), expected);
 
     // A pod without ignored fields, and components of the control plane, get no warnings.

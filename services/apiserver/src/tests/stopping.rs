@@ -138,7 +138,7 @@ async fn exec_sessions_end_with_an_error_when_the_server_stops() {
                    Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: v5.channel.k8s.io\r\n";
     for path in ["exec?command=sh&stdout=true", "attach?stdout=true"] {
         let response = response_until_stop(path, headers).await;
-        assert!(response.contains("this server is stopping"), "{response}");
+        assert!(response.contains("this server is shutting down"), "{response}");
     }
 }
 

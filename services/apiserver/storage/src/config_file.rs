@@ -24,7 +24,7 @@ pub fn parse<T: DeserializeOwned>(
 ) -> Result<(Document, T)> {
     let mut documents = user_files::documents::parse(text, source)?;
     let Some(mut document) = documents.pop().filter(|_| documents.is_empty()) else {
-        bail!("{source} must contain exactly one document: a {kind} of {}", api_versions[0]);
+        bail!("{source} must contain exactly one document: a {kind} with apiVersion {}", api_versions[0]);
     };
     let found = |field: &str| document.value.get(field).and_then(|value| value.as_str()).unwrap_or_default();
     ensure!(

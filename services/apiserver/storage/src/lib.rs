@@ -46,11 +46,11 @@ pub use self::{
 pub enum EncryptionError {
     #[error("the value is encrypted, but --encryption-provider-config has no provider for its resource")]
     NoProvider,
-    #[error("--encryption-provider-config lacks the key that it was encrypted with")]
+    #[error("--encryption-provider-config lacks the key that the value was encrypted with")]
     MissingKey,
     #[error("the value is not encrypted, but --encryption-provider-config has no `identity: {{}}` for its resource")]
     NotEncrypted,
-    #[error("the value is corrupt, or was encrypted for another object or with another key of this name")]
+    #[error("the value is corrupt, or was encrypted for another object or with a different key of the same name")]
     Corrupt,
     #[error("{0}")]
     Kms(String),

@@ -223,7 +223,7 @@ impl Objects {
         let answer = match self.store.txn(transaction(write)).await {
             // A full store takes only deletions, which are the way out.
             Err(status) if is_full(&status) && write.value.is_none() && write.history.is_some() => {
-                warn!(key = write.key, "the store is full: this deletion is not recorded in the history");
+                warn!(key = write.key, "the store is full: this deletion will not be recorded in the history");
                 self.store.txn(transaction(&Write { history: None, ..write.clone() })).await
             }
             answer => answer,
@@ -336,7 +336,7 @@ pub(crate) fn is_full(status: &tonic::Status) -> bool {
 /// Converts an error of the store into an API error.
 pub fn store_error(status: tonic::Status) -> StatusError {
     if let Some(too_large) = MessageTooLarge::of(&status) {
-        return StatusError::internal(format!("the store: {too_large}"));
+        return StatusError::internal(format!("store error: {too_large}"));
     }
     match status.code() {
         Code::OutOfRange if status.message().contains("compacted") => StatusError::expired(
@@ -349,11 +349,11 @@ pub fn store_error(status: tonic::Status) -> StatusError {
         }
         // 500 as in Kubernetes. After a 429, clients would retry in silence what only an operator can mend.
         _ if is_full(&status) => StatusError::internal(format!(
-            "the control plane's disk is full, or its store is over its quota (`stay doctor` says which): {}",
+            "the control plane's disk is full, or its store is over its quota (run `stay doctor` to find out which): {}",
             status.message()
         )),
-        Code::ResourceExhausted => StatusError::too_many_requests(format!("the store: {}", status.message()), 1),
-        _ => StatusError::internal(format!("the store: {}", status.message())),
+        Code::ResourceExhausted => StatusError::too_many_requests(format!("store error: {}", status.message()), 1),
+        _ => StatusError::internal(format!("store error: {}", status.message())),
     }
 }
 
@@ -367,7 +367,7 @@ mod tests {
         let error = store_error(tonic::Status::out_of_range(message));
         assert_eq!(
             (error.code(), error.message()),
-            (500, "Internal error occurred: the store: a gRPC message of 300 bytes is over the limit of 200 bytes")
+            (500, "Internal error occurred: store error: a gRPC message of 300 bytes is over the limit of 200 bytes")
         );
     }
 }

@@ -70,7 +70,9 @@ impl Objects {
     /// Answers as [`Self::commit`] would now, with the revision 0.
     pub async fn stage(&self, staged: &Staged, write: Write) -> Result<Outcome> {
         if any(staged, |earlier| earlier.key == write.key) {
-            return Err(StatusError::bad_request("a transaction writes an object only once: remove one of the two"));
+            return Err(StatusError::bad_request(
+                "a transaction can write an object only once: remove one of the two writes",
+            ));
         }
         if write.expected_revision == 0
             && let Some(stored) = self.get(&write.key).await?
@@ -147,7 +149,7 @@ pub fn merged(writes: &[Write]) -> Result<TxnRequest> {
     if all.encoded_len() > BYTES_MAX || operations > OPERATIONS_MAX {
         let message = format!(
             "including its history, this transaction has {} bytes and {operations} keys, but the limits are \
-             {BYTES_MAX} and {OPERATIONS_MAX}: split it",
+             {BYTES_MAX} bytes and {OPERATIONS_MAX} keys: split it",
             all.encoded_len()
         );
         return Err(StatusError::new(413, "RequestEntityTooLarge", message));

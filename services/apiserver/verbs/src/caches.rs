@@ -163,7 +163,7 @@ impl Warnings {
         Some(if is_outage {
             "check that a majority of store members are running and reachable from this server"
         } else {
-            "if the store is encrypted, give this server the --encryption-provider-config of the other masters, with all keys"
+            "if the store is encrypted, give this server the same --encryption-provider-config as the other masters, including all keys"
         })
     }
 }
@@ -187,8 +187,8 @@ mod tests {
             }
         }
         expect![[r#"
-            500 after 0 s: if the store is encrypted, give this server the --encryption-provider-config of the other masters, with all keys
-            500 after 30 s: if the store is encrypted, give this server the --encryption-provider-config of the other masters, with all keys
+            500 after 0 s: if the store is encrypted, give this server the same --encryption-provider-config as the other masters, including all keys
+            500 after 30 s: if the store is encrypted, give this server the same --encryption-provider-config as the other masters, including all keys
             503 after 5 s: check that a majority of store members are running and reachable from this server
             503 after 35 s: check that a majority of store members are running and reachable from this server
         "#]]

@@ -46,18 +46,18 @@ impl Default for ApiMetrics {
             watch_events: counters(
                 &registry,
                 "apiserver_watch_events_total",
-                "Events sent to watchers.",
+                "Number of events sent to watchers.",
                 &["group", "version", "resource"],
             ),
-            objects: gauges(&registry, "apiserver_storage_objects", "Stored objects.", &["resource"]),
-            watchers: registered(&registry, IntGauge::new("forestay_watchers", "Running watches.")),
+            objects: gauges(&registry, "apiserver_storage_objects", "Number of stored objects.", &["resource"]),
+            watchers: registered(&registry, IntGauge::new("forestay_watchers", "Number of active watches.")),
             wake_ups: registered(
                 &registry,
                 IntCounter::new("forestay_watcher_wake_ups_total", "Number of times a change woke a watcher."),
             ),
             deferred_heartbeats: registered(
                 &registry,
-                IntCounter::new("forestay_deferred_heartbeats_total", "Heartbeats that were answered from memory."),
+                IntCounter::new("forestay_deferred_heartbeats_total", "Number of heartbeats answered from memory."),
             ),
             webhooks: WebhookMetrics::new(&registry),
             unavailable_apis: gauges(

@@ -128,7 +128,7 @@ impl<'a> Incoming<'a> {
         match family {
             AF_INET => self.array::<4>(number).map(IpAddr::from),
             AF_INET6 => self.array::<16>(number).map(IpAddr::from),
-            _ => Err(Error::Malformed(format!("{} of address family {family}", self.of))),
+            _ => Err(Error::Malformed(format!("{} with address family {family}", self.of))),
         }
     }
 }

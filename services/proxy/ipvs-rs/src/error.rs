@@ -45,7 +45,7 @@ pub enum Reason {
     NoInterface,
     #[error("this operation requires root or CAP_NET_ADMIN in this network namespace")]
     Denied,
-    #[error("the lower threshold is above the upper one, or the weight is out of range")]
+    #[error("the lower threshold exceeds the upper threshold, or the weight is out of range")]
     OutOfRange,
     #[error("invalid values; a destination must be a single host of the service's address family")]
     Invalid,

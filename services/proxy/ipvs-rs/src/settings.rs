@@ -69,7 +69,7 @@ impl Daemon {
         let part = match attributes.u32(1)? {
             1 => Part::Master,
             2 => Part::Backup,
-            other => return Err(Error::Malformed(format!("a daemon in the unknown state {other}"))),
+            other => return Err(Error::Malformed(format!("a daemon with unknown state {other}"))),
         };
         Ok(Self { part, interface: attributes.text(2)?, sync_id: attributes.u32(3)? })
     }

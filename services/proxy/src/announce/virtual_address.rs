@@ -88,7 +88,10 @@ impl Candidate {
             }
             if check_at <= now {
                 check_at = now + CHECK_INTERVAL;
-                ensure!(Interface::with_address(own)? == *segment.interface(), "the interface of {own} has changed");
+                ensure!(
+                    Interface::with_address(own)? == *segment.interface(),
+                    "the interface with address {own} has changed"
+                );
             }
             let due = claim.due().map_or(check_at, |due| due.min(check_at));
             tokio::select! {

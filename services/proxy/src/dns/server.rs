@@ -120,7 +120,7 @@ impl Server {
             let (length, client) = match received {
                 Ok(received) => received,
                 Err(error) => {
-                    debug!(%error, "cannot receive a query");
+                    debug!(%error, "cannot receive a DNS query");
                     tokio::time::sleep(ERROR_DELAY).await;
                     continue;
                 }
@@ -210,7 +210,7 @@ async fn send(socket: &UdpSocket, client: SocketAddr, reply: Message, bytes_max:
         None => return,
     };
     if let Err(error) = sent {
-        debug!(%client, %error, "cannot send a response");
+        debug!(%client, %error, "cannot send a DNS response");
     }
 }
 

@@ -204,7 +204,7 @@ impl Upstream {
         warn!(
             ?loops,
             file = %self.resolv_conf.display(),
-            "DNS forwarding loop: these resolvers forward to the cluster's DNS and are no longer used; configure other upstream servers for them"
+            "DNS forwarding loop: these resolvers forward to the cluster's DNS and are no longer used; configure different upstream servers for them"
         );
         let mut configured = self.configured.lock();
         if configured.text.as_deref() == Some(text) {
@@ -274,7 +274,9 @@ impl Resolvers {
         }
         let next_try = (!is_alive).then(|| Instant::now() + RETRY_INTERVAL);
         if std::mem::replace(&mut *self.next_try.lock(), next_try).is_none() && !is_alive {
-            warn!("the node's DNS resolvers are not responding: external lookups fail immediately until one recovers");
+            warn!(
+                "the node's DNS resolvers are not responding: external lookups will fail immediately until one recovers"
+            );
         }
         found
     }

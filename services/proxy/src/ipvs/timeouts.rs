@@ -22,8 +22,12 @@ pub async fn raise(kernel: &mut Ipvs, file: &Path) -> anyhow::Result<Timeouts> {
     let before = read_saved(file).unwrap_or(present);
     fs::write(file, text(before)).with_context(|| format!("cannot write {}", file.display()))?;
     if let Some(wanted) = wanted(present) {
-        kernel.change(Change::SetTimeouts(wanted)).await.context("cannot raise IPVS timeouts")?;
-        info!(before = present.tcp_seconds, now = wanted.tcp_seconds, "raised the IPVS timeout for idle connections");
+        kernel.change(Change::SetTimeouts(wanted)).await.context("cannot increase IPVS timeouts")?;
+        info!(
+            before = present.tcp_seconds,
+            now = wanted.tcp_seconds,
+            "increased the IPVS timeout for idle connections"
+        );
     }
     Ok(before)
 }

@@ -16,11 +16,13 @@ use crate::{
 /// # Errors
 /// Where the output is malformed.
 pub fn parse(json: &[u8]) -> anyhow::Result<ConnectionCounts> {
-    let listing: Value = serde_json::from_slice(json).context("cannot read nft's list of services")?;
+    let listing: Value = serde_json::from_slice(json).context("cannot parse nft's list of services")?;
     let objects =
-        listing["nftables"].as_array().context("cannot read nft's list of services: the key `nftables` is missing")?;
+        listing["nftables"].as_array().context("cannot parse nft's list of services: the key `nftables` is missing")?;
     let elements = objects.iter().filter_map(|object| object["map"]["elem"].as_array()).flatten();
-    elements.map(|element| entry(element).with_context(|| format!("cannot read a service from {element}"))).collect()
+    elements
+        .map(|element| entry(element).with_context(|| format!("cannot parse the service entry {element}")))
+        .collect()
 }
 
 fn entry(element: &Value) -> Option<(Frontend, u64)> {

@@ -163,7 +163,7 @@ pub(crate) async fn delete_late_affinity(
     let affinity = table_state.affinity(family, changes).await?;
     let script = balancer::delete_stale_affinity(family, changes, &affinity);
     if !script.is_empty() {
-        nft(&["--file", "-"], &script).await.context("cannot delete session affinity for removed backends")?;
+        nft(&["--file", "-"], &script).await.context("cannot delete session affinity entries for removed backends")?;
     }
     Ok(())
 }

@@ -149,7 +149,7 @@ impl Enforcer {
                 WARNING,
                 "NetworkPoliciesNotEnforced",
                 format!(
-                    "All pod traffic on this node is allowed: network policies need nftables (Debian: apt-get install nftables): {reason}"
+                    "All pod traffic on this node is allowed: network policies require nftables (Debian: apt-get install nftables): {reason}"
                 ),
             ),
             Err(error) => debug!(%error, "cannot get the Node to record an event"),

@@ -40,7 +40,7 @@ impl Claims {
     /// The field that conflicts with those of `other`.
     fn conflict(&self, other: &Self) -> Option<String> {
         if self.key.is_some() && self.key == other.key {
-            return Some(format!("the annotation {WIREGUARD_KEY} has the key"));
+            return Some(format!("the annotation {WIREGUARD_KEY} duplicates the key"));
         }
         let cidr = self.pod_cidrs.iter().find(|own| other.pod_cidrs.iter().any(|taken| own.overlaps(taken)))?;
         Some(format!("spec.podCIDRs {cidr} overlaps the pod CIDR"))
@@ -60,8 +60,10 @@ pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> R
         if *name != object.meta().name
             && let Some(conflict) = added.conflict(&Claims::of(&other))
         {
-            return Err(attempt
-                .forbid(object, &format!("{conflict} of node {name:?}: delete that Node if its machine is gone")));
+            return Err(attempt.forbid(
+                object,
+                &format!("{conflict} of node {name:?}: delete that Node if its machine no longer exists"),
+            ));
         }
     }
     Ok(())

@@ -203,7 +203,7 @@ fn check_leaving_nat(node: &str, new: &ObjectMeta, old: &ObjectMeta) -> Result<(
     let (nat, relay) = (label::BEHIND_NAT, label::WIREGUARD_RELAY);
     if old.labels.contains_key(nat) && !new.labels.contains_key(nat) && !new.labels.contains_key(relay) {
         return Err(format!(
-            "node {node:?} is not allowed to remove the label {nat}, since it could become the WireGuard relay: run \
+            "node {node:?} is not allowed to remove the label {nat}, because the node could become the WireGuard relay: run \
              `stay label node {node} {relay}=false` first"
         ));
     }

@@ -129,7 +129,7 @@ impl Writer<'_> {
             let mut causes = Causes::default();
             let detail = format!(
                 "the role has {count} combinations of verbs, apiGroups, resources and resourceNames, too many to \
-                 compare with your permissions: split it into roles with at most {COMBINATIONS_MAX}"
+                 compare with your permissions: split it into roles with at most {COMBINATIONS_MAX} combinations each"
             );
             causes.inconsistent(field, detail);
             return Err(StatusError::invalid(self.target.resource, self.object_name, causes.into_causes()));

@@ -60,7 +60,7 @@ impl Impersonation {
             headers.remove(&name);
         }
         if wanted.user.is_empty() {
-            return Err(StatusError::bad_request("Impersonate-User must name the user to act as"));
+            return Err(StatusError::bad_request("Impersonate-User must specify the user to impersonate"));
         }
         Ok(Some(wanted))
     }

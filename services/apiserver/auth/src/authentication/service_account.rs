@@ -111,7 +111,7 @@ impl Authentication {
         let meta = meta.ok_or_else(|| unauthorized(why))?;
         if meta.labels.get(INVALID_SINCE).is_some_and(|since| !since.is_empty()) {
             let why = format!(
-                "the token was invalidated after a long period without use: remove the label {INVALID_SINCE} from Secret {name}"
+                "the token was invalidated after a long period of inactivity: remove the label {INVALID_SINCE} from Secret {name}"
             );
             return Err(unauthorized(&why));
         }

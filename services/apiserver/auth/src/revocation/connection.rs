@@ -71,7 +71,7 @@ impl CertificateCheck {
         let Some(checked) = &self.0 else { return Ok(()) };
         let refusal = match checked.fault {
             Some(Fault::ForKubelets) => {
-                Some(format!("the certificate of {KUBELET_CLIENT} is for kubelets only: use admin.kubeconfig"))
+                Some(format!("the certificate issued to {KUBELET_CLIENT} is for kubelets only: use admin.kubeconfig"))
             }
             Some(Fault::Early(begins)) if path != RENEWAL => Some(format!(
                 "the client certificate is not valid until {begins}: correct this master's clock, or get a new certificate"

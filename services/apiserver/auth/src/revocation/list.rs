@@ -119,7 +119,7 @@ impl Revocation {
         };
         match node {
             Some(node) => format!(
-                "the node {node} was deleted or its certificates were revoked{at}: to join again, run `forestay \
+                "node {node} was deleted or its certificates were revoked{at}: to join again, run `forestay \
                  token create --print-join-command` on a master, then run the printed command on the node"
             ),
             None => format!("the client certificate was revoked{at}: ask an administrator for a new one"),

@@ -54,7 +54,7 @@ impl<'a> BootstrapToken<'a> {
             return Err("the bootstrap token was deleted: create a new one");
         }
         if text("token-id") != self.id || !same_text(text("token-secret"), self.secret) {
-            return Err("the bootstrap token's secret is wrong");
+            return Err("the bootstrap token's secret is incorrect");
         }
         if is_expired() {
             return Err("the bootstrap token has expired: create a new one");

@@ -66,7 +66,7 @@ impl OidcOptions {
         ensure!(is_https, "--oidc-issuer-url {:?} is not a URL of the form https://host/path", self.issuer_url);
         ensure!(
             !self.client_id.is_empty(),
-            "--oidc-issuer-url needs --oidc-client-id, which sets the expected token audience"
+            "--oidc-issuer-url requires --oidc-client-id, which sets the expected token audience"
         );
         ensure!(!self.username_claim.is_empty(), "--oidc-username-claim must name a claim, such as sub");
         self.algorithms()?;
@@ -142,7 +142,9 @@ impl OidcOptions {
         }
         for (claim, value) in &self.required_claims {
             if claims.get(claim).and_then(Value::as_str) != Some(value.as_str()) {
-                return Err(unauthorized(&format!("the token lacks the claim {claim:?} with the required value")));
+                return Err(unauthorized(&format!(
+                    "the token does not contain the claim {claim:?} with the required value"
+                )));
             }
         }
         Ok(())
@@ -220,7 +222,7 @@ impl OidcIssuer {
         }
         drop(asked);
         if self.keys.read().keys.is_empty() {
-            let message = format!("cannot fetch the signing keys of {}: try again later", self.options.issuer_url);
+            let message = format!("cannot fetch the signing keys from {}: try again later", self.options.issuer_url);
             return Err(StatusError::unavailable(message));
         }
         let known = self.known_key(unverified);

@@ -133,7 +133,7 @@ impl KeySet {
     /// If that is no private key of a supported type.
     pub fn import(pem: &str, now: Timestamp) -> Result<Self> {
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
-            .map_err(|_| StatusError::bad_request("no private key in PEM format was found"))?;
+            .map_err(|_| StatusError::bad_request("no PEM-encoded private key was found"))?;
         Ok(Self(vec![Arc::new(SigningKey::of(to_pkcs8(&key), now, true)?)]))
     }
 

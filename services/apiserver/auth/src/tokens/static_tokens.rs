@@ -16,7 +16,7 @@ pub enum TokenFileError {
     MissingFields(u64),
     #[error("line {0} has an empty token or user")]
     EmptyField(u64),
-    #[error("line {0} has the same token as an earlier one")]
+    #[error("line {0} has the same token as an earlier line")]
     Duplicate(u64),
 }
 
@@ -92,6 +92,6 @@ mod tests {
         let problem = |text: &str| StaticTokens::parse(text).unwrap_err().to_string();
         assert_eq!(problem("t1,jane,1\nsecret,joe"), "line 2 needs at least three fields: token,user,uid");
         assert_eq!(problem("secret,,1"), "line 1 has an empty token or user");
-        assert_eq!(problem("t1,jane,1\nt1,joe,2"), "line 2 has the same token as an earlier one");
+        assert_eq!(problem("t1,jane,1\nt1,joe,2"), "line 2 has the same token as an earlier line");
     }
 }

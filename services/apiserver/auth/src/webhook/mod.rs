@@ -57,7 +57,7 @@ fn answer_of<T: DeserializeOwned + Default>(answer: &[u8]) -> Result<T, String> 
     struct Review<T> {
         status: Option<T>,
     }
-    let review: Review<T> =
-        serde_json::from_slice(answer).map_err(|error| format!("the response is not a ConversionReview: {error}"))?;
+    let review: Review<T> = serde_json::from_slice(answer)
+        .map_err(|error| format!("the response is not a valid review object: {error}"))?;
     Ok(review.status.unwrap_or_default())
 }

@@ -27,7 +27,8 @@ pub(crate) fn without_gated_fields(message: &str, new: &dyn AnyObject, old: Opti
         walk = Walk { kept: stored.dropped.into_iter().map(|(gate, _)| gate).collect(), dropped: Vec::new() };
         pruned = walk.pruned(root, &raw, &Path::Root)?;
     }
-    let warning = |(gate, field)| format!("{field}: is ignored: it belongs to the feature gate {gate}, which is off");
+    let warning =
+        |(gate, field)| format!("{field}: is ignored: it belongs to the feature gate {gate}, which is disabled");
     Some(Pruned { raw: pruned, warnings: walk.dropped.into_iter().map(warning).collect() })
 }
 

@@ -38,25 +38,25 @@ impl WebhookMetrics {
             requests: counters(
                 registry,
                 &name("request_total"),
-                "Calls to admission webhooks.",
+                "Number of calls to admission webhooks.",
                 &["name", "type", "operation", "code", "rejected"],
             ),
             rejections: counters(
                 registry,
                 &name("rejection_count"),
-                "Requests rejected by an admission webhook or because of a webhook failure.",
+                "Number of requests rejected by an admission webhook or because a webhook failed.",
                 &["name", "type", "operation", "error_type", "rejection_code"],
             ),
             failed_open: counters(
                 registry,
                 &name("fail_open_count"),
-                "Requests that were allowed although an admission webhook failed.",
+                "Number of requests allowed despite an admission webhook failure.",
                 &["name", "type"],
             ),
             conversions: counters(
                 registry,
                 "apiserver_conversion_webhook_request_total",
-                "Calls to conversion webhooks.",
+                "Number of calls to conversion webhooks.",
                 &converted,
             ),
             conversion_durations: histograms(
@@ -69,7 +69,7 @@ impl WebhookMetrics {
             authorizations: counters(
                 registry,
                 "apiserver_authorization_webhook_evaluations_total",
-                "Calls to the authorization webhook.",
+                "Number of calls to the authorization webhook.",
                 &["name", "result"],
             ),
             authorization_durations: histograms(

@@ -72,7 +72,8 @@ impl CustomKind {
             Value::Object(object)
         };
         let names = self.names();
-        let items = json!({ "type": "array", "items": reference(&names.object), "description": "The objects." });
+        let items =
+            json!({ "type": "array", "items": reference(&names.object), "description": "The objects in the list." });
         let mut list = Map::new();
         list.insert("type".to_owned(), "object".into());
         list.insert("description".to_owned(), format!("A list of {} objects.", self.info.resource.kind).into());

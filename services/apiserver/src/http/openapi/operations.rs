@@ -253,16 +253,16 @@ impl Endpoint<'_> {
         let (resource, kind) = (self.resource, self.kind);
         let older = "Deprecated: use the watch parameter with a list operation.";
         let (action, name, description) = match verb {
-            "get" => ("get", "read", format!("Reads one {kind}.")),
+            "get" => ("get", "read", format!("Reads the specified {kind}.")),
             "list" => ("list", "list", format!("Lists or watches {kind} objects.")),
-            "watch" => ("watch", "watch", format!("Watches one {kind}. {older}")),
+            "watch" => ("watch", "watch", format!("Watches the specified {kind}. {older}")),
             "watchlist" => ("watchlist", "watch", format!("Watches {kind} objects. {older}")),
-            "create" => ("post", "create", format!("Creates one {kind}.")),
-            "update" => ("put", "replace", format!("Replaces one {kind}.")),
-            "patch" => ("patch", "patch", format!("Changes fields of one {kind}.")),
-            "delete" => ("delete", "delete", format!("Deletes one {kind}.")),
+            "create" => ("post", "create", format!("Creates a new {kind}.")),
+            "update" => ("put", "replace", format!("Replaces the specified {kind}.")),
+            "patch" => ("patch", "patch", format!("Partially updates the specified {kind}.")),
+            "delete" => ("delete", "delete", format!("Deletes the specified {kind}.")),
             "deletecollection" => ("deletecollection", "delete", format!("Deletes all selected {kind} objects.")),
-            _ => ("connect", "connect", format!("Connects to one {}.", resource.kind)),
+            _ => ("connect", "connect", format!("Connects to the specified {}.", resource.kind)),
         };
         let words = match (verb, self.words(path)) {
             ("deletecollection", words) => format!("Collection{words}"),

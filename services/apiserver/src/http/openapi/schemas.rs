@@ -129,7 +129,7 @@ pub fn render(name: &str, definition: &Definition) -> Value {
             json!({ "type": "object", "description": description, "required": required, "properties": properties })
         }
         Definition::Special => {
-            json!({ "type": "object", "description": "A patch, in the format given by the Content-Type." })
+            json!({ "type": "object", "description": "A patch, in the format specified by the Content-Type header." })
         }
     }
 }
@@ -142,7 +142,7 @@ fn version_field(name: &str) -> String {
         "minCompatibilityMajor" | "minCompatibilityMinor" => {
             format!("The {part} version of the oldest release that the server is compatible with.")
         }
-        _ => "How the server was built.".to_owned(),
+        _ => "Build information for the server.".to_owned(),
     }
 }
 

@@ -54,7 +54,10 @@ pub fn serve<'a>(
         let caller = if headers::is_upgrade(&parts.headers) { parts.extensions.remove::<OnUpgrade>() } else { None };
         let request = request(&parts, context, caller.is_some(), std::mem::take(body))?;
         let failed = |error: anyhow::Error| {
-            StatusError::unavailable(format!("error trying to reach the server of {}: {error:#}", aggregated.name))
+            StatusError::unavailable(format!(
+                "error trying to reach the server behind APIService {}: {error:#}",
+                aggregated.name
+            ))
         };
         if info.is_watch() {
             // A server that does not begin to answer must not keep others waiting.

@@ -48,7 +48,7 @@ impl Upgrade {
         let upgrade = text(&parts.headers, header::UPGRADE).unwrap_or_default();
         if !is_upgrade(&parts.headers) || !upgrade.to_ascii_uppercase().contains(SPDY) {
             return Err(StatusError::bad_request(
-                "Upgrade request required: this path needs a WebSocket or SPDY/3.1 connection",
+                "Upgrade request required: this path requires a WebSocket or SPDY/3.1 connection",
             ));
         }
         let requested: Vec<&str> = listed(&parts.headers, SPDY_PROTOCOL).collect();
@@ -175,8 +175,8 @@ mod tests {
             selected(&[&spdy[..], &protocol("x-stream-protocol-version", "channel.k8s.io")].concat()).await,
         ];
         expect![[r#"
-            400 Upgrade request required: this path needs a WebSocket or SPDY/3.1 connection
-            400 Upgrade request required: this path needs a WebSocket or SPDY/3.1 connection
+            400 Upgrade request required: this path requires a WebSocket or SPDY/3.1 connection
+            400 Upgrade request required: this path requires a WebSocket or SPDY/3.1 connection
             400 WebSocket protocols soap, wamp are not supported: use one of v5.channel.k8s.io, channel.k8s.io
             403 unable to upgrade: unable to negotiate protocol: client supports [v9.channel.k8s.io], server accepts [v4.channel.k8s.io channel.k8s.io]
             400 cannot upgrade to a WebSocket: `Sec-WebSocket-Key` header missing

@@ -138,7 +138,7 @@ impl Plugins<'_> {
 fn resource(name: &str, earlier: &Providers, beside: &[String]) -> Result<(String, String), &'static str> {
     let (plural, group) = name.split_once('.').unwrap_or((name, ""));
     if name == "*" {
-        return Err("use '*.' for all resources of the core group, or '*.*' for all");
+        return Err("use '*.' for all resources in the core group, or '*.*' for all resources");
     }
     if name.chars().any(char::is_uppercase) {
         return Err("resource names must be lowercase, as in `kubectl api-resources`");
@@ -175,7 +175,7 @@ fn kms_options(value: &Value) -> Result<KmsOptions, String> {
         return Err("only version 2 of the KMS API is supported: set `apiVersion: v2`".to_owned());
     }
     if name.is_empty() || name.contains(':') {
-        return Err("kms needs a name without ':'".to_owned());
+        return Err("kms needs a name that does not contain ':'".to_owned());
     }
     let Some(path) = endpoint.strip_prefix("unix://").filter(|path| path.starts_with('/')) else {
         return Err(format!("the endpoint {endpoint:?} is not a Unix socket: use unix:///PATH"));
@@ -187,7 +187,7 @@ fn kms_options(value: &Value) -> Result<KmsOptions, String> {
         Some(parsed) => parsed
             .ok()
             .filter(|timeout| !timeout.is_zero())
-            .ok_or("the timeout must be a duration above 0, such as 3s")?,
+            .ok_or("the timeout must be a positive duration, such as 3s")?,
     };
     Ok(KmsOptions { name, socket: socket.into(), timeout })
 }
@@ -218,7 +218,7 @@ fn providers(element: &Map<String, Value>, place: &str, plugins: &mut Plugins<'_
     }
     let key = |Key { name: key, secret }| {
         if key.is_empty() || key.contains(':') {
-            return Err(format!("each {name} key needs a name without ':'"));
+            return Err(format!("each {name} key needs a name that does not contain ':'"));
         }
         let secret =
             BASE64_STANDARD.decode(secret).map_err(|_| format!("the secret of key {key:?} is not valid base64"))?;
@@ -270,7 +270,7 @@ mod tests {
             accepted
             f:5:16: resources[1].resources[0] "secrets": already covered by an earlier wildcard: put the wildcard last
             f:4:25: resources[0].resources[1] "secrets": overlaps another resource in this list: use a separate rule for each
-            f:5:16: resources[1].resources[0] "*": use '*.' for all resources of the core group, or '*.*' for all
+            f:5:16: resources[1].resources[0] "*": use '*.' for all resources in the core group, or '*.*' for all resources
             f:4:3: resources[0] needs both resources and providers
             accepted
             f:4:38: resources[0].providers[0]: only version 2 of the KMS API is supported: set `apiVersion: v2`

@@ -35,13 +35,13 @@ impl Default for EncryptionMetrics {
             used_keys: counters(
                 &registry,
                 &name("key_id_hash_total"),
-                "Values encrypted and decrypted, by KMS key.",
+                "Number of values encrypted and decrypted, by KMS key.",
                 &by_key,
             ),
             named_keys: gauges(
                 &registry,
                 &name("key_id_hash_status_last_timestamp_seconds"),
-                "When a KMS plugin last reported this key.",
+                "Time at which a KMS plugin last reported this key.",
                 &by_key[1..],
             ),
             invalid_key_ids: counters(
@@ -53,7 +53,7 @@ impl Default for EncryptionMetrics {
             sources: gauges(
                 &registry,
                 &name("dek_source_cache_size"),
-                "Cached keys that a KMS plugin has decrypted.",
+                "Number of cached keys decrypted by a KMS plugin.",
                 &["provider_name"],
             ),
             registry,

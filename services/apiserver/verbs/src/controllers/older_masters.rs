@@ -36,9 +36,11 @@ pub(crate) async fn follow(api: &Api, known: &mut Option<bool>) -> Result<()> {
     let was_known = known.take().is_some();
     set_controller_manager_rights(api, exist).await?;
     if exist {
-        info!("a master older than 0.3 is running; the controller manager keeps the permissions of all controllers");
+        info!(
+            "a master older than version 0.3 is running; the controller manager keeps the permissions of all controllers"
+        );
     } else if was_known {
-        info!("no master older than 0.3 is running; the controller manager has only its own permissions");
+        info!("no master older than version 0.3 is running; the controller manager has only its own permissions");
     }
     *known = Some(exist);
     Ok(())

@@ -107,7 +107,7 @@ pub(crate) async fn ensure_default_range(api: &Api) -> Result<()> {
             WARNED.call_once(|| {
                 warn!(
                     range = missing,
-                    "this --service-cidr range is not used, because the ServiceCIDR kubernetes has {}: create another \
+                    "this --service-cidr range is not used because the ServiceCIDR named kubernetes specifies {}: create another \
                      ServiceCIDR for the range",
                     found.cidrs.join(",")
                 );

@@ -88,7 +88,7 @@ async fn set_defaults(api: &Api, group: &str, plural: &str) -> Result<()> {
             Err(error) => warn!(%key, %error, "cannot apply defaults to an object stored by an earlier version"),
         }
         for StatusCause { field, message, .. } in mistakes.into_causes() {
-            warn!(%key, field, mistake = message, "an object stored by an earlier version fails validation");
+            warn!(%key, field, mistake = message, "an object stored by an earlier version failed validation");
         }
     }
     Ok(())

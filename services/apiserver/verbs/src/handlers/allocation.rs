@@ -59,10 +59,10 @@ impl Api {
         registered.strategy.allocate(object, old, &mut pick).map_err(|pool| {
             let what = match pool {
                 Pool::ServiceAddresses(family) => {
-                    format!("no address is left in the service range {}", joined(&self.service_ranges(family)))
+                    format!("no addresses are left in the service range {}", joined(&self.service_ranges(family)))
                 }
                 Pool::NodePorts => format!(
-                    "no port is left in the node port range {}-{}",
+                    "no ports are left in the node port range {}-{}",
                     self.options.node_ports.start(),
                     self.options.node_ports.end()
                 ),

@@ -142,7 +142,7 @@ pub(super) fn configuration(patch: &Patch<'_>, validation: FieldValidation, note
             Ok(Configuration { config: document.value, is_forced: patch.force })
         }
         (Some(_), true) => Err(malformed(&"the configuration is not an object")),
-        _ => Err(malformed(&"exactly one document is expected")),
+        _ => Err(malformed(&"expected exactly one document")),
     }
 }
 

@@ -86,7 +86,7 @@ impl Api {
             let registered = &*self.registered(target)?;
             let node = binding.target.as_ref().map(|node| node.name.clone()).unwrap_or_default();
             if target.name.is_empty() || node.is_empty() {
-                return Err(StatusError::bad_request("a binding needs a pod name and a node name"));
+                return Err(StatusError::bad_request("a binding requires a pod name and a node name"));
             }
             topology::set(&self.admission.cluster, &node, binding.meta_mut());
             let caller = Caller { state, target: *target, options: RequestOptions::Write(options) };

@@ -161,7 +161,8 @@ impl Api {
         if requested.port.is_empty() || requested.port_number()? == kubelet_port {
             let address = self.connections.backends.kubelets.address(requested.name, &node)?;
             if is_grpc_method(location) {
-                let why = format!("{location} is not proxied: call a kubelet's gRPC methods at the API server itself");
+                let why =
+                    format!("{location} is not proxied: call a kubelet's gRPC methods directly on the API server");
                 return Err(StatusError::new(403, "Forbidden", why));
             }
             let route = Route::Kubelet(self.connections.backends.kubelets.channel(requested.name, &node)?);

@@ -12,7 +12,7 @@ impl Api {
     pub(super) async fn review_token(&self, mut review: TokenReview) -> Result<TokenReview> {
         let spec = review.spec.clone().unwrap_or_default();
         if spec.token.is_empty() {
-            return Err(StatusError::bad_request("spec.token is required: the token to be reviewed"));
+            return Err(StatusError::bad_request("spec.token is required: specify the token to review"));
         }
         let own = &self.authentication.options.audiences;
         let wanted = if spec.audiences.is_empty() { own.clone() } else { spec.audiences };

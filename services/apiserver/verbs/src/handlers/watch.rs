@@ -208,7 +208,7 @@ fn bookmark_interval(watchers: usize) -> Duration {
 fn check_complete(event: &Event) -> Result<()> {
     let missing = if event.lacks_previous_object() {
         // It is unknown which selections a deletion or change concerns.
-        "the store has no previous object"
+        "the store has no previous version of the object"
     } else if event.is_unreadable() {
         "this server cannot read the object"
     } else {

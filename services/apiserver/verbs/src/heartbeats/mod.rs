@@ -111,7 +111,7 @@ impl Heartbeats {
         if let Some(servers) = self.servers().filter(|servers| servers.ids().is_empty()) {
             let stored = tokio::time::timeout(FLUSH_WAIT_MAX, self.node_leases.store(&*servers, objects, None)).await;
             if !matches!(stored, Ok(Ok(()))) {
-                debug!(?stored, "cannot store the last node lease renewals");
+                debug!(?stored, "cannot store the latest node lease renewals");
             }
         }
     }
@@ -209,7 +209,7 @@ impl Heartbeats {
         {
             let node = Some(request.name).filter(|name| !name.is_empty());
             if let Err(error) = Box::pin(self.node_leases.store(&*servers, objects, node)).await {
-                debug!(%error, "cannot store node lease renewals; the client sees stale times");
+                debug!(%error, "cannot store node lease renewals; the client will see stale renewal times");
             }
         }
     }

@@ -54,7 +54,7 @@ pub(super) fn check_size(bytes: usize) -> Result<()> {
         return Ok(());
     }
     let message =
-        format!("the response would exceed {ANSWER_BYTES_MAX} bytes: ask for one namespace, resource or object");
+        format!("the response would exceed {ANSWER_BYTES_MAX} bytes: request a single namespace, resource or object");
     Err(StatusError::new(413, "RequestEntityTooLarge", message))
 }
 

@@ -84,19 +84,19 @@ pub fn unbind(claim: &mut Value, volume: &Volume) -> String {
     }
     match volume {
         Volume::Retained => format!(
-            "waits for its retained volume: kubectl patch pv {name} --type json -p '[{{\"op\":\"remove\",\"path\":\"/spec/claimRef/uid\"}}]'"
+            "will wait for its retained volume: run kubectl patch pv {name} --type json -p '[{{\"op\":\"remove\",\"path\":\"/spec/claimRef/uid\"}}]'"
         ),
         Volume::Folder { node } => {
             let annotations = &mut claim["metadata"]["annotations"];
             annotations[annotation::SELECTED_NODE] = node.as_str().into();
             annotations[annotation::RESTORE_VOLUME] = name.into();
             format!(
-                "gets its files back if node {node} still has them (by default for a day); otherwise its pods stay Pending"
+                "gets its files back if node {node} still has them (they are kept for a day by default); otherwise, its pods stay Pending"
             )
         }
         Volume::Abandoned => {
-            format!("gets an empty volume: the files of {name} stay in place because of its reclaim policy")
+            format!("gets an empty volume: the files in volume {name} stay in place because of its reclaim policy")
         }
-        Volume::Lost => format!("gets an empty volume: the files of {name} cannot be restored"),
+        Volume::Lost => format!("gets an empty volume: the files in volume {name} cannot be restored"),
     }
 }

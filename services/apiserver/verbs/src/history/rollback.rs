@@ -74,7 +74,7 @@ impl Rollback {
                 return ControlFlow::Break(());
             }
             (Operation::Delete, Some(user)) => self.conflicts.push(format!("{user} has since recreated it")),
-            (Operation::Create, Some(user)) => self.conflicts.push(format!("{user} has changed it since")),
+            (Operation::Create, Some(user)) => self.conflicts.push(format!("{user} has since changed it")),
             _ => {}
         }
         self.past.revert(change);

@@ -58,7 +58,7 @@ impl Api {
     ) -> Result<Vec<Trail>> {
         if scope.namespace.is_empty() && scope.name.is_empty() {
             return Err(StatusError::bad_request(
-                "rolling back to a time requires a namespace or an object: restore a backup for the whole cluster",
+                "rolling back to a time requires a namespace or an object: to roll back the whole cluster, restore a backup",
             ));
         }
         let rows = self
@@ -100,7 +100,7 @@ impl Api {
         if is_whole_command && command == 0 {
             let message = format!(
                 "change {wanted} cannot be grouped with the other changes from the same command: run `stay undo --to \
-                 TIME` with a time before it"
+                 TIME` with a time before that change"
             );
             return Err(StatusError::bad_request(message));
         }

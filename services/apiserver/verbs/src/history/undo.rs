@@ -183,7 +183,7 @@ impl Planner<'_> {
             (true, true) => {
                 return Ok(self.omit(key, "was replaced by another claim, and its files cannot be restored"));
             }
-            (true, false) => "was replaced by a claim with another volume: stop its workload, delete the new claim",
+            (true, false) => "was replaced by a claim with a different volume: stop its workload, delete the new claim",
             (false, true) => {
                 "is still being deleted, and its files will be lost: set the reclaim policy of its volume to Retain first, stop its workload"
             }
@@ -198,9 +198,10 @@ impl Planner<'_> {
     async fn step(&mut self, trail: &Trail) -> Result<Option<UndoStep>> {
         let (api, key, target) = (self.api, &trail.object, target_of(&trail.object));
         let Some(registered) = api.resource_of_trail(trail).await? else {
-            return Ok(
-                self.omit(key, "is skipped until its CustomResourceDefinition serves the version of its changes")
-            );
+            return Ok(self.omit(
+                key,
+                "is skipped until its CustomResourceDefinition serves the version in which it was changed",
+            ));
         };
         let entry =
             api.objects.get_at(&keys::object(registered.info, &target.namespace, &key.name), self.revision).await?;
@@ -215,7 +216,7 @@ impl Planner<'_> {
         let Rollback { past, conflicts, maintainer, deletion, .. } = api.roll_back(trail, present.clone()).await?;
         if let Some(user) = maintainer.filter(|_| !is_storage(key)) {
             self.plan.left_alone.push(format!(
-                "{}: the changes by {user} are left alone, because they look like an application's runtime state. To revert one, undo it by its number",
+                "{}: the changes by {user} are left alone because they look like an application's runtime state. To revert one, undo it by its number",
                 shown(key)
             ));
         }
@@ -250,7 +251,7 @@ impl Planner<'_> {
                 self.block_claim(key, &earlier, deletion, true).await?
             }
             (Some(_), Some(_), _) if past.is_earlier_object && recreate::is_immutable(key) => {
-                self.skip(key, "exists again, and is left unchanged")
+                self.skip(key, "exists again and is left unchanged")
             }
             (Some(present), Some(earlier), _) if is_storage(key) && present["spec"] != earlier["spec"] => {
                 self.skip(key, "is left unchanged: an undo does not unbind or shrink storage, or change its policy")
@@ -321,7 +322,7 @@ impl Planner<'_> {
             .chain([key])
             .any(|object| is_storage(object) || object.is("", "namespaces") || is_definition(object))
         {
-            return Ok(self.skip(key, "did not exist before, but is not deleted, because its contents would be lost"));
+            return Ok(self.skip(key, "did not exist before, but is not deleted because its contents would be lost"));
         }
         let mut names = Vec::new();
         for dependent in dependents.iter().take(DEPENDENTS_SHOWN_MAX) {
@@ -333,10 +334,10 @@ impl Planner<'_> {
             names.push(format!("{} unlisted objects", dependents.len() - names.len()));
         }
         if !names.is_empty() {
-            self.warn(key, &format!("owns objects that are deleted with it: {}", names.join(", ")));
+            self.warn(key, &format!("owns objects that will be deleted with it: {}", names.join(", ")));
         }
         if dependents.iter().any(|object| object.is("", "secrets")) && !self.api.keeps_secret_values() {
-            self.warn(key, &format!("owns Secrets that cannot be restored afterwards: {NOT_KEPT}"));
+            self.warn(key, &format!("owns Secrets that cannot be restored afterward: {NOT_KEPT}"));
         }
         Ok(Some(deletion(registered, target_of(key), present, entry)))
     }

@@ -95,7 +95,7 @@ async fn a_small_service_range_is_used_up_to_the_last_address() {
     // 14 addresses, of which the kubernetes Service has one.
     assert_eq!(addresses.len(), 13);
     let error = made.into_iter().find_map(std::result::Result::err).unwrap();
-    assert!(error.message().contains("no address is left in the service range 10.96.0.0/28"), "{error}");
+    assert!(error.message().contains("no addresses are left in the service range 10.96.0.0/28"), "{error}");
 }
 
 #[tokio::test]
@@ -400,7 +400,7 @@ async fn services_get_addresses_of_every_range_that_stays() {
     cluster.delete::<Service>("default", "b", DeleteOptions::default()).await.unwrap();
     cluster.delete::<ServiceCidr>("", "more", DeleteOptions::default()).await.unwrap();
     let error = cluster.create(&service("d", "")).await.unwrap_err();
-    assert!(error.message().contains("no address is left in the service range 10.96.0.0/30"), "{error}");
+    assert!(error.message().contains("no addresses are left in the service range 10.96.0.0/30"), "{error}");
     let error = cluster.create(&at("d", "10.97.0.1")).await.unwrap_err();
     assert!(error.message().ends_with("The range of valid IPs is 10.96.0.0/30"), "{error}");
     // A Service that has such an address keeps it.

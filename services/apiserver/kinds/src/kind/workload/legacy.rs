@@ -65,13 +65,13 @@ pub(super) fn warnings(new: Version<'_>, old: Version<'_>, path: &str) -> Vec<St
     let warning = |(stale, verdict): (Stale, Verdict)| {
         let Stale { path: field, value, .. } = stale;
         let what = match (verdict, stale.is_kept, stale.blocks) {
-            (Verdict::Doubtful, true, _) => "is kept; remove it unless you set it deliberately",
+            (Verdict::Doubtful, true, _) => "was kept; remove it unless you set it deliberately",
             (Verdict::Doubtful, false, true) => {
-                "is removed because it no longer applies; if you set it deliberately, set a new value"
+                "was removed because it no longer applies; if you set it deliberately, set a new value"
             }
             _ => return None,
         };
-        Some(format!("{path}.spec.{field}: {value} may be a default of Forestay 0.2, and {what}"))
+        Some(format!("{path}.spec.{field}: {value} may be a default set by Forestay 0.2 and {what}"))
     };
     judged(new, old, path).into_iter().filter_map(warning).collect()
 }

@@ -132,12 +132,12 @@ fn a_derived_request_goes_with_its_limit() {
     expect![[r#"
         ClientSide: null []
         ServerSide: null []
-        Update: null ["template.spec.containers[0].resources.requests[memory]: 64Mi may be a default of Forestay 0.2, and is removed because it no longer applies; if you set it deliberately, set a new value"]
+        Update: null ["template.spec.containers[0].resources.requests[memory]: 64Mi may be a default set by Forestay 0.2 and was removed because it no longer applies; if you set it deliberately, set a new value"]
     "#]].assert_eq(&with_limit(&manifest, "32Mi"));
     expect![[r#"
         ClientSide: null []
         ServerSide: null []
-        Update: {"memory":"64Mi"} ["template.spec.containers[0].resources.requests[memory]: 64Mi may be a default of Forestay 0.2, and is kept; remove it unless you set it deliberately"]
+        Update: {"memory":"64Mi"} ["template.spec.containers[0].resources.requests[memory]: 64Mi may be a default set by Forestay 0.2 and was kept; remove it unless you set it deliberately"]
     "#]].assert_eq(&with_limit(&manifest, "128Mi"));
 }
 
@@ -147,7 +147,7 @@ fn a_request_of_the_user_stays() {
     expect![[r#"
         ClientSide: {"memory":"64Mi"} []
         ServerSide: {"memory":"64Mi"} []
-        Update: {"memory":"64Mi"} ["template.spec.containers[0].resources.requests[memory]: 64Mi may be a default of Forestay 0.2, and is kept; remove it unless you set it deliberately"]
+        Update: {"memory":"64Mi"} ["template.spec.containers[0].resources.requests[memory]: 64Mi may be a default set by Forestay 0.2 and was kept; remove it unless you set it deliberately"]
     "#]].assert_eq(&with_limit(&equal, "128Mi"));
     let lower = with_resources(&json!({"limits": {"memory": "64Mi"}, "requests": {"memory": "48Mi"}}));
     expect![[r#"
@@ -176,11 +176,11 @@ fn a_derived_host_port_goes_with_the_host_network() {
     expect![[r#"
         ClientSide: null []
         ServerSide: null []
-        Update: 80 ["template.spec.containers[0].ports[0].hostPort: 80 may be a default of Forestay 0.2, and is kept; remove it unless you set it deliberately"]
+        Update: 80 ["template.spec.containers[0].ports[0].hostPort: 80 may be a default set by Forestay 0.2 and was kept; remove it unless you set it deliberately"]
     "#]].assert_eq(&without_network(json!({"containerPort": 80})));
     expect![[r#"
         ClientSide: 80 []
         ServerSide: 80 []
-        Update: 80 ["template.spec.containers[0].ports[0].hostPort: 80 may be a default of Forestay 0.2, and is kept; remove it unless you set it deliberately"]
+        Update: 80 ["template.spec.containers[0].ports[0].hostPort: 80 may be a default set by Forestay 0.2 and was kept; remove it unless you set it deliberately"]
     "#]].assert_eq(&without_network(json!({"containerPort": 80, "hostPort": 80})));
 }

@@ -123,7 +123,7 @@ impl Source {
         }
         let is_domain = |key: &&String| key.contains('.') && objects::validate::dns_subdomain(key).is_empty();
         match annotations.keys().find(|key| !is_domain(key)) {
-            Some(key) => Err(format!("the annotation {key:?}, whose name is not a domain")),
+            Some(key) => Err(format!("the annotation {key:?}, whose name is not a valid domain name")),
             None => Ok(self),
         }
     }
@@ -285,13 +285,13 @@ impl Connection {
             annotations: encrypted.annotations,
         };
         let source = source.check().map_err(|why| format!("the plugin returned {why}"))?;
-        info!(name = self.options.name, "new values are encrypted with a different KMS key");
+        info!(name = self.options.name, "new values are now encrypted with a different KMS key");
         Ok(Seed { source, keys: Arc::new(KeySource::new(source_type, &secret)?) })
     }
 
     async fn decrypt_source(&self, source: Source) -> Result<(Arc<KeySource>, Duration), String> {
         let source_type = SourceType::try_from(source.source_type)
-            .map_err(|_| format!("the value's key has the unknown type {}", source.source_type))?;
+            .map_err(|_| format!("the value's key has unknown type {}", source.source_type))?;
         let Source { encrypted, key_id, annotations, .. } =
             source.check().map_err(|why| format!("the value has {why}"))?;
         let request = DecryptRequest { ciphertext: encrypted, uid: Uuid::new_v4().to_string(), key_id, annotations };

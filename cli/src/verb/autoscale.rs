@@ -4,14 +4,14 @@ use anyhow::{Context as _, bail};
 use proto::{codec::ResourceInfo, quantity};
 use serde_json::{Value, json};
 
+use super::create::CreateFlags;
 use crate::{
     failure::Failures,
-    flags::{DryRun, Filenames, Validate},
-    last_applied,
+    flags::{DryRun, Filenames, Validate, WriteFlags},
     manifest::{self, Manifest},
-    output::{self, Format, PrintFlags, ResourceObject, Streams, sorted},
-    resource::{self, line_name},
-    session::{Session, write_options},
+    output::{PrintFlags, Streams},
+    resource,
+    session::Session,
 };
 
 /// Scale a workload based on its resource usage. Example: `stay autoscale deployment/web --max=10 --cpu=70%`
@@ -61,10 +61,16 @@ impl Autoscale {
             bail!("--max=MAXPODS must be larger or equal to --min=MINPODS, max: {}, min: {min}", self.max);
         }
         let metrics = self.metrics()?;
+        let (dry_run, field_manager) = (self.dry_run, self.field_manager.clone());
+        let write_flags = WriteFlags { dry_run, field_manager, validate: Validate::Strict };
+        let flags = CreateFlags { write_flags, print_flags: self.print_flags.clone(), save_config: self.save_config };
+        let done = if dry_run == DryRun::Client { "created" } else { "autoscaled" };
         let (mut failures, mut is_first) = (Failures::default(), true);
         for (info, namespace, name) in self.targets(session, streams).await? {
-            match self.create(session, info, &namespace, &name, &metrics).await {
-                Ok((found, declared)) => self.print(&found, declared, std::mem::take(&mut is_first), streams)?,
+            let manifest = self.manifest(session, info, &namespace, &name, &metrics).await;
+            let created = async { flags.create(session, &manifest?).await };
+            match created.await {
+                Ok(created) => flags.print(&created, done, std::mem::take(&mut is_first), streams)?,
                 Err(error) => failures.report(streams, &error)?,
             }
         }
@@ -99,15 +105,15 @@ impl Autoscale {
         given.into_iter().filter_map(metric).collect()
     }
 
-    /// Returns the autoscaler, and as it was declared.
-    async fn create(
+    /// The autoscaler for a workload.
+    async fn manifest(
         &self,
         session: &Session,
         info: &'static ResourceInfo,
         namespace: &str,
         workload: &str,
         metrics: &[Value],
-    ) -> anyhow::Result<(ResourceObject, Value)> {
+    ) -> anyhow::Result<Manifest> {
         let kind = &info.resource.kind;
         if !info.resource.subresources.iter().any(|part| part.name == "scale") {
             bail!("cannot autoscale a {kind}: it has no scale subresource");
@@ -127,36 +133,7 @@ impl Autoscale {
         let value = json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec});
         let info =
             resource::of_kind(api_version, kind).context("cannot find the HorizontalPodAutoscaler resource type")?;
-        let manifest = Manifest { source: String::new(), info, value, namespace: namespace.to_owned(), name };
-        let declared = if self.save_config { last_applied::annotated(&manifest.value) } else { manifest.value.clone() };
-        let mut object = manifest.object(&declared)?;
-        if self.dry_run != DryRun::Client {
-            object =
-                session.create(manifest.target(), object, write_options(self.dry_run, &self.field_manager)).await?;
-        }
-        Ok((ResourceObject { info, object }, declared))
-    }
-
-    fn print(
-        &self,
-        found: &ResourceObject,
-        declared: Value,
-        is_first: bool,
-        streams: &mut Streams<'_>,
-    ) -> anyhow::Result<()> {
-        let Some(format) = &self.print_flags.output else {
-            let done = if self.dry_run == DryRun::Client { "created" } else { "autoscaled" };
-            writeln!(streams.out, "{}/{} {done}{}", line_name(found.info), found.meta()?.name, self.dry_run.suffix())?;
-            return Ok(());
-        };
-        output::separate(streams.out, format, is_first)?;
-        match (format, self.dry_run) {
-            // A client dry run has no defaults: print the object as declared.
-            (Format::Yaml | Format::Kyaml | Format::Json | Format::Template(_), DryRun::Client) => {
-                output::print_value(streams.out, format, &sorted(declared))
-            }
-            _ => output::print_one(streams.out, format, found, self.print_flags.show_managed_fields),
-        }
+        Ok(Manifest { source: String::new(), info, value, namespace: namespace.to_owned(), name })
     }
 }
 

@@ -51,6 +51,10 @@ enum Selected {
 }
 
 impl Selection {
+    pub fn new(words: &[String], files: &Filenames, selectors: &SelectorFlags, all: bool) -> Self {
+        Self { words: words.to_vec(), files: files.clone(), selectors: selectors.clone(), all, type_selects_all: false }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.words.is_empty() && self.files.is_empty()
     }

@@ -84,13 +84,7 @@ impl Delete {
                  The resource may continue to run on the cluster indefinitely."
             )?;
         }
-        let selection = Selection {
-            words: self.words.clone(),
-            files: self.files.clone(),
-            selectors: self.selector_flags.clone(),
-            all: self.all,
-            type_selects_all: false,
-        };
+        let selection = Selection::new(&self.words, &self.files, &self.selector_flags, self.all);
         let objects = selection.references(session, streams).await?;
         if objects.is_empty() {
             writeln!(streams.err, "No resources found")?;

@@ -120,13 +120,9 @@ impl Edit {
     }
 
     async fn objects(&self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<Vec<ResourceObject>> {
-        let selection = Selection {
-            words: self.words.clone(),
-            files: self.files.clone(),
-            selectors: SelectorFlags { selector: self.selector.clone(), ..Default::default() },
-            type_selects_all: true,
-            ..Default::default()
-        };
+        let selectors = SelectorFlags { selector: self.selector.clone(), ..Default::default() };
+        let selection =
+            Selection { type_selects_all: true, ..Selection::new(&self.words, &self.files, &selectors, false) };
         let mut failures = Failures::default();
         let objects = selection.objects(session, streams, &mut failures).await?;
         failures.into_result()?;

@@ -113,7 +113,9 @@ impl MetadataFlags {
             bail!("--list and --output may not be specified together");
         }
         let mut failures = Failures::default();
-        let objects = self.objects(resources, session, streams, &mut failures).await?;
+        let selection = Selection::new(&resources, &self.files, &self.selector_flags, self.all);
+        let objects =
+            selection.to_modify(self.local, self.patch_flags.dry_run, session, streams, &mut failures).await?;
         if objects.len() > 1 && self.resource_version.is_some() {
             bail!("--resource-version may only be used with a single resource");
         }
@@ -126,23 +128,6 @@ impl MetadataFlags {
             }
         }
         failures.into_result()
-    }
-
-    async fn objects(
-        &self,
-        words: Vec<String>,
-        session: &Session,
-        streams: &mut Streams<'_>,
-        failures: &mut Failures,
-    ) -> anyhow::Result<Vec<ResourceObject>> {
-        let selection = Selection {
-            words,
-            files: self.files.clone(),
-            selectors: self.selector_flags.clone(),
-            all: self.all,
-            type_selects_all: false,
-        };
-        selection.to_modify(self.local, self.patch_flags.dry_run, session, streams, failures).await
     }
 
     async fn change(

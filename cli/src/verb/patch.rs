@@ -50,10 +50,7 @@ impl Patch {
         let selection = Selection { words: self.words.clone(), files: self.files.clone(), ..Default::default() };
         let mut failures = Failures::default();
         let objects = match self.local {
-            true if self.patch_flags.dry_run == DryRun::Server => {
-                bail!("cannot specify --local and --dry-run=server - did you mean --dry-run=client?")
-            }
-            true => selection.local(session, streams).await?,
+            true => selection.to_modify(true, self.patch_flags.dry_run, session, streams, &mut failures).await?,
             false => selection.objects(session, streams, &mut failures).await?,
         };
         let mut printer = ResultPrinter::new(&self.print_flags, self.patch_flags.dry_run);

@@ -87,13 +87,9 @@ impl Workloads {
         streams: &mut Streams<'_>,
         failures: &mut Failures,
     ) -> anyhow::Result<Vec<ResourceObject>> {
-        let selection = Selection {
-            words: self.words.clone(),
-            files: self.files.clone(),
-            selectors: SelectorFlags { selector: self.selector.clone(), ..Default::default() },
-            type_selects_all: true,
-            ..Default::default()
-        };
+        let selectors = SelectorFlags { selector: self.selector.clone(), ..Default::default() };
+        let selection =
+            Selection { type_selects_all: true, ..Selection::new(&self.words, &self.files, &selectors, false) };
         if selection.is_empty() {
             bail!("required resource not specified: specify a workload, such as deployment/web");
         }

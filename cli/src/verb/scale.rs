@@ -52,13 +52,7 @@ pub struct Scale {
 
 impl Scale {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        let selection = Selection {
-            words: self.words.clone(),
-            files: self.files.clone(),
-            selectors: self.selector_flags.clone(),
-            all: self.all,
-            type_selects_all: false,
-        };
+        let selection = Selection::new(&self.words, &self.files, &self.selector_flags, self.all);
         let (mut failures, mut is_first) = (Failures::default(), true);
         for object in selection.references(session, streams).await? {
             match self.scale(session, &object.target).await {

@@ -74,13 +74,8 @@ impl SetFlags {
         streams: &mut Streams<'_>,
         failures: &mut Failures,
     ) -> anyhow::Result<Vec<ResourceObject>> {
-        let selection = Selection {
-            words: words.to_vec(),
-            files: self.files.clone(),
-            selectors: SelectorFlags { selector: self.selector.clone(), ..Default::default() },
-            all: self.all,
-            type_selects_all: false,
-        };
+        let selectors = SelectorFlags { selector: self.selector.clone(), ..Default::default() };
+        let selection = Selection::new(words, &self.files, &selectors, self.all);
         selection.to_modify(self.local, self.patch_flags.dry_run, session, streams, failures).await
     }
 

@@ -64,12 +64,8 @@ impl Taint {
             bail!("invalid resource type {kind}, only node types are supported");
         }
         let changes = Changes::parse(&changes)?;
-        let selection = Selection {
-            words,
-            selectors: SelectorFlags { selector: self.selector.clone(), ..Default::default() },
-            all: self.all,
-            ..Default::default()
-        };
+        let selectors = SelectorFlags { selector: self.selector.clone(), ..Default::default() };
+        let selection = Selection { words, selectors, all: self.all, ..Default::default() };
         let (mut failures, modifier) =
             (Failures::default(), Modifier { session, flags: &self.patch_flags, is_local: false });
         let mut printer = ResultPrinter::new(&self.print_flags, self.patch_flags.dry_run);

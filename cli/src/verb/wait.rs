@@ -171,13 +171,7 @@ impl Wait {
 
     /// The selected objects. Missing ones are an error, unless their creation or deletion is waited for.
     async fn objects(&self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<Vec<ResourceObject>> {
-        let selection = Selection {
-            words: self.words.clone(),
-            files: self.files.clone(),
-            selectors: self.selector_flags.clone(),
-            all: self.all,
-            type_selects_all: false,
-        };
+        let selection = Selection::new(&self.words, &self.files, &self.selector_flags, self.all);
         let may_be_missing = self.conditions.iter().any(|one| matches!(one, Condition::Create | Condition::Delete));
         let mut objects = Vec::new();
         for ObjectRef { info, target } in selection.references(session, streams).await? {

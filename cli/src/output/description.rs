@@ -37,6 +37,12 @@ impl Description {
         self.line(level, [format!("{name}:")]);
     }
 
+    /// The titles of a table's columns, underlined.
+    pub fn titles(&mut self, level: usize, titles: &[&str]) {
+        self.line(level, titles.iter().copied());
+        self.line(level, titles.iter().map(|title| "-".repeat(title.len())));
+    }
+
     /// Several values under one name, one per line; `<none>` where there are none.
     pub fn values(&mut self, level: usize, name: &str, values: impl IntoIterator<Item = String>) {
         let mut title = format!("{name}:");

@@ -15,8 +15,8 @@ use crate::{
     flags::{Filenames, SelectorFlags, Validate},
     manifest,
     output::{ResourceObject, Streams, description::Description},
-    resource, selection,
-    session::{Session, target},
+    selection,
+    session::Session,
 };
 
 mod access;
@@ -87,13 +87,8 @@ impl Describe {
         for argument in query.arguments {
             let info = argument.info;
             let Some(name) = argument.name else {
-                found.extend(
-                    selection::list(session, info, &self.selector_flags)
-                        .await?
-                        .0
-                        .into_iter()
-                        .map(|object| ResourceObject { info, object }),
-                );
+                let (objects, _) = selection::list(session, info, &self.selector_flags).await?;
+                found.extend(objects.into_iter().map(|object| ResourceObject { info, object }));
                 continue;
             };
             match session.get(session.target(info, &name)).await {
@@ -133,12 +128,9 @@ async fn events(session: &Session, found: &ResourceObject, description: &mut Des
     if found.info.resource.namespaced {
         fields += &format!(",involvedObject.namespace={}", meta.namespace);
     }
-    let info = resource::lookup("events")?;
     let selection = Selection { fields, ..Default::default() };
     // Events of cluster-scoped objects stand in the namespace `default`.
-    let client = session.client()?;
-    let list = client.list_objects(target(info, &meta.namespace, ""), selection, proto::forestay::api::v1::View::Full);
-    let mut events: Vec<Event> = list.await?.0.iter().map(|object| object.decode_as()).collect::<Result<_, _>>()?;
+    let (mut events, _) = session.client()?.list::<Event>(&meta.namespace, selection).await?;
     // Skip events of an earlier object with the same name; events of nodes carry the name as uid.
     events.retain(|event| {
         let uid = event.involved_object.as_ref().map_or("", |object| object.uid.as_str());
@@ -189,6 +181,17 @@ fn labels(description: &mut Description, meta: &ObjectMeta) {
     description.values(0, "Annotations", pairs(&annotations, ": "));
 }
 
+fn head_and_labels(description: &mut Description, meta: &ObjectMeta) {
+    head(description, meta);
+    labels(description, meta);
+}
+
+fn controlled_by(description: &mut Description, meta: &ObjectMeta) {
+    if let Some(owner) = objects::meta::controller_of(meta) {
+        description.field(0, "Controlled By", format!("{}/{}", owner.kind, owner.name));
+    }
+}
+
 fn selector(selector: Option<&LabelSelector>) -> String {
     objects::selector::Labels::of(selector).map(|labels| labels.to_string()).unwrap_or_default()
 }
@@ -206,8 +209,7 @@ fn conditions<'a>(
 ) {
     if conditions.len() > 0 {
         description.heading(0, "Conditions");
-        description.line(1, ["Type", "Status", "Reason"]);
-        description.line(1, ["----", "------", "------"]);
+        description.titles(1, &["Type", "Status", "Reason"]);
     }
     for (kind, status, reason) in conditions {
         // kubectl's tables have this blank.

@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 
 use model::table::span;
 use process_runtime::tls::{AlternativeName, CertificateRequest};
-use proto::k8s::{
-    certificates::v1::CertificateSigningRequest,
-    core::v1::ServiceAccount,
-    meta::v1::ObjectMeta,
-    rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject},
+use proto::{
+    Kind as _,
+    k8s::{
+        certificates::v1::CertificateSigningRequest,
+        core::v1::ServiceAccount,
+        meta::v1::ObjectMeta,
+        rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject},
+    },
 };
 
-use super::{head, joined, labels, timestamp};
+use super::{head_and_labels, joined, labels, timestamp};
 use crate::output::description::Description;
 
 pub fn service_account(description: &mut Description, account: &ServiceAccount) {
-    let meta = account.metadata.clone().unwrap_or_default();
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, account.meta());
     let secrets = account.image_pull_secrets.iter().map(|secret| secret.name.clone());
     description.values(0, "Image pull secrets", secrets);
 }
@@ -34,8 +35,7 @@ fn rules(description: &mut Description, meta: &ObjectMeta, rules: &[PolicyRule])
     description.field(0, "Name", &meta.name);
     labels(description, meta);
     description.heading(0, "PolicyRule");
-    description.line(1, ["Resources", "Non-Resource URLs", "Resource Names", "Verbs"]);
-    description.line(1, ["---------", "-----------------", "--------------", "-----"]);
+    description.titles(1, &["Resources", "Non-Resource URLs", "Resource Names", "Verbs"]);
     for row in rule_rows(rules) {
         description.line(1, row);
     }
@@ -124,8 +124,7 @@ fn subjects(description: &mut Description, meta: &ObjectMeta, role: Option<&Role
     description.field(1, "Kind", &role.kind);
     description.field(1, "Name", &role.name);
     description.heading(0, "Subjects");
-    description.line(1, ["Kind", "Name", "Namespace"]);
-    description.line(1, ["----", "----", "---------"]);
+    description.titles(1, &["Kind", "Name", "Namespace"]);
     for subject in subjects {
         description.line(1, [&subject.kind, &subject.name, &subject.namespace]);
     }

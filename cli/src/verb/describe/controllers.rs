@@ -6,7 +6,7 @@ use proto::k8s::{
     core::v1::{PersistentVolumeClaim, Pod, PodTemplateSpec},
 };
 
-use super::{amount, conditions, head, joined, labels, or, pairs, pod, selector, timestamp};
+use super::{amount, conditions, controlled_by, head, joined, labels, or, pairs, pod, selector, timestamp};
 use crate::output::description::Description;
 
 pub fn deployment(description: &mut Description, deployment: &Deployment, sets: &[ReplicaSet]) {
@@ -69,9 +69,7 @@ pub fn replica_set(description: &mut Description, set: &ReplicaSet, pods: &[Pod]
     head(description, &meta);
     description.field(0, "Selector", selector(spec.selector.as_ref()));
     labels(description, &meta);
-    if let Some(owner) = objects::meta::controller_of(&meta) {
-        description.field(0, "Controlled By", format!("{}/{}", owner.kind, owner.name));
-    }
+    controlled_by(description, &meta);
     let replicas = format!("{} current / {} desired", status.replicas, spec.replicas.unwrap_or(1));
     description.field(0, "Replicas", replicas);
     pods_status(description, pods);

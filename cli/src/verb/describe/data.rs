@@ -3,18 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use objects::{resources::Amount, secret_type};
-use proto::k8s::{
-    core::v1::{ConfigMap, LimitRange, ResourceQuota, Secret},
-    resource::Quantity,
+use proto::{
+    Kind as _,
+    k8s::{
+        core::v1::{ConfigMap, LimitRange, ResourceQuota, Secret},
+        resource::Quantity,
+    },
 };
 
-use super::{head, labels, or};
+use super::{head, head_and_labels, or};
 use crate::output::description::Description;
 
 pub fn describe_config(description: &mut Description, map: &ConfigMap) {
-    let meta = map.metadata.clone().unwrap_or_default();
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, map.meta());
     title(description, "Data");
     for (key, text) in &map.data {
         description.line(0, [format!("{key}:")]);
@@ -30,9 +31,7 @@ pub fn describe_config(description: &mut Description, map: &ConfigMap) {
 }
 
 pub fn describe_secret(description: &mut Description, secret: &Secret) {
-    let meta = secret.metadata.clone().unwrap_or_default();
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, secret.meta());
     description.line(0, [""]);
     description.line(0, ["Type:".to_owned(), or(&secret.r#type, secret_type::OPAQUE).to_owned()]);
     title(description, "Data");
@@ -47,8 +46,7 @@ pub fn describe_quota(description: &mut Description, quota: &ResourceQuota) {
     description.field(0, "Name", &meta.name);
     description.field(0, "Namespace", &meta.namespace);
     description.field_if(0, "Scopes", &spec.scopes.join(", "));
-    description.line(0, ["Resource", "Used", "Hard"]);
-    description.line(0, ["--------", "----", "----"]);
+    description.titles(0, &["Resource", "Used", "Hard"]);
     let used: BTreeMap<_, _> = status.used;
     for (name, hard) in if status.hard.is_empty() { spec.hard } else { status.hard } {
         let used = used.get(&name).map_or_else(|| Amount::default().to_string(), |used| used.string.clone());

@@ -2,9 +2,12 @@
 
 use model::table::span;
 use objects::condition;
-use proto::k8s::batch::v1::{CronJob, Job, JobSpec};
+use proto::{
+    Kind as _,
+    k8s::batch::v1::{CronJob, Job, JobSpec},
+};
 
-use super::{head, labels, or, pod, selector, timestamp};
+use super::{controlled_by, head, head_and_labels, labels, or, pod, selector, timestamp};
 use crate::output::description::Description;
 
 const INDEXES_SHOWN: usize = 50;
@@ -15,9 +18,7 @@ pub fn job(description: &mut Description, job: &Job) {
     head(description, &meta);
     description.field(0, "Selector", selector(spec.selector.as_ref()));
     labels(description, &meta);
-    if let Some(owner) = objects::meta::controller_of(&meta) {
-        description.field(0, "Controlled By", format!("{}/{}", owner.kind, owner.name));
-    }
+    controlled_by(description, &meta);
     description.field(0, "Parallelism", spec.parallelism.unwrap_or(1).to_string());
     description.field(0, "Completions", number(spec.completions));
     description.field_if(0, "Completion Mode", spec.completion_mode.as_deref().unwrap_or_default());
@@ -58,10 +59,8 @@ fn number(number: Option<i32>) -> String {
 }
 
 pub fn cron_job(description: &mut Description, job: &CronJob) {
-    let meta = job.metadata.clone().unwrap_or_default();
     let (spec, status) = (job.spec.clone().unwrap_or_default(), job.status.clone().unwrap_or_default());
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, job.meta());
     description.field(0, "Schedule", &spec.schedule);
     description.field(0, "Concurrency Policy", or(&spec.concurrency_policy, "Allow"));
     description.field(0, "Suspend", if spec.suspend == Some(true) { condition::TRUE } else { condition::FALSE });

@@ -1,15 +1,16 @@
 //! A namespace in full, with its quotas and limits.
 
-use proto::k8s::core::v1::{LimitRange, Namespace, ResourceQuota};
+use proto::{
+    Kind as _,
+    k8s::core::v1::{LimitRange, Namespace, ResourceQuota},
+};
 
-use super::{head, labels};
+use super::head_and_labels;
 use crate::output::description::Description;
 
 pub fn describe(description: &mut Description, namespace: &Namespace, quotas: &[ResourceQuota], limits: &[LimitRange]) {
-    let meta = namespace.metadata.clone().unwrap_or_default();
     let status = namespace.status.clone().unwrap_or_default();
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, namespace.meta());
     description.field(0, "Status", status.phase);
     if !status.conditions.is_empty() {
         description.heading(0, "Conditions");

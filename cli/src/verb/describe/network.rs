@@ -1,17 +1,20 @@
 //! Ingresses with their backends, network policies, and what Services get their addresses from.
 
 use objects::{label::SERVICE_NAME, selector::Labels};
-use proto::k8s::{
-    core::v1::Service,
-    discovery::v1::EndpointSlice,
-    meta::v1::LabelSelector,
-    networking::v1::{
-        Ingress, IngressBackend, IngressClass, IpAddress, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort,
-        ServiceCidr,
+use proto::{
+    Kind as _,
+    k8s::{
+        core::v1::Service,
+        discovery::v1::EndpointSlice,
+        meta::v1::LabelSelector,
+        networking::v1::{
+            Ingress, IngressBackend, IngressClass, IpAddress, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort,
+            ServiceCidr,
+        },
     },
 };
 
-use super::{amount, head, labels, or, pairs, timestamp, workload::endpoints};
+use super::{amount, head, head_and_labels, labels, or, pairs, timestamp, workload::endpoints};
 use crate::output::description::Description;
 
 /// The Services of a namespace and their endpoints.
@@ -44,8 +47,7 @@ pub fn ingress(description: &mut Description, ingress: &Ingress, backends: &Back
         description.line(1, [text]);
     }
     description.heading(0, "Rules");
-    description.line(1, ["Host", "Path", "Backends"]);
-    description.line(1, ["----", "----", "--------"]);
+    description.titles(1, &["Host", "Path", "Backends"]);
     let with_paths = |rule: &proto::k8s::networking::v1::IngressRule| {
         let http = rule.ingress_rule_value.clone()?.http?;
         Some((or(&rule.host, "*").to_owned(), http.paths))
@@ -92,9 +94,7 @@ impl Backends {
 
 pub fn ingress_class(description: &mut Description, class: &IngressClass) {
     let spec = class.spec.clone().unwrap_or_default();
-    let meta = class.metadata.clone().unwrap_or_default();
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, class.meta());
     description.field(0, "Controller", &spec.controller);
     if let Some(parameters) = spec.parameters {
         description.heading(0, "Parameters");
@@ -105,16 +105,13 @@ pub fn ingress_class(description: &mut Description, class: &IngressClass) {
 }
 
 pub fn service_cidr(description: &mut Description, ranges: &ServiceCidr) {
-    let meta = ranges.metadata.clone().unwrap_or_default();
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, ranges.meta());
     description.field(0, "CIDRs", ranges.spec.clone().unwrap_or_default().cidrs.join(", "));
     let conditions = ranges.status.clone().unwrap_or_default().conditions;
     if !conditions.is_empty() {
         description.heading(0, "Status");
         description.heading(0, "Conditions");
-        description.line(1, ["Type", "Status", "LastTransitionTime", "Reason", "Message"]);
-        description.line(1, ["----", "------", "------------------", "------", "-------"]);
+        description.titles(1, &["Type", "Status", "LastTransitionTime", "Reason", "Message"]);
     }
     for found in conditions {
         let since = timestamp(found.last_transition_time.as_ref());
@@ -123,9 +120,7 @@ pub fn service_cidr(description: &mut Description, ranges: &ServiceCidr) {
 }
 
 pub fn ip_address(description: &mut Description, address: &IpAddress) {
-    let meta = address.metadata.clone().unwrap_or_default();
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, address.meta());
     if let Some(parent) = address.spec.clone().unwrap_or_default().parent_ref {
         description.heading(0, "Parent Reference");
         description.field(1, "Group", &parent.group);

@@ -3,14 +3,14 @@
 use model::table::age;
 use objects::{
     label::NODE_ROLE_PREFIX,
-    resources::{Amount, Quantities, Resources, pod_limits, pod_requests},
+    resources::{Amount, Resources, pod_limits, pod_requests},
 };
 use proto::k8s::{
     coordination::v1::Lease,
     core::v1::{Node, Pod},
 };
 
-use super::{head, labels, second, timestamp};
+use super::{head, labels, pod::quantities, second, timestamp};
 use crate::output::description::Description;
 
 pub fn describe(description: &mut Description, node: &Node, lease: Option<&Lease>, pods: &[Pod], now: i64) {
@@ -35,8 +35,7 @@ pub fn describe(description: &mut Description, node: &Node, lease: Option<&Lease
     }
     if !status.conditions.is_empty() {
         description.heading(0, "Conditions");
-        description.line(1, ["Type", "Status", "LastHeartbeatTime", "LastTransitionTime", "Reason", "Message"]);
-        description.line(1, ["----", "------", "-----------------", "------------------", "------", "-------"]);
+        description.titles(1, &["Type", "Status", "LastHeartbeatTime", "LastTransitionTime", "Reason", "Message"]);
         for condition in &status.conditions {
             let (beat, change) =
                 (timestamp(condition.last_heartbeat_time.as_ref()), timestamp(condition.last_transition_time.as_ref()));
@@ -47,8 +46,8 @@ pub fn describe(description: &mut Description, node: &Node, lease: Option<&Lease
     }
     description.heading(0, "Addresses");
     status.addresses.iter().for_each(|address| description.field(1, &address.r#type, &address.address));
-    quantities(description, "Capacity", &status.capacity);
-    quantities(description, "Allocatable", &status.allocatable);
+    quantities(description, 0, "Capacity", &status.capacity);
+    quantities(description, 0, "Allocatable", &status.allocatable);
     let info = status.node_info.clone().unwrap_or_default();
     description.heading(0, "System Info");
     for (name, value) in [
@@ -72,8 +71,8 @@ pub fn describe(description: &mut Description, node: &Node, lease: Option<&Lease
 fn describe_pods(description: &mut Description, allocatable: &Resources, pods: &[Pod], now: i64) {
     let percent = |amount: Amount, name: &str| format!("{amount} ({}%)", amount.percent_of(allocatable.get(name)));
     description.line(0, ["Non-terminated Pods:".to_owned(), format!("({} in total)", pods.len())]);
-    description.line(1, ["Namespace", "Name", "CPU Requests", "CPU Limits", "Memory Requests", "Memory Limits", "Age"]);
-    description.line(1, ["---------", "----", "------------", "----------", "---------------", "-------------", "---"]);
+    description
+        .titles(1, &["Namespace", "Name", "CPU Requests", "CPU Limits", "Memory Requests", "Memory Limits", "Age"]);
     let (mut all_requests, mut all_limits) = (Resources::default(), Resources::default());
     for pod in pods {
         let meta = pod.metadata.clone().unwrap_or_default();
@@ -90,8 +89,7 @@ fn describe_pods(description: &mut Description, allocatable: &Resources, pods: &
     }
     description.heading(0, "Allocated resources");
     description.line(1, ["(Total limits may be over 100 percent, i.e., overcommitted.)"]);
-    description.line(1, ["Resource", "Requests", "Limits"]);
-    description.line(1, ["--------", "--------", "------"]);
+    description.titles(1, &["Resource", "Requests", "Limits"]);
     let mut names: Vec<&str> = vec!["cpu", "memory", "ephemeral-storage"];
     names.extend(
         all_requests.0.keys().map(String::as_str).filter(|name| !["cpu", "memory", "ephemeral-storage"].contains(name)),
@@ -99,12 +97,5 @@ fn describe_pods(description: &mut Description, allocatable: &Resources, pods: &
     for name in names {
         let (requests, limits) = (percent(all_requests.get(name), name), percent(all_limits.get(name), name));
         description.line(1, [name.to_owned(), requests, limits]);
-    }
-}
-
-fn quantities(description: &mut Description, name: &str, list: &Quantities) {
-    if !list.is_empty() {
-        description.heading(0, name);
-        list.iter().for_each(|(name, quantity)| description.field(1, name, &quantity.string));
     }
 }

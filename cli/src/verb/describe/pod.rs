@@ -3,14 +3,14 @@
 use objects::{
     condition,
     pod::{phase, spec, status},
+    resources::Quantities,
 };
 use proto::k8s::{
     core::v1::{Container, ContainerState, ContainerStatus, EnvVar, Pod, PodTemplateSpec, Probe, Toleration, Volume},
     intstr::IntOrString,
-    resource::Quantity,
 };
 
-use super::{head, joined, labels, or, pairs, timestamp};
+use super::{amount, controlled_by, head, joined, labels, or, pairs, timestamp};
 use crate::output::description::Description;
 
 pub fn describe(description: &mut Description, pod: &Pod) {
@@ -48,9 +48,7 @@ pub fn describe(description: &mut Description, pod: &Pod) {
         description.heading(0, "IPs");
         status.pod_ips.iter().for_each(|ip| description.field(1, "IP", &ip.ip));
     }
-    if let Some(owner) = objects::meta::controller_of(&meta) {
-        description.field(0, "Controlled By", format!("{}/{}", owner.kind, owner.name));
-    }
+    controlled_by(description, &meta);
     containers(description, 0, "Init Containers", &spec.init_containers, &status.init_container_statuses);
     containers(description, 0, "Containers", &spec.containers, &status.container_statuses);
     if !status.conditions.is_empty() {
@@ -114,8 +112,8 @@ fn containers(
             life(description, status);
         }
         let resources = container.resources.clone().unwrap_or_default();
-        quantities(description, "Limits", &resources.limits);
-        quantities(description, "Requests", &resources.requests);
+        quantities(description, 2, "Limits", &resources.limits);
+        quantities(description, 2, "Requests", &resources.requests);
         for (name, found) in [
             ("Liveness", &container.liveness_probe),
             ("Readiness", &container.readiness_probe),
@@ -183,19 +181,15 @@ fn state(description: &mut Description, name: &str, state: Option<&ContainerStat
     }
 }
 
-fn quantities(description: &mut Description, name: &str, list: &std::collections::BTreeMap<String, Quantity>) {
+pub fn quantities(description: &mut Description, level: usize, name: &str, list: &Quantities) {
     if !list.is_empty() {
-        description.heading(2, name);
-        list.iter().for_each(|(name, quantity)| description.field(3, name, &quantity.string));
+        description.heading(level, name);
+        list.iter().for_each(|(name, quantity)| description.field(level + 1, name, &quantity.string));
     }
 }
 
 pub fn probe(probe: &Probe) -> String {
-    let port = |port: &Option<IntOrString>| match port {
-        Some(port) if port.r#type == 1 => port.str_val.clone(),
-        Some(port) => port.int_val.to_string(),
-        None => String::new(),
-    };
+    let port = |port: &Option<IntOrString>| port.as_ref().map(|port| amount(Some(port))).unwrap_or_default();
     let handler = probe.handler.clone().unwrap_or_default();
     let action = if let Some(exec) = handler.exec {
         format!("exec [{}]", exec.command.join(" "))

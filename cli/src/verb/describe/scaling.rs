@@ -38,8 +38,7 @@ pub fn autoscaler(description: &mut Description, autoscaler: &HorizontalPodAutos
     description.field(0, &format!("{} pods", target.kind), counts);
     if !status.conditions.is_empty() {
         description.heading(0, "Conditions");
-        description.line(1, ["Type", "Status", "Reason", "Message"]);
-        description.line(1, ["----", "------", "------", "-------"]);
+        description.titles(1, &["Type", "Status", "Reason", "Message"]);
         for condition in status.conditions {
             description.line(1, [condition.r#type, condition.status, condition.reason, condition.message]);
         }

@@ -159,11 +159,7 @@ pub fn class(description: &mut Description, class: &StorageClass) {
     description.field(0, "Annotations", joined(&without_applied(&meta)));
     description.field(0, "Provisioner", &class.provisioner);
     description.field(0, "Parameters", joined(&class.parameters));
-    let expansion = match class.allow_volume_expansion {
-        None => "<unset>",
-        Some(true) => condition::TRUE,
-        Some(false) => condition::FALSE,
-    };
+    let expansion = class.allow_volume_expansion.map_or("<unset>", condition::status_of);
     description.field(0, "AllowVolumeExpansion", expansion);
     if class.mount_options.is_empty() {
         description.field(0, "MountOptions", "<none>");

@@ -1,18 +1,19 @@
 //! Services, what is behind them, and replication controllers in full.
 
-use proto::k8s::{
-    core::v1::{EndpointAddress, Endpoints, Pod, ReplicationController, Service, ServicePort},
-    discovery::v1::{Endpoint, EndpointSlice},
+use proto::{
+    Kind as _,
+    k8s::{
+        core::v1::{EndpointAddress, Endpoints, Pod, ReplicationController, Service, ServicePort},
+        discovery::v1::{Endpoint, EndpointSlice},
+    },
 };
 
-use super::{head, joined, labels, or};
+use super::{head, head_and_labels, joined, labels, or};
 use crate::output::description::Description;
 
 pub fn describe_service(description: &mut Description, service: &Service, slices: &[EndpointSlice]) {
-    let meta = service.metadata.clone().unwrap_or_default();
     let spec = service.spec.clone().unwrap_or_default();
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, service.meta());
     description.field(0, "Selector", joined(&spec.selector));
     description.field(0, "Type", or(&spec.r#type, "ClusterIP"));
     description.field_if(0, "IP Family Policy", spec.ip_family_policy.as_deref().unwrap_or_default());
@@ -82,9 +83,7 @@ pub fn describe_controller(description: &mut Description, controller: &Replicati
 
 /// The addresses behind a service, ready or not, and their ports.
 pub fn describe_endpoints(description: &mut Description, endpoints: &Endpoints) {
-    let meta = endpoints.metadata.clone().unwrap_or_default();
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, endpoints.meta());
     description.heading(0, "Subsets");
     let list = |addresses: &[EndpointAddress]| {
         let addresses: Vec<&str> = addresses.iter().map(|address| address.ip.as_str()).collect();
@@ -95,8 +94,7 @@ pub fn describe_endpoints(description: &mut Description, endpoints: &Endpoints) 
         description.field(1, "NotReadyAddresses", list(&subset.not_ready_addresses));
         if !subset.ports.is_empty() {
             description.heading(1, "Ports");
-            description.line(2, ["Name", "Port", "Protocol"]);
-            description.line(2, ["----", "----", "--------"]);
+            description.titles(2, &["Name", "Port", "Protocol"]);
         }
         for port in &subset.ports {
             description.line(2, [or(&port.name, "<unset>").to_owned(), port.port.to_string(), port.protocol.clone()]);
@@ -106,16 +104,13 @@ pub fn describe_endpoints(description: &mut Description, endpoints: &Endpoints) 
 }
 
 pub fn describe_slice(description: &mut Description, slice: &EndpointSlice) {
-    let meta = slice.metadata.clone().unwrap_or_default();
-    head(description, &meta);
-    labels(description, &meta);
+    head_and_labels(description, slice.meta());
     description.field(0, "AddressType", &slice.address_type);
     if slice.ports.is_empty() {
         description.line(0, ["Ports: <unset>"]);
     } else {
         description.heading(0, "Ports");
-        description.line(1, ["Name", "Port", "Protocol"]);
-        description.line(1, ["----", "----", "--------"]);
+        description.titles(1, &["Name", "Port", "Protocol"]);
     }
     for port in &slice.ports {
         let number = port.port.map_or_else(|| "<unset>".to_owned(), |port| port.to_string());

@@ -283,17 +283,14 @@ fn timestamp(seconds: i64) -> String {
 }
 
 fn addresses(endpoints: &Endpoints) -> Vec<String> {
-    let of_subset = |subset: &proto::k8s::core::v1::EndpointSubset| {
-        let ports: Vec<i32> = subset.ports.iter().map(|port| port.port).collect();
-        let hosts = subset.addresses.iter().map(|address| address.ip.clone());
-        hosts
-            .flat_map(|host| ports.iter().map(move |port| (host.clone(), *port)).collect::<Vec<_>>())
-            .filter_map(|(host, port)| {
-                Some(format!("https://{}", process_runtime::tls::authority(&host, port.try_into().ok()?)))
-            })
-            .collect::<Vec<_>>()
-    };
-    endpoints.subsets.iter().flat_map(of_subset).collect()
+    let mut servers = Vec::new();
+    for subset in &endpoints.subsets {
+        for address in &subset.addresses {
+            let ports = subset.ports.iter().filter_map(|port| u16::try_from(port.port).ok());
+            servers.extend(ports.map(|port| format!("https://{}", process_runtime::tls::authority(&address.ip, port))));
+        }
+    }
+    servers
 }
 
 async fn status_of(config: &Config, server: String) -> (String, Result<StatusResponse, String>, Option<Problem>) {

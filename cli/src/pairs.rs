@@ -1,5 +1,7 @@
 //! Arguments that change pairs: `KEY=VALUE` sets a key, `KEY-` removes it.
 
+use std::collections::BTreeMap;
+
 use anyhow::bail;
 
 /// Pairs to set and keys to remove, in the order of the arguments.
@@ -63,6 +65,11 @@ pub fn parse(changes: &[String], what: &str) -> anyhow::Result<Pairs> {
         bail!("invalid {what} format: {}", invalid.join(", "));
     }
     Ok(pairs)
+}
+
+/// The labels that `KEY=VALUE` words set.
+pub fn labels(words: &[String]) -> anyhow::Result<BTreeMap<String, String>> {
+    Ok(parse(words, "label")?.set.into_iter().collect())
 }
 
 #[cfg(test)]

@@ -39,6 +39,7 @@ const SERVED_INTERVAL: Duration = Duration::from_millis(50);
 /// The level of `-v` from which kubectl prints its requests.
 const REQUESTS_VERBOSITY: u32 = 6;
 
+#[derive(Default)]
 pub struct Session {
     connection: Connection,
     access: OnceCell<Access>,
@@ -59,17 +60,7 @@ pub struct Session {
 
 impl Session {
     pub fn new(connection: Connection) -> Self {
-        Self {
-            connection,
-            access: OnceCell::new(),
-            channel: OnceCell::new(),
-            node_channel: OnceCell::new(),
-            rest_channel: OnceCell::new(),
-            aggregated: OnceCell::new(),
-            resources: tokio::sync::OnceCell::new(),
-            warnings: RefCell::default(),
-            skips_delays: false,
-        }
+        Self { connection, ..Self::default() }
     }
 
     /// The warnings so far.
@@ -83,6 +74,12 @@ impl Session {
         if !warnings.contains(&warning) {
             warnings.push(warning);
         }
+    }
+
+    /// Records the warnings in the metadata of a response.
+    pub fn warn_of(&self, metadata: &tonic::metadata::MetadataMap) {
+        let warnings = metadata.get_all("warning").iter().filter_map(|text| text.to_str().ok());
+        warnings.for_each(|text| self.warn(text.to_owned()));
     }
 
     /// Prints a request that has been answered, if `-v` asks for that.

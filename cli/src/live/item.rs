@@ -299,26 +299,23 @@ impl Item {
         Labels::of(selector).ok()
     }
 
-    fn images(&self) -> String {
-        fn of(template: Option<&PodTemplateSpec>) -> String {
-            let containers =
-                template.and_then(|template| template.spec.as_ref()).map(|spec| spec.containers.as_slice());
-            let images = containers.unwrap_or_default().iter().map(|container| container.image.as_str());
-            images.collect::<Vec<_>>().join(",")
-        }
+    fn template(&self) -> Option<&PodTemplateSpec> {
         match self {
-            Self::Deployment(one) => of(one.spec.as_ref().and_then(|spec| spec.template.as_ref())),
-            Self::StatefulSet(one) => of(one.spec.as_ref().and_then(|spec| spec.template.as_ref())),
-            Self::DaemonSet(one) => of(one.spec.as_ref().and_then(|spec| spec.template.as_ref())),
-            Self::ReplicaSet(one) => of(one.spec.as_ref().and_then(|spec| spec.template.as_ref())),
-            Self::ReplicationController(one) => of(one.spec.as_ref().and_then(|spec| spec.template.as_ref())),
-            Self::Job(one) => of(one.spec.as_ref().and_then(|spec| spec.template.as_ref())),
-            Self::CronJob(one) => {
-                let template = one.spec.as_ref().and_then(|spec| spec.job_template.as_ref());
-                of(template.and_then(|template| template.spec.as_ref()?.template.as_ref()))
-            }
-            Self::Node(_) | Self::Namespace(_) | Self::Pod(_) | Self::Event(_) => String::new(),
+            Self::Deployment(one) => one.spec.as_ref()?.template.as_ref(),
+            Self::StatefulSet(one) => one.spec.as_ref()?.template.as_ref(),
+            Self::DaemonSet(one) => one.spec.as_ref()?.template.as_ref(),
+            Self::ReplicaSet(one) => one.spec.as_ref()?.template.as_ref(),
+            Self::ReplicationController(one) => one.spec.as_ref()?.template.as_ref(),
+            Self::Job(one) => one.spec.as_ref()?.template.as_ref(),
+            Self::CronJob(one) => one.spec.as_ref()?.job_template.as_ref()?.spec.as_ref()?.template.as_ref(),
+            Self::Node(_) | Self::Namespace(_) | Self::Pod(_) | Self::Event(_) => None,
         }
+    }
+
+    fn images(&self) -> String {
+        let spec = self.template().and_then(|template| template.spec.as_ref());
+        let containers = spec.into_iter().flat_map(|spec| &spec.containers);
+        containers.map(|container| container.image.as_str()).collect::<Vec<_>>().join(",")
     }
 }
 

@@ -7,6 +7,7 @@ use model::table::span;
 use ratatui::{
     Frame,
     buffer::Buffer,
+    layout::Rect,
     style::{Color, Modifier, Style},
 };
 
@@ -69,11 +70,7 @@ fn put(buffer: &mut Buffer, column: u16, line: u16, text: &str, style: Style) ->
 
 /// Fills a line with a style.
 fn paint(buffer: &mut Buffer, line: u16, style: Style) {
-    for column in 0..buffer.area.width {
-        if let Some(cell) = buffer.cell_mut((column, line)) {
-            cell.set_style(style);
-        }
-    }
+    buffer.set_style(Rect::new(0, line, buffer.area.width, 1), style);
 }
 
 fn draw_title(buffer: &mut Buffer, state: &State) {
@@ -87,11 +84,7 @@ fn draw_title(buffer: &mut Buffer, state: &State) {
     let end = put(buffer, 0, 0, &format!(" {connection}  {}  {} ", state.namespace_title(), state.cluster), TITLE);
     paint(buffer, 0, TITLE);
     if let Connection::LostAt(_) = state.connection {
-        (0..end).for_each(|column| {
-            if let Some(cell) = buffer.cell_mut((column, 0)) {
-                cell.set_style(FAILING);
-            }
-        });
+        buffer.set_style(Rect::new(0, 0, end, 1), FAILING);
     }
 }
 

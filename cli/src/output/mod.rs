@@ -178,11 +178,9 @@ pub fn print_one(
 ) -> anyhow::Result<()> {
     match format {
         Format::Name | Format::Wide => writeln!(out, "{}/{}", line_name(found.info), found.meta()?.name)?,
-        Format::Yaml => {
-            out.raw().write_all(objects::yaml::to_string(&found.shown_value(with_managed_fields)?).as_bytes())?
+        Format::Yaml | Format::Json | Format::Kyaml => {
+            print_value(out, format, &found.shown_value(with_managed_fields)?)?
         }
-        Format::Json => writeln!(out.raw(), "{}", json(&found.shown_value(with_managed_fields)?))?,
-        Format::Kyaml => print_value(out, format, &found.shown_value(with_managed_fields)?)?,
         Format::Template(_) | Format::CustomColumns(_) => print_value(out, format, &found.shown_value(true)?)?,
     }
     Ok(())

@@ -113,18 +113,8 @@ impl Session {
         self.send_patch(target, kind, patch, options, false).await
     }
 
-    /// Server-side apply of a configuration in JSON or YAML.
-    pub async fn apply(
-        &self,
-        target: Target,
-        config: Vec<u8>,
-        options: api::WriteOptions,
-        force: bool,
-    ) -> anyhow::Result<Object> {
-        self.send_patch(target, Type::Apply, config, options, force).await
-    }
-
-    async fn send_patch(
+    /// With `force`, a server-side apply takes over conflicting fields.
+    pub async fn send_patch(
         &self,
         target: Target,
         kind: Type,
@@ -155,9 +145,7 @@ impl Session {
         call: LocalBoxFuture<'_, Result<tonic::Response<Object>, tonic::Status>>,
     ) -> anyhow::Result<Object> {
         let response = self.logged(verb, target, async { call.await.map_err(Error::from) }.boxed_local()).await?;
-        for warning in response.metadata().get_all("warning").iter().filter_map(|text| text.to_str().ok()) {
-            self.warn(warning.to_owned());
-        }
+        self.warn_of(response.metadata());
         Ok(response.into_inner())
     }
 

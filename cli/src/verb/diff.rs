@@ -194,20 +194,12 @@ fn mask_at(pointer: &str, before: Option<&mut Value>, after: Option<&mut Value>)
 fn compare(live: &Path, merged: &Path, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
     let external = std::env::var("KUBECTL_EXTERNAL_DIFF").unwrap_or_default();
     let mut words = external.split_whitespace();
-    let mut command = match words.next() {
-        Some(program) => {
-            let mut command = Command::new(program);
-            command.args(words.filter(is_safe));
-            command
-        }
-        None => {
-            let mut command = Command::new("diff");
-            command.args(["-u", "-N"]);
-            command
-        }
+    let (program, arguments) = match words.next() {
+        Some(program) => (program, words.filter(is_safe).collect()),
+        None => ("diff", vec!["-u", "-N"]),
     };
-    let program = command.get_program().to_string_lossy().into_owned();
-    let output = command
+    let output = Command::new(program)
+        .args(arguments)
         .arg(live)
         .arg(merged)
         .output()

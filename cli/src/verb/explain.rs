@@ -50,7 +50,8 @@ impl Explain {
         for part in path.split('.').filter(|part| !part.is_empty()) {
             let inside = message
                 .ok_or_else(|| anyhow!("field {part:?} does not exist: {} is not an object", type_of_field(field)))?;
-            let found = schema().json_field(inside, part).ok_or_else(|| unknown(inside, part))?;
+            let names = schema().json_fields(inside).into_iter().map(|field| field.json_name.to_owned());
+            let found = schema().json_field(inside, part).ok_or_else(|| unknown(part, names))?;
             (field, message) = (Some(found), message_of(found));
         }
 
@@ -158,8 +159,7 @@ fn message_of(field: &Field) -> Option<MessageId> {
     }
 }
 
-fn unknown(message: MessageId, part: &str) -> anyhow::Error {
-    let names = schema().json_fields(message).into_iter().map(|field| field.json_name.to_owned());
+fn unknown(part: &str, names: impl IntoIterator<Item = String>) -> anyhow::Error {
     match resource::nearest(part, names) {
         Some(near) => anyhow!("field {part:?} does not exist: did you mean {near:?}?"),
         None => anyhow!("field {part:?} does not exist"),

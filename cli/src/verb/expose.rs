@@ -91,7 +91,7 @@ impl Expose {
         let name: String = self.name.clone().unwrap_or_else(|| meta.name.chars().take(NAME_LENGTH_MAX).collect());
         let selector = match self.selector.is_empty() {
             true => selector(&qualified_kind(object.info), &value)?,
-            false => labels(&self.selector)?,
+            false => pairs::labels(&self.selector)?,
         };
         let ports = self.ports(ports(&value))?;
         if ports.is_empty() && self.cluster_ip.as_deref() != Some("None") {
@@ -115,7 +115,7 @@ impl Expose {
             spec["externalIPs"] = json!([address]);
         }
         let mut metadata = json!({"name": name});
-        let labels = if self.labels.is_empty() { meta.labels } else { labels(&self.labels)? };
+        let labels = if self.labels.is_empty() { meta.labels } else { pairs::labels(&self.labels)? };
         if !labels.is_empty() {
             metadata["labels"] = json!(labels);
         }
@@ -150,10 +150,6 @@ impl Expose {
         }
         Ok(listed)
     }
-}
-
-fn labels(pairs: &[String]) -> anyhow::Result<BTreeMap<String, String>> {
-    Ok(pairs::parse(pairs, "label")?.set.into_iter().collect())
 }
 
 /// The labels that select the pods of an object.

@@ -190,10 +190,7 @@ impl Logs {
         let mut writers = Vec::new();
         for (at, request) in requests.into_iter().enumerate() {
             // Write whole lines, so that several streams do not mix within one.
-            writers.push(Prefixed { prefix: String::new(), rest: Vec::new(), by_line: true });
-            if self.prefix {
-                writers[at] = Prefixed::of(Some(&request));
-            }
+            writers.push(Prefixed { by_line: true, ..Prefixed::of(self.prefix.then_some(&request)) });
             match session.node_client()?.logs(request).await {
                 Ok(stream) => all.push(stream.into_inner().map(move |message| (at, message))),
                 Err(status) => self.failed(Error::from(status).into(), streams)?,
@@ -264,12 +261,7 @@ pub fn container_of(pod: &Pod, asked: Option<&String>, streams: &mut Streams<'_>
     let name = pod.metadata.as_ref().map_or("", |meta| meta.name.as_str());
     let names = || pod::containers(pod).map(|container| container.name.as_str()).collect::<Vec<_>>();
     if let Some(asked) = asked {
-        let is_there = pod::container(pod, asked).is_some()
-            || pod::spec(pod)
-                .ephemeral_containers
-                .iter()
-                .any(|one| one.ephemeral_container_common.as_ref().is_some_and(|common| common.name == *asked));
-        if !is_there {
+        if !pod::container_names(pod).any(|name| name == asked) {
             bail!("container {asked} is not valid for pod {name}: choose one of {}", names().join(", "));
         }
         return Ok(asked.clone());

@@ -38,10 +38,8 @@ impl Version {
                 }
             }
         }
-        match server {
-            Some(Err(error)) => Err(error.into()),
-            _ => Ok(()),
-        }
+        server.transpose()?;
+        Ok(())
     }
 }
 

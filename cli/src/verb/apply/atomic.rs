@@ -137,7 +137,7 @@ impl Apply {
             }
             sent => sent.context("nothing was applied")?,
         };
-        show_warnings(session, &response);
+        session.warn_of(response.metadata());
         let (answer, mut failures, mut printed) = (response.into_inner(), Failures::default(), Vec::new());
         for (one, result) in planned.iter().zip(answer.results) {
             result.warnings.into_iter().for_each(|warning| session.warn(warning));
@@ -263,12 +263,7 @@ async fn delete_all(session: &Session, pruned: &[Planned], dry_run: bool) -> any
     let writes = pruned.iter().map(|one| Write { request: Some(one.request.clone()) }).collect();
     let response =
         session.client()?.transactions().commit(CommitRequest { writes, dry_run }).await.map_err(Error::from)?;
-    show_warnings(session, &response);
+    session.warn_of(response.metadata());
     let failure = response.into_inner().results.into_iter().find_map(|result| result.failure);
     failure.map_or(Ok(()), |status| Err(Error::from_status(status).into()))
-}
-
-fn show_warnings<T>(session: &Session, response: &tonic::Response<T>) {
-    let warnings = response.metadata().get_all("warning").iter().filter_map(|text| text.to_str().ok());
-    warnings.for_each(|text| session.warn(text.to_owned()));
 }

@@ -68,7 +68,7 @@ impl Apply {
         let body = manifest.value.to_string().into_bytes();
         let target =
             api_client::Target { subresource: self.subresource.clone().unwrap_or_default(), ..manifest.target() };
-        let sent = session.apply(target, body, options, self.server_side_flags.force_conflicts).await;
+        let sent = session.send_patch(target, Type::Apply, body, options, self.server_side_flags.force_conflicts).await;
         let object = sent.map_err(|error| if is_conflict(&error) { explained(error) } else { error });
         Ok(ResourceObject::of_answer(manifest.info, object?))
     }

@@ -119,8 +119,7 @@ impl ClusterRole {
     pub async fn object(&self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<Value> {
         let mut object = json!({"apiVersion": API_VERSION, "kind": "ClusterRole", "metadata": {"name": self.name}});
         if !self.aggregation_rule.is_empty() {
-            let labels = crate::pairs::parse(&self.aggregation_rule, "label")?.set;
-            let labels: BTreeMap<String, String> = labels.into_iter().collect();
+            let labels = crate::pairs::labels(&self.aggregation_rule)?;
             object["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": labels}]});
             object["rules"] = json!([]);
             return Ok(object);

@@ -66,8 +66,7 @@ impl Quota {
 
 impl Budget {
     pub fn object(&self) -> anyhow::Result<Value> {
-        let labels: std::collections::BTreeMap<String, String> =
-            crate::pairs::parse(&self.selector, "label")?.set.into_iter().collect();
+        let labels = crate::pairs::labels(&self.selector)?;
         let mut spec = json!({"selector": {"matchLabels": labels}});
         for (field, flag, amount) in [
             ("minAvailable", "min-available", &self.min_available),

@@ -2,14 +2,14 @@
 
 use std::io::Write;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::Context as _;
 use proto::{
     codec::ResourceInfo,
     k8s::apiextensions::v1::{CustomResourceDefinition, JsonSchemaProps},
 };
 
-use super::{print_resource, wrapped};
-use crate::{output::Streams, resource, session::Session};
+use super::{print_resource, unknown, wrapped};
+use crate::{output::Streams, session::Session};
 
 /// What every object has, beside its schema.
 const COMMON: &[(&str, &str, &str)] = &[
@@ -42,7 +42,7 @@ pub async fn explain(
     let (mut found, mut field) = (&schema, None);
     for part in path.split('.').filter(|part| !part.is_empty()) {
         let parent = fields_of(found);
-        let inner = parent.properties.get(part).ok_or_else(|| unknown(parent, part))?;
+        let inner = parent.properties.get(part).ok_or_else(|| unknown(part, parent.properties.keys().cloned()))?;
         field = Some((part, is_required(parent, part)));
         found = inner;
     }
@@ -67,13 +67,6 @@ fn fields_of(schema: &JsonSchemaProps) -> &JsonSchemaProps {
     let items = schema.items.as_ref().and_then(|items| items.schema.as_deref());
     let values = schema.additional_properties.as_ref().and_then(|additional| additional.schema.as_deref());
     items.or(values).map_or(schema, fields_of)
-}
-
-fn unknown(schema: &JsonSchemaProps, part: &str) -> anyhow::Error {
-    match resource::nearest(part, schema.properties.keys().cloned()) {
-        Some(near) => anyhow!("field {part:?} does not exist: did you mean {near:?}?"),
-        None => anyhow!("field {part:?} does not exist"),
-    }
 }
 
 fn is_required(schema: &JsonSchemaProps, name: &str) -> &'static str {

@@ -31,12 +31,7 @@ pub fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps:
     let (object, spec) = (ObjectRef::of(autoscaler), autoscaler.spec.clone().unwrap_or_default());
     let status = autoscaler.status.clone().unwrap_or_default();
     let target = spec.scale_target_ref.clone().unwrap_or_default();
-    let target = ObjectRef {
-        api_version: target.api_version,
-        kind: target.kind,
-        namespace: object.namespace.clone(),
-        name: target.name,
-    };
+    let target = ObjectRef::new(&target.api_version, &target.kind, &object.namespace, &target.name);
     let is = |kind: &str, wanted: &str| find(&status.conditions, kind).filter(|condition| condition.status == wanted);
     if status.conditions.is_empty() {
         steps.problem(object.clone(), "has no status yet");

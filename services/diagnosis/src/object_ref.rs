@@ -18,17 +18,16 @@ pub struct ObjectRef {
 }
 
 impl ObjectRef {
+    pub(crate) fn new(api_version: &str, kind: &str, namespace: &str, name: &str) -> Self {
+        Self { api_version: api_version.into(), kind: kind.into(), namespace: namespace.into(), name: name.into() }
+    }
+
     pub fn of<K: Kind>(object: &K) -> Self {
         Self::named::<K>(&object.meta().namespace, &object.meta().name)
     }
 
     pub fn named<K: Kind>(namespace: &str, name: &str) -> Self {
-        Self {
-            api_version: K::API_VERSION.to_owned(),
-            kind: K::KIND.to_owned(),
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-        }
+        Self::new(K::API_VERSION, K::KIND, namespace, name)
     }
 }
 

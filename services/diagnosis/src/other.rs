@@ -30,12 +30,7 @@ const UNWANTED: [&str; 5] = [condition::FAILED, "Degraded", "Stalled", "Error", 
 
 pub fn explain(snapshot: &Snapshot, found: &DynamicObject, steps: &mut Steps) -> Option<Cause> {
     let meta = &found.metadata;
-    let object = ObjectRef {
-        api_version: found.api_version.clone(),
-        kind: found.kind.clone(),
-        namespace: meta.namespace.clone(),
-        name: meta.name.clone(),
-    };
+    let object = ObjectRef::new(&found.api_version, &found.kind, &meta.namespace, &meta.name);
     if is_deleting(meta) {
         return Some(finalizer::explain(snapshot, &object, meta, steps));
     }

@@ -28,12 +28,7 @@ pub fn template_owner(pod: &Pod) -> ObjectRef {
     if let Some(cron) = cron_job(&owner.name).filter(|_| owner.kind == Job::KIND) {
         return ObjectRef::named::<CronJob>(&meta.namespace, cron);
     }
-    ObjectRef {
-        api_version: owner.api_version.clone(),
-        kind: owner.kind.clone(),
-        namespace: meta.namespace.clone(),
-        name: owner.name.clone(),
-    }
+    ObjectRef::new(&owner.api_version, &owner.kind, &meta.namespace, &owner.name)
 }
 
 /// `backup-28391234`

@@ -393,11 +393,8 @@ impl Snapshot {
     pub fn metadata(&self, target: &Target) -> Vec<(ObjectRef, &ObjectMeta)> {
         self.is_known(Query::Objects(target.clone()));
         let others = self.others.iter().filter(|(key, _)| key[0] == target.group && key[1] == target.resource);
-        let named = |object: &DynamicObject| ObjectRef {
-            api_version: object.api_version.clone(),
-            kind: object.kind.clone(),
-            namespace: object.metadata.namespace.clone(),
-            name: object.metadata.name.clone(),
+        let named = |object: &DynamicObject| {
+            ObjectRef::new(&object.api_version, &object.kind, &object.metadata.namespace, &object.metadata.name)
         };
         let others = others.map(|(_, object)| (named(object), &object.metadata));
         let all = self.tables.metadata(&target.group, &target.resource).into_iter().chain(others);

@@ -71,12 +71,7 @@ impl ObjectPlan {
     pub(super) fn of(declared: &Declared) -> Self {
         let Declared { change, object, refusal } = declared;
         let meta = envelope::metadata(&object.raw).unwrap_or_default();
-        let object = ObjectRef {
-            api_version: object.api_version.clone(),
-            kind: object.kind.clone(),
-            namespace: meta.namespace,
-            name: meta.name,
-        };
+        let object = ObjectRef::new(&object.api_version, &object.kind, &meta.namespace, &meta.name);
         Self { object, change: *change, refusal: refusal.clone(), ..Self::default() }
     }
 }

@@ -48,12 +48,8 @@ pub fn of_replica_set(snapshot: &Snapshot, set: &ReplicaSet, steps: &mut Steps) 
         None => last,
     };
     let object = ObjectRef::of(set);
-    let deployment = controller_of(set.meta()).map(|owner| ObjectRef {
-        api_version: owner.api_version.clone(),
-        kind: owner.kind.clone(),
-        namespace: object.namespace.clone(),
-        name: owner.name.clone(),
-    });
+    let deployment = controller_of(set.meta())
+        .map(|owner| ObjectRef::new(&owner.api_version, &owner.kind, &object.namespace, &owner.name));
     let replicas = Replicas {
         template: deployment.unwrap_or_else(|| object.clone()),
         object,

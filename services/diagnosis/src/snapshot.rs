@@ -163,9 +163,8 @@ pub struct Snapshot {
     /// Objects of all other kinds, by group, resource, namespace and name.
     others: BTreeMap<[String; 4], Arc<DynamicObject>>,
     resources: Vec<Target>,
-    logs: HashMap<Query, String>,
-    ports: HashMap<Query, Result<(), String>>,
-    reached: HashMap<Query, Result<Vec<String>, String>>,
+    /// Logs, and the results of connection attempts.
+    from_nodes: HashMap<Query, QueryResult>,
     /// What was read; or why it could not be, which is empty where the user may not read it.
     answers: HashMap<Query, Result<(), String>>,
     /// What explanations have asked for in vain; also those of copies.
@@ -236,16 +235,8 @@ impl Snapshot {
                 self.resources = resources;
                 Ok(())
             }
-            Ok(QueryResult::Log(text)) => {
-                self.logs.insert(query.clone(), text);
-                Ok(())
-            }
-            Ok(QueryResult::Port(accepted)) => {
-                self.ports.insert(query.clone(), accepted);
-                Ok(())
-            }
-            Ok(QueryResult::Reach(reached)) => {
-                self.reached.insert(query.clone(), reached);
+            Ok(result) => {
+                self.from_nodes.insert(query.clone(), result);
                 Ok(())
             }
             // A resource that the server does not have has no objects.
@@ -286,9 +277,7 @@ impl Snapshot {
             tables: self.tables.clone(),
             others: self.others.clone(),
             resources: self.resources.clone(),
-            logs: self.logs.clone(),
-            ports: self.ports.clone(),
-            reached: self.reached.clone(),
+            from_nodes: self.from_nodes.clone(),
             answers: self.answers.clone(),
             is_whole: self.is_whole,
             tries_ports: self.tries_ports,
@@ -430,26 +419,29 @@ impl Snapshot {
         events.into_iter().filter(|event| event.r#type == WARNING).find(is_such)
     }
 
+    /// A node's response. If there is none, `may_ask` records the query as missing.
+    fn node_result(&self, query: Query, may_ask: bool) -> Option<&QueryResult> {
+        let known = self.from_nodes.get(&query);
+        if known.is_none() && may_ask {
+            self.is_known(query);
+        }
+        known
+    }
+
     /// The last lines of a container's log; `None` if it cannot be read.
     pub fn log(&self, pod: &Pod, container: &str, is_previous: bool) -> Option<&str> {
         let (namespace, name) = (pod.meta().namespace.clone(), pod.meta().name.clone());
         let query = Query::Log { namespace, pod: name, container: container.to_owned(), is_previous };
-        let known = self.logs.get(&query);
-        if known.is_none() {
-            self.is_known(query);
-        }
-        known.map(|log| log.trim_end())
+        let QueryResult::Log(log) = self.node_result(query, true)? else { return None };
+        Some(log.trim_end())
     }
 
     /// Whether a TCP port of a pod accepts connections, or why not; `None` if that is not known.
     pub fn port(&self, pod: &Pod, port: i32, at_localhost: bool) -> Option<Result<(), &str>> {
         let (namespace, name) = (pod.meta().namespace.clone(), pod.meta().name.clone());
         let query = Query::Port { namespace, pod: name, port, at_localhost };
-        let known = self.ports.get(&query);
-        if known.is_none() && self.tries_ports {
-            self.is_known(query);
-        }
-        known.map(|accepted| accepted.as_ref().copied().map_err(String::as_str))
+        let QueryResult::Port(accepted) = self.node_result(query, self.tries_ports)? else { return None };
+        Some(accepted.as_ref().copied().map_err(String::as_str))
     }
 
     /// Namespace and name of the pod from which Services are tried, if one was named.
@@ -461,11 +453,8 @@ impl Snapshot {
     pub fn reach(&self, pod: &Pod, destination: Destination) -> Option<Result<&[String], &str>> {
         let (namespace, name) = (pod.meta().namespace.clone(), pod.meta().name.clone());
         let query = Query::Reach { namespace, pod: name, destination };
-        let known = self.reached.get(&query);
-        if known.is_none() && self.tries_ports {
-            self.is_known(query);
-        }
-        known.map(|reached| reached.as_ref().map(Vec::as_slice).map_err(String::as_str))
+        let QueryResult::Reach(reached) = self.node_result(query, self.tries_ports)? else { return None };
+        Some(reached.as_ref().map(Vec::as_slice).map_err(String::as_str))
     }
 
     /// The cluster as the scheduler sees it; `None` if nodes or pods are not known.

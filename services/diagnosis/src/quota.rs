@@ -1,9 +1,9 @@
 //! Which limits of a ResourceQuota are reached.
 
-use objects::resources::Resources;
 use proto::k8s::core::v1::ResourceQuota;
 
 use crate::{
+    refusal::quota::{hard, used},
     remedies::argument,
     report::ObjectRef,
     snapshot::Snapshot,
@@ -12,8 +12,7 @@ use crate::{
 
 pub fn explain(_: &Snapshot, quota: &ResourceQuota, steps: &mut Steps) -> Option<Cause> {
     let object = ObjectRef::of(quota);
-    let hard = quota.spec.as_ref().map(|spec| Resources::of(&spec.hard)).unwrap_or_default();
-    let used = quota.status.as_ref().map(|status| Resources::of(&status.used)).unwrap_or_default();
+    let (hard, used) = (hard(quota), used(quota));
     let is_reached = |(name, limit): &(&String, &_)| used.get(name) >= **limit;
     let reached: Vec<String> =
         hard.0.iter().filter(is_reached).map(|(name, limit)| format!("{} of {limit} {name}", used.get(name))).collect();

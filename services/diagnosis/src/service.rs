@@ -25,12 +25,10 @@ use crate::{
     network_policy, pod,
     report::ObjectRef,
     snapshot::Snapshot,
-    steps::{Cause, Steps, quoted},
+    steps::{Cause, Steps, listed, quoted},
 };
 
 const HEADLESS: &str = "None";
-/// Endpoints that are shown.
-const SHOWN_MAX: usize = 5;
 
 type Labels = BTreeMap<String, String>;
 
@@ -154,7 +152,7 @@ fn ready_addresses(slices: &[&Arc<EndpointSlice>]) -> Vec<String> {
 fn without_selector(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> Option<Cause> {
     let addresses = ready_addresses(&slices(snapshot, object)?);
     if !addresses.is_empty() {
-        steps.ok(object.clone(), format!("has no selector; its EndpointSlices list {}", shown(&addresses)));
+        steps.ok(object.clone(), format!("has no selector; its EndpointSlices list {}", listed(&addresses)));
         return None;
     }
     steps.problem(object.clone(), "has no selector and no EndpointSlice with addresses");
@@ -166,13 +164,6 @@ fn without_selector(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) 
             )
             .advise(format!("Or create an EndpointSlice with the label {SERVICE_NAME}={}", object.name)),
     )
-}
-
-/// The first ones of a list.
-fn shown(items: &[String]) -> String {
-    let rest = items.len().saturating_sub(SHOWN_MAX);
-    let first = items[..items.len() - rest].join(", ");
-    if rest > 0 { format!("{first} and {rest} more") } else { first }
 }
 
 /// Nodes forward only to the addresses in EndpointSlices.
@@ -199,7 +190,7 @@ fn endpoints(
         1 => "; 1 more pod is not ready and does not receive traffic".to_owned(),
         unready => format!("; {unready} more pods are not ready and do not receive traffic"),
     };
-    steps.ok(ObjectRef::of(&***slice), format!("nodes forward to {}{unready}", shown(&addresses)));
+    steps.ok(ObjectRef::of(&***slice), format!("nodes forward to {}{unready}", listed(&addresses)));
     None
 }
 
@@ -221,7 +212,7 @@ fn from_outside(
         nodes.sort();
         nodes.dedup();
         let finding =
-            format!("only nodes that run its pods accept external traffic (externalTrafficPolicy): {}", shown(&nodes));
+            format!("only nodes that run its pods accept external traffic (externalTrafficPolicy): {}", listed(&nodes));
         steps.ok(object.clone(), finding);
     }
     if !is_balanced {
@@ -231,7 +222,7 @@ fn from_outside(
         load_balancer::ingress(service).iter().map(|at| if at.ip.is_empty() { &at.hostname } else { &at.ip });
     let addresses: Vec<String> = addresses.cloned().collect();
     if !addresses.is_empty() {
-        steps.ok(object, format!("external address {}", shown(&addresses)));
+        steps.ok(object, format!("external address {}", listed(&addresses)));
         return None;
     }
     steps.problem(object.clone(), "works inside the cluster, but has no external address");

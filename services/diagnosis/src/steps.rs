@@ -24,6 +24,8 @@ pub struct Cause {
 
 /// Characters of a cluster's message that are shown.
 const MESSAGE_CHARS_MAX: usize = 400;
+/// Names that the text has of one kind, or of one finding.
+const NAMES_MAX: usize = 5;
 
 impl Steps {
     /// Adds an object that works.
@@ -96,6 +98,15 @@ pub fn quoted(message: &str) -> String {
 pub fn counted(count: impl ToString, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+/// "a, b, c, d, e and 2 more"
+pub fn listed(names: &[impl AsRef<str>]) -> String {
+    let shown = names.iter().take(NAMES_MAX).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
 }
 
 impl Cause {

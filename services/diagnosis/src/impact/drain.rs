@@ -14,11 +14,8 @@ use proto::{
     },
 };
 
-use super::{
-    report::listed,
-    trial::{Trial, is_of_node, taint},
-};
-use crate::{remedies::template_owner, report::ObjectRef};
+use super::trial::{Trial, is_of_node, taint};
+use crate::{remedies::template_owner, report::ObjectRef, steps::listed};
 
 /// A budget, and its status at this point of the drain.
 struct Budget<'a> {

@@ -7,11 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     plan::PodPlan,
     report::{ObjectRef, Step},
-    steps::{counted, printable},
+    steps::{counted, listed, printable},
 };
-
-/// Names that the text has of one kind, or of one finding.
-const NAMES_MAX: usize = 5;
 
 /// What a disruption would do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,15 +77,6 @@ impl Impact {
             }
         }
         Ok(())
-    }
-}
-
-/// "a, b, c, d, e and 2 more"
-pub fn listed(names: &[impl AsRef<str>]) -> String {
-    let shown = names.iter().take(NAMES_MAX).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(NAMES_MAX) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
     }
 }
 

@@ -15,8 +15,8 @@ use proto::{
     },
 };
 
-use super::{report::listed, trial::Trial};
-use crate::{configuration, ingress, refusal::webhook, remedies::template_owner, report::ObjectRef};
+use super::trial::Trial;
+use crate::{configuration, ingress, refusal::webhook, remedies::template_owner, report::ObjectRef, steps::listed};
 
 /// Services whose ready pods may all be down at once.
 pub fn of_services(trial: &mut Trial<'_>) {

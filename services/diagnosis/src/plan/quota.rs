@@ -12,7 +12,10 @@ use proto::{
 };
 
 use super::Declared;
-use crate::snapshot::Snapshot;
+use crate::{
+    refusal::quota::{hard, used},
+    snapshot::Snapshot,
+};
 
 /// What is left of each quota.
 #[derive(Clone, Default)]
@@ -77,10 +80,6 @@ impl Quotas {
 
 impl Used {
     fn of(quota: &ResourceQuota) -> Self {
-        Self {
-            hard: quota.spec.as_ref().map(|spec| Resources::of(&spec.hard)).unwrap_or_default(),
-            used: quota.status.as_ref().map(|status| Resources::of(&status.used)).unwrap_or_default(),
-            quota: quota.clone(),
-        }
+        Self { hard: hard(quota), used: used(quota), quota: quota.clone() }
     }
 }

@@ -112,10 +112,8 @@ impl fmt::Display for Plan {
         let (all, unfit) = (self.pods().count(), self.pods().filter(|pod| !pod.problem.is_empty()).count());
         let refused = self.objects.iter().filter(|one| !one.refusal.is_empty()).count();
         writeln!(out)?;
-        match refused {
-            0 => {}
-            1 => write!(out, "1 object would be rejected. ")?,
-            refused => write!(out, "{refused} objects would be rejected. ")?,
+        if refused > 0 {
+            write!(out, "{} would be rejected. ", counted(refused, "object"))?;
         }
         match (all, unfit) {
             _ if !self.is_placed => write!(out, "Pod placement is unknown.")?,
@@ -133,15 +131,11 @@ impl fmt::Display for Plan {
     }
 }
 
-fn pods(count: usize) -> String {
-    counted(count, "pod")
-}
-
 impl ObjectPlan {
     fn write_pods(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let each_run = if self.is_periodic { "each run: " } else { "" };
         if self.replaced > 0 {
-            writeln!(out, "  replaces {}", pods(self.replaced))?;
+            writeln!(out, "  replaces {}", counted(self.replaced, "pod"))?;
         }
         let mut by_node: BTreeMap<&str, Vec<&PodPlan>> = BTreeMap::new();
         for pod in self.pods.iter().filter(|pod| pod.problem.is_empty()) {
@@ -167,7 +161,7 @@ impl ObjectPlan {
 /// Names, or their number where they are not known.
 fn list(planned: &[&PodPlan]) -> String {
     match planned.iter().all(|pod| pod.name.is_empty()) {
-        true => pods(planned.len()),
+        true => counted(planned.len(), "pod"),
         false => planned.iter().map(|pod| pod.name.as_str()).collect::<Vec<_>>().join(", "),
     }
 }

@@ -75,11 +75,11 @@ fn candidates<'a>(snapshot: &'a Snapshot, namespace: &str, by: Option<&DeniedBy>
         .collect()
 }
 
-fn hard(quota: &ResourceQuota) -> Resources {
+pub fn hard(quota: &ResourceQuota) -> Resources {
     quota.spec.as_ref().map(|spec| Resources::of(&spec.hard)).unwrap_or_default()
 }
 
-fn used(quota: &ResourceQuota) -> Resources {
+pub fn used(quota: &ResourceQuota) -> Resources {
     quota.status.as_ref().map(|status| Resources::of(&status.used)).unwrap_or_default()
 }
 

@@ -4,8 +4,18 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use api_client::Reflector;
 use controller_runtime::{Action, Key, Watches};
-use objects::meta::{controlled_by, controller_of, is_controlled_by, is_deleting};
-use proto::{Kind, Resource, k8s::meta::v1::ObjectMeta};
+use objects::{
+    meta::{controlled_by, controller_of, is_controlled_by, is_deleting},
+    reason,
+    selector::Labels,
+};
+use proto::{
+    Kind, Resource,
+    k8s::{
+        core::v1::{Pod, PodTemplateSpec},
+        meta::v1::ObjectMeta,
+    },
+};
 
 /// The index of objects by the uid of the owner that controls them.
 pub const BY_CONTROLLER: &str = "controller";
@@ -82,4 +92,34 @@ pub fn release<O: Kind, K: Resource + Clone>(owner: &O, object: &K) -> Action {
     let mut released = object.clone();
     released.meta_mut().owner_references.retain(|reference| reference.uid != owner.meta().uid);
     Action::update(&released).remark("released")
+}
+
+/// The pods that an owner controls, followed by the orphans that its selector matches.
+pub fn claimable_pods(caches: &Reflector, owner: &ObjectMeta, selector: &Labels) -> Vec<Arc<Pod>> {
+    let cache = caches.cache::<Pod>();
+    let mut pods = cache.by_index(BY_CONTROLLER, &owner.uid);
+    pods.retain(|pod| pod.meta().namespace == owner.namespace);
+    pods.extend(cache.select_by_index(ORPHANS, &owner.namespace, |labels| selector.matches(labels)));
+    pods
+}
+
+/// A pod that `owner` controls. The API server generates its name.
+pub fn pod_from_template(owner: &impl Kind, template: Option<&PodTemplateSpec>) -> Pod {
+    let template = template.cloned().unwrap_or_default();
+    let mut pod = Pod { metadata: template.metadata, spec: template.spec, status: None };
+    let meta = pod.meta_mut();
+    meta.name.clear();
+    meta.generate_name = format!("{}-", owner.meta().name);
+    meta.namespace.clone_from(&owner.meta().namespace);
+    meta.owner_references = vec![controlled_by(owner)];
+    pod
+}
+
+pub fn create_pod(owner: &impl Kind, pod: &Pod) -> Action {
+    let failed = (reason::FAILED_CREATE, "Error creating: ");
+    Action::create(pod).with_event(owner, ("SuccessfulCreate", "Created pod: "), failed)
+}
+
+pub fn delete_pod(owner: &impl Kind, pod: &Pod) -> Action {
+    Action::delete(pod).with_event(owner, ("SuccessfulDelete", "Deleted pod: "), ("FailedDelete", "Error deleting: "))
 }

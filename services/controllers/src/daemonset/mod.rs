@@ -23,7 +23,7 @@ use proto::{
 };
 
 use crate::{
-    ownership::{BY_CONTROLLER, ORPHANS, by_owner},
+    ownership::{by_owner, claimable_pods},
     revisions::{self, HasRevisions, owner_keys},
 };
 use failures::Failures;
@@ -59,11 +59,7 @@ impl Controller for DaemonSets {
             self.failures.lock().remove(key);
             return None;
         };
-        let (pods, selector) = (caches.cache::<Pod>(), set.selector());
-        let owned = pods.by_index(BY_CONTROLLER, &set.meta().uid);
-        let owned = owned.into_iter().filter(|pod| pod.meta().namespace == key.namespace);
-        let orphans = pods.select_by_index(ORPHANS, &key.namespace, |labels| selector.matches(labels));
-        let pods: Vec<_> = owned.chain(orphans).collect();
+        let pods = claimable_pods(caches, set.meta(), &set.selector());
         let mut failures = self.failures.lock();
         let failures = failures.entry(key.clone()).or_default();
         let failed = pods.iter().filter(|pod| phase(pod) == FAILED && !objects::pod::is_deleting(pod));

@@ -11,9 +11,8 @@ use jiff::Timestamp;
 use objects::{
     daemon_placement::{Fit, fit, node_of, pin, tolerate},
     label,
-    meta::{controlled_by, is_deleting},
+    meta::is_deleting,
     pod::{is_ready, is_scheduled, is_terminal},
-    reason,
 };
 use proto::{
     Kind,
@@ -26,7 +25,7 @@ use proto::{
 use super::rollout::{GENERATION, NodePods, Rollout};
 use crate::{
     availability::next_available,
-    ownership::{ClaimedObjects, adopt, claim, release},
+    ownership::{ClaimedObjects, adopt, claim, create_pod, delete_pod, pod_from_template, release},
     revisions::{self, HasRevisions, Revisions},
 };
 
@@ -87,7 +86,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     }
     let mut actions = status(&rollout);
     actions.extend(changes.others);
-    actions.extend(changes.deleted.into_iter().take(BURST).map(|pod| delete(set, pod)));
+    actions.extend(changes.deleted.into_iter().take(BURST).map(|pod| delete_pod(&**set, pod)));
     actions.extend(changes.created.into_iter().take(BURST).map(|node| create(set, &template, node)));
     let is_used = |revision: &ControllerRevision| {
         members.iter().any(|pod| {
@@ -105,13 +104,8 @@ fn hash_of(revision: &ControllerRevision) -> &str {
 
 /// The pod that each node gets, but for the node.
 fn template(set: &DaemonSet, hash: &str) -> Pod {
-    let template = set.template().cloned().unwrap_or_default();
-    let mut pod = Pod { metadata: template.metadata, spec: template.spec, status: None };
+    let mut pod = pod_from_template(set, set.template());
     let meta = pod.meta_mut();
-    meta.name.clear();
-    meta.generate_name = format!("{}-", set.meta().name);
-    meta.namespace.clone_from(&set.meta().namespace);
-    meta.owner_references = vec![controlled_by(set)];
     meta.labels.insert(label::CONTROLLER_REVISION_HASH.to_owned(), hash.to_owned());
     if let Some(generation) = set.meta().annotations.get(GENERATION) {
         meta.labels.insert(label::POD_TEMPLATE_GENERATION.to_owned(), generation.clone());
@@ -138,15 +132,7 @@ fn pods_by_node(pods: &[Arc<Pod>]) -> BTreeMap<&str, Vec<&Pod>> {
 fn create(set: &DaemonSet, template: &Pod, node: &str) -> Action {
     let mut pod = template.clone();
     pin(pod.spec.get_or_insert_default(), node);
-    Action::create(&pod).remark(format!("on {node}")).with_event(
-        set,
-        ("SuccessfulCreate", "Created pod: "),
-        (reason::FAILED_CREATE, "Error creating: "),
-    )
-}
-
-fn delete(set: &DaemonSet, pod: &Pod) -> Action {
-    Action::delete(pod).with_event(set, ("SuccessfulDelete", "Deleted pod: "), ("FailedDelete", "Error deleting: "))
+    create_pod(set, &pod).remark(format!("on {node}"))
 }
 
 /// The status as counted now, where it is not what is stored; and when the next pod becomes available.

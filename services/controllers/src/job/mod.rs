@@ -24,7 +24,7 @@ use proto::{
     k8s::{batch::v1::Job, core::v1::Pod},
 };
 
-use crate::ownership::{BY_CONTROLLER, ORPHANS, by_owner, owners};
+use crate::ownership::{by_owner, claimable_pods, owners};
 use backoff::Failures;
 pub use orphans::OrphanedJobPods;
 pub use plan::{Snapshot, plan};
@@ -48,11 +48,7 @@ impl Controller for Jobs {
             self.failures.lock().remove(key);
             return None;
         };
-        let (pods, selector) = (caches.cache::<Pod>(), selector(&job));
-        let owned = pods.by_index(BY_CONTROLLER, &job.meta().uid);
-        let owned = owned.into_iter().filter(|pod| pod.meta().namespace == key.namespace);
-        let orphans = pods.select_by_index(ORPHANS, &key.namespace, |labels| selector.matches(labels));
-        let pods: Vec<_> = owned.chain(orphans).collect();
+        let pods = claimable_pods(caches, job.meta(), &selector(&job));
         let mut known = self.failures.lock();
         let (uid, failures) = known.entry(key.clone()).or_default();
         if *uid != job.meta().uid {

@@ -26,7 +26,7 @@ use super::{
     pods::{self, is_terminating, is_tracked},
 };
 use crate::{
-    ownership::{ClaimedObjects, adopt, claim, release},
+    ownership::{ClaimedObjects, adopt, claim, delete_pod, release},
     time::{api_time, instant},
 };
 
@@ -94,7 +94,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
             }
         },
         Stage::Failing | Stage::Succeeding => {
-            actions.extend(pods.iter().filter(|pod| is_live(pod)).map(|pod| pods::delete(job, pod)));
+            actions.extend(pods.iter().filter(|pod| is_live(pod)).map(|pod| delete_pod(&**job, pod)));
             if pod_counts.is_final && pod_counts.status.active == 0 && pod_counts.status.terminating == Some(0) {
                 actions.extend(finish(job, &mut pod_counts.status, *now));
             }
@@ -152,7 +152,7 @@ fn manage(snapshot: &Snapshot, pod_counts: &PodCounts<'_>, pods: &[&Pod]) -> Vec
     let spec = spec(job);
     let (active, taken_back): (Vec<&Pod>, Vec<&Pod>) =
         pods.iter().copied().filter(|pod| is_live(pod)).partition(|pod| is_tracked(pod));
-    let mut actions: Vec<Action> = taken_back.iter().map(|pod| pods::delete(job, pod)).collect();
+    let mut actions: Vec<Action> = taken_back.iter().map(|pod| delete_pod(&**job, pod)).collect();
     let wanted = if spec.suspend() { 0 } else { wanted(spec, pod_counts.succeeded, active.len()) };
     let surplus = surplus(spec, &active, wanted);
     if spec.suspend() || !surplus.is_empty() {

@@ -6,9 +6,8 @@ use controller_runtime::Action;
 use objects::{
     condition,
     job::{COMPLETION_INDEX, TRACKING_FINALIZER, is_indexed, spec},
-    meta::{add_finalizer, controlled_by, has_finalizer, is_deleting, remove_finalizer},
+    meta::{add_finalizer, has_finalizer, is_deleting, remove_finalizer},
     pod::{self, phase},
-    reason,
 };
 use proto::{
     Kind,
@@ -19,6 +18,7 @@ use proto::{
 };
 
 use super::failure_policy::{Verdict, judge};
+use crate::ownership::{create_pod, pod_from_template};
 
 const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
 const IGNORED_FAILURES: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
@@ -69,15 +69,10 @@ pub fn earlier_failures(pod: &Pod) -> (i32, i32) {
 
 /// A new pod; one of an indexed Job gets an index, and learns of the failures of the pod that it replaces.
 pub fn create(job: &Job, index: Option<i32>, replaced: Option<&Pod>) -> Action {
-    let template = spec(job).template.clone().unwrap_or_default();
-    let mut pod = Pod { metadata: template.metadata, spec: template.spec, status: None };
+    let mut pod = pod_from_template(job, spec(job).template.as_ref());
     let meta = pod.meta_mut();
-    meta.name.clear();
-    meta.namespace.clone_from(&job.meta().namespace);
-    meta.owner_references = vec![controlled_by(job)];
     add_finalizer(meta, TRACKING_FINALIZER);
     let name = &job.meta().name;
-    meta.generate_name = format!("{name}-");
     if let Some(index) = index {
         let suffix = format!("-{index}-");
         meta.generate_name = format!("{}{suffix}", &name[..name.len().min(PREFIX_MAX - suffix.len())]);
@@ -99,11 +94,7 @@ pub fn create(job: &Job, index: Option<i32>, replaced: Option<&Pod>) -> Action {
             }
         }
     }
-    Action::create(&pod).with_event(
-        job,
-        ("SuccessfulCreate", "Created pod: "),
-        (reason::FAILED_CREATE, "Error creating: "),
-    )
+    create_pod(job, &pod)
 }
 
 /// The failures of an index once this pod has failed, too.
@@ -122,10 +113,6 @@ fn index_variable() -> EnvVar {
     };
     let source = EnvVarSource { field_ref: Some(field), ..Default::default() };
     EnvVar { name: INDEX_VARIABLE.to_owned(), value_from: Some(source), ..Default::default() }
-}
-
-pub fn delete(job: &Job, pod: &Pod) -> Action {
-    Action::delete(pod).with_event(job, ("SuccessfulDelete", "Deleted pod: "), ("FailedDelete", "Error deleting: "))
 }
 
 /// Lets the pod go: its end is counted, or does not matter.

@@ -17,7 +17,7 @@ use proto::{
     k8s::core::v1::{Pod, ResourceQuota},
 };
 
-use crate::ownership::{BY_CONTROLLER, ORPHANS, by_owner, owners};
+use crate::ownership::{BY_CONTROLLER, by_owner, claimable_pods, owners};
 pub use owner::ReplicaOwner;
 pub use plan::{Snapshot, plan};
 
@@ -54,11 +54,7 @@ impl<O: ReplicaOwner> Controller for Replicas<O> {
             self.failures.lock().remove(key);
             return None;
         };
-        let (pods, selector) = (caches.cache::<Pod>(), owner.selector());
-        let owned = pods.by_index(BY_CONTROLLER, &owner.meta().uid);
-        let orphans = pods.select_by_index(ORPHANS, &key.namespace, |labels| selector.matches(labels));
-        let owned = owned.into_iter().filter(|pod| pod.meta().namespace == key.namespace);
-        let all: Vec<_> = owned.chain(orphans).collect();
+        let (pods, all) = (caches.cache::<Pod>(), claimable_pods(caches, owner.meta(), &owner.selector()));
         // Only who has too many asks which go first.
         let mut pods_per_node = HashMap::new();
         if all.len() > usize::try_from(owner.replicas()).unwrap_or(0) {

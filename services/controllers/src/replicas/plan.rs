@@ -10,7 +10,7 @@ use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use objects::{
     annotation, condition,
-    meta::{controlled_by, is_controlled_by, is_deleting},
+    meta::{is_controlled_by, is_deleting},
     pod::{is_live, is_ready, is_scheduled, phase, spec, status},
     reason,
 };
@@ -25,7 +25,7 @@ use proto::{
 
 use super::owner::ReplicaOwner;
 use crate::{
-    ownership::{ClaimedObjects, adopt, claim, release},
+    ownership::{ClaimedObjects, adopt, claim, create_pod, delete_pod, pod_from_template, release},
     time::{api_time, instant},
 };
 
@@ -62,11 +62,11 @@ pub fn plan<O: ReplicaOwner>(snapshot: &Snapshot<O>) -> Vec<Action> {
 
     live.sort_by_cached_key(|pod| loss(pod, pods_per_node));
     let (removed, kept) = live.split_at(surplus);
-    actions.extend(removed.iter().map(|pod| delete(&**owner, pod)));
+    actions.extend(removed.iter().map(|pod| delete_pod(&**owner, pod)));
     let adopted = kept.iter().filter(|pod| !is_controlled_by(pod.meta(), &owner.meta().uid));
     actions.extend(adopted.map(|pod| adopt(&**owner, &***pod)));
     if missing > 0 {
-        let create = create(&**owner);
+        let create = create_pod(&**owner, &pod_from_template(&**owner, owner.template()));
         actions.extend(std::iter::repeat_n(create, missing));
     }
     actions
@@ -103,25 +103,6 @@ fn loss(pod: &Pod, pods_per_node: &HashMap<String, usize>) -> impl Ord + use<> {
 fn ready_since(pod: &Pod) -> Option<Timestamp> {
     let ready = condition::find(&status(pod).conditions, condition::READY)?;
     (ready.status == condition::TRUE).then(|| ready.last_transition_time.as_ref().map(instant)).flatten()
-}
-
-fn create<O: ReplicaOwner>(owner: &O) -> Action {
-    let template = owner.template().cloned().unwrap_or_default();
-    let mut pod = Pod { metadata: template.metadata, spec: template.spec, status: None };
-    let meta = pod.meta_mut();
-    meta.name.clear();
-    meta.generate_name = format!("{}-", owner.meta().name);
-    meta.namespace.clone_from(&owner.meta().namespace);
-    meta.owner_references = vec![controlled_by(owner)];
-    Action::create(&pod).with_event(
-        owner,
-        ("SuccessfulCreate", "Created pod: "),
-        (reason::FAILED_CREATE, "Error creating: "),
-    )
-}
-
-fn delete<O: ReplicaOwner>(owner: &O, pod: &Pod) -> Action {
-    Action::delete(pod).with_event(owner, ("SuccessfulDelete", "Deleted pod: "), ("FailedDelete", "Error deleting: "))
 }
 
 /// The conditions, with one that says why there are too few pods or too many, while they cannot be made or deleted.

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use objects::{label, meta::controlled_by};
+use objects::label;
 use proto::{
     Kind,
     k8s::{
@@ -12,6 +12,7 @@ use proto::{
 };
 
 use super::claims;
+use crate::ownership::pod_from_template;
 
 pub fn spec(set: &StatefulSet) -> &StatefulSetSpec {
     static EMPTY: std::sync::LazyLock<StatefulSetSpec> = std::sync::LazyLock::new(StatefulSetSpec::default);
@@ -42,13 +43,10 @@ pub fn revision(pod: &Pod) -> &str {
 
 /// The pod with this ordinal, from the template of this revision.
 pub fn new_pod(set: &StatefulSet, template: &PodTemplateSpec, revision: &str, ordinal: i32) -> Pod {
-    let mut pod = Pod { metadata: template.metadata.clone(), spec: template.spec.clone(), status: None };
+    let mut pod = pod_from_template(set, Some(template));
     let name = pod_name(set, ordinal);
     let meta = pod.meta_mut();
     meta.name.clone_from(&name);
-    meta.generate_name = format!("{}-", set.meta().name);
-    meta.namespace.clone_from(&set.meta().namespace);
-    meta.owner_references = vec![controlled_by(set)];
     meta.labels.insert(label::CONTROLLER_REVISION_HASH.to_owned(), revision.to_owned());
     label(&mut pod, &name, ordinal);
     let pod_spec = pod.spec.get_or_insert_default();

@@ -1,8 +1,11 @@
 //! The pods behind a Service: addresses, ports, readiness. Pure.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::collections::BTreeMap;
 
-use objects::pod::{is_deleting, is_ready, is_terminal, port_number, spec, status};
+use objects::{
+    ip_family::Family,
+    pod::{is_deleting, is_ready, is_terminal, port_number, spec, status},
+};
 use proto::{
     Kind,
     k8s::core::v1::{ObjectReference, Pod, Service, ServiceSpec},
@@ -17,16 +20,9 @@ pub struct Port {
     pub app_protocol: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum IpFamily {
-    V4,
-    V6,
-}
-
 /// A pod behind a Service.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Backend {
-    pub family: IpFamily,
     pub ip: String,
     pub hostname: String,
     pub node: String,
@@ -58,13 +54,9 @@ pub fn is_headless(service: &Service) -> bool {
 }
 
 /// The families a service wants addresses of; all its pods have, where it does not say.
-pub fn wants(service: &Service, family: IpFamily) -> bool {
+pub fn wants(service: &Service, family: Family) -> bool {
     let families = &spec_of(service).ip_families;
-    let name = match family {
-        IpFamily::V4 => "IPv4",
-        IpFamily::V6 => "IPv6",
-    };
-    families.is_empty() || families.iter().any(|wanted| wanted == name)
+    families.is_empty() || families.iter().any(|wanted| wanted == family.name())
 }
 
 /// The backends of a service by the ports they offer, in order of their addresses.
@@ -73,26 +65,21 @@ pub fn wants(service: &Service, family: IpFamily) -> bool {
 pub fn backends<'pods>(
     service: &Service,
     pods: impl Iterator<Item = &'pods Pod>,
-) -> BTreeMap<(IpFamily, Vec<Port>), Vec<Backend>> {
-    let mut by_ports: BTreeMap<(IpFamily, Vec<Port>), Vec<Backend>> = BTreeMap::new();
+) -> BTreeMap<(Family, Vec<Port>), Vec<Backend>> {
+    let mut by_ports: BTreeMap<(Family, Vec<Port>), Vec<Backend>> = BTreeMap::new();
     for pod in pods.filter(|pod| !is_terminal(pod)) {
         let Some(ports) = ports(service, pod) else { continue };
         for ip in ips(pod) {
-            let Some(family) = family(ip).filter(|family| wants(service, *family)) else { continue };
-            by_ports.entry((family, ports.clone())).or_default().push(backend(service, pod, family, ip));
+            let Some(family) = ip.parse().ok().map(Family::of).filter(|family| wants(service, *family)) else {
+                continue;
+            };
+            by_ports.entry((family, ports.clone())).or_default().push(backend(service, pod, ip));
         }
     }
     for backends in by_ports.values_mut() {
         backends.sort_by(|one, other| (&one.ip, &one.target.uid).cmp(&(&other.ip, &other.target.uid)));
     }
     by_ports
-}
-
-fn family(ip: &str) -> Option<IpFamily> {
-    match ip.parse().ok()? {
-        IpAddr::V4(_) => Some(IpFamily::V4),
-        IpAddr::V6(_) => Some(IpFamily::V6),
-    }
 }
 
 fn ips(pod: &Pod) -> Vec<&str> {
@@ -127,12 +114,11 @@ fn ports(service: &Service, pod: &Pod) -> Option<Vec<Port>> {
     (asked.is_empty() || !found.is_empty()).then_some(found)
 }
 
-fn backend(service: &Service, pod: &Pod, family: IpFamily, ip: &str) -> Backend {
+fn backend(service: &Service, pod: &Pod, ip: &str) -> Backend {
     let is_published = spec_of(service).publish_not_ready_addresses;
     let (is_serving, is_terminating) = (is_ready(pod), is_deleting(pod));
     let has_name = !spec(pod).hostname.is_empty() && spec(pod).subdomain == service.meta().name;
     Backend {
-        family,
         ip: ip.to_owned(),
         hostname: if has_name { spec(pod).hostname.clone() } else { String::new() },
         node: spec(pod).node_name.clone(),

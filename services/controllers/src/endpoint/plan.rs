@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use controller_runtime::Action;
-use objects::label;
+use objects::{ip_family::Family, label};
 use proto::{
     Kind,
     k8s::{
@@ -13,7 +13,7 @@ use proto::{
 };
 
 use super::{
-    backend::{Backend, IpFamily, Port, backends, is_headless, spec_of},
+    backend::{Backend, Port, backends, is_headless, spec_of},
     hints::Topology,
     slices,
 };
@@ -64,14 +64,14 @@ fn orphaned(snapshot: &Snapshot) -> Vec<Action> {
 /// Writes the Endpoints where they are not what they should be.
 fn endpoints(
     service: &Service,
-    backends: &BTreeMap<(IpFamily, Vec<Port>), Vec<Backend>>,
+    backends: &BTreeMap<(Family, Vec<Port>), Vec<Backend>>,
     present: Option<&Arc<Endpoints>>,
 ) -> Option<Action> {
     let mut wanted = present.map(|present| Endpoints::clone(present)).unwrap_or_default();
     let primary = spec_of(service)
         .ip_families
         .first()
-        .map_or(IpFamily::V4, |family| if family == "IPv6" { IpFamily::V6 } else { IpFamily::V4 });
+        .map_or(Family::IPv4, |family| if family == "IPv6" { Family::IPv6 } else { Family::IPv4 });
     let mut room = ADDRESSES_MAX;
     let of_family = backends.iter().filter(|((family, _), _)| *family == primary);
     wanted.subsets =

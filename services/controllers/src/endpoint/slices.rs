@@ -7,7 +7,7 @@ use std::{
 };
 
 use controller_runtime::Action;
-use objects::{annotation, label, meta::controlled_by};
+use objects::{annotation, ip_family::Family, label, meta::controlled_by};
 use proto::{
     Kind,
     k8s::{
@@ -18,7 +18,7 @@ use proto::{
 };
 
 use super::{
-    backend::{Backend, IpFamily, Port, is_headless, wants},
+    backend::{Backend, Port, is_headless, wants},
     hints::{self, Topology},
     plan::is_mirrored,
 };
@@ -73,7 +73,7 @@ impl Source {
 }
 
 /// The endpoints wanted for one set of ports.
-type Wanted = BTreeMap<(IpFamily, Vec<Port>), Vec<Endpoint>>;
+type Wanted = BTreeMap<(Family, Vec<Port>), Vec<Endpoint>>;
 
 pub fn is_ours(slice: &EndpointSlice) -> bool {
     let by = slice.meta().labels.get(label::ENDPOINT_SLICE_MANAGED_BY).map(String::as_str);
@@ -83,13 +83,13 @@ pub fn is_ours(slice: &EndpointSlice) -> bool {
 /// Slices of the pods that a service selects.
 pub fn of_pods(
     service: &Service,
-    backends: &BTreeMap<(IpFamily, Vec<Port>), Vec<Backend>>,
+    backends: &BTreeMap<(Family, Vec<Port>), Vec<Backend>>,
     topology: &Topology,
     slices: &[Arc<EndpointSlice>],
 ) -> Vec<Action> {
     let wanted = backends.iter().map(|(group, backends)| (group.clone(), backends.iter().map(endpoint).collect()));
     let mut wanted: Wanted = wanted.collect();
-    for family in [IpFamily::V4, IpFamily::V6] {
+    for family in Family::ALL {
         let groups = wanted.iter_mut().filter(|(group, _)| group.0 == family);
         hints::add(service, topology, groups.flat_map(|(_, endpoints)| endpoints).collect());
     }
@@ -110,7 +110,7 @@ pub fn mirror(service: &Service, endpoints: Option<&Endpoints>, slices: &[Arc<En
         let ports: Vec<Port> = subset.ports.iter().map(port).collect();
         let ready = subset.addresses.iter().map(|address| (address, true));
         for (address, is_ready) in ready.chain(subset.not_ready_addresses.iter().map(|address| (address, false))) {
-            let family = if address.ip.contains(':') { IpFamily::V6 } else { IpFamily::V4 };
+            let family = if address.ip.contains(':') { Family::IPv6 } else { Family::IPv4 };
             wanted.entry((family, ports.clone())).or_default().push(mirrored(address, is_ready));
         }
     }
@@ -160,10 +160,10 @@ fn mirrored(address: &EndpointAddress, is_ready: bool) -> Endpoint {
 fn reconcile(service: &Service, source: &Source, mut wanted: Wanted, slices: &[Arc<EndpointSlice>]) -> Vec<Action> {
     if wanted.is_empty() {
         // An empty slice says that there is nothing, which no slice would not.
-        let family = if wants(service, IpFamily::V4) { IpFamily::V4 } else { IpFamily::V6 };
+        let family = if wants(service, Family::IPv4) { Family::IPv4 } else { Family::IPv6 };
         wanted.insert((family, Vec::new()), Vec::new());
     }
-    let mut present: BTreeMap<(IpFamily, Vec<Port>), Vec<&Arc<EndpointSlice>>> = BTreeMap::new();
+    let mut present: BTreeMap<(Family, Vec<Port>), Vec<&Arc<EndpointSlice>>> = BTreeMap::new();
     for slice in slices.iter().filter(|slice| is_managed_by(slice, source.manager)) {
         present.entry(group_of(slice)).or_default().push(slice);
     }
@@ -184,7 +184,7 @@ fn reconcile(service: &Service, source: &Source, mut wanted: Wanted, slices: &[A
 fn fill(
     service: &Service,
     source: &Source,
-    group: (IpFamily, Vec<Port>),
+    group: (Family, Vec<Port>),
     endpoints: Vec<Endpoint>,
     slices: Vec<&Arc<EndpointSlice>>,
 ) -> Vec<Action> {
@@ -223,10 +223,7 @@ fn fill(
         let meta = slice.meta_mut();
         meta.generate_name = format!("{}-", service.meta().name);
         meta.namespace.clone_from(&service.meta().namespace);
-        slice.address_type = match group.0 {
-            IpFamily::V4 => "IPv4".to_owned(),
-            IpFamily::V6 => "IPv6".to_owned(),
-        };
+        slice.address_type = group.0.name().to_owned();
         slice.ports = group.1.iter().map(port).collect();
         slice.endpoints = endpoints;
         actions.push(Action::create(&slice).remark(said(&slice)));
@@ -246,8 +243,8 @@ fn identity(endpoint: &Endpoint) -> (String, String) {
     (address, endpoint.target_ref.as_ref().map(|target| target.uid.clone()).unwrap_or_default())
 }
 
-fn group_of(slice: &EndpointSlice) -> (IpFamily, Vec<Port>) {
-    let family = if slice.address_type == "IPv6" { IpFamily::V6 } else { IpFamily::V4 };
+fn group_of(slice: &EndpointSlice) -> (Family, Vec<Port>) {
+    let family = if slice.address_type == "IPv6" { Family::IPv6 } else { Family::IPv4 };
     let port = |port: &EndpointPort| Port {
         name: port.name.clone().unwrap_or_default(),
         protocol: port.protocol.clone().unwrap_or_else(|| "TCP".to_owned()),

@@ -55,22 +55,12 @@ pub fn status(
         status.collision_count = Some(before.collision_count.unwrap_or(0).saturating_add(1));
     }
     let is_available = available >= wanted(deployment) - RollingUpdateLimits::of(deployment).unavailable;
-    let condition = if is_available {
-        condition(
-            condition::AVAILABLE,
-            condition::TRUE,
-            "MinimumReplicasAvailable",
-            "Deployment has minimum availability.",
-        )
-    } else {
-        condition(
-            condition::AVAILABLE,
-            condition::FALSE,
-            "MinimumReplicasUnavailable",
-            "Deployment does not have minimum availability.",
-        )
+    let (reason, message) = match is_available {
+        true => ("MinimumReplicasAvailable", "Deployment has minimum availability."),
+        false => ("MinimumReplicasUnavailable", "Deployment does not have minimum availability."),
     };
-    set(&mut status.conditions, condition, now);
+    let availability = condition(condition::AVAILABLE, condition::status_of(is_available), reason, message);
+    set(&mut status.conditions, availability, now);
     let wake = progress(deployment, rollout, new_set, &before, &mut status, now);
     match failure(rollout) {
         Some(failure) => set(&mut status.conditions, failure, now),

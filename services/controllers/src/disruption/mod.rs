@@ -22,7 +22,7 @@ use proto::{
         apps::v1::{Deployment, ReplicaSet, StatefulSet},
         autoscaling::v1,
         core::v1::{Pod, ReplicationController},
-        meta::v1::{ObjectMeta, OwnerReference},
+        meta::v1::OwnerReference,
         policy::v1::PodDisruptionBudget,
     },
 };
@@ -137,22 +137,18 @@ fn covered(caches: &Reflector, budget: &PodDisruptionBudget) -> Vec<Arc<Pod>> {
 fn watched_scale(caches: &Reflector, namespace: &str, owner: &OwnerReference) -> Option<Scale> {
     let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
     let found = match (group, owner.kind.as_str()) {
-        ("", "ReplicationController") => replicas::<ReplicationController>(caches, namespace, owner, |owner| {
-            (owner.meta(), owner.spec.as_ref().and_then(|spec| spec.replicas))
-        }),
-        ("apps", "StatefulSet") => replicas::<StatefulSet>(caches, namespace, owner, |owner| {
-            (owner.meta(), owner.spec.as_ref().and_then(|spec| spec.replicas))
-        }),
+        ("", "ReplicationController") => {
+            replicas::<ReplicationController>(caches, namespace, owner, |it| it.spec.as_ref()?.replicas)
+        }
+        ("apps", "StatefulSet") => replicas::<StatefulSet>(caches, namespace, owner, |it| it.spec.as_ref()?.replicas),
         ("apps", "ReplicaSet") => {
             let set = caches.cache::<ReplicaSet>().get(namespace, &owner.name);
             let deployment = set.as_ref().and_then(|set| controller_of(set.meta()));
             match deployment.filter(|owner| owner.kind == "Deployment") {
-                Some(deployment) => replicas::<Deployment>(caches, namespace, deployment, |owner| {
-                    (owner.meta(), owner.spec.as_ref().and_then(|spec| spec.replicas))
-                }),
-                None => replicas::<ReplicaSet>(caches, namespace, owner, |owner| {
-                    (owner.meta(), owner.spec.as_ref().and_then(|spec| spec.replicas))
-                }),
+                Some(deployment) => {
+                    replicas::<Deployment>(caches, namespace, deployment, |it| it.spec.as_ref()?.replicas)
+                }
+                None => replicas::<ReplicaSet>(caches, namespace, owner, |it| it.spec.as_ref()?.replicas),
             }
         }
         _ => return None,
@@ -165,11 +161,10 @@ fn replicas<K: Resource>(
     caches: &Reflector,
     namespace: &str,
     owner: &OwnerReference,
-    read: fn(&K) -> (&ObjectMeta, Option<i32>),
+    read: fn(&K) -> Option<i32>,
 ) -> Option<(String, i32)> {
     let found = caches.cache::<K>().get(namespace, &owner.name)?;
-    let (meta, replicas) = read(&found);
-    (meta.uid == owner.uid).then(|| (meta.uid.clone(), replicas.unwrap_or(1)))
+    (found.meta().uid == owner.uid).then(|| (owner.uid.clone(), read(&found).unwrap_or(1)))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use proto::{
     Kind,
     k8s::{
         core::v1::{Event, Namespace},
-        meta::v1::{DeleteOptions, Preconditions},
+        meta::v1::Preconditions,
     },
     schema::Resource,
 };
@@ -233,23 +233,12 @@ fn has_only_defaults(content: &RemainingObjects) -> bool {
 
 /// Without a precondition on the resourceVersion: later changes do not matter.
 fn delete(content: &RemainingObjects, object: &Partial) -> Action {
-    let meta = &object.metadata;
-    Action::Delete(Deletion {
-        target: Target {
-            group: content.group.clone(),
-            resource: content.plural.clone(),
-            namespace: meta.namespace.clone(),
-            name: meta.name.clone(),
-            ..Target::default()
-        },
-        object_kind: object.kind.clone(),
-        options: DeleteOptions {
-            preconditions: Some(Preconditions { uid: Some(meta.uid.clone()), resource_version: None }),
-            propagation_policy: Some("Background".to_owned()),
-            ..Default::default()
-        },
-        telling: None,
-    })
+    let mut action = Action::delete_partial(&content.group, &content.plural, object);
+    if let Action::Delete(Deletion { options, .. }) = &mut action {
+        options.preconditions = Some(Preconditions { uid: Some(object.metadata.uid.clone()), resource_version: None });
+        options.propagation_policy = Some("Background".to_owned());
+    }
+    action
 }
 
 /// Events are too many to be watched, so they are deleted as a collection. A new namespace of this name must not have

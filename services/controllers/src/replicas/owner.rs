@@ -1,16 +1,15 @@
 //! What ReplicaSets and ReplicationControllers have in common: one plan serves both.
 
-use std::{fmt::Debug, sync::LazyLock};
+use std::fmt::Debug;
 
 use api_client::Reflector;
 use objects::{meta::controller_of, selector::Labels};
 use proto::{
     Kind, Resource,
     k8s::{
-        apps::v1::{ReplicaSet, ReplicaSetCondition, ReplicaSetSpec, ReplicaSetStatus},
+        apps::v1::{ReplicaSet, ReplicaSetCondition, ReplicaSetStatus},
         core::v1::{
-            PodTemplateSpec, ReplicationController, ReplicationControllerCondition, ReplicationControllerSpec,
-            ReplicationControllerStatus,
+            PodTemplateSpec, ReplicationController, ReplicationControllerCondition, ReplicationControllerStatus,
         },
     },
 };
@@ -52,8 +51,7 @@ impl ReplicaOwner for ReplicaSet {
     }
 
     fn selector(&self) -> Labels {
-        static NONE: LazyLock<ReplicaSetSpec> = LazyLock::new(Default::default);
-        let selector = Labels::of(self.spec.as_ref().unwrap_or(&NONE).selector.as_ref());
+        let selector = Labels::of(self.spec.as_ref().and_then(|spec| spec.selector.as_ref()));
         selector.ok().filter(|selector| !selector.is_everything()).unwrap_or_else(Labels::nothing)
     }
 
@@ -89,9 +87,8 @@ impl ReplicaOwner for ReplicationController {
     }
 
     fn selector(&self) -> Labels {
-        static NONE: LazyLock<ReplicationControllerSpec> = LazyLock::new(Default::default);
-        let selector = &self.spec.as_ref().unwrap_or(&NONE).selector;
-        if selector.is_empty() { Labels::nothing() } else { Labels::exactly(selector) }
+        let selector = self.spec.as_ref().map(|spec| &spec.selector);
+        selector.filter(|selector| !selector.is_empty()).map_or_else(Labels::nothing, Labels::exactly)
     }
 
     fn status(&self) -> ReplicaSetStatus {

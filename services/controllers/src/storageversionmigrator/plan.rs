@@ -92,23 +92,14 @@ pub fn plan(Snapshot { migration, error, now }: &Snapshot) -> Vec<Action> {
     if let Some(error) = error {
         return vec![Action::event(&migration.object, WARNING, "MigrationDelayed", error.to_string()), pause];
     }
-    match step(migration, *now) {
-        Step::Wait => vec![pause],
-        Step::Continue => vec![Action::WakeAt(*now)],
-        // A change of the definition does not wake the migration.
-        Step::Write(action) => vec![*action, Action::WakeAt(*now)],
-    }
+    step(migration, *now)
 }
 
-enum Step {
-    Wait,
-    Continue,
-    Write(Box<Action>),
-}
-
-fn step(migration: &Migration, now: Timestamp) -> Step {
+fn step(migration: &Migration, now: Timestamp) -> Vec<Action> {
     let Migration { object, definition, .. } = migration;
-    let write = |action: Action| Step::Write(Box::new(action));
+    // A change of the definition does not wake the migration.
+    let write = |action: Action| vec![action, Action::WakeAt(now)];
+    let wait = || vec![Action::WakeAt(later(now, PAUSE))];
     let name = &object.meta().name;
     let marked = definition.as_ref().filter(|definition| definition.marked_at(name).is_some());
     if has_ended(object) {
@@ -120,7 +111,7 @@ fn step(migration: &Migration, now: Timestamp) -> Step {
     let Some(resource) = &migration.resource else {
         let created = object.meta().creation_timestamp.as_ref().map_or(now, instant);
         if now < later(created, DISCOVERY_WAIT) {
-            return Step::Wait;
+            return wait();
         }
         return write(fail(object, "resource does not exist in discovery", now));
     };
@@ -133,7 +124,7 @@ fn step(migration: &Migration, now: Timestamp) -> Step {
         ));
     }
     if !migration.has_turn {
-        return Step::Wait;
+        return wait();
     }
     if began_at(object).is_none() {
         return write(match definition {
@@ -142,7 +133,7 @@ fn step(migration: &Migration, now: Timestamp) -> Step {
         });
     }
     match (&migration.progress, marked) {
-        (Progress::FirstPage | Progress::NextPage(_), _) => Step::Continue,
+        (Progress::FirstPage | Progress::NextPage(_), _) => vec![Action::WakeAt(now)],
         (Progress::Refused(why), _) => {
             write(fail(object, &format!("migration encountered unhandled error: {why}"), now))
         }

@@ -1,8 +1,26 @@
 //! The scheduling plugins, by the names that `KubeSchedulerConfiguration` has for them.
 
-/// A scheduling plugin. Most filter nodes, score them, or both.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Plugin {
+macro_rules! plugins {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// A scheduling plugin. Most filter nodes, score them, or both.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+        pub enum Plugin {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Plugin {
+            pub const ALL: [Self; 20] = [$(Self::$name,)*];
+
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)*
+                }
+            }
+        }
+    };
+}
+
+plugins! {
     SchedulingGates,
     PrioritySort,
     NodeUnschedulable,
@@ -27,54 +45,6 @@ pub enum Plugin {
 }
 
 impl Plugin {
-    pub const ALL: [Self; 20] = [
-        Self::SchedulingGates,
-        Self::PrioritySort,
-        Self::NodeUnschedulable,
-        Self::NodeName,
-        Self::TaintToleration,
-        Self::NodeAffinity,
-        Self::NodePorts,
-        Self::NodeResourcesFit,
-        Self::VolumeRestrictions,
-        Self::NodeVolumeLimits,
-        Self::VolumeBinding,
-        Self::VolumeZone,
-        Self::PodTopologySpread,
-        Self::InterPodAffinity,
-        Self::DynamicResources,
-        Self::DefaultPreemption,
-        Self::NodeResourcesBalancedAllocation,
-        Self::NodeResourcesLeastUsed,
-        Self::ImageLocality,
-        Self::DefaultBinder,
-    ];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::SchedulingGates => "SchedulingGates",
-            Self::PrioritySort => "PrioritySort",
-            Self::NodeUnschedulable => "NodeUnschedulable",
-            Self::NodeName => "NodeName",
-            Self::TaintToleration => "TaintToleration",
-            Self::NodeAffinity => "NodeAffinity",
-            Self::NodePorts => "NodePorts",
-            Self::NodeResourcesFit => "NodeResourcesFit",
-            Self::VolumeRestrictions => "VolumeRestrictions",
-            Self::NodeVolumeLimits => "NodeVolumeLimits",
-            Self::VolumeBinding => "VolumeBinding",
-            Self::VolumeZone => "VolumeZone",
-            Self::PodTopologySpread => "PodTopologySpread",
-            Self::InterPodAffinity => "InterPodAffinity",
-            Self::DynamicResources => "DynamicResources",
-            Self::DefaultPreemption => "DefaultPreemption",
-            Self::NodeResourcesBalancedAllocation => "NodeResourcesBalancedAllocation",
-            Self::NodeResourcesLeastUsed => "NodeResourcesLeastUsed",
-            Self::ImageLocality => "ImageLocality",
-            Self::DefaultBinder => "DefaultBinder",
-        }
-    }
-
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|plugin| plugin.name() == name)
     }

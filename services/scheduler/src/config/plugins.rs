@@ -21,11 +21,9 @@ const ALL: &str = "*";
 type HasPoint = fn(Plugin) -> bool;
 
 #[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 struct PluginSet {
-    #[serde(default)]
     enabled: Vec<Entry>,
-    #[serde(default)]
     disabled: Vec<Entry>,
 }
 
@@ -37,33 +35,20 @@ struct Entry {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 struct Points {
-    #[serde(default)]
     multi_point: PluginSet,
-    #[serde(default)]
     pre_enqueue: PluginSet,
-    #[serde(default)]
     queue_sort: PluginSet,
-    #[serde(default)]
     pre_filter: PluginSet,
-    #[serde(default)]
     filter: PluginSet,
-    #[serde(default)]
     post_filter: PluginSet,
-    #[serde(default)]
     pre_score: PluginSet,
-    #[serde(default)]
     score: PluginSet,
-    #[serde(default)]
     reserve: PluginSet,
-    #[serde(default)]
     permit: PluginSet,
-    #[serde(default)]
     pre_bind: PluginSet,
-    #[serde(default)]
     bind: PluginSet,
-    #[serde(default)]
     post_bind: PluginSet,
 }
 

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use api_client::{Cache, Client, Error, events::reference, panics};
 use objects::{
-    meta::is_deleting,
+    meta::{is_deleting, revision},
     volume::{BOUND_BY_CONTROLLER, SELECTED_NODE, is_bound, is_claimed, is_reachable, is_reserved_for},
 };
 use process_runtime::shutdown::Shutdown;
@@ -22,7 +22,7 @@ use tracing::{Instrument, info};
 use crate::{
     bind::{BindResult, Binding, bind},
     bind_devices::DeviceReserver,
-    cache::{ClaimBinding, ClaimVolume, version},
+    cache::{ClaimBinding, ClaimVolume},
     scheduling_loop::PANICS,
     spans,
 };
@@ -98,7 +98,7 @@ impl ClaimBinder {
             let claim: PersistentVolumeClaim =
                 self.client.get(namespace, name).await.map_err(|error| error.to_string())?;
             let result = match &binding.volume {
-                _ if is_bound(&claim) => Ok(version(claim.meta())),
+                _ if is_bound(&claim) => Ok(revision(claim.meta())),
                 ClaimVolume::Provisioned => self.select_node(claim, &binding.node).await,
                 ClaimVolume::Existing(volume) => self.reserve(volume, &claim).await,
             };
@@ -114,7 +114,7 @@ impl ClaimBinder {
 
     async fn select_node(&self, mut claim: PersistentVolumeClaim, node: &Arc<str>) -> Result<u64, Failure> {
         match claim.meta().annotations.get(SELECTED_NODE) {
-            Some(selected) if **selected == **node => return Ok(version(claim.meta())),
+            Some(selected) if **selected == **node => return Ok(revision(claim.meta())),
             Some(selected) => {
                 let name = &claim.meta().name;
                 return Err(Failure::Taken(format!("claim {name:?} is being provisioned on node {selected:?}")));
@@ -123,7 +123,7 @@ impl ClaimBinder {
         }
         claim.meta_mut().annotations.insert(SELECTED_NODE.to_owned(), node.to_string());
         let written = self.client.fence_if_unknown(self.client.update(&claim).await).await.map_err(Failure::Api)?;
-        Ok(version(written.meta()))
+        Ok(revision(written.meta()))
     }
 
     async fn reserve(&self, volume: &str, claim: &PersistentVolumeClaim) -> Result<u64, Failure> {
@@ -140,7 +140,7 @@ impl ClaimBinder {
             }
             self.client.fence_if_unknown(self.client.update(&volume).await).await.map_err(Failure::Api)?;
         }
-        Ok(version(claim.meta()))
+        Ok(revision(claim.meta()))
     }
 
     /// Whether the pod can be bound now; an error if it never can be on this node.
@@ -166,7 +166,7 @@ impl ClaimBinder {
                 }
             }
             let selected = claim.meta().annotations.get(SELECTED_NODE);
-            let is_current = version(claim.meta()) >= *written;
+            let is_current = revision(claim.meta()) >= *written;
             let is_provisioned = binding.volume == ClaimVolume::Provisioned;
             if is_current && is_provisioned && selected.is_none_or(|selected| **selected != **node) {
                 return Err(format!("no volume was provisioned for claim {name:?} on node {node:?}"));

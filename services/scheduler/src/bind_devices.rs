@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use api_client::{Cache, Client};
 use objects::{
-    meta::is_deleting,
+    meta::{is_deleting, revision},
     resource_claim::{FINALIZER, extended_claim_name, is_pod},
 };
 use process_runtime::clock::Clock;
@@ -21,7 +21,7 @@ use tracing::{info, warn};
 
 use crate::{
     bind_extended::{Found, discard, name_claim},
-    cache::{DeviceBinding, allocation_of, version},
+    cache::{DeviceBinding, allocation_of},
     devices::readiness::Readiness,
     filter::devices::is_unused,
     requirements::PodInfo,
@@ -69,7 +69,7 @@ impl DeviceReserver {
                 binding.uid.clone_from(&created.meta().uid);
             }
             let claim = self.write(binding, |claim| reserved(claim, pod, binding, self.now())).await?;
-            binding.written = Some(version(claim.meta()));
+            binding.written = Some(revision(claim.meta()));
             is_ready &= Readiness::of(&claim) == Readiness::Ready;
             if let Some(extended) = &binding.extended {
                 let status = PodExtendedResourceClaimStatus {
@@ -136,7 +136,7 @@ impl DeviceReserver {
                     }
                     return Err(format!("claim {name:?} was deleted"));
                 };
-                let is_current = Some(version(claim.meta())) >= *written;
+                let is_current = Some(revision(claim.meta())) >= *written;
                 match Readiness::of(&claim) {
                     Readiness::Failed(why) if is_current => return Err(why),
                     Readiness::Ready if is_current => {}
@@ -164,7 +164,7 @@ impl DeviceReserver {
                 continue;
             }
             match self.write(binding, |claim| Ok(released(claim, &pod.uid))).await {
-                Ok(claim) => binding.written = Some(version(claim.meta())),
+                Ok(claim) => binding.written = Some(revision(claim.meta())),
                 Err(error) => info!(claim = binding.claim, error, "cannot release the claim"),
             }
         }

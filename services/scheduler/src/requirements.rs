@@ -278,8 +278,7 @@ pub fn tagged(image: &str) -> String {
 }
 
 fn host_ports(spec: &PodSpec) -> Vec<HostPort> {
-    let sidecars =
-        spec.init_containers.iter().filter(|container| container.restart_policy.as_deref() == Some("Always"));
+    let sidecars = spec.init_containers.iter().filter(|container| objects::pod::is_sidecar(container));
     spec.containers
         .iter()
         .chain(sidecars)

@@ -7,13 +7,13 @@ use std::{
     sync::Arc,
 };
 
-use objects::resource_claim::{CLASS_RESOURCE_PREFIX, extended_claim_owner};
+use objects::{
+    meta::revision,
+    resource_claim::{CLASS_RESOURCE_PREFIX, extended_claim_owner},
+};
 use proto::{
     Kind,
-    k8s::{
-        meta::v1::ObjectMeta,
-        resource::v1::{AllocationResult, DeviceClass, ResourceClaim, ResourceSlice},
-    },
+    k8s::resource::v1::{AllocationResult, DeviceClass, ResourceClaim, ResourceSlice},
 };
 
 use super::{NodeInfo, claim_key};
@@ -98,7 +98,7 @@ impl DeviceCache {
             Some(claim) => {
                 (claim.meta().uid != assumed.uid && !assumed.uid.is_empty())
                     || allocation_of(claim).is_some()
-                    || assumed.written.is_some_and(|written| version(claim.meta()) >= written)
+                    || assumed.written.is_some_and(|written| revision(claim.meta()) >= written)
             }
             None => true,
         };
@@ -260,7 +260,7 @@ impl DeviceCache {
     /// Bindings were written, or could not be: then their devices are free again.
     pub fn settle(&mut self, bindings: &[DeviceBinding]) {
         for DeviceBinding { claim, uid, written, .. } in bindings {
-            let seen = self.claims.get(claim).map(|claim| version(claim.meta()));
+            let seen = self.claims.get(claim).map(|claim| revision(claim.meta()));
             let is_same = |assumed: &&mut Assumed| assumed.uid == *uid || assumed.uid.is_empty();
             let Some(assumed) = self.assumed.get_mut(claim).filter(is_same) else { continue };
             let is_new = assumed.owner.is_some();
@@ -306,8 +306,4 @@ fn resource_of(class: &DeviceClass) -> Option<&str> {
 
 pub fn allocation_of(claim: &ResourceClaim) -> Option<&AllocationResult> {
     claim.status.as_ref()?.allocation.as_ref()
-}
-
-pub fn version(meta: &ObjectMeta) -> u64 {
-    meta.resource_version.parse().unwrap_or_default()
 }

@@ -26,7 +26,7 @@ use proto::{
 
 pub use changes::{Change, ChangeLog};
 pub use csi::CsiVolume;
-pub use devices::{DeviceBinding, DeviceCache, allocation_of, version};
+pub use devices::{DeviceBinding, DeviceCache, allocation_of};
 pub use node::{Allocated, NodeInfo};
 pub use node_counts::{AlikePods, Amounts, NodeCounts};
 pub use nominations::Nominations;

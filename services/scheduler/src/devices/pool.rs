@@ -197,19 +197,11 @@ impl Pool {
     /// The nodes that devices are on, and whether there are others, which several nodes can use.
     pub fn places(&self) -> (BTreeSet<&str>, bool) {
         let (mut nodes, mut is_shared) = (BTreeSet::new(), false);
-        let mut add = |reach: &'_ Reach| match reach {
-            Reach::All | Reach::Selected(_) => is_shared = true,
-            Reach::Node(_) | Reach::None => {}
-        };
-        for slice in self.slices.iter().filter(|slice| !slice.devices.is_empty()) {
-            match &slice.reach {
-                Some(reach) => add(reach),
-                None => slice.devices.iter().for_each(|device| add(&device.reach)),
-            }
-        }
         for device in self.slices.iter().flat_map(|slice| &slice.devices) {
-            if let Reach::Node(name) = &device.reach {
-                nodes.insert(name.as_str());
+            match &device.reach {
+                Reach::Node(name) => _ = nodes.insert(name.as_str()),
+                Reach::All | Reach::Selected(_) => is_shared = true,
+                Reach::None => {}
             }
         }
         (nodes, is_shared)

@@ -22,7 +22,6 @@ mod volume_zone;
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 pub use code::CodedReason;
-pub use node_affinity::matches_term;
 pub use refusals::Refusals;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Node affinity: the node must match `nodeSelector` and the required node affinity, and what the profile adds to it.
 
-use proto::k8s::core::v1::{NodeSelector, NodeSelectorTerm};
+use proto::k8s::core::v1::NodeSelector;
 
 use super::Reason;
 use crate::{cache::NodeInfo, cycle_state::CycleState, requirements::PodRequirements};
@@ -27,9 +27,4 @@ pub fn matches(pod: &PodRequirements, node: &NodeInfo) -> bool {
     let matches_selector = pod.node_selector.iter().all(|(key, value)| node.labels.get(key) == Some(value));
     let affinity = pod.required_affinity.as_ref();
     matches_selector && affinity.is_none_or(|it| objects::node::matches(it, &node.name, &node.labels))
-}
-
-/// Whether a node meets all requirements of a term. An empty term matches nothing.
-pub fn matches_term(term: &NodeSelectorTerm, node: &NodeInfo) -> bool {
-    objects::node::matches_term(term, &node.name, &node.labels)
 }

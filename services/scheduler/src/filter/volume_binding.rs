@@ -151,12 +151,8 @@ impl<'a> VolumeState<'a> {
         }
     }
 
-    /// Finds a volume on this node for each unbound claim; `None` if there is none for one of them.
-    pub fn find_volumes(&self, node: &NodeInfo) -> Option<Vec<ClaimBinding>> {
-        self.volumes_on(node).ok()
-    }
-
-    fn volumes_on(&self, node: &NodeInfo) -> Result<Vec<ClaimBinding>, Reason<'static>> {
+    /// Finds a volume on this node for each unbound claim, or the reason why one of them has none.
+    pub(crate) fn find_volumes(&self, node: &NodeInfo) -> Result<Vec<ClaimBinding>, Reason<'static>> {
         let mut bindings: Vec<ClaimBinding> = Vec::new();
         for UnboundClaim { key, claim, class, node: selected, candidates } in &self.unbound {
             if selected.is_some_and(|selected| *selected != *node.name) {
@@ -198,7 +194,7 @@ pub fn check<'a>(state: &CycleState<'a>, node: &'a NodeInfo, reasons: &mut Vec<R
         reasons.push(Reason::VolumeNodeAffinity);
     }
     if !volumes.unbound.is_empty() {
-        reasons.extend(volumes.volumes_on(node).err());
+        reasons.extend(volumes.find_volumes(node).err());
     }
 }
 

@@ -18,11 +18,10 @@ pub struct Budget {
 
 impl Budget {
     pub fn of(budget: &PodDisruptionBudget) -> Self {
-        let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
         let status = budget.status.clone().unwrap_or_default();
         Self {
             namespace: budget.meta().namespace.clone(),
-            selector: Labels::of(selector).unwrap_or_else(|_| Labels::nothing()),
+            selector: objects::disruption::selector(budget),
             allowed: status.disruptions_allowed,
             disrupted: status.disrupted_pods.into_keys().collect(),
         }

@@ -4,12 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use api_client::{Backoff, Cache, Client, Error};
 use futures::{StreamExt, stream};
-use objects::{condition, reason};
+use objects::{disruption::mark_target, reason};
 use process_runtime::clock::Clock;
 use proto::{
     Kind,
     k8s::{
-        core::v1::{Pod, PodCondition},
+        core::v1::Pod,
         meta::v1::{DeleteOptions, Preconditions, Time},
     },
 };
@@ -100,25 +100,14 @@ async fn mark_and_delete(evictor: &Evictor, eviction: &Eviction, pod: &Pod, vict
         return Ok(false);
     }
     let now = Time { seconds: evictor.clock.now().as_second(), nanos: 0 };
-    if let Some(marked) = with_disruption_target(pod, &eviction.preemptor.profile.scheduler_name, now) {
+    let message =
+        format!("{}: preempting to accommodate a higher priority pod", eviction.preemptor.profile.scheduler_name);
+    let mut marked = pod.clone();
+    if mark_target(&mut marked, reason::PREEMPTION_BY_SCHEDULER, &message, now) {
         evictor.client.update_status(&marked).await?;
     }
     let preconditions = Preconditions { uid: Some(victim.uid.clone()), ..Preconditions::default() };
     let options = DeleteOptions { preconditions: Some(preconditions), ..DeleteOptions::default() };
     evictor.client.delete::<Pod>(&victim.key.namespace, &victim.key.name, options).await?;
     Ok(true)
-}
-
-/// The pod with the condition; `None` if it has it already.
-fn with_disruption_target(pod: &Pod, scheduler_name: &str, now: Time) -> Option<Pod> {
-    let mut pod = pod.clone();
-    let condition = PodCondition {
-        r#type: condition::DISRUPTION_TARGET.to_owned(),
-        status: condition::TRUE.to_owned(),
-        reason: reason::PREEMPTION_BY_SCHEDULER.to_owned(),
-        message: format!("{scheduler_name}: preempting to accommodate a higher priority pod"),
-        observed_generation: pod.metadata.as_ref().map_or(0, |meta| meta.generation),
-        ..PodCondition::default()
-    };
-    condition::set(&mut pod.status.get_or_insert_default().conditions, condition, now).then_some(pod)
 }

@@ -359,7 +359,8 @@ fn assume_volumes(cache: &mut ClusterCache, pod: &PodRequirements, node: &str) -
     if pod.claims.is_empty() {
         return Vec::new();
     }
-    let bindings = cache.node(node).and_then(|node| VolumeState::of(cache, pod).find_volumes(node)).unwrap_or_default();
+    let bindings =
+        cache.node(node).and_then(|node| VolumeState::of(cache, pod).find_volumes(node).ok()).unwrap_or_default();
     cache.volumes.assume(&bindings);
     bindings
 }

@@ -3,7 +3,7 @@
 use proto::k8s::core::v1::PreferredSchedulingTerm;
 
 use super::ScoreState;
-use crate::{cache::NodeInfo, filter::matches_term};
+use crate::cache::NodeInfo;
 
 fn terms<'a>(state: &ScoreState<'a>) -> impl Iterator<Item = &'a PreferredSchedulingTerm> {
     let added = state.pod.profile.added_affinity.iter();
@@ -16,7 +16,8 @@ pub fn applies(state: &ScoreState) -> bool {
 }
 
 pub fn weight(state: &ScoreState, node: &NodeInfo) -> i64 {
-    let matched =
-        terms(state).filter(|term| term.preference.as_ref().is_some_and(|preference| matches_term(preference, node)));
+    let matched = terms(state).filter(|term| {
+        term.preference.as_ref().is_some_and(|it| objects::node::matches_term(it, &node.name, &node.labels))
+    });
     matched.map(|term| i64::from(term.weight)).sum()
 }

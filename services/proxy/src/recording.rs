@@ -8,14 +8,8 @@ use tokio::sync::watch;
 use crate::{dataplane::Dataplane, diff::Changes, rules::RuleSet};
 
 /// The current rules of a recording proxy. Clones share them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Recording(Arc<watch::Sender<RuleSet>>);
-
-impl Default for Recording {
-    fn default() -> Self {
-        Self(Arc::new(watch::Sender::new(RuleSet::new())))
-    }
-}
 
 impl Recording {
     pub fn rules(&self) -> RuleSet {

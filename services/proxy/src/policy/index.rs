@@ -31,7 +31,7 @@ pub enum Change {
 type LabelMap = BTreeMap<String, String>;
 
 /// All pods, namespaces and policies of the cluster, as seen from one node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Index {
     node: String,
     namespaces: HashMap<String, LabelMap>,
@@ -91,20 +91,7 @@ struct Stale {
 
 impl Index {
     pub fn new(node: &str) -> Self {
-        Self {
-            node: node.to_owned(),
-            namespaces: HashMap::new(),
-            pods: BTreeMap::new(),
-            owners: BTreeSet::new(),
-            policies: HashMap::new(),
-            policy_selectors: HashMap::new(),
-            rules: HashMap::new(),
-            next_rule: 0,
-            peers: PeerIndex::default(),
-            blocks: Blocks::default(),
-            local_pods: BTreeMap::new(),
-            access: Access::default(),
-        }
+        Self { node: node.to_owned(), ..Self::default() }
     }
 
     /// The elements of the kernel's table.

@@ -95,11 +95,6 @@ impl MergedRules {
         &self.rules
     }
 
-    /// Services with rules.
-    pub fn services(&self) -> impl Iterator<Item = &ServiceKey> {
-        self.by_service.keys()
-    }
-
     /// Replaces a Service's rules, and adds what that modifies to `changes`.
     pub fn replace(&mut self, service: &ServiceKey, rules: RuleSet, changes: &mut Changes) {
         let former = self.by_service.remove(service).unwrap_or_default();

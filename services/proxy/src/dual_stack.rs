@@ -11,15 +11,11 @@ use crate::{
 };
 
 pub struct DualStack {
-    first: (Family, Box<dyn Dataplane>),
-    second: (Family, Box<dyn Dataplane>),
+    pub first: (Family, Box<dyn Dataplane>),
+    pub second: (Family, Box<dyn Dataplane>),
 }
 
 impl DualStack {
-    pub fn new(first: (Family, Box<dyn Dataplane>), second: (Family, Box<dyn Dataplane>)) -> Self {
-        Self { first, second }
-    }
-
     fn parts(&mut self) -> [(Family, &mut dyn Dataplane); 2] {
         [(self.first.0, &mut *self.first.1), (self.second.0, &mut *self.second.1)]
     }

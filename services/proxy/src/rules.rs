@@ -271,10 +271,9 @@ fn affinity(spec: &ServiceSpec) -> Option<u32> {
 
 /// External and load balancer addresses, each with its source ranges if it has any.
 fn external_addresses(service: &Service, spec: &ServiceSpec) -> BTreeMap<IpAddr, (Origin, Option<Vec<IpNet>>)> {
-    let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
-    let ingress = balancer.map(|balancer| balancer.ingress.as_slice()).unwrap_or_default();
     // With "Proxy" packets arrive with the node's address.
-    let ingress = ingress.iter().filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"));
+    let ingress =
+        objects::load_balancer::ingress(service).iter().filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"));
     let external =
         spec.external_ips.iter().filter_map(|address| Some((address.parse().ok()?, (Origin::ExternalIp, None))));
     let ingress = ingress.filter_map(|ingress| ingress.ip.parse().ok());

@@ -204,7 +204,7 @@ async fn open_dataplane(options: &Options) -> anyhow::Result<Box<dyn Dataplane>>
             let mode = dataplane.name().parse().map_err(|error: String| anyhow!(error))?;
             let other = open_mode(mode, second, &options.state_dir).await;
             let other = other.with_context(|| format!("cannot use {} for {}", dataplane.name(), second.family()))?;
-            Box::new(DualStack::new((first.family(), dataplane), (second.family(), other)))
+            Box::new(DualStack { first: (first.family(), dataplane), second: (second.family(), other) })
         }
     };
     // Rules of other modes would interfere.

@@ -26,8 +26,8 @@ use tracing::{debug, info, warn};
 use super::{
     index::{Change, Index},
     objects::{PodSummary, Policy, object_key},
-    script::Hook,
-    table::{self, Table},
+    script::{Hook, TABLE},
+    table::Table,
 };
 
 /// Changes within this time are applied together.
@@ -162,7 +162,7 @@ impl Enforcer {
 /// # Errors
 /// Where it exists and cannot be removed.
 pub async fn remove(state_dir: &Path) -> anyhow::Result<()> {
-    table::remove().await?;
+    netfilter::remove_table(TABLE).await?;
     match fs::remove_file(marker(state_dir)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             Err(error).context("cannot remove the network policy marker file")

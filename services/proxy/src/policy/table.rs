@@ -63,11 +63,3 @@ impl Table {
         nft(&["list", "set", "inet", TABLE, "tcp_ranges"], "").await.is_ok()
     }
 }
-
-/// Deletes the table if it exists.
-///
-/// # Errors
-/// Where it exists and cannot be deleted.
-pub async fn remove() -> anyhow::Result<()> {
-    netfilter::remove_table(TABLE).await
-}

@@ -291,6 +291,21 @@ pub fn validate_annotations(annotations: &BTreeMap<String, String>, field: &str,
     }
 }
 
+/// Requires a domain-prefixed path, such as `acme.io/foo`.
+pub(crate) fn validate_prefixed_path(value: &str, field: &str, causes: &mut Causes) {
+    match value.split_once('/') {
+        _ if value.is_empty() => causes.required(field, ""),
+        Some((domain, path)) if !domain.is_empty() && !path.is_empty() => {
+            causes.invalid_each(field, domain, validate::dns_subdomain(domain));
+            if !path.bytes().all(|b| b.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&b)) {
+                let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
+                causes.invalid(field, path, detail);
+            }
+        }
+        _ => causes.invalid(field, value, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proto::codec::schema;

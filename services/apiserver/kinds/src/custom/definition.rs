@@ -8,7 +8,7 @@ use std::{
 
 use apiserver_request::interned;
 use model::structural::Structural;
-use objects::condition;
+use objects::custom_resource::is_established;
 use parking_lot::RwLock;
 use process_runtime::shutdown::Shutdown;
 use prost::Message;
@@ -16,8 +16,7 @@ use proto::{
     Kind,
     codec::ResourceInfo,
     k8s::apiextensions::v1::{
-        CustomResourceDefinition, CustomResourceDefinitionCondition, CustomResourceDefinitionNames,
-        CustomResourceDefinitionVersion,
+        CustomResourceDefinition, CustomResourceDefinitionNames, CustomResourceDefinitionVersion,
     },
     schema::{Resource, Subresource},
 };
@@ -48,11 +47,8 @@ impl Definition {
     /// The resource that a definition describes; `None` unless it is established.
     pub fn of(definition: &CustomResourceDefinition) -> Option<Self> {
         let (spec, status) = (definition.spec.as_ref()?, definition.status.as_ref()?);
-        let is_established = status
-            .conditions
-            .iter()
-            .any(|condition| condition.r#type == condition::ESTABLISHED && condition.status == condition::TRUE);
-        let names = status.accepted_names.as_ref().filter(|names| is_established && !names.plural.is_empty())?;
+        let names =
+            status.accepted_names.as_ref().filter(|names| is_established(definition) && !names.plural.is_empty())?;
         let storage = spec.versions.iter().position(|version| version.storage)?;
         let described = |version: &CustomResourceDefinitionVersion| {
             let is_namespaced = spec.scope == "Namespaced";
@@ -97,10 +93,7 @@ fn fingerprint(definition: &CustomResourceDefinition) -> u64 {
     definition.spec.as_ref().map(Message::encode_to_vec).hash(&mut hasher);
     let status = definition.status.as_ref();
     status.and_then(|status| Some(status.accepted_names.as_ref()?.encode_to_vec())).hash(&mut hasher);
-    let is_established = |condition: &CustomResourceDefinitionCondition| {
-        condition.r#type == condition::ESTABLISHED && condition.status == condition::TRUE
-    };
-    status.is_some_and(|status| status.conditions.iter().any(is_established)).hash(&mut hasher);
+    is_established(definition).hash(&mut hasher);
     definition.meta().deletion_timestamp.is_some().hash(&mut hasher);
     hasher.finish()
 }

@@ -97,7 +97,7 @@ fn cpu_current_percent(metric: &MetricStatus) -> Option<i32> {
     metric.resource.as_ref().filter(|resource| resource.name == CPU)?.current.as_ref()?.average_utilization
 }
 
-fn cpu_target(percent: i32) -> MetricSpec {
+pub(super) fn cpu_target(percent: i32) -> MetricSpec {
     let target = MetricTarget {
         r#type: "Utilization".to_owned(),
         average_utilization: Some(percent),

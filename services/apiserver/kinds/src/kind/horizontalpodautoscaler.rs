@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use apiserver_request::Causes;
-use objects::validate::{dns_label, path_segment, qualified_name};
+use objects::validate::{dns_label, path_segment};
 use proto::{
     Kind,
     k8s::{
         autoscaling::v2::{
             CrossVersionObjectReference, HorizontalPodAutoscaler, HpaScalingPolicy, HpaScalingRules, MetricIdentifier,
-            MetricSpec, MetricTarget, ResourceMetricSource,
+            MetricSpec, MetricTarget,
         },
         meta::v1::Time,
         resource::Quantity,
@@ -17,7 +17,10 @@ use proto::{
     quantity,
 };
 
-use super::autoscaler::annotations;
+use super::{
+    autoscaler::{annotations, cpu_target},
+    limitrange::container_resource_problems,
+};
 use crate::Strategy;
 
 /// Percent of the requested CPU, where no metric is given.
@@ -28,7 +31,6 @@ const WINDOW_SECONDS_MAX: i32 = 3600;
 
 const METRIC_TYPES: &[&str] = &["ContainerResource", "External", "Object", "Pods", "Resource"];
 const TARGET_TYPES: &[&str] = &["Utilization", "Value", "AverageValue"];
-const CONTAINER_RESOURCES: &[&str] = &["cpu", "memory", "ephemeral-storage"];
 
 pub(super) struct HorizontalPodAutoscalers;
 
@@ -48,11 +50,7 @@ impl Strategy for HorizontalPodAutoscalers {
         let spec = autoscaler.spec.get_or_insert_default();
         spec.min_replicas.get_or_insert(1);
         if spec.metrics.is_empty() {
-            let (r#type, average_utilization) = ("Utilization".to_owned(), Some(CPU_PERCENT));
-            let target = MetricTarget { r#type, average_utilization, ..MetricTarget::default() };
-            let resource = ResourceMetricSource { name: "cpu".to_owned(), target: Some(target) };
-            let r#type = "Resource".to_owned();
-            spec.metrics.push(MetricSpec { r#type, resource: Some(resource), ..MetricSpec::default() });
+            spec.metrics.push(cpu_target(CPU_PERCENT));
         }
         if let Some(behavior) = &mut spec.behavior {
             let up = behavior.scale_up.get_or_insert_default();
@@ -236,18 +234,6 @@ fn validate_source(metric: &MetricSpec, name: &str, group: Group, field: &str, c
         }
         validate_resource_target(source.target.as_ref(), field, causes);
     }
-}
-
-/// Follows `ValidateContainerResourceName`.
-fn container_resource_problems(name: &str) -> Vec<String> {
-    let mut problems = qualified_name(name);
-    let is_extended = !name.starts_with("requests.") && qualified_name(&format!("requests.{name}")).is_empty();
-    if !name.contains('/') && !CONTAINER_RESOURCES.contains(&name) && !name.starts_with("hugepages-") {
-        problems.push("must be a standard resource for containers".to_owned());
-    } else if name.contains('/') && !name.contains("kubernetes.io/") && !is_extended {
-        problems.push("doesn't follow extended resource name standard".to_owned());
-    }
-    problems
 }
 
 fn validate_identifier(metric: Option<&MetricIdentifier>, field: &str, causes: &mut Causes) {

@@ -14,7 +14,7 @@ use proto::{
 };
 
 use super::service::{ingress_warnings, validate_ingress_point};
-use crate::Strategy;
+use crate::{Strategy, meta};
 
 const PATH_TYPES: &[&str] = &["Exact", "ImplementationSpecific", "Prefix"];
 /// Servers and proxies read these in different ways.
@@ -199,17 +199,7 @@ fn validate_controller(controller: &str, causes: &mut Causes) {
     if controller.len() > CONTROLLER_BYTES_MAX {
         causes.too_long(field, CONTROLLER_BYTES_MAX);
     }
-    match controller.split_once('/') {
-        _ if controller.is_empty() => causes.required(field, ""),
-        Some((domain, path)) if !domain.is_empty() && !path.is_empty() => {
-            causes.invalid_each(field, domain, validate::dns_subdomain(domain));
-            if !path.bytes().all(|b| b.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&b)) {
-                let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
-                causes.invalid(field, path, detail);
-            }
-        }
-        _ => causes.invalid(field, controller, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
-    }
+    meta::validate_prefixed_path(controller, field, causes);
 }
 
 fn validate_parameters(parameters: &IngressClassParametersReference, causes: &mut Causes) {

@@ -117,14 +117,11 @@ fn lists_of(item: &LimitRangeItem) -> [&Quantities; 5] {
 }
 
 fn validate_resource(kind: &str, name: &str, field: &str, causes: &mut Causes) {
-    let mut problems = validate::qualified_name(name);
     if [CONTAINER, POD].contains(&kind) {
-        if !name.contains('/') && !OF_CONTAINERS.contains(&name) && !name.starts_with("hugepages-") {
-            problems.push("must be a standard resource for containers".to_owned());
-        } else if !is_native(name) && !is_extended(name) {
-            problems.push("doesn't follow extended resource name standard".to_owned());
-        }
-    } else if problems.is_empty() && !name.contains('/') && !is_standard(name) && name != "storage" {
+        return causes.invalid_each(field, name, container_resource_problems(name));
+    }
+    let mut problems = validate::qualified_name(name);
+    if problems.is_empty() && !name.contains('/') && !is_standard(name) && name != "storage" {
         problems.push("must be a standard resource type or fully qualified".to_owned());
     }
     causes.invalid_each(field, name, problems);
@@ -170,6 +167,17 @@ fn validate_order(item: &LimitRangeItem, name: &str, field: &str, causes: &mut C
             causes.invalid(&ratio_field, &ratio.to_string(), detail);
         }
     }
+}
+
+/// Follows `ValidateContainerResourceName`.
+pub(super) fn container_resource_problems(name: &str) -> Vec<String> {
+    let mut problems = validate::qualified_name(name);
+    if !name.contains('/') && !OF_CONTAINERS.contains(&name) && !name.starts_with("hugepages-") {
+        problems.push("must be a standard resource for containers".to_owned());
+    } else if !is_native(name) && !is_extended(name) {
+        problems.push("doesn't follow extended resource name standard".to_owned());
+    }
+    problems
 }
 
 #[cfg(test)]

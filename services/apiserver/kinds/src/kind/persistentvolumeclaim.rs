@@ -3,7 +3,7 @@
 use apiserver_request::Causes;
 use objects::{
     phase,
-    pod::defaults::{round_up, set_in_claim_template},
+    pod::defaults::{legacy::pair_data_sources, round_up, set_in_claim_template},
     resources::{Amount, Quantities},
     validate,
     volume::{CLASS_ANNOTATION, FILESYSTEM, READ_WRITE_ONCE_POD, STORAGE, requested},
@@ -12,7 +12,7 @@ use prost::Message;
 use proto::{
     Kind,
     k8s::{
-        core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, TypedLocalObjectReference, TypedObjectReference},
+        core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec},
         meta::v1::{ObjectMeta, Time},
         resource::Quantity,
     },
@@ -66,7 +66,7 @@ impl Strategy for PersistentVolumeClaims {
         let mut old = old.clone();
         self.set_defaults(&mut old);
         let (now, mut before) = (new.spec.clone().unwrap_or_default(), old.spec.clone().unwrap_or_default());
-        normalize_data_sources(&mut before);
+        pair_data_sources(&mut before);
         let class = |claim: &PersistentVolumeClaim| claim.meta().annotations.get(CLASS_ANNOTATION).cloned();
         let (was, is) = (class(&old), class(new));
         // The class may be set once. It may move from the annotation to the field that replaced it.
@@ -192,22 +192,8 @@ fn prepare_data_sources(spec: &mut PersistentVolumeClaimSpec, old: &PersistentVo
             !matches!(kind, ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot"))
         });
     }
-    normalize_data_sources(spec);
-}
-
-/// `dataSourceRef` is a newer form of `dataSource`. Old clients read the one, provisioners the other.
-pub(super) fn normalize_data_sources(spec: &mut PersistentVolumeClaimSpec) {
-    match (&spec.data_source, &spec.data_source_ref) {
-        (Some(source), None) => {
-            let TypedLocalObjectReference { api_group, kind, name } = source.clone();
-            spec.data_source_ref = Some(TypedObjectReference { api_group, kind, name, namespace: None });
-        }
-        (None, Some(source)) if source.namespace().is_empty() => {
-            let TypedObjectReference { api_group, kind, name, .. } = source.clone();
-            spec.data_source = Some(TypedLocalObjectReference { api_group, kind, name });
-        }
-        _ => {}
-    }
+    // `dataSourceRef` is a newer form of `dataSource`. Old clients read the one, provisioners the other.
+    pair_data_sources(spec);
 }
 
 /// The metadata of a template of claims has only labels and annotations. Follows `ValidateTemplateObjectMeta`.

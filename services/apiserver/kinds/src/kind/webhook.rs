@@ -1,8 +1,12 @@
 //! Addresses of webhooks: a URL, or a Service of the cluster.
 
+use std::collections::BTreeSet;
+
 use apiserver_request::Causes;
 use objects::validate;
+use serde_json::json;
 
+pub(super) const REVIEW_VERSIONS: &[&str] = &["v1", "v1beta1"];
 const FORM: &str = "; desired format: https://host[/path]";
 
 /// A webhook's Service; its message differs between API groups.
@@ -99,5 +103,25 @@ fn validate_service(service: &ServiceAddress<'_>, field: &str, causes: &mut Caus
         for problem in validate::dns_subdomain(step) {
             causes.invalid(&field, path, format!("segment[{index}]: {problem}"));
         }
+    }
+}
+
+/// Validates the review versions that a webhook accepts. `missing` is the error detail for an empty list.
+pub(super) fn validate_versions(versions: &[String], field: &str, missing: &str, causes: &mut Causes) {
+    if versions.is_empty() {
+        return causes.required(field, missing);
+    }
+    let mut known = BTreeSet::new();
+    for (index, version) in versions.iter().enumerate() {
+        let field = format!("{field}[{index}]");
+        if known.insert(version) {
+            causes.invalid_each(field, version, validate::dns1035_label(version));
+        } else {
+            causes.invalid(field, version, "duplicate version");
+        }
+    }
+    if !versions.iter().any(|version| REVIEW_VERSIONS.contains(&version.as_str())) {
+        let detail = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
+        causes.invalid_json(field, json!(versions), detail);
     }
 }

@@ -11,18 +11,16 @@ use proto::k8s::{
     },
     meta::v1::LabelSelector,
 };
-use serde_json::json;
 
 use super::{
     admission_policy::refuse_mistakes,
     admission_rule::{name_warnings, validate_choice, validate_conditions, validate_rule},
-    webhook::{self, ServiceAddress},
+    webhook::{self, REVIEW_VERSIONS, ServiceAddress},
 };
 use crate::{Strategy, meta, policy::conditions::Conditions};
 
 /// Webhooks with other side effects would have them in dry runs, too.
 const SIDE_EFFECTS: &[&str] = &["None", "NoneOnDryRun"];
-const REVIEW_VERSIONS: &[&str] = &["v1", "v1beta1"];
 
 /// What the webhooks of both kinds have.
 struct Webhook<'a> {
@@ -81,7 +79,8 @@ fn validate_webhooks<'a>(hooks: impl Iterator<Item = Webhook<'a>>, causes: &mut 
         let field = format!("webhooks[{index}]");
         validate_name(hook.name, &format!("{field}.name"), causes);
         validate_webhook(&hook, &field, causes);
-        validate_versions(hook.review_versions, &format!("{field}.admissionReviewVersions"), causes);
+        let missing = format!("must specify one of {}", REVIEW_VERSIONS.join(", "));
+        webhook::validate_versions(hook.review_versions, &format!("{field}.admissionReviewVersions"), &missing, causes);
         if !hook.name.is_empty() && !names.insert(hook.name) {
             causes.duplicate(format!("{field}.name"), hook.name);
         }
@@ -122,26 +121,6 @@ fn validate_webhook(hook: &Webhook<'_>, field: &str, causes: &mut Causes) {
     let conditions = format!("{field}.matchConditions");
     validate_conditions(hook.match_conditions, &conditions, causes);
     refuse_mistakes(Conditions::of_webhook(hook.match_conditions).mistakes(&conditions), causes);
-}
-
-fn validate_versions(versions: &[String], field: &str, causes: &mut Causes) {
-    if versions.is_empty() {
-        causes.required(field, &format!("must specify one of {}", REVIEW_VERSIONS.join(", ")));
-        return;
-    }
-    let mut known = BTreeSet::new();
-    for (index, version) in versions.iter().enumerate() {
-        let field = format!("{field}[{index}]");
-        if known.insert(version) {
-            causes.invalid_each(field, version, validate::dns1035_label(version));
-        } else {
-            causes.invalid(field, version, "duplicate version");
-        }
-    }
-    if !versions.iter().any(|version| REVIEW_VERSIONS.contains(&version.as_str())) {
-        let detail = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
-        causes.invalid_json(field, json!(versions), detail);
-    }
 }
 
 #[cfg(test)]

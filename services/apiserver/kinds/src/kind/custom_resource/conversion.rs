@@ -1,15 +1,12 @@
 //! How a custom resource is converted between its versions.
 
 use apiserver_request::Causes;
-use objects::validate;
 use proto::k8s::apiextensions::v1::{CustomResourceConversion, WebhookConversion};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
-use serde_json::json;
 
 use super::super::webhook::{self, ServiceAddress};
 
 const STRATEGIES: &[&str] = &["None", "Webhook"];
-const REVIEW_VERSIONS: &[&str] = &["v1", "v1beta1"];
 
 pub(super) fn validate(conversion: &CustomResourceConversion, causes: &mut Causes) {
     let field = "spec.conversion";
@@ -38,20 +35,7 @@ pub(super) fn validate(conversion: &CustomResourceConversion, causes: &mut Cause
             webhook::validate(config.url.as_deref(), service, &format!("{field}.webhookClientConfig"), causes);
         }
     }
-    for (index, version) in versions.iter().enumerate() {
-        let field = format!("{field}.conversionReviewVersions[{index}]");
-        if versions[..index].contains(version) {
-            causes.invalid(field, version, "duplicate version");
-        } else {
-            causes.invalid_each(field, version, validate::dns1035_label(version));
-        }
-    }
-    if versions.is_empty() {
-        causes.required(format!("{field}.conversionReviewVersions"), "");
-    } else if !versions.iter().any(|version| REVIEW_VERSIONS.contains(&version.as_str())) {
-        let detail = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
-        causes.invalid_json(format!("{field}.conversionReviewVersions"), json!(versions), detail);
-    }
+    webhook::validate_versions(&versions, &format!("{field}.conversionReviewVersions"), "", causes);
 }
 
 /// The certificate authorities of an established definition may be replaced by usable ones only. A new definition may have a

@@ -10,7 +10,7 @@ mod version;
 use std::collections::BTreeSet;
 
 use apiserver_request::Causes;
-use objects::{annotation::API_APPROVED, condition, validate};
+use objects::{annotation::API_APPROVED, validate};
 use proto::{
     Kind,
     k8s::{
@@ -98,11 +98,7 @@ impl Strategy for CustomResourceDefinitions {
         let (spec, old_spec) = (new.spec.clone().unwrap_or_default(), old.spec.clone().unwrap_or_default());
         validate_spec(&spec, causes);
         let (names, old_names) = (spec.names.unwrap_or_default(), old_spec.names.unwrap_or_default());
-        let is_established = old
-            .status
-            .iter()
-            .flat_map(|status| &status.conditions)
-            .any(|condition| condition.r#type == condition::ESTABLISHED && condition.status == condition::TRUE);
+        let is_established = objects::custom_resource::is_established(old);
         // The first two are part of the keys of stored objects.
         for (field, value, old_value, is_fixed) in [
             ("spec.scope", &spec.scope, &old_spec.scope, is_established),

@@ -1,11 +1,11 @@
 //! The rules of a Job's spec, which CronJobs have in their template, too.
 
 use apiserver_request::Causes;
-use objects::{condition, validate};
+use objects::condition;
 use proto::k8s::batch::v1::JobSpec;
 
 use super::policy;
-use crate::kind::workload;
+use crate::{kind::workload, meta};
 
 /// The status lists indexes as text, which must not grow too long.
 const INDEXED_PARALLELISM_MAX: i32 = 100_000;
@@ -14,7 +14,6 @@ const FAILED_INDEXES_MAX: i32 = 100_000;
 const MANY_COMPLETIONS: i32 = 100_000;
 const FOR_MANY_COMPLETIONS_MAX: i32 = 10_000;
 const MANAGER_BYTES_MAX: usize = 63;
-const PATH: &str = r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+";
 
 /// Fills in what the user left out of the pods' template and of the failure policy.
 pub(in crate::kind) fn default_template(spec: &mut JobSpec) {
@@ -51,16 +50,7 @@ pub(in crate::kind) fn validate(spec: &JobSpec, field: &str, causes: &mut Causes
 }
 
 fn validate_manager(manager: &str, field: &str, causes: &mut Causes) {
-    match manager.split_once('/') {
-        _ if manager.is_empty() => causes.required(field, ""),
-        Some((host, path)) if !host.is_empty() && !path.is_empty() => {
-            causes.invalid_each(field, host, validate::dns_subdomain(host));
-            if !path.bytes().all(|b| b.is_ascii_alphanumeric() || br"/-._~%!$&'()*+,;=:".contains(&b)) {
-                causes.invalid(field, path, format!("Invalid path (regex used for validation is '{PATH}')"));
-            }
-        }
-        _ => causes.invalid(field, manager, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
-    }
+    meta::validate_prefixed_path(manager, field, causes);
     if manager.len() > MANAGER_BYTES_MAX {
         causes.too_long(field, MANAGER_BYTES_MAX);
     }

@@ -17,31 +17,11 @@ use proto::{
 };
 
 use super::os;
-use crate::kind::quota::{is_extended, is_native};
+use crate::kind::quota::{is_extended, is_native, is_standard};
 
 const HUGE_PAGES: &str = "hugepages-";
 /// The resources that decide the QoS class.
 pub(super) const COMPUTE: [&str; 2] = ["cpu", "memory"];
-/// What only quotas and claims count.
-const OF_OTHER_KINDS: &[&str] = &[
-    "configmaps",
-    "limits.cpu",
-    "limits.ephemeral-storage",
-    "limits.memory",
-    "persistentvolumeclaims",
-    "pods",
-    "replicationcontrollers",
-    "requests.cpu",
-    "requests.ephemeral-storage",
-    "requests.memory",
-    "requests.storage",
-    "resourcequotas",
-    "secrets",
-    "services",
-    "services.loadbalancers",
-    "services.nodeports",
-    "storage",
-];
 /// Claims of a pod that an error lists.
 const CLAIMS_SHOWN_MAX: usize = 32;
 
@@ -180,9 +160,8 @@ fn validate_amounts(own: &ResourceRequirements, level: Level, field: &str, cause
 fn validate_name(name: &str, level: Level, field: &str, causes: &mut Causes) {
     let is_of_pods = COMPUTE.contains(&name) || name.starts_with(HUGE_PAGES);
     let is_of_containers = is_of_pods || name == "ephemeral-storage";
-    let is_standard = is_of_containers || OF_OTHER_KINDS.contains(&name) || name.starts_with("requests.hugepages-");
     let mut problems = validate::qualified_name(name);
-    if problems.is_empty() && !name.contains('/') && !is_standard {
+    if problems.is_empty() && !name.contains('/') && !is_standard(name) && name != "storage" {
         problems.push("must be a standard resource type or fully qualified".to_owned());
     }
     match level {

@@ -136,9 +136,7 @@ pub fn validate(
     if !meta.namespace.is_empty() {
         causes.invalid_each("metadata.namespace", &meta.namespace, validate::dns_label(&meta.namespace));
     }
-    if meta.generation < 0 {
-        causes.invalid_number("metadata.generation", meta.generation, "must be greater than or equal to 0");
-    }
+    causes.not_negative("metadata.generation", meta.generation);
     validate_labels(&meta.labels, "metadata.labels", causes);
     validate_annotations(&meta.annotations, "metadata.annotations", causes);
     validate_owners(&meta.owner_references, causes);
@@ -286,9 +284,7 @@ pub fn validate_annotations(annotations: &BTreeMap<String, String>, field: &str,
         causes.invalid_each(field, key, validate::qualified_name(&key.to_lowercase()));
         total += key.len() + value.len();
     }
-    if total > ANNOTATIONS_BYTES_MAX {
-        causes.too_long(field, ANNOTATIONS_BYTES_MAX);
-    }
+    causes.limit_bytes(field, total, ANNOTATIONS_BYTES_MAX);
 }
 
 /// Requires a domain-prefixed path, such as `acme.io/foo`.

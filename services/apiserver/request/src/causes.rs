@@ -103,6 +103,36 @@ impl Causes {
         }
     }
 
+    /// Like [`Self::one_of`], but reports an empty value as unsupported.
+    pub fn supported(&mut self, field: impl Display, value: &str, supported: &[&str]) {
+        if !supported.contains(&value) {
+            self.not_supported(field, value, supported);
+        }
+    }
+
+    /// Reports an empty value as required. Checks any other value with `rule`.
+    pub fn required_valid(&mut self, field: impl Display, value: &str, rule: fn(&str) -> Vec<String>) {
+        if value.is_empty() { self.required(field, "") } else { self.invalid_each(field, value, rule(value)) }
+    }
+
+    pub fn not_negative(&mut self, field: impl Display, value: i64) {
+        if value < 0 {
+            self.invalid_number(field, value, "must be greater than or equal to 0");
+        }
+    }
+
+    pub fn limit_bytes(&mut self, field: impl Display, bytes: usize, bytes_max: usize) {
+        if bytes > bytes_max {
+            self.too_long(field, bytes_max);
+        }
+    }
+
+    pub fn limit_items(&mut self, field: impl Display, count: usize, count_max: usize) {
+        if count > count_max {
+            self.too_many(field, count, count_max);
+        }
+    }
+
     /// The update changes an immutable field.
     pub fn immutable(&mut self, field: impl Display, value: &str) {
         self.invalid(field, value, "field is immutable");

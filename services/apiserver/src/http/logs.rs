@@ -68,9 +68,7 @@ fn options(query: &Query, pod: &str) -> Result<LogsRequest> {
         limit_bytes: query.number("limitBytes")?,
     };
     let mut causes = Causes::default();
-    if let Some(lines) = options.tail_lines.filter(|lines| *lines < 0) {
-        causes.invalid_number("tailLines", lines, "must be greater than or equal to 0");
-    }
+    causes.not_negative("tailLines", options.tail_lines.unwrap_or(0));
     if let Some(bytes) = options.limit_bytes.filter(|bytes| *bytes < 1) {
         causes.invalid_number("limitBytes", bytes, "must be greater than 0");
     }

@@ -34,11 +34,11 @@ pub(super) fn check(format: Format, value: &str, path: &Path<'_>, causes: &mut C
         Format::RelativePath => relative_path(value),
         Format::UnreservedPath => unreserved_path(value),
         Format::DriverName => {
-            limit(value, DRIVER_BYTES_MAX, path, causes);
+            causes.limit_bytes(path, value.len(), DRIVER_BYTES_MAX);
             validate::dns_subdomain(&value.to_lowercase())
         }
         Format::PoolName => {
-            limit(value, POOL_BYTES_MAX, path, causes);
+            causes.limit_bytes(path, value.len(), POOL_BYTES_MAX);
             return value.split('/').for_each(|part| check(Format::DnsSubdomain, part, path, causes));
         }
         Format::AttributeName => return attribute_name(value, path, causes),
@@ -57,12 +57,6 @@ pub(super) fn check(format: Format, value: &str, path: &Path<'_>, causes: &mut C
     };
     for problem in problems {
         causes.invalid(path, value, problem);
-    }
-}
-
-fn limit(value: &str, bytes_max: usize, path: &Path<'_>, causes: &mut Causes) {
-    if value.len() > bytes_max {
-        causes.too_long(path, bytes_max);
     }
 }
 
@@ -111,7 +105,7 @@ fn attribute_name(name: &str, path: &Path<'_>, causes: &mut Causes) {
             identifier
         }
     };
-    limit(identifier, IDENTIFIER_BYTES_MAX, path, causes);
+    causes.limit_bytes(path, identifier.len(), IDENTIFIER_BYTES_MAX);
     let is_word = identifier.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     if !is_word || identifier.bytes().next().is_none_or(|first| first.is_ascii_digit()) {
         let detail = "a valid C identifier must start with alphabetic character or '_', followed by a string of \

@@ -91,9 +91,7 @@ fn validate_resources(resources: &[String], field: &str, causes: &mut Causes) {
 }
 
 pub(super) fn validate_conditions(conditions: &[MatchCondition], field: &str, causes: &mut Causes) {
-    if conditions.len() > CONDITIONS_MAX {
-        causes.too_many(field, conditions.len(), CONDITIONS_MAX);
-    }
+    causes.limit_items(field, conditions.len(), CONDITIONS_MAX);
     let mut names = BTreeSet::new();
     for (index, MatchCondition { name, expression }) in conditions.iter().enumerate() {
         let field = format!("{field}[{index}]");

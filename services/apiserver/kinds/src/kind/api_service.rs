@@ -88,9 +88,7 @@ impl Strategy for ApiServices {
 
     fn validate_status(&self, new: &ApiService, _: &ApiService, causes: &mut Causes) {
         for (index, condition) in new.status.iter().flat_map(|status| &status.conditions).enumerate() {
-            if !STATUSES.contains(&condition.status.as_str()) {
-                causes.not_supported(format!("status.conditions[{index}].status"), &condition.status, STATUSES);
-            }
+            causes.supported(format_args!("status.conditions[{index}].status"), &condition.status, STATUSES);
         }
     }
 

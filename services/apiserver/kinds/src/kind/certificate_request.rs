@@ -209,9 +209,7 @@ pub(super) fn validate_signer(name: &str, field: &str, causes: &mut Causes) {
         return;
     };
     for (text, bytes_max) in [(domain, SIGNER_DOMAIN_BYTES_MAX), (name, SIGNER_BYTES_MAX)] {
-        if text.len() > bytes_max {
-            causes.too_long(field, bytes_max);
-        }
+        causes.limit_bytes(field, text.len(), bytes_max);
     }
     let rules: [(_, Problems); 2] = [(domain, validate::dns_label), (path, validate::dns_subdomain)];
     for (part, problems) in rules {

@@ -98,9 +98,7 @@ fn validate_spec(autoscaler: &HorizontalPodAutoscaler, old: Option<&HorizontalPo
     let spec = autoscaler.spec.clone().unwrap_or_default();
     let old = old.map(|old| old.spec.clone().unwrap_or_default());
     let (min, max) = (spec.min_replicas.unwrap_or(1), spec.max_replicas);
-    if min < 0 {
-        causes.invalid_number("spec.minReplicas", min.into(), "must be greater than or equal to 0");
-    }
+    causes.not_negative("spec.minReplicas", min.into());
     match max {
         0 => causes.required("spec.maxReplicas", "must be set and greater than 0"),
         ..0 => causes.invalid_number("spec.maxReplicas", max.into(), "must be greater than or equal to 1"),
@@ -164,9 +162,7 @@ fn validate_metric(metric: &MetricSpec, group: Group, field: &str, causes: &mut 
     if metric.r#type.is_empty() {
         causes.required(format!("{field}.type"), "must specify a metric source type");
     }
-    if !METRIC_TYPES.contains(&metric.r#type.as_str()) {
-        causes.not_supported(format!("{field}.type"), &metric.r#type, METRIC_TYPES);
-    }
+    causes.supported(format_args!("{field}.type"), &metric.r#type, METRIC_TYPES);
     let sources = [
         ("object", "Object", metric.object.is_some()),
         ("external", "External", metric.external.is_some()),
@@ -309,9 +305,7 @@ fn validate_rules(rules: &HpaScalingRules, field: &str, causes: &mut Causes) {
 
 fn validate_policy(policy: &HpaScalingPolicy, field: &str, causes: &mut Causes) {
     const KINDS: &[&str] = &["Percent", "Pods"];
-    if !KINDS.contains(&policy.r#type.as_str()) {
-        causes.not_supported(format!("{field}.type"), &policy.r#type, KINDS);
-    }
+    causes.supported(format_args!("{field}.type"), &policy.r#type, KINDS);
     if policy.value <= 0 {
         causes.invalid_number(format!("{field}.value"), policy.value.into(), "must be greater than zero");
     }

@@ -139,11 +139,7 @@ fn validate_backend(backend: &IngressBackend, field: &str, causes: &mut Causes) 
 }
 
 fn validate_service(service: &IngressServiceBackend, field: &str, causes: &mut Causes) {
-    if service.name.is_empty() {
-        causes.required(format!("{field}.service.name"), "");
-    } else {
-        causes.invalid_each(format!("{field}.service.name"), &service.name, validate::dns_label(&service.name));
-    }
+    causes.required_valid(format_args!("{field}.service.name"), &service.name, validate::dns_label);
     let port = service.port.clone().unwrap_or_default();
     match (port.name.as_str(), port.number) {
         ("", 0) => causes.required(field, "port name or number is required"),
@@ -163,11 +159,7 @@ fn validate_reference(reference: &TypedLocalObjectReference, field: &str, causes
         causes.invalid_each(format!("{field}.apiGroup"), group, validate::dns_subdomain(group));
     }
     for (part, value) in [("kind", &reference.kind), ("name", &reference.name)] {
-        if value.is_empty() {
-            causes.required(format!("{field}.{part}"), "");
-        } else {
-            causes.invalid_each(format!("{field}.{part}"), value, validate::path_segment(value));
-        }
+        causes.required_valid(format_args!("{field}.{part}"), value, validate::path_segment);
     }
 }
 
@@ -196,9 +188,7 @@ impl Strategy for IngressClasses {
 /// A domain and a path: `example.com/ingress-controller`.
 fn validate_controller(controller: &str, causes: &mut Causes) {
     let field = "spec.controller";
-    if controller.len() > CONTROLLER_BYTES_MAX {
-        causes.too_long(field, CONTROLLER_BYTES_MAX);
-    }
+    causes.limit_bytes(field, controller.len(), CONTROLLER_BYTES_MAX);
     meta::validate_prefixed_path(controller, field, causes);
 }
 

@@ -19,10 +19,7 @@ impl Strategy for Leases {
         if let Some(seconds) = spec.lease_duration_seconds.filter(|seconds| *seconds <= 0) {
             causes.invalid_number("spec.leaseDurationSeconds", i64::from(seconds), "must be greater than 0");
         }
-        if let Some(transitions) = spec.lease_transitions.filter(|transitions| *transitions < 0) {
-            let detail = "must be greater than or equal to 0";
-            causes.invalid_number("spec.leaseTransitions", i64::from(transitions), detail);
-        }
+        causes.not_negative("spec.leaseTransitions", spec.lease_transitions.unwrap_or(0).into());
         let strategy = spec.strategy.as_deref();
         match strategy {
             Some(name) if name.contains('/') => {

@@ -95,9 +95,7 @@ fn validate_spec(spec: &NetworkPolicySpec, stored: &[&str], causes: &mut Causes)
         return;
     }
     for (index, policy_type) in spec.policy_types.iter().enumerate() {
-        if ![INGRESS, EGRESS].contains(&policy_type.as_str()) {
-            causes.not_supported(format!("spec.policyTypes[{index}]"), policy_type, &[INGRESS, EGRESS]);
-        }
+        causes.supported(format_args!("spec.policyTypes[{index}]"), policy_type, &[INGRESS, EGRESS]);
     }
 }
 

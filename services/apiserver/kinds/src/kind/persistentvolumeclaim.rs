@@ -107,9 +107,7 @@ impl Strategy for PersistentVolumeClaims {
         let (statuses, allocated) = ("status.allocatedResourceStatuses", "status.allocatedResources");
         for (name, value) in &status.allocated_resource_statuses {
             validate_resource_name(name, statuses, causes);
-            if !RESIZE_STATUSES.contains(&value.as_str()) {
-                causes.not_supported(statuses, value, RESIZE_STATUSES);
-            }
+            causes.supported(statuses, value, RESIZE_STATUSES);
         }
         let mut amounts: Vec<_> = status.capacity.iter().map(|entry| ("status.capacity", entry)).collect();
         let named =

@@ -121,18 +121,10 @@ fn validate_rules(rules: &[PolicyRule], scope: Scope, causes: &mut Causes) {
 }
 
 fn validate_binding(subjects: &[Subject], role: &RoleRef, scope: Scope, causes: &mut Causes) {
-    if role.api_group != GROUP {
-        causes.not_supported("roleRef.apiGroup", &role.api_group, &[GROUP]);
-    }
+    causes.supported("roleRef.apiGroup", &role.api_group, &[GROUP]);
     let kinds: &[&str] = if scope == Scope::Cluster { &["ClusterRole"] } else { &["Role", "ClusterRole"] };
-    if !kinds.contains(&role.kind.as_str()) {
-        causes.not_supported("roleRef.kind", &role.kind, kinds);
-    }
-    if role.name.is_empty() {
-        causes.required("roleRef.name", "");
-    } else {
-        causes.invalid_each("roleRef.name", &role.name, validate::path_segment(&role.name));
-    }
+    causes.supported("roleRef.kind", &role.kind, kinds);
+    causes.required_valid("roleRef.name", &role.name, validate::path_segment);
     for (index, subject) in subjects.iter().enumerate() {
         validate_subject(subject, &format!("subjects[{index}]"), scope, causes);
     }
@@ -155,9 +147,7 @@ fn validate_subject(subject: &Subject, field: &str, scope: Scope, causes: &mut C
             }
         }
         "User" | "Group" => {
-            if subject.api_group != GROUP {
-                causes.not_supported(format!("{field}.apiGroup"), &subject.api_group, &[GROUP]);
-            }
+            causes.supported(format_args!("{field}.apiGroup"), &subject.api_group, &[GROUP]);
         }
         other => causes.not_supported(format!("{field}.kind"), other, SUBJECT_KINDS),
     }

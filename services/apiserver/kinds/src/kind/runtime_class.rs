@@ -15,11 +15,7 @@ impl Strategy for RuntimeClasses {
     type Object = RuntimeClass;
 
     fn validate(&self, class: &RuntimeClass, causes: &mut Causes) {
-        if class.handler.is_empty() {
-            causes.required("handler", "");
-        } else {
-            causes.invalid_each("handler", &class.handler, validate::dns_label(&class.handler));
-        }
+        causes.required_valid("handler", &class.handler, validate::dns_label);
         if let Some(overhead) = &class.overhead {
             let resources = ResourceRequirements { limits: overhead.pod_fixed.clone(), ..Default::default() };
             pod::validate_resources(&resources, "overhead", causes);

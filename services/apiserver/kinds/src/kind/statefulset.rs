@@ -183,7 +183,7 @@ fn validate_strategy(spec: &StatefulSetSpec, causes: &mut Causes) {
     let field = "spec.updateStrategy.rollingUpdate";
     match (strategy.r#type.as_str(), strategy.rolling_update) {
         (ROLLING_UPDATE, Some(rolling)) => {
-            workload::validate_not_negative(rolling.partition.unwrap_or(0), &format!("{field}.partition"), causes);
+            causes.not_negative(format_args!("{field}.partition"), rolling.partition.unwrap_or(0).into());
             let unavailable = format!("{field}.maxUnavailable");
             workload::validate_part(rolling.max_unavailable.as_ref(), &unavailable, causes);
             if rolling.max_unavailable.is_some() && workload::is_nought(rolling.max_unavailable.as_ref()) {

@@ -110,13 +110,6 @@ pub(super) fn warnings<W: Workload>(new: &W, old: Option<&W>) -> Vec<String> {
     of_name.into_iter().chain(template_warnings(new, old)).collect()
 }
 
-/// A number that may not be below zero.
-pub(super) fn validate_not_negative(number: i32, field: &str, causes: &mut Causes) {
-    if number < 0 {
-        causes.invalid_number(field, number.into(), "must be greater than or equal to 0");
-    }
-}
-
 /// The rules of all templates. One that an earlier version stored may lack defaults.
 pub(super) fn validate_template(template: Option<&PodTemplateSpec>, field: &str, causes: &mut Causes) {
     let mut template = template.cloned().unwrap_or_default();
@@ -127,9 +120,7 @@ pub(super) fn validate_template(template: Option<&PodTemplateSpec>, field: &str,
 /// The pods of these kinds run for ever.
 pub(super) fn validate_endless(kind: &str, template: Option<&PodTemplateSpec>, causes: &mut Causes) {
     let Some(spec) = template.and_then(|template| template.spec.as_ref()) else { return };
-    if spec.restart_policy != "Always" {
-        causes.not_supported("spec.template.spec.restartPolicy", &spec.restart_policy, &["Always"]);
-    }
+    causes.supported("spec.template.spec.restartPolicy", &spec.restart_policy, &["Always"]);
     if spec.active_deadline_seconds.is_some() {
         let detail = format!("activeDeadlineSeconds in {kind} is not Supported");
         causes.forbidden("spec.template.spec.activeDeadlineSeconds", detail);
@@ -251,7 +242,7 @@ pub(super) fn validate_collisions(new: Option<i32>, old: Option<i32>, causes: &m
 pub(super) fn validate_amount(value: Option<&IntOrString>, field: &str, causes: &mut Causes) {
     let Some(value) = value else { return };
     if value.r#type == 0 {
-        validate_not_negative(value.int_val, field, causes);
+        causes.not_negative(field, value.int_val.into());
     } else if unsigned_percent(value).is_none() {
         let detail = "a valid percent string must be a numeric string followed by an ending '%' \
                       (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')";

@@ -110,9 +110,7 @@ fn validate(scale: &Scale, name: &str) -> Result<()> {
         meta::validate_labels(&sent.labels, "metadata.labels", &mut causes);
         meta::validate_annotations(&sent.annotations, "metadata.annotations", &mut causes);
     }
-    if let Some(replicas) = scale.spec.as_ref().map(|spec| spec.replicas).filter(|replicas| *replicas < 0) {
-        causes.invalid_number("spec.replicas", i64::from(replicas), "must be greater than or equal to 0");
-    }
+    causes.not_negative("spec.replicas", scale.spec.as_ref().map_or(0, |spec| spec.replicas).into());
     match causes.is_empty() {
         true => Ok(()),
         false => Err(StatusError::invalid_kind("autoscaling", "Scale", name, causes.into_causes())),

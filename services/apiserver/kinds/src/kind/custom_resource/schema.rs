@@ -196,9 +196,7 @@ fn validate_list(schema: &JsonSchemaProps, field: &str, causes: &mut Causes) {
                 found => causes.invalid(field, found, detail),
             }
         }
-        if !supported.contains(&value.as_str()) {
-            causes.not_supported(format!("{field}.{name}"), value, supported);
-        }
+        causes.supported(format_args!("{field}.{name}"), value, supported);
     }
     let (keys, at) = (&schema.x_kubernetes_list_map_keys, format!("{field}.x-kubernetes-list-map-keys"));
     let is_map = schema.x_kubernetes_list_type.as_deref() == Some("map");

@@ -161,7 +161,5 @@ fn validate_selectable(fields: &[SelectableField], schema: &Structural, field: &
             causes.duplicate(at, path);
         }
     }
-    if paths.len() > SELECTABLE_FIELDS_MAX {
-        causes.too_many(field, paths.len(), SELECTABLE_FIELDS_MAX);
-    }
+    causes.limit_items(field, paths.len(), SELECTABLE_FIELDS_MAX);
 }

@@ -19,9 +19,7 @@ const STATES: &[&str] = &[condition::FALSE, condition::TRUE, condition::UNKNOWN]
 
 pub(super) fn validate_failures(policy: &PodFailurePolicy, spec: &JobSpec, field: &str, causes: &mut Causes) {
     let field = format!("{field}.rules");
-    if policy.rules.len() > RULES_MAX {
-        causes.too_many(&field, policy.rules.len(), RULES_MAX);
-    }
+    causes.limit_items(&field, policy.rules.len(), RULES_MAX);
     let pod = spec.template.as_ref().and_then(|template| template.spec.as_ref());
     let containers = pod.into_iter().flat_map(|pod| pod.init_containers.iter().chain(&pod.containers));
     let names: BTreeSet<&str> = containers.map(|container| container.name.as_str()).collect();
@@ -98,9 +96,7 @@ fn validate_exit_codes(
 }
 
 fn validate_conditions(patterns: &[PodFailurePolicyOnPodConditionsPattern], field: &str, causes: &mut Causes) {
-    if patterns.len() > CONDITIONS_MAX {
-        causes.too_many(field, patterns.len(), CONDITIONS_MAX);
-    }
+    causes.limit_items(field, patterns.len(), CONDITIONS_MAX);
     for (index, pattern) in patterns.iter().enumerate() {
         causes.invalid_each(
             format!("{field}[{index}].type"),
@@ -120,9 +116,7 @@ pub(super) fn validate_success(policy: &SuccessPolicy, spec: &JobSpec, field: &s
     if policy.rules.is_empty() {
         causes.required(&field, "at least one rules must be specified when the successPolicy is specified");
     }
-    if policy.rules.len() > RULES_MAX {
-        causes.too_many(&field, policy.rules.len(), RULES_MAX);
-    }
+    causes.limit_items(&field, policy.rules.len(), RULES_MAX);
     // Without completions the spec is refused for that.
     if let Some(completions) = spec.completions {
         for (index, rule) in policy.rules.iter().enumerate() {
@@ -138,9 +132,7 @@ fn validate_success_rule(rule: &SuccessPolicyRule, completions: i32, field: &str
     let mut named = None;
     if let Some(text) = &rule.succeeded_indexes {
         let field = format!("{field}.succeededIndexes");
-        if text.len() > INDEXES_BYTES_MAX {
-            causes.too_long(&field, INDEXES_BYTES_MAX);
-        }
+        causes.limit_bytes(&field, text.len(), INDEXES_BYTES_MAX);
         let indexes = Indexes::parse_strict(text, completions);
         named = Some(indexes.as_ref().map_or(0, Indexes::len));
         if let Err(error) = indexes {
@@ -149,9 +141,7 @@ fn validate_success_rule(rule: &SuccessPolicyRule, completions: i32, field: &str
     }
     let Some(count) = rule.succeeded_count else { return };
     let field = format!("{field}.succeededCount");
-    if count < 0 {
-        causes.invalid_number(&field, count.into(), "must be greater than or equal to 0");
-    }
+    causes.not_negative(&field, count.into());
     if count > completions {
         let detail = format!("must be less than or equal to {completions} (the number of specified completions)");
         causes.invalid_number(&field, count.into(), detail);

@@ -42,18 +42,14 @@ pub(in crate::kind) fn validate(spec: &JobSpec, field: &str, causes: &mut Causes
         let supported: &[&str] =
             // literal: a podReplacementPolicy
             if spec.pod_failure_policy.is_some() { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
-        if !supported.contains(&replacement.as_str()) {
-            causes.not_supported(format!("{field}.podReplacementPolicy"), replacement, supported);
-        }
+        causes.supported(format_args!("{field}.podReplacementPolicy"), replacement, supported);
     }
     validate_template(spec, field, causes);
 }
 
 fn validate_manager(manager: &str, field: &str, causes: &mut Causes) {
     meta::validate_prefixed_path(manager, field, causes);
-    if manager.len() > MANAGER_BYTES_MAX {
-        causes.too_long(field, MANAGER_BYTES_MAX);
-    }
+    causes.limit_bytes(field, manager.len(), MANAGER_BYTES_MAX);
 }
 
 fn validate_mode(spec: &JobSpec, field: &str, causes: &mut Causes) {

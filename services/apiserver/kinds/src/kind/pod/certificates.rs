@@ -46,9 +46,7 @@ pub(super) fn validate_bundle(source: &ClusterTrustBundleProjection, field: &str
 pub(super) fn validate_certificate(source: &PodCertificateProjection, field: &str, causes: &mut Causes) {
     validate_signer(&source.signer_name, &format!("{field}.signerName"), causes);
     validate_user_annotations(&source.user_annotations, &format!("{field}.userAnnotations"), causes);
-    if !KEY_TYPES.contains(&source.key_type.as_str()) {
-        causes.not_supported(format!("{field}.keyType"), &source.key_type, KEY_TYPES);
-    }
+    causes.supported(format_args!("{field}.keyType"), &source.key_type, KEY_TYPES);
     let (min, max) = (LIFETIME_SECONDS_MIN, lifetime_seconds_max(&source.signer_name));
     if let Some(seconds) = source.max_expiration_seconds.filter(|seconds| !(min..=max).contains(seconds)) {
         let bound = if seconds < min { format!(">= {min}") } else { format!("<= {max}") };

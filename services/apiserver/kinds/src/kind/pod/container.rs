@@ -10,7 +10,6 @@ use super::{
     env,
     members::{Member, Role, Volumes},
     mounts, probe, resources,
-    values::validate_supported,
 };
 
 const RESTART_POLICIES: &[&str] = &["Always", "Never", "OnFailure"];
@@ -128,7 +127,7 @@ fn validate_ephemeral(container: &Container, field: &str, causes: &mut Causes) {
 fn validate_restarts(container: &Container, role: Role, field: &str, causes: &mut Causes) {
     let rules = &container.restart_policy_rules;
     match &container.restart_policy {
-        Some(policy) => validate_supported(policy, RESTART_POLICIES, format!("{field}.restartPolicy"), causes),
+        Some(policy) => causes.supported(format_args!("{field}.restartPolicy"), policy, RESTART_POLICIES),
         None if rules.is_empty() => {}
         None => {
             causes.required(format!("{field}.restartPolicy"), "must specify restartPolicy when restart rules are used");
@@ -137,20 +136,16 @@ fn validate_restarts(container: &Container, role: Role, field: &str, causes: &mu
             }
         }
     }
-    if rules.len() > RESTART_RULES_MAX {
-        causes.too_many(format!("{field}.restartPolicyRules"), rules.len(), RESTART_RULES_MAX);
-    }
+    causes.limit_items(format_args!("{field}.restartPolicyRules"), rules.len(), RESTART_RULES_MAX);
     for (index, rule) in rules.iter().enumerate() {
         let field = format!("{field}.restartPolicyRules[{index}]");
-        validate_supported(&rule.action, RESTART_ACTIONS, format!("{field}.action"), causes);
+        causes.supported(format_args!("{field}.action"), &rule.action, RESTART_ACTIONS);
         let Some(codes) = &rule.exit_codes else {
             causes.required(format!("{field}.exitCodes"), "must be specified");
             continue;
         };
-        validate_supported(&codes.operator, EXIT_CODE_OPERATORS, format!("{field}.exitCodes.operator"), causes);
-        if codes.values.len() > EXIT_CODES_MAX {
-            causes.too_many(format!("{field}.exitCodes.values"), codes.values.len(), EXIT_CODES_MAX);
-        }
+        causes.supported(format_args!("{field}.exitCodes.operator"), &codes.operator, EXIT_CODE_OPERATORS);
+        causes.limit_items(format_args!("{field}.exitCodes.values"), codes.values.len(), EXIT_CODES_MAX);
     }
 }
 

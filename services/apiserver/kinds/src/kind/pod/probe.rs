@@ -7,8 +7,6 @@ use proto::k8s::{
     intstr::IntOrString,
 };
 
-use super::values::validate_supported;
-
 const SCHEMES: &[&str] = &["HTTP", "HTTPS"];
 const READINESS: &str = "readinessProbe";
 
@@ -80,9 +78,7 @@ fn validate_probe(probe: &Probe, is_readiness: bool, field: &str, causes: &mut C
         ("successThreshold", probe.success_threshold),
         ("failureThreshold", probe.failure_threshold),
     ] {
-        if number < 0 {
-            causes.invalid_number(format!("{field}.{name}"), i64::from(number), "must be greater than or equal to 0");
-        }
+        causes.not_negative(format_args!("{field}.{name}"), i64::from(number));
     }
     if let Some(seconds) = probe.termination_grace_period_seconds {
         let field = format!("{field}.terminationGracePeriodSeconds");
@@ -123,7 +119,7 @@ fn validate_actions(actions: [Option<Action<'_>>; 4], grace_seconds: Option<i64>
 
 fn validate_http(get: &HttpGetAction, field: &str, causes: &mut Causes) {
     validate_port(get.port.as_ref(), field, causes);
-    validate_supported(&get.scheme, SCHEMES, format!("{field}.scheme"), causes);
+    causes.supported(format_args!("{field}.scheme"), &get.scheme, SCHEMES);
     for name in get.http_headers.iter().map(|header| &header.name) {
         if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
             let detail = "a valid HTTP header must consist of alphanumeric characters or '-' (e.g. 'X-Header-Name', \

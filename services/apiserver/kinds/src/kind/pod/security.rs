@@ -85,9 +85,7 @@ fn validate_app_armor(profile: Option<&AppArmorProfile>, field: &str, causes: &m
             if name.trim() != name {
                 causes.invalid(&field, name, "must not be padded with whitespace");
             }
-            if name.len() > APP_ARMOR_PROFILE_BYTES_MAX {
-                causes.too_long(field, APP_ARMOR_PROFILE_BYTES_MAX);
-            }
+            causes.limit_bytes(field, name.len(), APP_ARMOR_PROFILE_BYTES_MAX);
         }
         ("RuntimeDefault" | "Unconfined", Some(name)) => {
             causes.invalid(field, name, "can only be set when AppArmor type is Localhost");

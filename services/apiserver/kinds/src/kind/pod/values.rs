@@ -30,13 +30,6 @@ pub(in crate::kind) fn validate_toleration(toleration: &Toleration, field: &str,
     }
 }
 
-/// Unlike [`Causes::one_of`], this calls an empty value unsupported too.
-pub(super) fn validate_supported(value: &str, supported: &[&str], field: impl std::fmt::Display, causes: &mut Causes) {
-    if !supported.contains(&value) {
-        causes.not_supported(field, value, supported);
-    }
-}
-
 /// A path that stays below its directory. Follows `validateLocalDescendingPath`.
 pub(super) fn validate_descending(path: &str, field: &str, causes: &mut Causes) {
     if path.starts_with('/') {

@@ -57,9 +57,7 @@ fn validate_conditions(all: &[Condition], causes: &mut Causes) {
             let detail = r#"There may be at most one condition with type "Issued", "Denied", or "Failed""#;
             causes.invalid(format!("{field}.type"), &condition.r#type, detail);
         }
-        if condition.status != condition::TRUE {
-            causes.not_supported(format!("{field}.status"), &condition.status, &[condition::TRUE]);
-        }
+        causes.supported(format_args!("{field}.status"), &condition.status, &[condition::TRUE]);
     }
     conditions::validate(all, "status.conditions", causes);
 }

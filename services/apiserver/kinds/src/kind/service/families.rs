@@ -158,9 +158,7 @@ fn validate_fields(spec: &ServiceSpec, causes: &mut Causes) {
     let mut seen = BTreeSet::new();
     for (index, family) in spec.ip_families.iter().enumerate() {
         let field = format!("spec.ipFamilies[{index}]");
-        if !FAMILIES.contains(&family.as_str()) {
-            causes.not_supported(&field, family, FAMILIES);
-        }
+        causes.supported(&field, family, FAMILIES);
         if !seen.insert(family) {
             causes.duplicate(field, family);
         }

@@ -227,19 +227,11 @@ fn convert(requested: &[&'static ResourceInfo], mut batch: Batch) -> Result<Batc
     Ok(batch)
 }
 
-/// The client has closed the watch, or the server stops.
-struct Disconnected;
-
 /// Why a watch ends.
 enum WatchEnd {
+    /// The client has closed the watch, or the server stops.
     Disconnected,
     Failed(StatusError),
-}
-
-impl From<Disconnected> for WatchEnd {
-    fn from(_: Disconnected) -> Self {
-        Self::Disconnected
-    }
 }
 
 impl From<StatusError> for WatchEnd {
@@ -379,7 +371,7 @@ impl Watcher {
         }
     }
 
-    async fn send_initial_batch(&self, revision: i64, changes: Vec<Change>) -> Result<(), Disconnected> {
+    async fn send_initial_batch(&self, revision: i64, changes: Vec<Change>) -> Result<(), WatchEnd> {
         if changes.is_empty() {
             return Ok(());
         }
@@ -488,11 +480,11 @@ impl Watcher {
         Ok(true)
     }
 
-    async fn send_bookmark(&self, revision: u64) -> Result<(), Disconnected> {
+    async fn send_bookmark(&self, revision: u64) -> Result<(), WatchEnd> {
         self.send(Batch { revision, ..Batch::default() }).await
     }
 
-    async fn send(&self, mut batch: Batch) -> Result<(), Disconnected> {
+    async fn send(&self, mut batch: Batch) -> Result<(), WatchEnd> {
         for change in &mut batch.changes {
             let set = &self.selectors[change.set];
             set.events.inc();
@@ -500,6 +492,6 @@ impl Watcher {
                 change.object = Arc::new(reduced);
             }
         }
-        self.sender.send(Ok(batch)).await.map_err(|_| Disconnected)
+        self.sender.send(Ok(batch)).await.map_err(|_| WatchEnd::Disconnected)
     }
 }

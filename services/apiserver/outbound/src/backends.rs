@@ -162,9 +162,7 @@ impl Backends {
     /// 404.
     pub async fn read<K: Resource>(&self, namespace: &str, name: &str) -> Result<K> {
         let info = schema().resource(K::GROUP, K::PLURAL).ok_or_else(StatusError::unknown_resource)?;
-        let entry = self.objects.get(&keys::object(info, namespace, name)).await?;
-        let entry = entry.ok_or_else(|| StatusError::not_found(info, name))?;
-        K::decode(entry.raw).map_err(StatusError::internal)
+        self.objects.read(namespace, name).await?.ok_or_else(|| StatusError::not_found(info, name))
     }
 }
 

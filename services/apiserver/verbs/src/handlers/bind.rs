@@ -93,13 +93,7 @@ impl Api {
             self.admission.dynamic.admit_unstored(caller, binding).await?;
             let node = target_node(binding)?;
             let now = self.now();
-            let request = UpdateRequest {
-                registered,
-                namespace: target.namespace,
-                name: target.name,
-                scope: UpdateScope::Internal,
-                dry_run: options.dry_run,
-            };
+            let request = UpdateRequest::of(registered, target, UpdateScope::Internal, options.dry_run);
             let meta = binding.meta();
             self.guaranteed_update_by(Source::Server(state), Ownership::Kept, request, &mut |old, _| {
                 let mut new = old.duplicate();

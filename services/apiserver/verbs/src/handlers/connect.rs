@@ -146,7 +146,7 @@ impl Api {
     /// # Errors
     /// 404, 503 if the kubelet cannot be reached.
     pub async fn kubelet(&self, node: &str) -> Result<NodeClient<Channel>> {
-        self.connections.backends.kubelets.client(node, &self.node(node).await?)
+        self.connections.backends.kubelets.client(node, &self.connections.backends.read::<Node>("", node).await?)
     }
 
     /// A connection to the kubelet of a node, for the services that only Forestay's has.
@@ -154,7 +154,7 @@ impl Api {
     /// # Errors
     /// As [`Api::kubelet`], and 405 for Kubernetes' kubelet.
     pub async fn kubelet_channel(&self, name: &str) -> Result<Channel> {
-        let node = self.node(name).await?;
+        let node: Node = self.connections.backends.read("", name).await?;
         if objects::node::has_stock_kubelet(&node) {
             let why = format!(
                 "node {name:?} runs Kubernetes' kubelet, which does not support this operation: use the tools on \
@@ -163,13 +163,6 @@ impl Api {
             return Err(StatusError::new(405, "MethodNotAllowed", why));
         }
         self.connections.backends.kubelets.channel(name, &node)
-    }
-
-    async fn node(&self, node: &str) -> Result<Node> {
-        let nodes = &*self.catalog.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
-        let entry = self.objects.get(&keys::object(nodes.info, "", node)).await?;
-        let entry = entry.ok_or_else(|| StatusError::not_found(nodes.info, node))?;
-        Node::decode(entry.raw).map_err(StatusError::internal)
     }
 }
 

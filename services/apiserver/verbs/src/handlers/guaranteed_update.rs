@@ -56,6 +56,17 @@ pub struct UpdateRequest<'a> {
     pub dry_run: bool,
 }
 
+impl<'a> UpdateRequest<'a> {
+    pub(super) fn of(
+        registered: &'a RegisteredResource,
+        target: &Target<'a>,
+        scope: UpdateScope,
+        dry_run: bool,
+    ) -> Self {
+        Self { registered, namespace: target.namespace, name: target.name, scope, dry_run }
+    }
+}
+
 /// Where an update comes from, which decides what admission it passes.
 #[derive(Clone, Copy)]
 pub(super) enum Source<'a> {

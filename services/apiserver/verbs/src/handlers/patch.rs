@@ -86,13 +86,7 @@ impl Api {
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         let registered = &*self.registered(target)?;
-        let request = UpdateRequest {
-            registered,
-            namespace: target.namespace,
-            name: target.name,
-            scope: self.update_scope(target)?,
-            dry_run: options.dry_run,
-        };
+        let request = UpdateRequest::of(registered, target, self.update_scope(target)?, options.dry_run);
         let manager = options.manager();
         let writer = ownership::writer(registered, target, &manager, self.now());
         let is_apply = patch.kind == PatchKind::Apply;
@@ -108,14 +102,8 @@ impl Api {
                     conversion.map_or_else(|| old.encode(), |conversion| conversion.convert_stored(old).encode());
                 let AppliedObject { raw, entries } = if is_apply {
                     let writer = Writer { api_version: gvk.api_version, ..writer };
-                    applied(
-                        kind,
-                        target,
-                        &current,
-                        &old.meta().managed_fields,
-                        configuration(patch, options.field_validation, &state.notes)?,
-                        writer,
-                    )?
+                    let config = configuration(patch, options.field_validation, &state.notes)?;
+                    applied(kind, target, &current, &old.meta().managed_fields, config, writer)?
                 } else {
                     let raw = patched(&current, kind, patch, options, &mut warnings)?;
                     AppliedObject { raw, entries: Vec::new() }
@@ -203,14 +191,8 @@ impl Api {
                     return Ok(scale);
                 }
                 let writer = Writer { api_version: gvk.api_version, ..writer };
-                let AppliedObject { raw, entries } = applied(
-                    kind,
-                    target,
-                    &raw,
-                    owners,
-                    configuration(patch, options.field_validation, &state.notes)?,
-                    writer,
-                )?;
+                let config = configuration(patch, options.field_validation, &state.notes)?;
+                let AppliedObject { raw, entries } = applied(kind, target, &raw, owners, config, writer)?;
                 let mut scale = Scale::decode(raw.as_slice()).map_err(StatusError::internal)?;
                 scale.metadata.get_or_insert_default().managed_fields = entries;
                 Ok(scale)

@@ -59,13 +59,7 @@ impl Api {
         ownership: Ownership<'_>,
         update: &mut ChangeScale<'_>,
     ) -> Result<WriteResult> {
-        let request = UpdateRequest {
-            registered,
-            namespace: target.namespace,
-            name: target.name,
-            scope: UpdateScope::Spec,
-            dry_run: options.dry_run,
-        };
+        let request = UpdateRequest::of(registered, target, UpdateScope::Spec, options.dry_run);
         let caller = Caller { state, target: *target, options: RequestOptions::Write(options) };
         let path = scale_paths(registered).map_or(REPLICAS, |paths| &paths.spec_replicas_path);
         let updated = self

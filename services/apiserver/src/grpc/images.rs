@@ -14,16 +14,12 @@ use super::{
 };
 
 pub struct ImagesService {
-    api: Arc<Api>,
+    pub api: Arc<Api>,
 }
 
 type RpcResult<T> = std::result::Result<Response<T>, Status>;
 
 impl ImagesService {
-    pub fn new(api: Arc<Api>) -> Self {
-        Self { api }
-    }
-
     /// Connects to the kubelet of a node. As for other requests to kubelets, this needs the right to `nodes/proxy`.
     async fn kubelet(&self, state: &RequestState, node: &str, verb: Verb) -> Result<ImagesClient<Channel>> {
         authorize_node(&self.api, state, verb, node, "proxy").await?;

@@ -44,15 +44,16 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
     let (health, health_service) = tonic_health::server::health_reporter();
     let health_service = health_service.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
-    let objects = ObjectsServer::new(objects::ObjectsService::new(api.clone(), is_audited))
+    let objects = ObjectsServer::new(objects::ObjectsService { api: api.clone(), is_audited })
         .max_decoding_message_size(BODY_BYTES_MAX)
         .max_encoding_message_size(RESPONSE_BYTES_MAX);
-    let images = ImagesServer::new(images::ImagesService::new(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
+    let images =
+        ImagesServer::new(images::ImagesService { api: api.clone() }).max_decoding_message_size(BODY_BYTES_MAX);
     let volumes = VolumesServer::new(volumes::VolumesService(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
     let volume_directories = VolumeDirectoriesServer::new(volumes::VolumesService(api.clone()))
         .max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
-    let network =
-        NetworkServer::new(network::NetworkService::new(api.clone())).max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
+    let network = NetworkServer::new(network::NetworkService { api: api.clone() })
+        .max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
     let history = HistoryServer::new(history::HistoryService(api.clone()))
         .max_decoding_message_size(OPEN_REQUEST_BYTES_MAX)
         .max_encoding_message_size(RESPONSE_BYTES_MAX);
@@ -60,7 +61,7 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
         .max_decoding_message_size(BODY_BYTES_MAX)
         .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let routes = routes.add_service(history).add_service(transactions);
-    let node = NodeServer::new(node::NodeService::new(api)).max_decoding_message_size(BODY_BYTES_MAX);
+    let node = NodeServer::new(node::NodeService { api }).max_decoding_message_size(BODY_BYTES_MAX);
     health.set_serving::<ObjectsServer<objects::ObjectsService>>().await;
     health.set_serving::<NodeServer<node::NodeService>>().await;
     health.set_serving::<ImagesServer<images::ImagesService>>().await;

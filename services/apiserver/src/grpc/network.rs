@@ -15,20 +15,17 @@ use tonic::{Request, Response, Status, transport::Channel};
 use super::{node::NodeService, response::status};
 
 pub struct NetworkService {
-    api: Arc<Api>,
+    pub api: Arc<Api>,
 }
 
 impl NetworkService {
-    pub fn new(api: Arc<Api>) -> Self {
-        Self { api }
-    }
-
     /// Connects to the kubelet. From a pod one connects to what a command in it could, so this needs the right to run one;
     /// from a node, that to `nodes/proxy`.
     async fn kubelet(&self, state: &RequestState, request: &mut wire::ProbeRequest) -> Result<NetworkClient<Channel>> {
         if let Some(pod) = request.pod.take() {
             let command = wire::StreamStart::default();
-            let found = NodeService::new(self.api.clone()).connect(state, Some(pod), Session::Exec(&command)).await?;
+            let found =
+                NodeService { api: self.api.clone() }.connect(state, Some(pod), Session::Exec(&command)).await?;
             request.pod = Some(found.target);
             request.node = found.node;
         } else if request.node.is_empty() {

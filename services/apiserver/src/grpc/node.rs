@@ -24,14 +24,10 @@ use tonic::{Request, Response, Status, Streaming, transport::Channel};
 use super::response::status;
 
 pub struct NodeService {
-    api: Arc<Api>,
+    pub api: Arc<Api>,
 }
 
 impl NodeService {
-    pub fn new(api: Arc<Api>) -> Self {
-        Self { api }
-    }
-
     /// Connects to the container that a request names.
     pub(super) async fn connect(
         &self,

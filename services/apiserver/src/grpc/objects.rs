@@ -39,14 +39,8 @@ const CHUNK_OBJECTS: usize = 500;
 const CHUNK_BYTES: usize = 2 << 20;
 
 pub struct ObjectsService {
-    api: Arc<Api>,
-    is_audited: bool,
-}
-
-impl ObjectsService {
-    pub fn new(api: Arc<Api>, is_audited: bool) -> Self {
-        Self { api, is_audited }
-    }
+    pub api: Arc<Api>,
+    pub is_audited: bool,
 }
 
 type RpcResult<T> = std::result::Result<Response<T>, Status>;

@@ -113,21 +113,21 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
             stream(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::ImportVolumeRequest>(sent)?.node)))
         }
         "node.v1.Network/Probe" => one(probe),
-        "cluster.v1.Configuration/ListSettings" => one(|_, _| Ok(of_settings(Verb::List, String::new()))),
-        "cluster.v1.Configuration/WatchSettings" => one(|_, _| Ok(of_settings(Verb::Watch, String::new()))),
+        "cluster.v1.Configuration/ListSettings" => one(|_, _| Ok(of_cluster(Verb::List, "settings", String::new()))),
+        "cluster.v1.Configuration/WatchSettings" => one(|_, _| Ok(of_cluster(Verb::Watch, "settings", String::new()))),
         "cluster.v1.Configuration/ChangeSettings" => one(change_settings),
         "cluster.v1.Upgrades/Upload" => stream(|_, sent| {
             let build = decode::<cluster::UploadBuildRequest>(sent)?.build.unwrap_or_default();
-            Ok(of_upgrade(Verb::Create, "builds", build.file_sha256))
+            Ok(of_cluster(Verb::Create, "builds", build.file_sha256))
         }),
         "cluster.v1.Upgrades/Download" => one(|_, sent| {
-            Ok(of_upgrade(Verb::Get, "builds", decode::<cluster::DownloadBuildRequest>(sent)?.file_sha256))
+            Ok(of_cluster(Verb::Get, "builds", decode::<cluster::DownloadBuildRequest>(sent)?.file_sha256))
         }),
         "cluster.v1.Upgrades/Start" => one(start_upgrade),
-        "cluster.v1.Upgrades/Get" => one(|_, _| Ok(of_upgrade(Verb::Get, "upgrades", String::new()))),
-        "cluster.v1.Upgrades/Abort" => one(|_, _| Ok(of_upgrade(Verb::Delete, "upgrades", String::new()))),
-        "cluster.v1.Upgrades/Watch" => one(|_, _| Ok(of_upgrade(Verb::Watch, "upgrades", String::new()))),
-        "cluster.v1.Upgrades/Report" => one(|_, _| Ok(of_upgrade(Verb::Create, "upgradereports", String::new()))),
+        "cluster.v1.Upgrades/Get" => one(|_, _| Ok(of_cluster(Verb::Get, "upgrades", String::new()))),
+        "cluster.v1.Upgrades/Abort" => one(|_, _| Ok(of_cluster(Verb::Delete, "upgrades", String::new()))),
+        "cluster.v1.Upgrades/Watch" => one(|_, _| Ok(of_cluster(Verb::Watch, "upgrades", String::new()))),
+        "cluster.v1.Upgrades/Report" => one(|_, _| Ok(of_cluster(Verb::Create, "upgradereports", String::new()))),
         "cluster.v1.Tunnels/Open" => {
             stream(|_, sent| Ok(of_node(Verb::Create, TUNNEL, decode::<cluster::TunnelMessage>(sent)?.node)))
         }
@@ -276,29 +276,23 @@ fn of_node(verb: Verb, subresource: &str, name: String) -> Vec<RequestInfo> {
 /// Named by the settings that it changes, separated by commas.
 fn change_settings(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
     let names: Vec<String> = decode::<cluster::ChangeSettingsRequest>(sent)?.values.into_keys().collect();
-    Ok(of_settings(Verb::Patch, names.join(",")))
-}
-
-fn of_settings(verb: Verb, name: String) -> Vec<RequestInfo> {
-    let target = core("settings", String::new(), name, "");
-    vec![info(verb, wire::Target { group: revocation::GROUP.to_owned(), ..target })]
+    Ok(of_cluster(Verb::Patch, "settings", names.join(",")))
 }
 
 /// An upgrade is named by the digests of its builds.
 fn start_upgrade(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
     let spec: cluster::UpgradeSpec = decode(sent)?;
     let digests: Vec<_> = spec.builds.into_iter().map(|build| build.file_sha256).collect();
-    Ok(of_upgrade(Verb::Create, if spec.dry_run { "upgradechecks" } else { "upgrades" }, digests.join(",")))
+    Ok(of_cluster(Verb::Create, if spec.dry_run { "upgradechecks" } else { "upgrades" }, digests.join(",")))
 }
 
-fn of_upgrade(verb: Verb, resource: &str, name: String) -> Vec<RequestInfo> {
+fn of_cluster(verb: Verb, resource: &str, name: String) -> Vec<RequestInfo> {
     vec![info(verb, wire::Target { group: revocation::GROUP.to_owned(), ..core(resource, String::new(), name, "") })]
 }
 
 fn of_revocation(verb: Verb, name: String) -> Vec<RequestInfo> {
     let name = name.parse::<revocation::Name>().map_or(name, |name| name.to_string());
-    let target = core(revocation::RESOURCE, String::new(), name, "");
-    vec![info(verb, wire::Target { group: revocation::GROUP.to_owned(), ..target })]
+    of_cluster(verb, revocation::RESOURCE, name)
 }
 
 fn core(resource: &str, namespace: String, name: String, subresource: &str) -> wire::Target {

@@ -46,43 +46,32 @@ impl Decoded {
             WriteOptions { dry_run: true, .. } => Err(by_itself()),
             options => Ok(WriteOptions { dry_run, ..options }),
         };
-        Ok(
-            match write
-                .request
-                .ok_or_else(|| StatusError::bad_request("each write must specify create, update, patch or delete"))?
-            {
-                write::Request::Create(request) => {
-                    let sent = sent(request.object)?;
-                    (
-                        OwnedTarget::of_write(api, request.target, &sent)?,
-                        Self::Create(sent.raw, options(request.options)?),
-                    )
-                }
-                write::Request::Update(request) => {
-                    let sent = sent(request.object)?;
-                    (
-                        OwnedTarget::of_update(api, request.target, &sent)?,
-                        Self::Update(sent.raw, options(request.options)?),
-                    )
-                }
-                write::Request::Patch(request) => {
-                    let (kind, body, force) = (patch_kind(request.r#type())?, request.patch, request.force);
-                    (
-                        OwnedTarget::one(api, request.target)?,
-                        Self::Patch { kind, body, force, options: options(request.options)? },
-                    )
-                }
-                write::Request::Delete(request) => {
-                    let options =
-                        Some(request.options.unwrap_or_default()).filter(|options| options.dry_run.is_empty());
-                    let dry_run = Vec::from_iter(dry_run.then(|| "All".to_owned()));
-                    (
-                        OwnedTarget::one(api, request.target)?,
-                        Self::Delete(DeleteOptions { dry_run, ..options.ok_or_else(by_itself)? }),
-                    )
-                }
-            },
-        )
+        let missing = || StatusError::bad_request("each write must specify create, update, patch or delete");
+        Ok(match write.request.ok_or_else(missing)? {
+            write::Request::Create(request) => {
+                let sent = sent(request.object)?;
+                (OwnedTarget::of_write(api, request.target, &sent)?, Self::Create(sent.raw, options(request.options)?))
+            }
+            write::Request::Update(request) => {
+                let sent = sent(request.object)?;
+                (OwnedTarget::of_update(api, request.target, &sent)?, Self::Update(sent.raw, options(request.options)?))
+            }
+            write::Request::Patch(request) => {
+                let (kind, body, force) = (patch_kind(request.r#type())?, request.patch, request.force);
+                (
+                    OwnedTarget::one(api, request.target)?,
+                    Self::Patch { kind, body, force, options: options(request.options)? },
+                )
+            }
+            write::Request::Delete(request) => {
+                let options = Some(request.options.unwrap_or_default()).filter(|options| options.dry_run.is_empty());
+                let dry_run = Vec::from_iter(dry_run.then(|| "All".to_owned()));
+                (
+                    OwnedTarget::one(api, request.target)?,
+                    Self::Delete(DeleteOptions { dry_run, ..options.ok_or_else(by_itself)? }),
+                )
+            }
+        })
     }
 
     fn operation(&self) -> Operation<'_> {

@@ -479,7 +479,10 @@ fn enable_ip_forwarding(family: Family, state_dir: &Path) -> Result<(), Error> {
 pub async fn clean_up(config: &Config) -> Result<(), Error> {
     let handle = connect()?;
     for link in pod_interfaces(&handle).await? {
-        if let Err(error) = handle.link().del(link.header.index).execute().await {
+        // The kernel removes the interfaces of deleted network namespaces in the background.
+        if let Err(error) = handle.link().del(link.header.index).execute().await
+            && !is_missing(&error)
+        {
             warn!(interface = name(&link).unwrap_or_default(), %error, "cannot remove a pod's interface");
         }
     }

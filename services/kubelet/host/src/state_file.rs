@@ -4,6 +4,7 @@ use std::{fs, io, path::Path};
 
 use files::{Durability, file_tree::UntrustedFile};
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// None if the file is missing.
 pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
@@ -23,8 +24,17 @@ pub fn write(path: &Path, value: &impl Serialize, durability: Durability) -> io:
 pub fn replace(path: &Path, content: &[u8], mode: u32, durability: Durability) -> io::Result<()> {
     if UntrustedFile::following_links(path).is_ok_and(|file| file.has_content(content)) {
         // The last writer may have been killed between rename and sync.
-        return if durability == Durability::Durable { files::sync_parent(path) } else { Ok(()) };
+        return if durability == Durability::Durable { may_block(|| files::sync_parent(path)) } else { Ok(()) };
     }
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    files::write(path, content, mode, durability)
+    let write = || files::write(path, content, mode, durability);
+    if durability == Durability::Unsynced { write() } else { may_block(write) }
+}
+
+/// A sync can take seconds on a busy disk, so the other tasks of this worker thread move to another thread.
+fn may_block<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
 }

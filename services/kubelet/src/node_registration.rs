@@ -76,10 +76,32 @@ fn taint_text(Taint { key, value, effect, .. }: &Taint) -> String {
     if value.is_empty() { format!("{key}:{effect}") } else { format!("{key}={value}:{effect}") }
 }
 
-fn check(key: &str, value: &str) -> Result<(), String> {
+const EFFECTS: [&str; 3] = [taint::NO_SCHEDULE, taint::PREFER_NO_SCHEDULE, taint::NO_EXECUTE];
+
+/// Why a label or taint is rejected.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseError {
+    #[error("expected KEY=VALUE")]
+    LabelSyntax,
+    #[error("expected KEY[=VALUE]:EFFECT, where EFFECT is one of {}", EFFECTS.join(", "))]
+    TaintSyntax,
+    #[error("the {part} {text:?} is invalid: {problems}")]
+    Invalid { part: &'static str, text: String, problems: String },
+    #[error("use --behind-nat instead")]
+    BehindNat,
+    #[error(
+        "a node may not set this reserved label on itself: run `stay label node NAME {0}`, or choose a key under \
+         node.kubernetes.io or your own domain"
+    )]
+    Reserved(String),
+}
+
+fn check(key: &str, value: &str) -> Result<(), ParseError> {
     let problems = [("key", key, validate::qualified_name(key)), ("value", value, validate::label_value(value))];
     match problems.into_iter().find(|(.., problems)| !problems.is_empty()) {
-        Some((part, text, problems)) => Err(format!("the {part} {text:?} is invalid: {}", problems.join("; "))),
+        Some((part, text, problems)) => {
+            Err(ParseError::Invalid { part, text: text.to_owned(), problems: problems.join("; ") })
+        }
         None => Ok(()),
     }
 }
@@ -87,19 +109,16 @@ fn check(key: &str, value: &str) -> Result<(), String> {
 /// Reads `KEY=VALUE`.
 ///
 /// # Errors
-/// It is no label, or one that a node may not give itself.
-pub fn parse_label(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("write KEY=VALUE")?;
+/// Returns an error if the label is invalid or reserved.
+pub fn parse_label(text: &str) -> Result<(String, String), ParseError> {
+    let (key, value) = text.split_once('=').ok_or(ParseError::LabelSyntax)?;
     let (key, value) = (key.trim(), value.trim());
     check(key, value)?;
     if key == label::BEHIND_NAT {
-        return Err("use --behind-nat".to_owned());
+        return Err(ParseError::BehindNat);
     }
     if !label::is_allowed_for_kubelet(key) {
-        return Err(format!(
-            "a node may not set this reserved label on itself: run `stay label node NAME {key}={value}`, or choose a \
-             key under node.kubernetes.io or your own domain"
-        ));
+        return Err(ParseError::Reserved(format!("{key}={value}")));
     }
     Ok((key.to_owned(), value.to_owned()))
 }
@@ -107,12 +126,10 @@ pub fn parse_label(text: &str) -> Result<(String, String), String> {
 /// Reads `KEY[=VALUE]:EFFECT`.
 ///
 /// # Errors
-/// It is no taint.
-pub fn parse_taint(text: &str) -> Result<Taint, String> {
-    let effects = [taint::NO_SCHEDULE, taint::PREFER_NO_SCHEDULE, taint::NO_EXECUTE];
-    let parts = text.split_once(':').filter(|(_, effect)| effects.contains(effect));
-    let (pair, effect) =
-        parts.ok_or_else(|| format!("use the form KEY[=VALUE]:EFFECT, with one of {}", effects.join(", ")))?;
+/// Returns an error if the taint is invalid.
+pub fn parse_taint(text: &str) -> Result<Taint, ParseError> {
+    let parts = text.split_once(':').filter(|(_, effect)| EFFECTS.contains(effect));
+    let (pair, effect) = parts.ok_or(ParseError::TaintSyntax)?;
     let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
     check(key, value)?;
     Ok(new_taint(key, value, effect))
@@ -134,7 +151,7 @@ mod tests {
             ("node-role.kubernetes.io/db=", "stay label node"),
             ("node-restriction.kubernetes.io/a=b", "stay label node"),
         ] {
-            assert!(parse_label(text).unwrap_err().contains(why), "{text}");
+            assert!(parse_label(text).unwrap_err().to_string().contains(why), "{text}");
         }
         for text in ["gpu=a100:NoSchedule", "node-role.kubernetes.io/db:NoExecute"] {
             assert_eq!(taint_text(&parse_taint(text).unwrap()), text);

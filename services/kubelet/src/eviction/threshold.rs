@@ -32,10 +32,9 @@ impl Signal {
         ("pid.available", Self::PidAvailable),
     ];
 
-    fn parse(name: &str) -> Result<Self, String> {
+    fn parse(name: &str) -> Result<Self, ParseError> {
         let found = Self::NAMES.iter().find(|(known, _)| *known == name);
-        let names = Self::NAMES.map(|(name, _)| name).join(", ");
-        found.map(|(_, signal)| *signal).ok_or_else(|| format!("unknown signal \"{name}\": choose one of {names}"))
+        found.map(|(_, signal)| *signal).ok_or_else(|| ParseError::Signal(name.to_owned()))
     }
 
     /// The name in flags and metrics. Flags cannot set the signal of allocatable memory.
@@ -79,14 +78,14 @@ impl Level {
     const NONE: Self = Self::Amount(0);
 
     /// "100Mi" or "10%".
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self, ParseError> {
         if let Some(percent) = text.strip_suffix('%') {
             let percent = percent.parse::<f64>().ok().filter(|percent| (0.0..=100.0).contains(percent));
-            let percent = percent.ok_or_else(|| format!("\"{text}\" is not a percentage from 0% to 100%"))?;
+            let percent = percent.ok_or_else(|| invalid(text, &"not a percentage from 0% to 100%"))?;
             return Ok(Self::Share { millionths: (percent * 10_000.0).round() as u64, amount_max: u64::MAX });
         }
-        let amount = quantity::parse(text).map_err(|error| format!("\"{text}\": {error}"))?;
-        u64::try_from(amount.value()).map(Self::Amount).map_err(|_| format!("\"{text}\" is negative"))
+        let amount = quantity::parse(text).map_err(|error| invalid(text, &error))?;
+        u64::try_from(amount.value()).map(Self::Amount).map_err(|_| invalid(text, &"must not be negative"))
     }
 
     /// The amount, if there is so much in all.
@@ -154,13 +153,27 @@ pub struct ThresholdFlags {
     pub reclaim: String,
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseError {
+    #[error("unknown signal {0:?}: choose one of {names}", names = Signal::NAMES.map(|(name, _)| name).join(", "))]
+    Signal(String),
+    #[error("{text:?}: {reason}")]
+    Invalid { text: String, reason: String },
+    #[error("each threshold in --eviction-soft needs a duration in --eviction-soft-grace-period")]
+    MissingGrace,
+}
+
+fn invalid(text: &str, reason: &impl ToString) -> ParseError {
+    ParseError::Invalid { text: text.to_owned(), reason: reason.to_string() }
+}
+
 impl ThresholdFlags {
     /// # Errors
     /// Names the part that is wrong.
-    pub fn parse(&self) -> Result<Vec<Threshold>, String> {
+    pub fn parse(&self) -> Result<Vec<Threshold>, ParseError> {
         let levels = |text: &str| {
             let levels = pairs(text, '<')?.into_iter().map(|(signal, level)| Ok((signal, Level::parse(level)?)));
-            levels.collect::<Result<Vec<_>, String>>()
+            levels.collect::<Result<Vec<_>, ParseError>>()
         };
         let mut thresholds = match &self.hard {
             None => defaults(),
@@ -169,9 +182,8 @@ impl ThresholdFlags {
         let graces: BTreeMap<Signal, &str> = pairs(&self.soft_grace, '=')?.into_iter().collect();
         for (signal, level) in levels(&self.soft)? {
             let grace = graces.get(&signal);
-            let grace =
-                grace.ok_or("each threshold in --eviction-soft needs a duration in --eviction-soft-grace-period")?;
-            let grace = user_time::duration::parse(grace).map_err(|error| format!("\"{grace}\": {error}"))?;
+            let grace = grace.ok_or(ParseError::MissingGrace)?;
+            let grace = user_time::duration::parse(grace).map_err(|error| invalid(grace, &error))?;
             thresholds.push(Threshold { grace, ..Threshold::hard(signal, level) });
         }
         for (signal, level) in pairs(&self.reclaim, '=')? {
@@ -193,10 +205,10 @@ fn with_allocatable(mut thresholds: Vec<Threshold>) -> Vec<Threshold> {
 }
 
 /// Reads "signal<value,signal<value".
-fn pairs(text: &str, separator: char) -> Result<Vec<(Signal, &str)>, String> {
+fn pairs(text: &str, separator: char) -> Result<Vec<(Signal, &str)>, ParseError> {
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-    let pair = |part: &'_ str| -> Result<(Signal, usize), String> {
-        let at = part.find(separator).ok_or_else(|| format!("\"{part}\" is not of the form signal{separator}value"))?;
+    let pair = |part: &'_ str| -> Result<(Signal, usize), ParseError> {
+        let at = part.find(separator).ok_or_else(|| invalid(part, &format!("expected signal{separator}value")))?;
         Ok((Signal::parse(part[..at].trim())?, at + separator.len_utf8()))
     };
     parts.map(|part| pair(part).map(|(signal, value)| (signal, part[value..].trim()))).collect()
@@ -206,7 +218,7 @@ fn pairs(text: &str, separator: char) -> Result<Vec<(Signal, &str)>, String> {
 mod tests {
     use super::*;
 
-    fn flags(hard: Option<&str>, soft: &str, soft_grace: &str, reclaim: &str) -> Result<Vec<Threshold>, String> {
+    fn flags(hard: Option<&str>, soft: &str, soft_grace: &str, reclaim: &str) -> Result<Vec<Threshold>, ParseError> {
         let text = str::to_owned;
         ThresholdFlags { hard: hard.map(text), soft: text(soft), soft_grace: text(soft_grace), reclaim: text(reclaim) }
             .parse()
@@ -252,7 +264,7 @@ mod tests {
             (flags(Some("memory.available<-1"), "", "", ""), "negative"),
             (flags(None, "memory.available<1Gi", "", ""), "--eviction-soft-grace-period"),
         ] {
-            let error = found.unwrap_err();
+            let error = found.unwrap_err().to_string();
             assert!(error.contains(problem), "{error}");
         }
         assert_eq!(flags(None, "", "", ""), Ok(defaults()));

@@ -288,6 +288,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "apiserver-kinds",
             "apiserver-storage",
             "apiserver-verbs",
+            "files",
             "forestay-backup",
             "forestay-data-dir",
             "forestay-machine",

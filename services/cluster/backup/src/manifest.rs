@@ -112,7 +112,6 @@ impl Manifest {
         }
         self.files.remove(MANIFEST);
         write_private(&folder.join(MANIFEST), &serde_json::to_string_pretty(&self)?)?;
-        sync(Some(folder))?;
         Ok(self)
     }
 
@@ -188,9 +187,11 @@ pub(crate) fn copy_time() -> Timestamp {
     Timestamp::from_second(now.as_second() + 1).unwrap_or(now)
 }
 
-pub(crate) fn sync(folder: Option<&Path>) -> Result<()> {
-    let folder = folder.filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).with_context(|| format!("cannot sync {}", folder.display()))
+/// Gives a finished backup its name, durably.
+pub(crate) fn publish(from: &Path, to: &Path) -> Result<()> {
+    std::fs::rename(from, to)
+        .and_then(|()| files::sync_parent(to))
+        .with_context(|| format!("cannot create {}", to.display()))
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use crate::{
     entry,
     flags::{BackupFlags, Location, S3Path},
     kubelets,
-    manifest::{MANUAL, Manifest, copy_time, sync},
+    manifest::{MANUAL, Manifest, copy_time, publish},
     options::BackupOptions,
     remote::Remote,
     report,
@@ -109,8 +109,7 @@ async fn write_folder(options: &BackupOptions, to: &Path, with_claims: bool) -> 
         .create(&unfinished)
         .with_context(|| format!("cannot write to {}", partial.display()))?;
     let written = write_contents(options, &unfinished, with_claims).await?;
-    fs::rename(&unfinished, to).with_context(|| format!("cannot create {}", to.display()))?;
-    sync(to.parent()).map(|()| written)
+    publish(&unfinished, to).map(|()| written)
 }
 
 async fn write_object(options: &BackupOptions, prefix: &S3Path) -> Result<(Written, S3Path)> {

@@ -1,8 +1,7 @@
 //! Saves the state of a stopped master before a reset or restore removes it.
 
 use std::{
-    fs::{self, File},
-    io,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -52,8 +51,7 @@ pub async fn save(options: &BackupOptions) -> Result<String> {
             }
         };
         for directory in to.ancestors().take(3) {
-            let synced = File::open(directory).and_then(|open| open.sync_all());
-            synced.with_context(|| format!("cannot sync {}", directory.display()))?;
+            files::sync_directory(directory).with_context(|| format!("cannot sync {}", directory.display()))?;
         }
     }
     Ok(message)

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 
 use crate::{
     contents::{STORE, cluster_id, download, files, snapshot_error, write_files},
-    manifest::{Manifest, copy_time, sync},
+    manifest::{Manifest, copy_time, publish},
     options::BackupOptions,
     pruning,
     retention::{Name, Retention},
@@ -196,9 +196,8 @@ impl Series {
             let folder = own.path(&own.name(&manifest));
             let manifest = manifest.write(&unfinished)?;
             manifest.verify(&unfinished, &manifest.all_files())?;
-            fs::rename(&unfinished, &folder).with_context(|| format!("cannot create {}", folder.display()))?;
+            publish(&unfinished, &folder)?;
             drop(scratch);
-            sync(folder.parent())?;
             info!(folder = %folder.display(), revision, "backup created");
             Ok(manifest)
         })

@@ -17,7 +17,7 @@ use crate::{
     claims::{self, Share},
     inventory::Inventory,
     last_copies,
-    manifest::{Manifest, VolumeCopy, checksum, sync},
+    manifest::{Manifest, VolumeCopy, checksum, publish},
     options::BackupOptions,
     report,
     series::Series,
@@ -56,8 +56,7 @@ pub async fn add(options: &BackupOptions, series: &Series, mut manifest: Manifes
         }
         directory.handle.sync_all()?;
         let manifest = Manifest { claims_pending: false, ..manifest }.write(&directory.path)?;
-        fs::rename(&published, series.path(&series.name(&manifest)))?;
-        sync(published.parent())?;
+        publish(&published, &series.path(&series.name(&manifest)))?;
         Ok(manifest)
     })
     .await

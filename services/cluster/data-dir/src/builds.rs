@@ -184,8 +184,7 @@ impl Builds {
     /// Where the file cannot be written. It is unchanged then.
     pub fn write(&self, selection: Selection) -> Result<()> {
         let text = serde_json::to_string_pretty(&Selection { format: FORMAT, ..selection })?;
-        write_private(&self.root.join("state.json"), &text)?;
-        Ok(File::open(&self.root)?.sync_all()?)
+        Ok(write_private(&self.root.join("state.json"), &text)?)
     }
 
     /// # Errors

@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use files::sync_directory;
 use process_runtime::ports_and_paths::Directories;
 
 /// Scratch directory of `forestay restore`, in the data directory.
@@ -58,7 +59,7 @@ pub fn begin(data_dir: &Path, operation: Operation) -> Result<()> {
     let marker = operation.marker(data_dir);
     let created = match File::create_new(&marker) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-        _ => sync(data_dir),
+        _ => sync_directory(data_dir),
     };
     created.with_context(|| format!("cannot create {}", marker.display()))?;
     Operation::ALL.into_iter().filter(|other| *other != operation).try_for_each(|other| finish(data_dir, other))
@@ -70,10 +71,10 @@ pub fn finish(data_dir: &Path, operation: Operation) -> Result<()> {
     if !exists(&marker)? {
         return Ok(());
     }
-    ignore_missing(sync(&Directories::below(data_dir).pki()))
-        .and_then(|()| sync(data_dir))
+    ignore_missing(sync_directory(&Directories::below(data_dir).pki()))
+        .and_then(|()| sync_directory(data_dir))
         .and_then(|()| fs::remove_file(&marker))
-        .and_then(|()| sync(data_dir))
+        .and_then(|()| sync_directory(data_dir))
         .with_context(|| format!("cannot remove {}", marker.display()))
 }
 
@@ -126,10 +127,6 @@ pub fn check_complete_or_new(data_dir: &Path) -> Result<()> {
 
 fn exists(path: &Path) -> Result<bool> {
     path.try_exists().with_context(|| format!("cannot read {}", path.display()))
-}
-
-fn sync(directory: &Path) -> io::Result<()> {
-    File::open(directory)?.sync_all()
 }
 
 pub fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {

@@ -120,13 +120,8 @@ impl Files {
         server_config(&Identity::new(certificate.clone(), key.key_pem.clone()), authorities)?;
         write_private(&self.0.join(AUTHORITIES), authorities)?;
         write_private(&self.0.join(CERTIFICATE), &format!("{}\n{}", certificate.trim_end(), key.key_pem))?;
-        // With the folders above, which may be new.
-        for folder in self.0.ancestors().take(2) {
-            File::open(folder)
-                .and_then(|open| open.sync_all())
-                .with_context(|| format!("cannot sync {}", folder.display()))?;
-        }
-        Ok(())
+        // The directory may be new.
+        files::sync_parent(&self.0).with_context(|| format!("cannot sync {}", self.0.display()))
     }
 }
 

@@ -65,8 +65,10 @@ pub async fn export(
     let (copy, out) = (scratch.path().join("backup"), scratch.path().join("out"));
     DirBuilder::new().mode(0o700).recursive(true).create(out.join("pki"))?;
     if manual::write_unrecorded(options, &copy).await? {
-        warn!("the cluster is running, so the export will not include later writes: stop all masters for the final \
-             migration");
+        warn!(
+            "the cluster is running, so the export will not include later writes: stop all masters for the final \
+             migration"
+        );
     } else if fs::read_to_string(options.local.directories().known_stores())
         .is_ok_and(|known| known.lines().count() > 1)
     {
@@ -96,7 +98,7 @@ pub async fn export(
         flags.push(format!("--encryption-provider-config={}", to.join(ENCRYPTION).display()));
     }
     fs::rename(&out, &to).with_context(|| format!("cannot create {}", to.display()))?;
-    File::open(to.join(".."))?.sync_all()?;
+    files::sync_parent(&to)?;
     Ok(format!(
         "Exported {count} objects. Run `etcdutl snapshot restore` on {}. kube-apiserver needs the keys in {}, and {}\n",
         to.join(SNAPSHOT).display(),

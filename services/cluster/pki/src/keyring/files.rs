@@ -79,8 +79,6 @@ impl Keyring {
         for (name, text) in self.files() {
             if !fs::read_to_string(folder.join(name)).is_ok_and(|present| present == text) {
                 write_private(&folder.join(name), &text)?;
-                let synced = File::open(folder).and_then(|opened| opened.sync_all());
-                synced.with_context(|| format!("cannot sync {}", folder.display()))?;
             }
         }
         if Self::proposed(folder).is_some_and(|proposed| proposed.generation <= self.generation) {

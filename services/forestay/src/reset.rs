@@ -92,7 +92,7 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     let of_witness = Files::in_data_dir(&settings.data_dir);
     if *witness || (of_witness.exist() && fs::read_dir(folder)?.count() == 1) {
         anyhow::ensure!(of_witness.exist(), "{} contains no witness", folder.display());
-        return if *keep_data { Ok(()) } else { of_witness.remove() };
+        return if *keep_data { Ok(()) } else { Ok(of_witness.remove()?) };
     }
     let witness_lock = (of_witness.exist() && !keep_data).then(|| of_witness.lock()).transpose()?;
     maintenance::until_unlocked(folder).await;

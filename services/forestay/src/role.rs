@@ -444,7 +444,7 @@ impl ProcessContext {
     }
 
     fn identity(&self, role: &Role) -> Result<Identity> {
-        self.certificates().identity(&role.holder(&self.settings))
+        Ok(self.certificates().identity(&role.holder(&self.settings))?)
     }
 
     fn server_tls(&self, role: &Role) -> Result<Arc<ServerConfig>> {

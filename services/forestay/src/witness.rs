@@ -88,7 +88,7 @@ pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown:
 
 /// A damaged file must not keep it from voting.
 fn with_cluster_flags(own: Settings, files: &Files) -> Settings {
-    match files.settings().and_then(|known| applied(&own, &known)) {
+    match files.settings().map_err(anyhow::Error::from).and_then(|known| applied(&own, &known)) {
         Ok(settings) => {
             let (given, used) = (own.store_election_timeout, settings.store_election_timeout);
             if given != used && given != Timing::default().election_max {

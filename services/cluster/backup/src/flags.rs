@@ -236,29 +236,38 @@ impl S3Path {
     }
 }
 
-impl FromStr for S3Path {
-    type Err = String;
+#[derive(Debug, thiserror::Error)]
+pub enum LocationError {
+    #[error("use s3://BUCKET or s3://BUCKET/PREFIX, with letters, digits, '-', '.' and '_'")]
+    NotS3,
+    #[error(transparent)]
+    Path(#[from] user_files::lookalike::SettingError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for S3Path {
+    type Err = LocationError;
+
+    fn from_str(text: &str) -> Result<Self, LocationError> {
         let is_plain = |part: &str| {
             !matches!(part, "" | "." | "..") && part.chars().all(|it| it.is_ascii_alphanumeric() || "-._".contains(it))
         };
         let path = text.trim_end_matches('/').strip_prefix("s3://").filter(|path| path.split('/').all(is_plain));
-        let path = path.ok_or("use s3://BUCKET or s3://BUCKET/PREFIX, with letters, digits, '-', '.' and '_'")?;
+        let path = path.ok_or(LocationError::NotS3)?;
         let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
         Ok(Self { bucket: bucket.to_owned(), key: key.to_owned() })
     }
 }
 
 impl FromStr for Location {
-    type Err = String;
+    type Err = LocationError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, LocationError> {
         if text.contains("://") {
             return text.parse().map(Self::S3);
         }
-        let path = user_files::path::parse(text).map_err(|error| error.to_string())?;
-        std::path::absolute(path).map(Self::Folder).map_err(|error| error.to_string())
+        Ok(Self::Folder(std::path::absolute(user_files::path::parse(text)?)?))
     }
 }
 
@@ -322,7 +331,7 @@ mod tests {
                 let text = String::from_utf8_lossy(bytes);
                 let path = text
                     .parse::<S3Path>()
-                    .inspect(|path| assert_eq!(path.to_string().parse::<S3Path>().as_ref(), Ok(path)));
+                    .inspect(|path| assert_eq!(path.to_string().parse::<S3Path>().unwrap(), *path));
                 path.is_ok() || time(&text).is_ok() || interval(&text).is_ok()
             },
         );

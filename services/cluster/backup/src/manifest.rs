@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
+    fs,
     io::{self, Read},
     path::Path,
 };
@@ -189,7 +189,7 @@ pub(crate) fn copy_time() -> Timestamp {
 
 /// Gives a finished backup its name, durably.
 pub(crate) fn publish(from: &Path, to: &Path) -> Result<()> {
-    std::fs::rename(from, to)
+    fs::rename(from, to)
         .and_then(|()| files::sync_parent(to))
         .with_context(|| format!("cannot create {}", to.display()))
 }

@@ -82,7 +82,9 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
     drop(lock);
 
     if was_running {
-        poll(|| control::await_api(data_dir)).await.context("the store is recovered, but the master is not serving")?;
+        poll(|| Ok(control::await_api(data_dir)?))
+            .await
+            .context("the store is recovered, but the master is not serving")?;
     }
     Ok(format!(
         "Recovered with all writes up to revision {kept}; later writes that only other masters have are missing. The \

@@ -125,7 +125,7 @@ impl Series {
     }
 
     pub fn scratch(&self) -> Result<Scratch> {
-        Scratch::create(&self.folder.join(format!(".unfinished-{}", self.id)))
+        Ok(Scratch::create(&self.folder.join(format!(".unfinished-{}", self.id)))?)
     }
 
     /// The newest backup, if it is still whole; the surplus is deleted then. Blocks.

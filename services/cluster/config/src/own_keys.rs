@@ -59,7 +59,7 @@ impl Settings {
         }
         let created = Keyring::create(cluster, store, encrypts.then_some(key))?;
         let _lock = keyring::lock(pki)?;
-        created.save(pki)
+        Ok(created.save(pki)?)
     }
 
     /// The options of the history: the flags, and whether the cluster was created to keep the values of Secrets.
@@ -78,7 +78,11 @@ impl Settings {
 /// Where the directory cannot be written.
 pub fn make_certificates(settings: &Settings) -> Result<()> {
     let certificates = Certificates::of(&settings.directories());
-    certificates.keep_or_issue_all(&settings.server_names(), &node_names(settings), settings.certificate_lifetime())
+    Ok(certificates.keep_or_issue_all(
+        &settings.server_names(),
+        &node_names(settings),
+        settings.certificate_lifetime(),
+    )?)
 }
 
 pub fn node_names(settings: &Settings) -> Vec<String> {

@@ -586,7 +586,7 @@ pub mod tests {
         assert_eq!(ipv6_first.local().advertise_address(), given[1]);
         assert!(ipv6_first.check(&[]).is_ok());
         let same = "192.0.2.8,192.0.2.9".parse::<NodeAddresses>().unwrap_err();
-        assert!(same.contains("use one of each"), "{same}");
+        assert!(same.to_string().contains("use one of each"), "{same}");
     }
 
     #[test]

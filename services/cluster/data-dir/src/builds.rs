@@ -12,13 +12,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, ensure};
 use nix::{
     sys::statvfs::{FsFlags, statvfs},
     unistd::geteuid,
 };
 use process_runtime::{permissions, tls::write_private};
 use serde::{Deserialize, Serialize};
+
+use crate::error::{Error, Result, cannot, failed, require};
 
 /// In the environment of a build from the data directory: its digest, and the path of the installed program.
 pub const BUILD: &str = "FORESTAY_BUILD";
@@ -43,13 +44,9 @@ pub struct Selection {
 impl Selection {
     fn parse(bytes: &[u8]) -> Result<Self> {
         let selection: Self = serde_json::from_slice(bytes)?;
-        ensure!(
-            selection.format == FORMAT,
-            "the file has format {}, but this build supports {FORMAT}",
-            selection.format
-        );
+        require(selection.format == FORMAT, Error::UnknownFormat(selection.format, FORMAT))?;
         for build in selection.current.iter().chain(selection.trial.iter().map(|trial| &trial.build)) {
-            ensure!(build_files::is_sha256(build), "the build {build:?} is not a SHA-256 digest");
+            require(build_files::is_sha256(build), Error::InvalidDigest(build.clone()))?;
         }
         Ok(selection)
     }
@@ -98,8 +95,7 @@ impl Installed {
     /// # Errors
     /// Where the file cannot be read.
     pub fn of(path: &Path) -> Result<Self> {
-        let file =
-            fs::metadata(path).with_context(|| format!("cannot find the installed binary {}", path.display()))?;
+        let file = fs::metadata(path).map_err(cannot("find the installed binary", path))?;
         Ok(Self { bytes: file.len(), modified: (file.mtime(), file.mtime_nsec()), sha256: sha256_of(path)? })
     }
 
@@ -159,8 +155,7 @@ impl Builds {
     /// # Errors
     /// Where the directory cannot be created.
     pub fn create(&self) -> Result<()> {
-        permissions::create_private_dir(&self.file(""))
-            .with_context(|| format!("cannot create {}", self.root.display()))
+        permissions::create_private_dir(&self.file("")).map_err(cannot("create", &self.root))
     }
 
     /// Whether no other user can have written it: root may run a command on anybody's data directory.
@@ -177,7 +172,7 @@ impl Builds {
             return Ok(Selection::default());
         }
         let read = || Selection::parse(&fs::read(&path)?);
-        read().with_context(|| format!("cannot read {} (without it, the installed binary runs)", path.display()))
+        read().map_err(failed(format!("cannot read {} (without it, the installed binary runs)", path.display())))
     }
 
     /// # Errors
@@ -211,14 +206,11 @@ impl Builds {
     pub fn check_room(&self, bytes: u64) -> Result<()> {
         let folder = self.root.ancestors().find(|path| path.exists()).unwrap_or(&self.root);
         let is_safe = is_in_safe_place(folder) && self.is_own();
-        let (disk, folder) = (statvfs(folder)?, folder.display());
-        ensure!(
-            is_safe,
-            "other users can write to {folder} or a directory above it: make them writable only by this user"
-        );
-        ensure!(!disk.flags().contains(FsFlags::ST_NOEXEC), "{folder} is mounted with noexec: upgrade with a package");
+        let disk = statvfs(folder).map_err(io::Error::from)?;
+        require(is_safe, Error::WritableByOthers(folder.into()))?;
+        require(!disk.flags().contains(FsFlags::ST_NOEXEC), Error::NoExec(folder.into()))?;
         let (free, needed) = (disk.blocks_available().saturating_mul(disk.fragment_size()), bytes + RESERVE_BYTES);
-        ensure!(free >= needed, "{folder} has {} MiB free, but needs {}", free >> 20, needed >> 20);
+        require(free >= needed, Error::NoSpace(folder.into(), free >> 20, needed >> 20))?;
         Ok(())
     }
 

@@ -12,7 +12,6 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail};
 use forestay_machine::{
     calls::{apiserver_ready, has_quorum},
     local_machine::LocalMachine,
@@ -26,7 +25,10 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use crate::socket_path::at_socket;
+use crate::{
+    error::{Error, Result, cannot, failed},
+    socket_path::at_socket,
+};
 
 const SOCKET: &str = "control.sock";
 const REQUEST_BYTES_MAX: u64 = 64;
@@ -94,10 +96,12 @@ impl Drop for ControlSocket {
 async fn answer(mut stream: UnixStream, local: &LocalMachine) -> Result<String> {
     let user = stream.peer_cred()?.uid();
     if user != 0 && user != geteuid().as_raw() {
-        bail!("user {user} is neither root nor the user that runs this master");
+        return Err(Error::ForeignUser(user));
     }
     let mut request = String::new();
-    timeout(REQUEST_TIMEOUT, BufReader::new((&mut stream).take(REQUEST_BYTES_MAX)).read_line(&mut request)).await??;
+    timeout(REQUEST_TIMEOUT, BufReader::new((&mut stream).take(REQUEST_BYTES_MAX)).read_line(&mut request))
+        .await
+        .map_err(io::Error::other)??;
     let request = request.trim_end().to_owned();
     info!(request, user, "received a request on the control socket");
     let answer = match (request.as_str(), &local.store) {
@@ -149,14 +153,14 @@ fn ask(data_dir: &Path, request: &str) -> Result<Option<(String, io::BufReader<n
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
             return Ok(None);
         }
-        connected => connected.with_context(|| format!("cannot connect to {}", data_dir.join(SOCKET).display()))?,
+        connected => connected.map_err(cannot("connect to", &data_dir.join(SOCKET)))?,
     };
     stream.set_read_timeout(Some(IO_TIMEOUT))?;
     stream.write_all(format!("{request}\n").as_bytes())?;
     let (mut rest, mut answer) = (io::BufReader::new(stream), String::new());
-    rest.read_line(&mut answer).context("no response from the running master")?;
+    rest.read_line(&mut answer).map_err(failed("no response from the running master"))?;
     if answer.is_empty() {
-        bail!("the running master closed the connection: check its log");
+        return Err(Error::ConnectionClosed);
     }
     Ok(Some((answer.trim_end().to_owned(), rest)))
 }
@@ -169,7 +173,7 @@ pub fn request_export(data_dir: &Path) -> Result<ExportAnswer> {
         (CLOSED, _) => Ok(ExportAnswer::NoStore),
         (QUORUM, _) => Ok(ExportAnswer::Quorum),
         (_, Some(revision)) => Ok(ExportAnswer::Snapshot { revision, file }),
-        (_, None) => bail!("{answer}"),
+        (_, None) => Err(Error::RequestFailed(answer)),
     }
 }
 
@@ -191,7 +195,7 @@ pub fn await_api(data_dir: &Path) -> Result<bool> {
 
 fn request(data_dir: &Path, request: &str) -> Result<bool> {
     match ask(data_dir, request)? {
-        Some((answer, _)) if answer != DONE => bail!("{answer}"),
+        Some((answer, _)) if answer != DONE => Err(Error::RequestFailed(answer)),
         answer => Ok(answer.is_some()),
     }
 }

@@ -5,6 +5,7 @@
 
 pub mod builds;
 pub mod control;
+mod error;
 pub mod lock;
 pub mod maintenance;
 pub mod master_state;
@@ -17,3 +18,5 @@ pub mod store;
 pub mod temporary_store;
 pub mod unfinished;
 pub mod witness_files;
+
+pub use error::Error;

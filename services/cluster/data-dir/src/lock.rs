@@ -6,9 +6,10 @@ use std::{
     path::Path,
 };
 
-use anyhow::{Context, Result};
 use nix::fcntl::{Flock, FlockArg};
 use process_runtime::{permissions, ports_and_paths::Directories};
+
+use crate::error::{Error, Result, cannot, failed};
 
 /// Locks the data directory against a second process for as long as the returned file is open.
 ///
@@ -16,18 +17,9 @@ use process_runtime::{permissions, ports_and_paths::Directories};
 /// Where another process holds the lock, or the directory cannot be created.
 pub fn lock_data_dir(data_dir: &Path) -> Result<Flock<File>> {
     let path = Directories::below(data_dir).lock();
-    make_private(data_dir, &path).with_context(|| format!("cannot restrict {} to this user", data_dir.display()))?;
-    let file = File::options()
-        .create(true)
-        .append(true)
-        .open(&path)
-        .with_context(|| format!("cannot open {}", path.display()))?;
-    Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| {
-        anyhow::anyhow!(
-            "{} is in use by another forestay process: stop it, or choose another --data-dir",
-            data_dir.display()
-        )
-    })
+    make_private(data_dir, &path).map_err(failed(format!("cannot restrict {} to this user", data_dir.display())))?;
+    let file = File::options().create(true).append(true).open(&path).map_err(cannot("open", &path))?;
+    Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| Error::Locked(data_dir.into()))
 }
 
 /// Creates the data directory with access for its owner only. A directory of an earlier build is restricted too. One

@@ -3,12 +3,13 @@
 
 use std::{fs::File, path::Path, time::Duration};
 
-use anyhow::{Context, Result};
 use nix::{
     errno::Errno,
     fcntl::{Flock, FlockArg},
 };
 use tracing::info;
+
+use crate::error::{Result, cannot};
 
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -17,13 +18,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// # Errors
 /// Where the directory cannot be opened or locked.
 pub async fn lock(data_dir: &Path) -> Result<Flock<File>> {
-    let mut directory = File::open(data_dir).with_context(|| format!("cannot open {}", data_dir.display()))?;
+    let mut directory = File::open(data_dir).map_err(cannot("open", data_dir))?;
     let mut has_waited = false;
     loop {
         match Flock::lock(directory, FlockArg::LockExclusiveNonblock) {
             Ok(lock) => return Ok(lock),
             Err((unlocked, Errno::EWOULDBLOCK)) => directory = unlocked,
-            Err((_, error)) => return Err(error).with_context(|| format!("cannot lock {}", data_dir.display())),
+            Err((_, error)) => return Err(cannot("lock", data_dir)(error.into())),
         }
         if !std::mem::replace(&mut has_waited, true) {
             info!(folder = %data_dir.display(), "waiting for `forestay backup`, `recover`, `restore` or `reset` to finish");

@@ -2,12 +2,15 @@
 
 use std::{fs, path::Path};
 
-use anyhow::{Context, Result, ensure};
 use files::file_tree;
 use process_runtime::ports_and_paths::Directories;
 use raft_store::StoppedMember;
 
-use crate::{builds, unfinished::ignore_missing};
+use crate::{
+    builds,
+    error::{Error, Result, cannot, failed, require},
+    unfinished::ignore_missing,
+};
 
 /// The name of a store while it is being deleted.
 const DISCARDED_STORE: &str = ".discarded-store";
@@ -51,7 +54,7 @@ pub fn exists(data_dir: &Path) -> bool {
 /// Returns an error if the store is open. `forestay raft-store` does not lock the data directory.
 pub fn check_stopped(data_dir: &Path) -> Result<()> {
     let store = Directories::below(data_dir).store();
-    ensure!(!StoppedMember::is_in_use(&store), "{} is in use: stop the process that runs the store", store.display());
+    require(!StoppedMember::is_in_use(&store), Error::StoreInUse(store))?;
     Ok(())
 }
 
@@ -60,12 +63,11 @@ pub fn remove(data_dir: &Path) -> Result<()> {
     let store = Directories::below(data_dir).store();
     let remove = |name: &str| {
         file_tree::remove(&data_dir.join(name))
-            .with_context(|| format!("cannot remove {name} in {}", data_dir.display()))
+            .map_err(failed(format!("cannot remove {name} in {}", data_dir.display())))
     };
     // The store goes first and atomically: a store that exists is complete and has its keys.
     remove(DISCARDED_STORE)?;
-    ignore_missing(fs::rename(&store, data_dir.join(DISCARDED_STORE)))
-        .with_context(|| format!("cannot remove {}", store.display()))?;
+    ignore_missing(fs::rename(&store, data_dir.join(DISCARDED_STORE))).map_err(cannot("remove", &store))?;
     remove(DISCARDED_STORE)?;
     FILES.iter().copied().try_for_each(remove)?;
     for entry in fs::read_dir(data_dir)? {

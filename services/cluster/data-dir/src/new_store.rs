@@ -2,14 +2,17 @@
 
 use std::{fs, path::Path};
 
-use anyhow::{Context, Result};
 use forestay_machine::local_machine::LocalMachine;
 use jiff::Timestamp;
 use process_runtime::tls::write_private;
 use proto::forestay::raft::v1::Peer;
 use raft_store::{Cluster, Restore, Restored, RevisionBump};
 
-use crate::{revisions, unfinished::ignore_missing};
+use crate::{
+    error::{Result, failed},
+    revisions,
+    unfinished::ignore_missing,
+};
 
 /// File of a recovered or restored master: peer URL and name of each member from before, one per line.
 pub const OLD_MASTERS: &str = "old-masters";
@@ -51,7 +54,7 @@ pub fn create_first_store(
         revision_bump: RevisionBump { bump_revision: revisions::SKIPPED, mark_compacted: true },
     };
     let restored = restore.run_at_least(revisions::after_recovery(revision_seen, Timestamp::now()));
-    restored.context("cannot create the store")
+    restored.map_err(failed("cannot create the store"))
 }
 
 /// This master is the first of its cluster now, whether or not it had joined one before.
@@ -61,7 +64,7 @@ pub fn create_first_store(
 pub fn forget_other_masters(local: &LocalMachine, name: &str) -> Result<()> {
     let directories = local.directories();
     write_private(&directories.known_stores(), &format!("{name}\n"))?;
-    ignore_missing(fs::remove_file(directories.joined())).context("cannot remove the record of the old cluster")
+    ignore_missing(fs::remove_file(directories.joined())).map_err(failed("cannot remove the record of the old cluster"))
 }
 
 /// Adds to the masters that `stay doctor` reports if they run again.

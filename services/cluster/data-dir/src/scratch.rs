@@ -6,14 +6,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, bail};
 use files::file_tree;
 use nix::{
     errno::Errno,
     fcntl::{Flock, FlockArg},
 };
 
-use crate::shared_directory::PrivateDirectory;
+use crate::{
+    error::{Error, Result, cannot},
+    shared_directory::PrivateDirectory,
+};
 
 /// Removed when it is dropped, with the folders above it that were made for it and are empty.
 pub struct Scratch {
@@ -28,16 +30,16 @@ impl Scratch {
     pub fn create(path: &Path) -> Result<Self> {
         let parents_made = path.ancestors().skip(1).take_while(|parent| !parent.exists()).count();
         let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
-        made.with_context(|| format!("cannot create {}", path.display()))?;
+        made.map_err(cannot("create", path))?;
         let directory = PrivateDirectory::open(path)?;
         let lock = match Flock::lock(directory.handle.try_clone()?, FlockArg::LockExclusiveNonblock) {
             Err((_, Errno::EWOULDBLOCK)) => {
-                bail!("another forestay process is using {}: wait for it to finish", path.display())
+                return Err(Error::ScratchInUse(path.into()));
             }
             locked => locked.ok(),
         };
         let scratch = Self { path: path.to_owned(), directory, parents_made, _lock: lock };
-        scratch.empty().with_context(|| format!("cannot empty {}", path.display()))?;
+        scratch.empty().map_err(cannot("empty", path))?;
         Ok(scratch)
     }
 

@@ -10,9 +10,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, ensure};
 use files::file_tree::UntrustedFile;
 use nix::{fcntl::OFlag, unistd::geteuid};
+
+use crate::error::{Error, Result, cannot, failed, require};
 
 /// The limit for files that are read into memory.
 pub const TEXT_BYTES_MAX: u64 = 64 << 20;
@@ -29,26 +30,20 @@ pub struct PrivateDirectory {
 
 impl PrivateDirectory {
     pub fn open(path: &Path) -> Result<Self> {
-        let shown = path.display();
-        ensure!(!path.is_symlink(), "{shown} is a symbolic link: remove it");
+        let given = path;
+        require(!path.is_symlink(), Error::SymbolicLink(path.into()))?;
         let flags = (OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits();
         let is_stable = is_stable(path);
-        let handle = File::options()
-            .read(true)
-            .custom_flags(flags)
-            .open(path)
-            .with_context(|| format!("cannot open {shown}"))?;
+        let handle = File::options().read(true).custom_flags(flags).open(path).map_err(cannot("open", path))?;
         let path = if is_stable { path.to_owned() } else { descriptor_path(&handle)? };
         let found = handle.metadata()?;
         let is_within = |uid: u32, mode: u32| found.uid() == uid && found.mode() & OTHERS_ACCESS & !mode == 0;
         // Where modes are fixed by mount options, directories have search permission and files may not.
         let is_like = |new: Metadata| is_within(new.uid(), new.mode() | ((new.mode() & 0o044) >> 2));
-        ensure!(
+        require(
             is_within(geteuid().as_raw(), 0) || new_file_in(&path).is_ok_and(is_like),
-            "{shown} is not private (owner {}, mode {:o}), so another user could read the cluster's keys: remove it, or choose another directory",
-            found.uid(),
-            found.mode() & 0o7777
-        );
+            Error::NotPrivate(given.into(), found.uid(), found.mode() & 0o7777),
+        )?;
         Ok(Self { handle, path })
     }
 }
@@ -68,7 +63,7 @@ fn is_own(found: &Metadata) -> bool {
 
 /// Has the process ID instead of `self`, so that child processes can use it too.
 fn descriptor_path(directory: &File) -> Result<PathBuf> {
-    let process = fs::canonicalize("/proc/self").context("cannot find this process in /proc")?;
+    let process = fs::canonicalize("/proc/self").map_err(failed("cannot find this process in /proc"))?;
     Ok(process.join(format!("fd/{}/.", directory.as_raw_fd())))
 }
 

@@ -6,7 +6,6 @@ use std::{
     sync::Arc,
 };
 
-use anyhow::{Context, Result, anyhow};
 use apiserver_storage::{EncryptedStore, SecretsKeys, Store};
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::{
@@ -15,7 +14,10 @@ use proto::{
 };
 use raft_store::{Cluster, Member, Options, Restore, RevisionBump, engine::TempDir, state_machine::next_key};
 
-use crate::store::{InProcessStore, STORE_REQUEST_BYTES_MAX};
+use crate::{
+    error::{Error, Result, failed},
+    store::{InProcessStore, STORE_REQUEST_BYTES_MAX},
+};
 
 /// Keys that are read at a time.
 const PAGE: i64 = 100;
@@ -57,7 +59,10 @@ impl TemporaryStore {
         let folder = TempDir { path: data_dir.clone() };
         let options =
             Options { data_dir, request_bytes_max: STORE_REQUEST_BYTES_MAX, quota_bytes: None, ..Options::default() };
-        Ok(Self { member: Member::start(options).await.context("cannot open a temporary store")?, _folder: folder })
+        Ok(Self {
+            member: Member::start(options).await.map_err(failed("cannot open a temporary store"))?,
+            _folder: folder,
+        })
     }
 
     /// With the providers of an `--encryption-provider-config`, and a cluster's own keys.
@@ -68,21 +73,21 @@ impl TemporaryStore {
     }
 
     pub async fn revision(&self) -> Result<i64> {
-        Ok(self.member.status().await?.header.map_or(0, |header| header.revision))
+        Ok(self.member.status().await.map_err(anyhow::Error::from)?.header.map_or(0, |header| header.revision))
     }
 
     /// Writes a snapshot, and closes the store.
     pub async fn save(self, to: &Path) -> Result<()> {
         let (member, to) = (self.member.clone(), to.to_owned());
         let saved =
-            tokio::task::spawn_blocking(move || anyhow::Ok(member.export()?.write_to(&mut File::create_new(to)?)?))
+            tokio::task::spawn_blocking(move || Ok::<_, Error>(member.export()?.write_to(&mut File::create_new(to)?)?))
                 .await;
         self.close().await?;
         saved?
     }
 
     pub async fn close(self) -> Result<()> {
-        self.member.shutdown().await
+        Ok(self.member.shutdown().await?)
     }
 }
 
@@ -107,7 +112,12 @@ impl<'a> Pages<'a> {
     }
 
     pub async fn next(&mut self) -> Result<Option<Vec<KeyValue>>> {
-        let page = self.store.range(self.request.clone()).await.map_err(|status| anyhow!("{}", status.message()))?.kvs;
+        let page = self
+            .store
+            .range(self.request.clone())
+            .await
+            .map_err(|status| Error::RequestFailed(status.message().into()))?
+            .kvs;
         let Some(last) = page.last() else { return Ok(None) };
         self.request.key = next_key(&last.key);
         Ok(Some(page))
@@ -121,7 +131,7 @@ pub async fn put_all(store: &Member, puts: Vec<PutRequest>) -> Result<()> {
             .put(request)
             .await
             .map(drop)
-            .map_err(|status| anyhow!("write {}: {}", key.escape_ascii(), status.message()))
+            .map_err(|status| Error::RequestFailed(format!("write {}: {}", key.escape_ascii(), status.message())))
     };
     stream::iter(puts).map(put).buffer_unordered(WRITES_MAX).try_collect().await
 }

@@ -9,9 +9,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, bail, ensure};
 use files::sync_directory;
 use process_runtime::ports_and_paths::Directories;
+
+use crate::error::{Error, Result, cannot, require};
 
 /// Scratch directory of `forestay restore`, in the data directory.
 pub const RESTORE_SCRATCH: &str = ".restoring";
@@ -42,7 +43,7 @@ impl Operation {
         })
     }
 
-    fn advice(self, data_dir: &Path) -> String {
+    fn advice(self, data_dir: &Path) -> Error {
         let command = match self {
             Self::Restore => "restore",
             Self::Import => "import",
@@ -50,7 +51,7 @@ impl Operation {
             Self::MasterReset => "reset --master-only",
             Self::Join => "master --join",
         };
-        format!("`forestay {command}` did not finish in {}: run the same command again", data_dir.display())
+        Error::Unfinished(command, data_dir.into())
     }
 }
 
@@ -61,7 +62,7 @@ pub fn begin(data_dir: &Path, operation: Operation) -> Result<()> {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
         _ => sync_directory(data_dir),
     };
-    created.with_context(|| format!("cannot create {}", marker.display()))?;
+    created.map_err(cannot("create", &marker))?;
     Operation::ALL.into_iter().filter(|other| *other != operation).try_for_each(|other| finish(data_dir, other))
 }
 
@@ -75,7 +76,7 @@ pub fn finish(data_dir: &Path, operation: Operation) -> Result<()> {
         .and_then(|()| sync_directory(data_dir))
         .and_then(|()| fs::remove_file(&marker))
         .and_then(|()| sync_directory(data_dir))
-        .with_context(|| format!("cannot remove {}", marker.display()))
+        .map_err(cannot("remove", &marker))
 }
 
 /// The operation that has begun and not finished.
@@ -92,7 +93,7 @@ pub fn find(data_dir: &Path) -> Result<Option<Operation>> {
 pub fn check_usable(data_dir: &Path) -> Result<()> {
     match find(data_dir)? {
         None | Some(Operation::Join) => Ok(()),
-        Some(operation) => bail!(operation.advice(data_dir)),
+        Some(operation) => Err(operation.advice(data_dir)),
     }
 }
 
@@ -100,7 +101,7 @@ pub fn check_usable(data_dir: &Path) -> Result<()> {
 /// would create a missing store calls this first: nodes trust an empty cluster with their CA, and remove their pods.
 pub fn check_complete_or_new(data_dir: &Path) -> Result<()> {
     if let Some(operation) = find(data_dir)? {
-        bail!(operation.advice(data_dir));
+        return Err(operation.advice(data_dir));
     }
     let directories = Directories::below(data_dir);
     if exists(&directories.store().join(raft_store::engine::IDENTITY))? {
@@ -108,25 +109,17 @@ pub fn check_complete_or_new(data_dir: &Path) -> Result<()> {
     }
     // The command was interrupted while it read its input, or was run by version 0.3, which has no markers.
     for (scratch, operation) in [(RESTORE_SCRATCH, Operation::Restore), (IMPORT_SCRATCH, Operation::Import)] {
-        ensure!(
-            !exists(&data_dir.join(scratch))?,
-            "{}; to create a new cluster instead, run `forestay reset` first",
-            operation.advice(data_dir)
-        );
+        require(!exists(&data_dir.join(scratch))?, Error::LeftoverScratch(operation.advice(data_dir).into()))?;
     }
     // A new cluster writes these only after it has created its store.
     for file in [directories.cluster_flags(), directories.known_stores(), directories.joined()] {
-        ensure!(
-            !exists(&file)?,
-            "{} belonged to a master whose store is gone, or to a node: restore a backup with `forestay restore`, or run `forestay reset` before you join or create a cluster",
-            data_dir.display()
-        );
+        require(!exists(&file)?, Error::StoreLost(data_dir.into()))?;
     }
     Ok(())
 }
 
 fn exists(path: &Path) -> Result<bool> {
-    path.try_exists().with_context(|| format!("cannot read {}", path.display()))
+    path.try_exists().map_err(cannot("read", path))
 }
 
 pub fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
@@ -145,9 +138,9 @@ mod tests {
             let error = || check_complete_or_new(data_dir).unwrap_err().to_string();
             begin(data_dir, Operation::Restore).unwrap();
             begin(data_dir, operation).unwrap();
-            assert_eq!(error(), operation.advice(data_dir));
+            assert_eq!(error(), operation.advice(data_dir).to_string());
             fs::create_dir_all(data_dir.join("store/IDENTITY")).unwrap();
-            assert_eq!(error(), operation.advice(data_dir));
+            assert_eq!(error(), operation.advice(data_dir).to_string());
             assert_eq!(check_usable(data_dir).is_ok(), operation == Operation::Join);
             finish(data_dir, operation).unwrap();
             check_complete_or_new(data_dir).unwrap();

@@ -2,11 +2,11 @@
 
 use std::{
     fs::{self, File},
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use anyhow::{Context, Result, ensure};
 use nix::fcntl::Flock;
 use process_runtime::tls::{self, ClientAuth, Identity, Request, write_private};
 use proto::forestay::cluster::v1::{WitnessCredentials, WitnessSettings};
@@ -15,7 +15,10 @@ use rustls::ServerConfig;
 use serde_json::json;
 use tracing::warn;
 
-use crate::lock::lock_data_dir;
+use crate::{
+    error::{Error, Result, cannot, failed, require},
+    lock::lock_data_dir,
+};
 
 /// With its key, so that both change at once.
 const CERTIFICATE: &str = "witness.crt";
@@ -44,11 +47,7 @@ impl Files {
 
     /// For a master that is about to start in the same data directory.
     pub fn check_not_joined(&self) -> Result<()> {
-        ensure!(
-            !self.has_joined(),
-            "{} contains a witness: start it with `forestay witness`, or remove it with `forestay members --remove` on a master and `forestay reset --witness` here",
-            self.0.display()
-        );
+        require(!self.has_joined(), Error::HasWitness(self.0.clone()))?;
         Ok(())
     }
 
@@ -63,13 +62,12 @@ impl Files {
         let _lock = self.lock()?;
         if self.has_joined() {
             // First, so that an interrupted removal leaves no vote without a certificate.
-            fs::remove_file(self.vote().0)
-                .with_context(|| format!("cannot remove the vote in {}", self.0.display()))?;
+            fs::remove_file(self.vote().0).map_err(cannot("remove the vote in", &self.0))?;
             warn!(
                 "a witness cannot remove itself from the cluster: if `forestay members` on a master lists it, use --remove there"
             );
         }
-        files::file_tree::remove(&self.0).with_context(|| format!("cannot remove {}", self.0.display()))
+        files::file_tree::remove(&self.0).map_err(cannot("remove", &self.0))
     }
 
     pub fn vote(&self) -> WitnessFile {
@@ -84,7 +82,7 @@ impl Files {
 
     pub fn authorities(&self) -> Result<String> {
         let path = self.0.join(AUTHORITIES);
-        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
+        fs::read_to_string(&path).map_err(cannot("read", &path))
     }
 
     /// Empty until a master has brought them.
@@ -99,9 +97,8 @@ impl Files {
         if !path.exists() {
             return Ok(WitnessSettings::default());
         }
-        let read = || anyhow::Ok(serde_json::from_slice(&fs::read(&path)?)?);
-        let Stored { flags, masters, api_authorities } =
-            read().with_context(|| format!("cannot read {}", path.display()))?;
+        let read = || io::Result::Ok(serde_json::from_slice(&fs::read(&path)?)?);
+        let Stored { flags, masters, api_authorities } = read().map_err(cannot("read", &path))?;
         Ok(WitnessSettings { flags, masters, api_authorities })
     }
 
@@ -121,12 +118,12 @@ impl Files {
         write_private(&self.0.join(AUTHORITIES), authorities)?;
         write_private(&self.0.join(CERTIFICATE), &format!("{}\n{}", certificate.trim_end(), key.key_pem))?;
         // The directory may be new.
-        files::sync_parent(&self.0).with_context(|| format!("cannot sync {}", self.0.display()))
+        files::sync_parent(&self.0).map_err(cannot("sync", &self.0))
     }
 }
 
 /// Only masters have client certificates of the store's authority.
 pub fn server_config(identity: &Identity, authorities: &str) -> Result<Arc<ServerConfig>> {
     tls::server_config(identity, authorities, ClientAuth::Required, &["h2"])
-        .context("cannot use the witness's certificate")
+        .map_err(failed("cannot use the witness's certificate"))
 }

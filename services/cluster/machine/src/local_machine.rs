@@ -52,15 +52,23 @@ pub struct LocalMachine {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddresses(pub Vec<IpAddr>);
 
-impl FromStr for NodeAddresses {
-    type Err = String;
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressesError {
+    #[error("{part:?} is not an IP address such as 10.0.0.7")]
+    Invalid { part: String },
+    #[error("{other} and {address} are of the same IP family: use one of each")]
+    SameFamily { other: IpAddr, address: IpAddr },
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for NodeAddresses {
+    type Err = AddressesError;
+
+    fn from_str(text: &str) -> Result<Self, AddressesError> {
         let mut addresses: Vec<IpAddr> = Vec::new();
         for part in text.split(',') {
-            let address = part.parse().map_err(|_| format!("{part:?} is not an IP address such as 10.0.0.7"))?;
+            let address = part.parse().map_err(|_| AddressesError::Invalid { part: part.to_owned() })?;
             if let Some(other) = addresses.iter().find(|other| Family::of(**other) == Family::of(address)) {
-                return Err(format!("{other} and {address} are of the same IP family: use one of each"));
+                return Err(AddressesError::SameFamily { other: *other, address });
             }
             addresses.push(address);
         }

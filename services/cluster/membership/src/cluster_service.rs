@@ -259,7 +259,7 @@ async fn check_name_is_free(client: &Client, name: &str) -> Result<(), Status> {
     Ok(())
 }
 
-fn internal(error: anyhow::Error) -> Status {
+fn internal(error: impl std::fmt::Display) -> Status {
     Status::internal(format!("{error:#}"))
 }
 
@@ -309,8 +309,9 @@ impl Cluster for ClusterService {
             self.check_address(&client, &name, address, source).await?;
         }
         let authority = self.local.certificates().cluster_authority().map_err(internal)?;
-        let authority = authority
-            .ok_or_else(|| Status::unimplemented("this API server does not have the CA key: send the request to a master"))?;
+        let authority = authority.ok_or_else(|| {
+            Status::unimplemented("this API server does not have the CA key: send the request to a master")
+        })?;
         let lifetime = self.options.certificate_lifetime;
         // Other machines, masters too, may have the address of a node behind NAT.
         let host = if behind_nat { apiserver_outbound::tunnels::SERVER_NAME.to_owned() } else { address.to_string() };

@@ -1,7 +1,7 @@
 //! `forestay export`: the way back to Kubernetes.
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, DirBuilder},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };

@@ -175,7 +175,7 @@ fn copy_encryption_config(file: &Path, data_dir: &Path) -> Result<PathBuf> {
 
 async fn open_source(from: &Path, folder: PathBuf, is_trial: bool) -> Result<TemporaryStore> {
     if !kine::is_sqlite(from) {
-        return TemporaryStore::restore(from, folder, 0).await;
+        return Ok(TemporaryStore::restore(from, folder, 0).await?);
     }
     ensure!(is_trial || !kine::is_in_use(from)?, "{} is in use: stop k3s first, or pass --dry-run", from.display());
     kine::restore(from, folder).await

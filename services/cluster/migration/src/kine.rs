@@ -46,11 +46,14 @@ pub async fn restore(path: &Path, folder: PathBuf) -> Result<TemporaryStore> {
     let (member, runtime) = (store.member.clone(), Handle::current());
     let copied = spawn_blocking(move || {
         let lease = runtime.block_on(member.lease_grant(EVENT_SECONDS))?;
-        each_page(&database, lease, |puts| runtime.block_on(put_all(&member, puts)))
+        each_page(&database, lease, |puts| Ok(runtime.block_on(put_all(&member, puts))?))
     });
     match copied.await.map_err(anyhow::Error::from).and_then(|copied| copied) {
         Ok(()) => Ok(store),
-        Err(error) => store.close().await.and(Err(error.context(reading()))),
+        Err(error) => {
+            store.close().await?;
+            Err(error.context(reading()))
+        }
     }
 }
 

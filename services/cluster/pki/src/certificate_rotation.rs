@@ -1,9 +1,8 @@
 //! Certificate rotation: certificates are renewed well before they expire, when they begin in the future, and when the machine
 //! gets an address they do not contain. No restart is needed: new connections use the new certificates.
 
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
-use anyhow::Result;
 use jiff::Timestamp;
 use process_runtime::tls::Identity;
 use tracing::{info, warn};
@@ -31,7 +30,7 @@ pub async fn wait_until_due(certificates: &Certificates, holder: &Holder, is_cur
 }
 
 /// Logs the result of a renewal, and delays the next one.
-pub async fn log_result(renewed: Result<()>, count_error: fn()) {
+pub async fn log_result(renewed: Result<(), impl Display>, count_error: fn()) {
     match renewed {
         Ok(()) => {
             info!("certificates renewed");

@@ -6,7 +6,6 @@
 
 use std::{collections::BTreeMap, fs, net::IpAddr, path::PathBuf, time::Duration};
 
-use anyhow::{Context, Result, bail, ensure};
 use apiserver_auth::revocation::{NODE_GROUP, NODE_USER};
 use jiff::Timestamp;
 use process_runtime::{
@@ -14,7 +13,10 @@ use process_runtime::{
     tls::{Ca, Fingerprint, Identity, KUBELET_CLIENT, Subject, Usage, fingerprints, write_private},
 };
 
-use crate::keyring::{self, Authority, Keyring};
+use crate::{
+    error::{Error, Result, cannot, failed, require},
+    keyring::{self, Authority, Keyring},
+};
 
 /// The group of kubelets.
 pub const NODES: &str = "system:nodes";
@@ -237,7 +239,7 @@ impl Certificates {
     /// # Errors
     /// Where the directory cannot be read.
     pub fn clients(&self) -> Result<Vec<Holder>> {
-        let files = fs::read_dir(&self.folder).with_context(|| format!("cannot read {}", self.folder.display()))?;
+        let files = fs::read_dir(&self.folder).map_err(cannot("read", &self.folder))?;
         let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
         let nodes = names.filter_map(|name| Some(name.strip_prefix("node-")?.strip_suffix(".crt")?.to_owned()));
         Ok(CLIENTS.into_iter().chain(nodes.map(Holder::Node)).collect())
@@ -274,7 +276,7 @@ impl Certificates {
     /// # Errors
     /// As [`Certificates::write_identity`].
     pub fn write_cluster_ca(&self, cert_pem: &str) -> Result<()> {
-        fs::create_dir_all(&self.folder).with_context(|| format!("cannot create {}", self.folder.display()))?;
+        fs::create_dir_all(&self.folder).map_err(cannot("create", &self.folder))?;
         match self.cluster_ca() {
             Ok(present) if present == cert_pem => return Ok(()),
             Ok(present) => {
@@ -308,7 +310,7 @@ impl Certificates {
     pub fn cluster_key(&self) -> Result<String> {
         let path = self.folder.join("ca.key");
         fs::read_to_string(&path)
-            .with_context(|| format!("cannot read {} (only masters have the CA keys)", path.display()))
+            .map_err(failed(format!("cannot read {} (only masters have the CA keys)", path.display())))
     }
 
     /// The CAs with their keys, and the keys of Secrets, as one text: what a machine needs to become a master of this cluster.
@@ -332,11 +334,7 @@ impl Certificates {
         for (name, text) in files.iter().filter(|(name, _)| *name != keyring::FILE) {
             let path = self.folder.join(name);
             let present = fs::read_to_string(&path).ok();
-            ensure!(
-                present.is_none_or(|present| present == *text),
-                "{} belongs to another cluster: choose another --data-dir, or empty this one",
-                path.display()
-            );
+            require(present.is_none_or(|present| present == *text), Error::OtherCluster(path))?;
         }
         let _lock = keyring::lock(&self.folder)?;
         // The later one has all keys of the other.
@@ -368,7 +366,8 @@ impl Certificates {
     /// # Errors
     /// Where it is missing or unreadable; says how to create it.
     pub fn identity(&self, holder: &Holder) -> Result<Identity> {
-        let identity = Identity::read(&self.path(holder, "crt"), &self.path(holder, "key")).context(HOW_TO_MAKE)?;
+        let identity =
+            Identity::read(&self.path(holder, "crt"), &self.path(holder, "key")).map_err(failed(HOW_TO_MAKE))?;
         Ok(identity.with_trust_file(&self.folder.join(if holder.is_store_identity() {
             "store-ca.crt"
         } else {
@@ -396,7 +395,7 @@ impl Certificates {
         if !["ca.key", "ca.crt"].iter().all(|name| self.folder.join(name).exists()) {
             return Ok(None);
         }
-        Ok(Some(Ca::load_or_create(&self.folder, "ca", "forestay").context("cannot open the cluster CA")?))
+        Ok(Some(Ca::load_or_create(&self.folder, "ca", "forestay").map_err(failed("cannot open the cluster CA"))?))
     }
 
     /// The CA that signs for the store and its clients.
@@ -412,7 +411,7 @@ impl Certificates {
     }
 
     fn read(&self, path: PathBuf) -> Result<String> {
-        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display())).context(HOW_TO_MAKE)
+        fs::read_to_string(&path).map_err(cannot("read", &path)).map_err(failed(HOW_TO_MAKE))
     }
 }
 
@@ -425,7 +424,7 @@ pub fn keyring_in(bundle: &str) -> Result<Option<Keyring>> {
 /// The files of a bundle, in the order they must be written.
 fn parse_bundle(bundle: &str) -> Result<Vec<(&'static str, String)>> {
     let mut lines = bundle.lines();
-    ensure!(lines.next() == Some(BUNDLE_HEAD), "the data is not a master's CA bundle");
+    require(lines.next() == Some(BUNDLE_HEAD), Error::NotABundle)?;
     let mut texts: BTreeMap<&str, String> = BTreeMap::new();
     let mut current = None;
     for line in lines {
@@ -436,12 +435,13 @@ fn parse_bundle(bundle: &str) -> Result<Vec<(&'static str, String)>> {
                 text.push_str(line);
                 text.push('\n');
             }
-            (None, None) => bail!("the bundle has text before its first file"),
+            (None, None) => return Err(Error::MalformedBundle),
         }
     }
-    let files = AUTHORITIES.map(|name| texts.remove(name).map(|text| (name, text)).with_context(|| name.to_owned()));
+    let files =
+        AUTHORITIES.map(|name| texts.remove(name).map(|text| (name, text)).ok_or(Error::IncompleteBundle(name)));
     let saved = texts.remove(keyring::FILE).map(|text| Ok((keyring::FILE, text)));
-    saved.into_iter().chain(files).collect::<Result<_>>().context("the bundle is missing a file")
+    saved.into_iter().chain(files).collect()
 }
 
 #[cfg(test)]

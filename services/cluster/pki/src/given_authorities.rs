@@ -1,8 +1,9 @@
 //! CAs that an operator provides instead of generated ones.
 
-use anyhow::Result;
-
-use crate::keyring::{Authority, Keyring};
+use crate::{
+    error::Result,
+    keyring::{Authority, Keyring},
+};
 
 /// The authorities that the flags name.
 #[derive(Clone, Default)]

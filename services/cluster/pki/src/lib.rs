@@ -4,7 +4,10 @@
 pub mod callers;
 pub mod certificate_rotation;
 pub mod certificates;
+mod error;
 pub mod given_authorities;
 pub mod keyring;
 pub mod kubeconfig;
 pub mod server_chain;
+
+pub use error::Error;

@@ -104,11 +104,11 @@ fn follow_keyring(context: &ProcessContext) -> Result<()> {
     let settings = context.latest();
     if context.is_supervised {
         // The parent process follows with the nodes and the kubeconfig.
-        return context.certificates().keep_or_issue_all(
+        return Ok(context.certificates().keep_or_issue_all(
             &settings.server_names(),
             &[],
             settings.certificate_lifetime(),
-        );
+        )?);
     }
     make_certificates(&settings)?;
     // The first one says that the API is ready.

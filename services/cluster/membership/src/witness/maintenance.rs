@@ -67,7 +67,7 @@ impl<T> Maintenance<T> {
     }
 }
 
-fn failed(error: anyhow::Error) -> Status {
+fn failed(error: impl std::fmt::Display) -> Status {
     Status::failed_precondition(format!("{error:#}"))
 }
 
@@ -108,7 +108,7 @@ impl<T: Send + Sync + 'static> WitnessMaintenance for Maintenance<T> {
             info!(flags = ?known.flags, masters = ?known.masters, "applied the cluster's settings");
             anyhow::Ok(())
         });
-        saving.await.map_err(|error| failed(error.into()))?.map_err(failed)?;
+        saving.await.map_err(failed)?.map_err(failed)?;
         Ok(Response::new(ConfigureWitnessResponse {}))
     }
 
@@ -119,7 +119,7 @@ impl<T: Send + Sync + 'static> WitnessMaintenance for Maintenance<T> {
             *next_key = tls::Request::create()?;
             anyhow::Ok(())
         });
-        saving.await.map_err(|error| failed(error.into()))?.map_err(failed)?;
+        saving.await.map_err(failed)?.map_err(failed)?;
         info!("certificate renewed");
         Ok(Response::new(RenewWitnessResponse {}))
     }

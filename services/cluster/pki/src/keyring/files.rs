@@ -7,11 +7,11 @@ use std::{
     path::Path,
 };
 
-use anyhow::{Context, Result};
 use nix::fcntl::{Flock, FlockArg};
 use process_runtime::tls::{Ca, write_private};
 
 use super::{Authority, Keyring};
+use crate::error::{Error, Result, cannot, failed};
 
 pub const FILE: &str = "keyring";
 /// The next generation, until the cluster has agreed to it.
@@ -20,10 +20,10 @@ const PROPOSED: &str = "keyring-proposed";
 /// Waits until no other thread or process changes the keyring in `folder`, or issues certificates there.
 pub fn lock(folder: &Path) -> Result<Flock<File>> {
     let opened = fs::create_dir_all(folder).and_then(|()| File::open(folder));
-    let opened = opened.with_context(|| format!("cannot create {}", folder.display()))?;
+    let opened = opened.map_err(cannot("create", folder))?;
     Flock::lock(opened, FlockArg::LockExclusive)
-        .map_err(|(_, error)| error)
-        .context("cannot lock the certificate directory")
+        .map_err(|(_, error)| io::Error::from(error))
+        .map_err(failed("cannot lock the certificate directory"))
 }
 
 impl Keyring {
@@ -35,16 +35,16 @@ impl Keyring {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => Err(error.into()),
         };
-        read.map(Some).with_context(|| format!("cannot read {} (every master has a copy)", path.display()))
+        read.map(Some).map_err(failed(format!("cannot read {} (every master has a copy)", path.display())))
     }
 
     pub fn load(folder: &Path) -> Result<Self> {
         let read = |name: &str| {
             let path = folder.join(name);
             fs::read_to_string(&path)
-                .with_context(|| format!("cannot read {} (only masters have the CA keys)", path.display()))
+                .map_err(failed(format!("cannot read {} (only masters have the CA keys)", path.display())))
         };
-        let authority = |certificate: &str, key: &str| anyhow::Ok(Authority::new(&read(certificate)?, &read(key)?));
+        let authority = |certificate: &str, key: &str| Ok::<_, Error>(Authority::new(&read(certificate)?, &read(key)?));
         // These first: they change only once the keyring file exists.
         let (cluster, store) = (authority("ca.crt", "ca.key"), authority("store-ca.crt", "store-ca.key"));
         match Self::saved(folder)? {
@@ -58,8 +58,8 @@ impl Keyring {
         if let Some(saved) = Self::saved(folder)? {
             return saved.save(folder).map(|()| saved);
         }
-        Ca::load_or_create(folder, "ca", "forestay").context("cannot open the cluster CA")?;
-        Ca::load_or_create(folder, "store-ca", "forestay-store").context("cannot open the store CA")?;
+        Ca::load_or_create(folder, "ca", "forestay").map_err(failed("cannot open the cluster CA"))?;
+        Ca::load_or_create(folder, "store-ca", "forestay-store").map_err(failed("cannot open the store CA"))?;
         Self::load(folder)
     }
 
@@ -82,7 +82,7 @@ impl Keyring {
             }
         }
         if Self::proposed(folder).is_some_and(|proposed| proposed.generation <= self.generation) {
-            fs::remove_file(folder.join(PROPOSED)).context("cannot remove the proposed keyring")?;
+            fs::remove_file(folder.join(PROPOSED)).map_err(failed("cannot remove the proposed keyring"))?;
         }
         Ok(())
     }

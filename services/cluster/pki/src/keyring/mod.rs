@@ -3,7 +3,6 @@
 
 mod files;
 
-use anyhow::{Context, Result, ensure};
 use apiserver_storage::SecretsKeys;
 use jiff::Timestamp;
 use process_runtime::tls::{Ca, Imported, is_signed_by};
@@ -11,6 +10,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 pub use self::files::{FILE, lock};
+use crate::error::{Error, Result, require};
 
 /// So many earlier authorities still lead clients to the present one.
 const CROSS_SIGNED_MAX: usize = 3;
@@ -169,12 +169,12 @@ impl Authorities {
         let (old, new) = (self.signer.open()?, successor.open()?);
         let name = new.name();
         // Clients find issuers by name.
-        ensure!(name != old.name(), "the current CA is also named {name}: provide a CA with another subject");
+        require(name != old.name(), Error::SameSubject(name.to_string()))?;
         // Its key has cross-signed its successor, which would be trusted again.
-        ensure!(
+        require(
             !self.dropped.iter().any(|dropped| is_signed_by(dropped, &successor.certificate)),
-            "{name} has the key of a retired CA: provide a CA with a new key"
-        );
+            Error::RetiredKey(name),
+        )?;
         let earlier = self.signer.cross_signed.iter().cloned();
         successor.cross_signed = [old.cross_sign(&new)?].into_iter().chain(earlier).take(CROSS_SIGNED_MAX).collect();
         Ok(Self { other: Some(successor), ..self.clone() })
@@ -206,11 +206,7 @@ impl Keyring {
     pub fn with_client_authority(mut self, clients: Option<Authority>) -> Result<Self> {
         let Some(clients) = clients.filter(|clients| clients.key != self.cluster.signer.key) else { return Ok(self) };
         let voucher = clients.open()?;
-        ensure!(
-            voucher.may_cross_sign(),
-            "{} has a path length of 0, so kubelets would reject the masters: replace it with `k3s certificate rotate-ca`",
-            voucher.name()
-        );
+        require(voucher.may_cross_sign(), Error::CannotCrossSign(voucher.name()))?;
         self.cluster.signer.cross_signed = vec![voucher.cross_sign(&self.cluster.signer.open()?)?];
         self.cluster.clients = Some(clients);
         self.checked()
@@ -255,19 +251,12 @@ impl Keyring {
         let all: Vec<Ca> =
             self.cluster.trusted().chain(self.store.trusted()).map(Authority::open).collect::<Result<_>>()?;
         for (index, one) in all.iter().enumerate() {
-            ensure!(
-                !all[..index].iter().any(|other| other.has_key_of(one)),
-                "{} uses the same key as another CA: the old and new cluster and store CAs each need their own key",
-                one.name()
-            );
+            require(!all[..index].iter().any(|other| other.has_key_of(one)), Error::SharedKey(one.name()))?;
         }
         for given in self.cluster.trusted().filter(|given| !given.chain.is_empty()) {
             let mut links = given.chain.split_inclusive("-----END CERTIFICATE-----\n");
             let is_of_store = |link: &str| self.store.trusted().any(|store| is_signed_by(link, &store.certificate));
-            ensure!(
-                !links.any(is_of_store),
-                "the store CA is an issuer of the cluster CA, so every node could read the store: use a separate CA for the store"
-            );
+            require(!links.any(is_of_store), Error::StoreCaIsIssuer)?;
         }
         Ok(self)
     }
@@ -318,7 +307,7 @@ impl Keyring {
 
     pub fn from_json(text: &str) -> Result<Self> {
         // The error of serde could quote a key.
-        serde_json::from_str(text).ok().context("the keyring is corrupt, or was written by a newer version")
+        serde_json::from_str(text).map_err(|_| Error::CorruptKeyring)
     }
 }
 

@@ -249,7 +249,7 @@ async fn fetch(own: &Keyring, server: &str) -> Result<Keyring> {
         let mut master = ClusterClient::new(channel_pinned(&[server.to_owned()], pin)?);
         let request = FetchKeyringRequest { credential: own.credential() };
         match timeout(FETCH_TIMEOUT, master.fetch_keyring(request)).await.context("no response")? {
-            Ok(answer) => return Keyring::from_json(&answer.into_inner().keyring),
+            Ok(answer) => return Ok(Keyring::from_json(&answer.into_inner().keyring)?),
             Err(status) => failure = status_text(&status),
         }
     }

@@ -255,7 +255,7 @@ impl Agent {
                 self.builds.set_stage(Stage::Started, "the rest of the cluster was not healthy")?;
                 Ok(Some(State::Healthy))
             }
-            (_, Action::Keep) => self.builds.set_stage(Stage::Kept, "").map(|()| Some(State::Kept)),
+            (_, Action::Keep) => Ok(self.builds.set_stage(Stage::Kept, "").map(|()| Some(State::Kept))?),
             (_, Action::Commit) => self.commit().map(|()| Some(State::Committed)),
         }
     }

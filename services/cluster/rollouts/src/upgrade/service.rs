@@ -182,7 +182,7 @@ fn invalid(error: anyhow::Error) -> Status {
     Status::invalid_argument(format!("{error:#}"))
 }
 
-fn refused(error: anyhow::Error) -> Status {
+fn refused(error: impl std::fmt::Display) -> Status {
     Status::failed_precondition(format!("{error:#}"))
 }
 

@@ -1,0 +1,86 @@
+//! Errors of the data directory. Each message includes its cause.
+
+use std::{
+    fmt::Display,
+    io,
+    path::{Path, PathBuf},
+};
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot {action} {path}: {cause}")]
+    File { action: &'static str, path: PathBuf, cause: io::Error },
+    #[error("{context}: {cause}")]
+    Failed { context: String, cause: Box<Error> },
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Tls(#[from] process_runtime::tls::Error),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+    #[error("{0:#}")]
+    Store(anyhow::Error),
+    #[error("{0} is in use by another forestay process: stop it, or choose another --data-dir")]
+    Locked(PathBuf),
+    #[error("{0} is in use: stop the process that runs the store")]
+    StoreInUse(PathBuf),
+    #[error("`forestay {0}` did not finish in {1}: run the same command again")]
+    Unfinished(&'static str, PathBuf),
+    #[error("{0}; to create a new cluster instead, run `forestay reset` first")]
+    LeftoverScratch(Box<Error>),
+    #[error(
+        "{0} belonged to a master whose store is gone, or to a node: restore a backup with `forestay restore`, or run `forestay reset` before you join or create a cluster"
+    )]
+    StoreLost(PathBuf),
+    #[error("another forestay process is using {0}: wait for it to finish")]
+    ScratchInUse(PathBuf),
+    #[error("{0} is a symbolic link: remove it")]
+    SymbolicLink(PathBuf),
+    #[error(
+        "{0} is not private (owner {1}, mode {2:o}), so another user could read the cluster's keys: remove it, or choose another directory"
+    )]
+    NotPrivate(PathBuf, u32, u32),
+    #[error(
+        "{0} contains a witness: start it with `forestay witness`, or remove it with `forestay members --remove` on a master and `forestay reset --witness` here"
+    )]
+    HasWitness(PathBuf),
+    #[error("the file has format {0}, but this build supports {1}")]
+    UnknownFormat(u32, u32),
+    #[error("the build {0:?} is not a SHA-256 digest")]
+    InvalidDigest(String),
+    #[error("other users can write to {0} or a directory above it: make them writable only by this user")]
+    WritableByOthers(PathBuf),
+    #[error("{0} is mounted with noexec: upgrade with a package")]
+    NoExec(PathBuf),
+    #[error("{0} has {1} MiB free, but needs {2}")]
+    NoSpace(PathBuf, u64, u64),
+    #[error("user {0} is neither root nor the user that runs this master")]
+    ForeignUser(u32),
+    #[error("the running master closed the connection: check its log")]
+    ConnectionClosed,
+    #[error("{0}")]
+    RequestFailed(String),
+}
+
+// `#[from]` would make it the source too, and repeat it in the message.
+impl From<anyhow::Error> for Error {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Store(error)
+    }
+}
+
+pub(crate) fn require(condition: bool, error: Error) -> Result<()> {
+    if condition { Ok(()) } else { Err(error) }
+}
+
+pub(crate) fn cannot(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
+    move |cause| Error::File { action, path: path.to_owned(), cause }
+}
+
+pub(crate) fn failed<E: Into<Error>>(context: impl Display) -> impl FnOnce(E) -> Error {
+    move |cause| Error::Failed { context: context.to_string(), cause: Box::new(cause.into()) }
+}

@@ -7,7 +7,7 @@ use std::{fs, time::Duration};
 use anyhow::{Context, Result, ensure};
 use forestay_config::{command_flags::MasterFlags, own_keys::make_certificates, roles::Role, settings::Settings};
 use forestay_data_dir::{
-    control::ControlSocket, lock::lock_data_dir, maintenance, master_state::has_store, store::store_failed, unfinished,
+    control::ControlSocket, lock::lock_data_dir, master_state::has_store, store::store_failed, swap, unfinished,
     witness_files::Files,
 };
 use forestay_machine::{
@@ -56,12 +56,14 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
     Box::pin(async move {
         let MasterFlags { mut settings, init, joining, peer_store, supervision } = flags;
         Files::in_data_dir(&settings.data_dir).check_not_joined()?;
-        tokio::select! {
-            () = maintenance::until_unlocked(&settings.data_dir) => {}
+        let maintenance = tokio::select! {
+            lock = swap::lock_if_present(&settings.data_dir) => lock?,
             () = shutdown.triggered() => return Ok(()),
-        }
+        };
         let _lock = if supervision.supervised { None } else { Some(lock_data_dir(&settings.data_dir)?) };
         unfinished::check_usable(&settings.data_dir)?;
+        // A join can wait indefinitely. Without a store, the lock of the data directory excludes swaps.
+        let maintenance = maintenance.filter(|_| has_store(&settings.data_dir));
         if !supervision.supervised {
             node_name::settle(&settings.directories(), &mut settings.node_name)?;
             settings.load_cluster_flags()?;
@@ -93,6 +95,7 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         let _following = (!supervision.supervised)
             .then(|| context.follow_address(own_address, ProcessKind::ControlPlane(context.live(make_certificates))));
         if let Some(successor) = replaced::recorded(&context.settings.local()) {
+            drop(maintenance);
             replaced::serve(&context.local(), successor, &shutdown).await?;
             if !shutdown.is_triggered() {
                 restart::request("this master is being recovered");
@@ -104,6 +107,7 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
             store = open_store(&context, &start_mode) => store?,
             () = shutdown.triggered() => return Ok(()),
         };
+        drop(maintenance);
         context.store = Some(store.clone());
         let tasks = Tasks::of(&shutdown);
         if start_mode == StartMode::NewCluster && !supervision.supervised {

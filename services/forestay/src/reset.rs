@@ -18,6 +18,7 @@ use forestay_data_dir::{
     lock::lock_data_dir,
     maintenance,
     master_state::{self, has_store},
+    swap,
     unfinished::{self, Operation},
     witness_files::Files,
 };
@@ -45,6 +46,7 @@ const ISOLATED: &str = "isolated";
 pub fn lock_to_run(settings: &Settings) -> Result<Flock<File>> {
     let lock = lock_data_dir(&settings.data_dir)?;
     unfinished::check_usable(&settings.data_dir)?;
+    swap::check_none_pending(&settings.data_dir)?;
     record_isolation(settings).with_context(|| format!("cannot write to {}", settings.data_dir.display()))?;
     Ok(lock)
 }
@@ -95,7 +97,12 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
         return if *keep_data { Ok(()) } else { Ok(of_witness.remove()?) };
     }
     let witness_lock = (of_witness.exist() && !keep_data).then(|| of_witness.lock()).transpose()?;
-    maintenance::until_unlocked(folder).await;
+    // Fails at once beside a starting master, which can hold the maintenance lock for minutes.
+    lock_data_dir(folder)?;
+    if let Err(error) = swap::lock_if_present(folder).await {
+        // A reset must work on a full disk.
+        anyhow::ensure!(*force || *keep_data, "{error}; use --force to delete that state instead");
+    }
     let _lock = lock_data_dir(&settings.data_dir)?;
     // Routes and rules are found by the address ranges of the cluster.
     let mut settings = settings.clone();
@@ -157,11 +164,16 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
 /// Saves and removes the master. Pods, network, volumes and the node's files are not touched.
 async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
     let data_dir = &settings.data_dir;
-    if !master_state::exists(&settings.data_dir) && unfinished::find(data_dir)?.is_none() {
+    if !master_state::exists(&settings.data_dir)
+        && unfinished::find(data_dir)?.is_none()
+        && swap::pending(data_dir)?.is_none()
+    {
         info!(directory = %data_dir.display(), "no master to remove");
         return Ok(());
     }
-    maintenance::until_unlocked(data_dir).await;
+    // Fails at once beside a starting master, which can hold the maintenance lock for minutes.
+    lock_data_dir(data_dir)?;
+    swap::lock_if_present(data_dir).await?;
     let _lock = lock_data_dir(&settings.data_dir)?;
     master_state::check_stopped(&settings.data_dir)?;
     let membership = find_membership(settings, force).await?;
@@ -169,7 +181,7 @@ async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
         members::leave(&settings.local()).await.context("cannot remove this master from the cluster")?;
     }
     save_master(settings, membership).await?;
-    let _maintenance = maintenance::lock(data_dir).await?;
+    let _maintenance = swap::lock(data_dir).await?;
     unfinished::begin(data_dir, Operation::MasterReset)?;
     master_state::remove(&settings.data_dir)?;
     unfinished::finish(data_dir, Operation::MasterReset)?;
@@ -188,7 +200,7 @@ async fn save_master(settings: &Settings, membership: Membership) -> Result<()> 
     if membership == Membership::Replaced {
         println!("This old master may have the only copy of writes that the recovered or restored cluster lacks.");
     }
-    print!("{}", saved_master::save(&settings.backup_options()).await?);
+    print!("{}", saved_master::save(&settings.backup_options(), None).await?);
     Ok(())
 }
 
@@ -199,6 +211,7 @@ fn remove_data(settings: &Settings, volumes: OnReset) -> Result<()> {
         // A reset must work on a full disk.
         warn!(error = format!("{error:#}"), "if this reset is interrupted, run it again before you start Forestay");
     }
+    swap::discard(folder)?;
     master_state::remove(&settings.data_dir)?;
     let mut kept = builds::settle_for_reset(folder)?;
     for build in &kept {

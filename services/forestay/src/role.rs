@@ -23,7 +23,7 @@ use forestay_config::{
 };
 use forestay_data_dir::{
     store::{InProcessStore, answer_other_servers, store_failed},
-    unfinished,
+    swap, unfinished,
 };
 use forestay_machine::{host, local_machine::LocalMachine};
 use forestay_membership::{
@@ -152,8 +152,13 @@ impl ProcessContext {
     }
 
     async fn raft_store(&self, shutdown: Shutdown) -> Result<()> {
+        let maintenance = tokio::select! {
+            lock = swap::lock_if_present(&self.settings.data_dir) => lock?,
+            () = shutdown.triggered() => return Ok(()),
+        };
         unfinished::check_complete_or_new(&self.settings.data_dir)?;
         let node = self.open_store().await?;
+        drop(maintenance);
         let listener = self.listen(&Role::RaftStore).await?;
         let certificates = self.certificates();
         let identity = certificates.identity(&Holder::Store)?;

@@ -11,6 +11,7 @@ use forestay_config::{
 };
 use forestay_data_dir::{
     store::store_failed,
+    swap,
     unfinished::{self, Operation},
     witness_files::Files,
 };
@@ -45,6 +46,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// # Errors
 /// Where the directory cannot be written.
 pub fn init(settings: &Settings) -> Result<()> {
+    swap::check_none_pending(&settings.data_dir)?;
     let certificates = settings.local().certificates();
     // No key by default: separate API servers cannot distribute or rotate one.
     settings.create_keyring_with(settings.keys.secrets_encryption)?;
@@ -68,6 +70,10 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
 /// Where a role cannot start, or exits by itself.
 pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Result<()>> {
     Box::pin(async move {
+        let maintenance = tokio::select! {
+            lock = swap::lock_if_present(&settings.data_dir) => lock?,
+            () = shutdown.triggered() => return Ok(()),
+        };
         settings.settle_name_of_node()?;
         let _lock = reset::lock_to_run(&settings)?;
         prepare_data_dir(&mut settings)?;
@@ -85,6 +91,7 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
             context.follow_address(own_address, ProcessKind::ControlPlane(context.live(make_certificates)));
         context.saved_settings = Some(saved.into());
         let store = context.open_store().await?;
+        drop(maintenance);
         let masters = store.members()?.into_iter().map(|member| member.name);
         let names: Vec<String> = masters.chain(store.witness().map(|witness| witness.name)).collect();
         if names.len() > 1 {

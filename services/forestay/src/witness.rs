@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use forestay_config::{command_flags::WitnessFlags, settings::Settings};
 use forestay_data_dir::{
     master_state::has_store,
+    swap,
     witness_files::{Files, server_config},
 };
 use forestay_membership::{
@@ -36,6 +37,7 @@ const REQUEST_BYTES_MAX: usize = 256 << 10;
 /// Where it cannot join, or its files are damaged.
 pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown: Shutdown) -> Result<()> {
     let (files, folder) = (Files::in_data_dir(&settings.data_dir), settings.data_dir.display());
+    swap::check_none_pending(&settings.data_dir)?;
     ensure!(
         !has_store(&settings.data_dir),
         "{folder} contains a master: run the witness on a third machine, or run `forestay reset` here first"

@@ -202,6 +202,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "build-files",
             "files",
             "forestay-machine",
+            "forestay-pki",
             "process-runtime",
             "proto",
             "raft-store",

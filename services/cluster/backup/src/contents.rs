@@ -66,10 +66,12 @@ pub fn open(folder: &Path) -> Result<Contents> {
     if let Some(manifest) = Manifest::read(folder)? {
         manifest.verify(folder, &manifest.cluster_files())?;
     }
-    let read =
-        |name: &str| shared_directory::read_text(&folder.join(name)).with_context(|| format!("cannot read {name}"));
-    let keys = keyring_in(&read(AUTHORITIES)?)?.map(|keyring| keyring.storage_keys()).unwrap_or_default();
-    Ok(Contents { snapshot, keys, cluster_flags: read(FLAGS)? })
+    let keys = keyring_in(&read_text(folder, AUTHORITIES)?)?.map(|keyring| keyring.storage_keys()).unwrap_or_default();
+    Ok(Contents { snapshot, keys, cluster_flags: read_text(folder, FLAGS)? })
+}
+
+pub(crate) fn read_text(backup: &Path, name: &str) -> Result<String> {
+    shared_directory::read_text(&backup.join(name)).with_context(|| format!("cannot read {name}"))
 }
 
 /// Writes the files that were read before the snapshot, if they still fit it.

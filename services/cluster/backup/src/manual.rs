@@ -11,9 +11,9 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use forestay_data_dir::{
     control::{self, ExportAnswer},
-    maintenance,
     master_state::has_store,
     scratch::Scratch,
+    swap::{self, Lock},
 };
 use forestay_machine::local_machine::LocalMachine;
 use forestay_pki::certificates::Holder;
@@ -46,7 +46,7 @@ enum Source {
 }
 
 /// A backup that `forestay backup` has written.
-struct Written {
+pub(crate) struct Written {
     source: Source,
     manifest: Manifest,
     bytes: u64,
@@ -58,10 +58,11 @@ struct Written {
 /// Where this machine is no master, the running master does not answer, or the disk or S3 fails; an unfinished backup is
 /// removed. Where a claim could not be copied; the backup remains then.
 pub async fn backup(options: &BackupOptions, BackupFlags { to }: BackupFlags) -> Result<String> {
+    swap::check_none_pending(&options.local.data_dir)?;
     let (Written { source, manifest, bytes }, location, advice) = match &to {
         Location::Folder(folder) => {
             let advice = "keep it secret, because it contains the cluster's CA keys";
-            (write_folder(options, folder, options.flags.backup_claims).await?, to.to_string(), advice)
+            (write_folder(options, folder, None).await?, to.to_string(), advice)
         }
         Location::S3(prefix) => {
             let (written, object) =
@@ -94,10 +95,12 @@ pub async fn backup(options: &BackupOptions, BackupFlags { to }: BackupFlags) ->
 
 /// Backs up to a new directory without claims, for use by this process. Returns whether the cluster goes on taking writes.
 pub async fn write_unrecorded(options: &BackupOptions, to: &Path) -> Result<bool> {
-    Ok(matches!(write_folder(options, to, false).await?.source, Source::Api))
+    let mut options = options.clone();
+    options.flags.backup_claims = false;
+    Ok(matches!(write_folder(&options, to, None).await?.source, Source::Api))
 }
 
-async fn write_folder(options: &BackupOptions, to: &Path, with_claims: bool) -> Result<Written> {
+pub(crate) async fn write_folder(options: &BackupOptions, to: &Path, held: Option<&Lock>) -> Result<Written> {
     let partial = partial_path(to)?;
     ensure!(!to.exists(), "{} already exists: choose a new directory to avoid overwriting a backup", to.display());
     // A missing parent may be a disk that is not mounted.
@@ -108,14 +111,14 @@ async fn write_folder(options: &BackupOptions, to: &Path, with_claims: bool) -> 
         .mode(0o700)
         .create(&unfinished)
         .with_context(|| format!("cannot write to {}", partial.display()))?;
-    let written = write_contents(options, &unfinished, with_claims).await?;
+    let written = write_contents(options, &unfinished, held).await?;
     publish(&unfinished, to).map(|()| written)
 }
 
 async fn write_object(options: &BackupOptions, prefix: &S3Path) -> Result<(Written, S3Path)> {
     let remote = Remote::open(prefix, &options.flags.s3)?;
     let scratch = Scratch::create(&options.local.data_dir.join(".uploading"))?;
-    let written = write_contents(options, scratch.path(), options.flags.backup_claims).await?;
+    let written = write_contents(options, scratch.path(), None).await?;
     // A series of its own, of which no master deletes anything.
     let name = written.manifest.name(&format!("{MANUAL}{:04x}", rand::random::<u16>()));
     blocking(move || remote.upload(scratch.path(), &written.manifest, &name).map(|object| (written, object))).await
@@ -127,16 +130,17 @@ fn partial_path(to: &Path) -> Result<PathBuf> {
     Ok(to.with_file_name(format!(".{}.partial", name.to_string_lossy())))
 }
 
-async fn write_contents(options: &BackupOptions, folder: &Path, with_claims: bool) -> Result<Written> {
-    let (before, path) = (files(options)?, folder.join(STORE));
+async fn write_contents(options: &BackupOptions, folder: &Path, held: Option<&Lock>) -> Result<Written> {
+    let (before, path, with_claims) = (files(options)?, folder.join(STORE), options.flags.backup_claims);
     // Claims can be large enough to get pods evicted.
     let reserve = match with_claims {
         true => Reserve::configured(folder, options)?,
         false => Reserve::minimal(folder, options)?,
     };
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-    let (source, revision) =
-        copy_store(&options.local, &mut file, &reserve).await.map_err(|error| snapshot_error(&options.local, error))?;
+    let (source, revision) = copy_store(&options.local, &mut file, &reserve, held)
+        .await
+        .map_err(|error| snapshot_error(&options.local, error))?;
     let mut manifest = Manifest {
         time: copy_time(),
         master: options.local.node_name(),
@@ -164,7 +168,12 @@ async fn write_contents(options: &BackupOptions, folder: &Path, with_claims: boo
 }
 
 /// Writes a snapshot file, through the API if that can be expected to serve. Returns its revision.
-async fn copy_store(local: &LocalMachine, file: &mut File, reserve: &Reserve) -> Result<(Source, i64)> {
+async fn copy_store(
+    local: &LocalMachine,
+    file: &mut File,
+    reserve: &Reserve,
+    held: Option<&Lock>,
+) -> Result<(Source, i64)> {
     let store = local.directories().store();
     if local.servers.is_empty() && has_store(&local.data_dir) {
         match control::request_export(&local.data_dir)? {
@@ -173,7 +182,7 @@ async fn copy_store(local: &LocalMachine, file: &mut File, reserve: &Reserve) ->
                 return Ok((Source::MasterWithoutQuorum, revision));
             }
             ExportAnswer::NoStore if !StoppedMember::is_in_use(&store) => {
-                let _lock = maintenance::lock(&local.data_dir).await?;
+                let _lock = if held.is_some() { None } else { Some(swap::lock(&local.data_dir).await?) };
                 let stopped = StoppedMember::open(&store)?;
                 let export = stopped.export()?;
                 let revision = export.revision;

@@ -1,31 +1,25 @@
 //! `forestay recover`: continues a cluster that has lost its majority on one surviving master, with every write that
 //! this one has.
-//!
-//! The new store is built beside the old one, and the two are exchanged in one step. A crash at any point leaves one
-//! of them whole.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use forestay_data_dir::{
-    control, maintenance,
-    master_state::{STAGING, has_store},
-    new_store::{create_store, forget_other_masters},
-    unfinished::{self, Operation},
+    control,
+    master_state::has_store,
+    scratch::Scratch,
+    staging::{Staged, Verified},
+    swap::{self, Swap},
+    unfinished,
 };
 use forestay_machine::{calls, local_machine::LocalMachine};
 use forestay_membership::{members, replaced, witness};
 use futures::future::join_all;
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use proto::forestay::raft::v1::{LogId, MembersResponse, Successor};
-use raft_store::{
-    Restored, StoppedMember, StoredMember,
-    engine::{RocksDataDir, TempDir},
-    membership_requests,
-};
+use raft_store::{StoppedMember, StoredMember, membership_requests};
 
 /// How long a running master may take to close its store, and to open it again.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
@@ -34,17 +28,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Makes this master the only one of its cluster. Returns the message to print.
 ///
 /// # Errors
-/// Where this machine is no master, other masters answer, or the disk fails; the store is unchanged then.
+/// Where this machine is no master, other masters answer, or the disk fails.
 pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
     let (data_dir, store) = (&local.data_dir, local.directories().store());
+    let lock = if data_dir.exists() { Some(swap::lock(data_dir).await?) } else { None };
     unfinished::check_usable(data_dir)?;
-    ensure!(
-        has_store(&local.data_dir),
-        "{} contains no master: run this command on a master that still has its data, or run `forestay restore` with a \
+    let Some(lock) = lock.filter(|_| has_store(data_dir)) else {
+        bail!(
+            "{} contains no master: run this command on a master that still has its data, or run `forestay restore` with a \
          backup",
-        data_dir.display()
-    );
-    let lock = maintenance::lock(data_dir).await?;
+            data_dir.display()
+        );
+    };
     ensure!(
         force || unfinished::find(data_dir)?.is_none(),
         "this master has not finished joining, and may have none of the cluster's data: recover on another master, or \
@@ -76,9 +71,9 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
         "{} is in use by `forestay up`, or by a master of an earlier version: stop that process, and run this again",
         store.display()
     );
-    let (kept, restored) =
-        replace_store(local, &name, others.successor.map_or(0, |successor| successor.revision), required)?;
-    unfinished::finish(data_dir, Operation::Join)?;
+    let (verified, kept, revision) =
+        stage_store(local, &name, others.successor.map_or(0, |successor| successor.revision), required)?;
+    verified.swap(&lock)?;
     drop(lock);
 
     if was_running {
@@ -88,10 +83,9 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
     }
     Ok(format!(
         "Recovered with all writes up to revision {kept}; later writes that only other masters have are missing. The \
-         cluster continues at revision {} with {name} as its only master. {}\nTo add masters, use the command printed \
+         cluster continues at revision {revision} with {name} as its only master. {}\nTo add masters, use the command printed \
          by `forestay token create --for master --print-join-command`. An old master that comes back is rejected; run \
          `forestay reset --master-only` on it before it joins.\n",
-        restored.revision,
         if was_running { "It is serving again." } else { "Start it as before (`forestay master`)." }
     ))
 }
@@ -198,38 +192,26 @@ impl Others {
     }
 }
 
-/// Returns the last revision of the old store, and the new one.
-fn replace_store(local: &LocalMachine, name: &str, revision_seen: i64, required: Required) -> Result<(i64, Restored)> {
-    let (directories, staging) = (local.directories(), local.data_dir.join(STAGING));
-    let (store, snapshot, new_store) = (directories.store(), staging.join("snapshot"), staging.join("store"));
-    let old = StoppedMember::open(&store)?;
-    // Of an interrupted run: a part of a new store, or the old one after the exchange.
-    files::file_tree::remove(&staging).with_context(|| format!("cannot remove {}", staging.display()))?;
-    fs::create_dir(&staging).with_context(|| format!("cannot create {}", staging.display()))?;
-    let staging = TempDir { path: staging };
+/// Returns the new store, the last revision of the old one, and the first of the new one. The old store is closed on return:
+/// RocksDB deletes unknown files by path when it closes, and after the swap those would be the new store's.
+fn stage_store(
+    local: &LocalMachine,
+    name: &str,
+    revision_seen: i64,
+    required: Required,
+) -> Result<(Verified, i64, i64)> {
+    let old = StoppedMember::open(&local.directories().store())?;
+    // Version 0.3 may have left the previous store here, which is unneeded now that the present one has opened.
+    let path = local.data_dir.join(unfinished::RECOVER_SCRATCH);
+    files::file_tree::remove(&path).with_context(|| format!("cannot remove {}", path.display()))?;
+    let scratch = Scratch::create(&path)?;
     let export = old.export()?;
     required.check(export.applied, export.has_witness)?;
-    let kept = export.revision;
+    let (kept, snapshot) = (export.revision, scratch.path().join("snapshot"));
     let written = File::create(&snapshot).and_then(|mut file| export.write_to(&mut file));
-    written.with_context(|| format!("cannot write {}", snapshot.display()))?;
-    let restored = create_store(local, name, &snapshot, &new_store, revision_seen)?;
-    drop(StoppedMember::open(&new_store).context("cannot check the new store")?);
-
-    // Closed before the exchange: RocksDB then deletes unknown files by their path, which would be the new store's.
-    drop(old);
-    let _lock = RocksDataDir::lock(&store)?;
-    renameat2(AT_FDCWD, &new_store, AT_FDCWD, &store, RenameFlags::RENAME_EXCHANGE).with_context(|| {
-        format!(
-            "cannot exchange {} with the new store (if the file system does not support this, run `forestay backup`, then `forestay restore --replace`)",
-            store.display()
-        )
-    })?;
-    // Both directories, before the old store is deleted.
-    for folder in [&local.data_dir, &staging.path] {
-        File::open(folder)
-            .and_then(|open| open.sync_all())
-            .with_context(|| format!("cannot sync {}", folder.display()))?;
-    }
-    forget_other_masters(local, name)?;
-    Ok((kept, restored))
+    written.with_context(|| format!("cannot write {}", path.join("snapshot").display()))?;
+    let staged = Staged::create(Swap::Recover, &local.data_dir, scratch)?;
+    let restored = staged.create_store(local, name, &snapshot, revision_seen)?;
+    staged.record_old_masters(restored.former_members)?;
+    Ok((staged.verify()?, kept, restored.revision))
 }

@@ -6,27 +6,25 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use forestay_data_dir::{
     lock::lock_data_dir,
-    maintenance,
     master_state::{self, has_store},
-    new_store,
     scratch::Scratch,
-    shared_directory,
+    staging::Staged,
+    swap::{self, Swap},
     unfinished::{self, Operation, RESTORE_SCRATCH},
 };
 use forestay_machine::{local_machine::LocalMachine, node_name};
-use forestay_pki::certificates::Certificates;
+use forestay_pki::{certificates::Certificates, keyring::Keyring};
 use jiff::Timestamp;
-use process_runtime::tls::write_private;
+use process_runtime::{ports_and_paths::Directories, tls::write_private};
 use proto::etcdserverpb::{HashKvRequest, RangeRequest};
 use raft_store::{Member, StoredMember};
-use tracing::warn;
 
 use crate::{
     catalog, claims,
-    contents::{AUTHORITIES, FLAGS, STORE, verify_checksum},
+    contents::{AUTHORITIES, FLAGS, STORE, read_text, verify_checksum},
     flags::{Location, RestoreFlags},
     manifest::{MANIFEST, Manifest},
     options::BackupOptions,
@@ -35,7 +33,6 @@ use crate::{
     restore_claims,
     retention::Name,
     saved_master,
-    series::Series,
     space::Reserve,
     transfer::blocking,
 };
@@ -99,18 +96,18 @@ async fn restore_from(
     configure: Configure<'_>,
 ) -> Result<String> {
     let RestoreFlags { replace, dry_run, .. } = flags;
-    let scratch = Scratch::create(&options.local.data_dir.join(RESTORE_SCRATCH))?;
+    let data_dir = options.local.data_dir.clone();
+    let scratch = Scratch::create(&data_dir.join(RESTORE_SCRATCH))?;
     let (location, own, download) = (backup.clone(), (options.clone(), flags.clone()), scratch.path().join("download"));
     let (folder, manifest) = blocking(move || fetch(&location, &own.0, &own.1, download)).await?;
     let reserve = reserve(&options, &flags)?;
     let bytes = verify_checksum(&folder.join(STORE))?;
     reserve.check(bytes)?;
-    // First into a folder of its own: what fails there has changed nothing.
-    let trial = LocalMachine { data_dir: scratch.path().join("trial"), ..options.local.clone() };
-    fs::create_dir(&trial.data_dir)?;
-    let (_, restored) = create_master(&trial, &folder, 0, configure)?;
-    let missing_files = describe_missing_files(&restored);
     if dry_run {
+        let staged = Staged::create(Swap::Restore, &data_dir, scratch)?;
+        let trial = LocalMachine { data_dir: staged.directories.root.clone(), ..options.local };
+        let (_, restored) = stage_master(&staged, &trial, &folder, None, configure)?;
+        let (_verified, missing_files) = (staged.verify()?, describe_missing_files(&restored));
         let keys = start_and_read(restored).await.context("cannot start the restored store")?;
         let claims = manifest.copies().len();
         blocking(move || claims::verify(&folder, &manifest)).await?;
@@ -118,36 +115,27 @@ async fn restore_from(
             "The backup can be restored: {keys} keys, and the data of {claims} claims.\n{missing_files}"
         ));
     }
-    let is_of_other_cluster = has_other_cas(&options.local, &trial);
-    files::file_tree::remove(&trial.data_dir)?;
-    let _lock = lock_data_dir(&options.local.data_dir)?;
-    let (mut message, previous) = (String::new(), StoredMember::read(&options.local.directories().store()).ok());
-    let is_replacing = replaces_master(&options.local, replace)?;
+    let _no_server = lock_data_dir(&data_dir)?;
+    let lock = swap::lock(&data_dir).await?;
+    // The repeated command may name another backup than the interrupted one.
+    let is_repeated = lock.completed.is_some_and(|swap| swap != Swap::Recover);
+    let is_replacing = replaces_master(&options.local, replace || is_repeated)?;
+    let present = options.local.directories();
+    let previous = StoredMember::read(&present.store()).ok();
     if is_replacing && previous.is_some() {
         // Versions before 0.3 recorded the name only in files that are about to be removed.
-        node_name::settle(&options.local.directories(), &mut options.local.node_name)?;
-        node_name::remember(&options.local.directories(), &options.local.node_name())?;
+        node_name::settle(&present, &mut options.local.node_name)?;
+        node_name::remember(&present, &options.local.node_name())?;
     }
-    if is_replacing {
-        check_is_replaceable(&options.local)?;
-        message = saved_master::save(&options).await?;
-    } else {
-        ensure!(
-            !is_of_other_cluster,
-            "{} belongs to a different cluster than the backup, or has different CAs: choose another --data-dir, or add --replace if it was a master's",
-            options.local.data_dir.display()
-        );
+    let staged = Staged::create(if is_replacing { Swap::Replace } else { Swap::Restore }, &data_dir, scratch)?;
+    let (revision, restored) = stage_master(&staged, &options.local, &folder, previous, configure)?;
+    if !is_replacing {
+        merge_present_keys(&present, &staged.directories)?;
     }
-    let _maintenance = maintenance::lock(&options.local.data_dir).await?;
-    unfinished::begin(&options.local.data_dir, Operation::Restore)?;
-    let cleared = if is_replacing { master_state::remove(&options.local.data_dir) } else { Ok(()) };
-    let revision = cleared
-        .and_then(|()| install(&options.local, &folder, previous, configure))
-        .with_context(|| format!("{message}the master cannot start until a restore has succeeded"))?;
-    if let Err(error) = origin::save(&options.local.data_dir, &manifest, &backup.to_string()) {
-        warn!(error = format!("{error:#}"), "`stay doctor` will not know about this backup");
-    }
-    unfinished::finish(&options.local.data_dir, Operation::Restore)?;
+    origin::save(&staged.directories.root, &manifest, &backup.to_string())?;
+    let (verified, missing_files) = (staged.verify()?, describe_missing_files(&restored));
+    let mut message = if is_replacing { saved_master::save(&options, Some(&lock)).await? } else { String::new() };
+    verified.swap(&lock).map_err(|error| anyhow!("{message}{error}"))?;
     message += &format!(
         "Restored as revision {revision}. Start this master as before (`forestay master` or `up`), then rejoin the \
          other masters with the command printed by `forestay token create --for master \
@@ -216,63 +204,40 @@ fn describe_missing_files(restored: &RestoredMaster) -> String {
     restored.flags_with_missing_files.iter().map(describe).collect()
 }
 
-fn has_other_cas(present: &LocalMachine, restored: &LocalMachine) -> bool {
-    ["ca.crt", "store-ca.crt"].iter().any(|name| {
-        let read = |local: &LocalMachine| fs::read(local.directories().pki().join(name)).ok();
-        read(present).is_some_and(|own| Some(own) != read(restored))
-    })
+/// Checks that the keys in a directory without a store belong to the restored cluster, and stages them if they are newer.
+fn merge_present_keys(present: &Directories, staged: &Directories) -> Result<()> {
+    for name in ["ca.crt", "ca.key", "store-ca.crt", "store-ca.key"] {
+        let read = |directories: &Directories| fs::read(directories.pki().join(name)).ok();
+        ensure!(
+            read(present).is_none_or(|own| Some(own) == read(staged)),
+            "{} belongs to a different cluster than the backup, or has different CAs: choose another --data-dir, or add --replace if it was a master's",
+            present.root.display()
+        );
+    }
+    // A later keyring has all encryption keys of an earlier one.
+    let restored = Keyring::load(&staged.pki())?;
+    let later = Keyring::saved(&present.pki())?.filter(|own| own.generation > restored.generation);
+    Ok(later.map_or(Ok(()), |own| own.save(&staged.pki()))?)
 }
 
-fn check_is_replaceable(local: &LocalMachine) -> Result<()> {
-    let (store, device) = (local.directories().store(), fs::metadata(&local.data_dir)?.dev());
-    ensure!(
-        !fs::symlink_metadata(&store).is_ok_and(|store| store.dev() != device),
-        "cannot replace {}, which is a mount point: unmount it first",
-        store.display()
-    );
-    master_state::check_stopped(&local.data_dir)
-}
-
-/// Creates the restored master, which succeeds the `previous` one of this data directory. Returns its revision.
-fn install(
+/// Stages the master of a backup, which succeeds the `previous` one of this data directory. Returns its revision.
+fn stage_master(
+    staged: &Staged,
     local: &LocalMachine,
     backup: &Path,
     previous: Option<StoredMember>,
     configure: Configure<'_>,
-) -> Result<i64> {
-    // Or retention would delete the backups that are newer than this one.
-    Series::end(&local.data_dir)?;
-    let (revision, members) = previous.map(|member| (member.revision, member.members)).unwrap_or_default();
-    // The backup does not know the masters that joined after it.
-    new_store::record_old_masters(local, &members.into_iter().map(|(_, peer)| peer).collect::<Vec<_>>())?;
-    create_master(local, backup, revision, configure).map(|(revision, _)| revision)
-}
-
-/// Puts the CAs and flags of a backup into a data directory.
-fn place_files(local: &LocalMachine, backup: &Path, configure: Configure<'_>) -> Result<RestoredMaster> {
-    let read =
-        |name: &str| shared_directory::read_text(&backup.join(name)).with_context(|| format!("cannot read {name}"));
-    let (authorities, cluster_flags, directories) = (read(AUTHORITIES)?, read(FLAGS)?, local.directories());
-    Certificates::of(&directories).import_bundle(&authorities)?;
-    let master = configure(local, &cluster_flags)?;
-    write_private(&directories.cluster_flags(), &cluster_flags)?;
-    Ok(master)
-}
-
-/// Fills a data directory. The store comes last, so it never exists without its keys.
-fn create_master(
-    local: &LocalMachine,
-    backup: &Path,
-    revision_seen: i64,
-    configure: Configure<'_>,
 ) -> Result<(i64, RestoredMaster)> {
-    let master = place_files(local, backup, configure)?;
-    let (local, name) = (&master.local, local.node_name());
-    let restored =
-        new_store::create_store(local, &name, &backup.join(STORE), &local.directories().store(), revision_seen);
-    let revision = restored.context("cannot restore the store")?.revision;
-    new_store::forget_other_masters(local, &name)?;
-    Ok((revision, master))
+    Certificates::of(&staged.directories).import_bundle(&read_text(backup, AUTHORITIES)?)?;
+    let cluster_flags = read_text(backup, FLAGS)?;
+    let master = configure(local, &cluster_flags)?;
+    write_private(&staged.directories.cluster_flags(), &cluster_flags)?;
+    let (revision_seen, members) = previous.map(|member| (member.revision, member.members)).unwrap_or_default();
+    let restored = staged.create_store(&master.local, &local.node_name(), &backup.join(STORE), revision_seen);
+    let restored = restored.context("cannot restore the store")?;
+    // The backup does not know the masters that joined after it.
+    staged.record_old_masters(members.into_iter().map(|(_, peer)| peer).chain(restored.former_members))?;
+    Ok((restored.revision, master))
 }
 
 /// Does what a master does at its start, but opens no port. Returns the number of keys.

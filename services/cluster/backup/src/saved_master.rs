@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use forestay_data_dir::{
     master_state::{OTHER_MASTERS, exists, has_store},
+    swap::Lock,
     unfinished::{self, ignore_missing},
 };
 use forestay_pki::certificates::Certificates;
@@ -20,8 +21,8 @@ use crate::{flags::DEFAULT_FOLDER, manual, options::BackupOptions};
 const SAVED: &str = "replaced";
 
 /// Saves the state of every master in the data directory, and returns the message to print. The caller holds the lock of the
-/// data directory, but not the maintenance lock.
-pub async fn save(options: &BackupOptions) -> Result<String> {
+/// data directory, and passes the maintenance lock if it holds that too.
+pub async fn save(options: &BackupOptions, held: Option<&Lock>) -> Result<String> {
     let saved = options.local.data_dir.join(DEFAULT_FOLDER).join(SAVED);
     let mut message = String::new();
     if unfinished::find(&options.local.data_dir)?.is_some() && !options.local.directories().store().exists() {
@@ -38,7 +39,7 @@ pub async fn save(options: &BackupOptions) -> Result<String> {
         }
         create_private_dir(&saved).with_context(|| format!("cannot create {}", saved.display()))?;
         let to = saved.join(Timestamp::now().strftime("%Y-%m-%dT%H%M%S%.3fZ").to_string());
-        message += &match back_up(&own, &to).await {
+        message += &match back_up(&own, &to, held.filter(|_| own.local.data_dir == options.local.data_dir)).await {
             Ok(()) => format!("Saved the previous state of this master as a backup: {}\n", to.display()),
             Err(error) => {
                 move_store(&own, &to).with_context(|| {
@@ -67,9 +68,9 @@ fn data_dirs(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(all)
 }
 
-async fn back_up(options: &BackupOptions, to: &Path) -> Result<()> {
+async fn back_up(options: &BackupOptions, to: &Path, held: Option<&Lock>) -> Result<()> {
     ensure!(has_store(&options.local.data_dir), "its store is missing or incomplete");
-    Box::pin(manual::write_unrecorded(options, to)).await.map(drop)
+    Box::pin(manual::write_folder(options, to, held)).await.map(drop)
 }
 
 /// Makes `to` a data directory with the store and its keys. This works for a damaged store and on a nearly full disk.
@@ -80,9 +81,15 @@ fn move_store(options: &BackupOptions, to: &Path) -> Result<()> {
         write_private(&moved.cluster_flags(), &flags)?;
     }
     // Intact keys are copied, so that the store has them on either side of a crash.
-    match Certificates::of(&directories).export_bundle() {
-        Ok(bundle) => Certificates::of(&moved).import_bundle(&bundle)?,
-        Err(_) => ignore_missing(fs::rename(directories.pki(), moved.pki()))?,
+    let bundle = Certificates::of(&directories).export_bundle();
+    if let Ok(bundle) = &bundle {
+        Certificates::of(&moved).import_bundle(bundle)?;
     }
-    Ok(ignore_missing(fs::rename(directories.store(), moved.store()))?)
+    tracing::warn!(to = %to.display(), "moving this master's store");
+    ignore_missing(fs::rename(directories.store(), moved.store()))?;
+    // Last, because a store without keys would start with new CAs.
+    if bundle.is_err() {
+        ignore_missing(fs::rename(directories.pki(), moved.pki()))?;
+    }
+    Ok(())
 }

@@ -61,12 +61,6 @@ impl Series {
         Ok(Self { id, folder: backups.folder(data_dir), retention })
     }
 
-    /// Makes the next backup the first of a new series.
-    pub fn end(data_dir: &Path) -> Result<()> {
-        files::file_tree::remove(&data_dir.join(ID))
-            .with_context(|| format!("cannot remove {ID} in {}", data_dir.display()))
-    }
-
     pub fn name(&self, manifest: &Manifest) -> Name {
         manifest.name(&self.id)
     }

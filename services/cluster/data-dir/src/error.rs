@@ -19,6 +19,8 @@ pub enum Error {
     #[error(transparent)]
     Tls(#[from] process_runtime::tls::Error),
     #[error(transparent)]
+    Pki(#[from] forestay_pki::Error),
+    #[error(transparent)]
     Json(#[from] serde_json::Error),
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
@@ -28,6 +30,22 @@ pub enum Error {
     Locked(PathBuf),
     #[error("{0} is in use: stop the process that runs the store")]
     StoreInUse(PathBuf),
+    #[error("a restore, recovery or import did not finish in {0}: start the master, or run that command again")]
+    SwapPending(PathBuf),
+    #[error("{0} exists and is not an empty directory: move it away, or choose another --data-dir")]
+    StoreExists(PathBuf),
+    #[error(
+        "cannot replace {0}, which is a mount point: save any data in it with `forestay backup`, unmount it, then restore or import"
+    )]
+    MountPoint(PathBuf),
+    #[error(
+        "cannot exchange {0} with the new store on this file system: run `forestay backup`, then `forestay restore --replace`"
+    )]
+    CannotExchange(PathBuf),
+    #[error("the staged file {0} would not be installed")]
+    UnknownFile(PathBuf),
+    #[error("{0} was created while the cluster's data was in {1}: move one of the two out of the data directory")]
+    TwoStores(PathBuf, PathBuf),
     #[error("`forestay {0}` did not finish in {1}: run the same command again")]
     Unfinished(&'static str, PathBuf),
     #[error("{0}; to create a new cluster instead, run `forestay reset` first")]

@@ -27,14 +27,8 @@ pub async fn lock(data_dir: &Path) -> Result<Flock<File>> {
             Err((_, error)) => return Err(cannot("lock", data_dir)(error.into())),
         }
         if !std::mem::replace(&mut has_waited, true) {
-            info!(folder = %data_dir.display(), "waiting for `forestay backup`, `recover`, `restore` or `reset` to finish");
+            info!(folder = %data_dir.display(), "waiting for `forestay backup`, `recover`, `restore`, `import` or `reset` to finish, or for a master to open its store");
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
-}
-
-/// Waits until no command has the lock.
-pub async fn until_unlocked(data_dir: &Path) {
-    // Without a directory, or on a file system without such locks, no command has it.
-    let _ = lock(data_dir).await;
 }

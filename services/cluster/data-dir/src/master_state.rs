@@ -9,7 +9,7 @@ use raft_store::StoppedMember;
 use crate::{
     builds,
     error::{Error, Result, cannot, failed, require},
-    unfinished::ignore_missing,
+    unfinished::{RECOVER_SCRATCH, ignore_missing},
 };
 
 /// The name of a store while it is being deleted.
@@ -18,13 +18,11 @@ const DISCARDED_STORE: &str = ".discarded-store";
 const PARTIAL_STORE: &str = ".store.restoring-";
 /// The data directories of the additional masters of `up --masters`.
 pub const OTHER_MASTERS: &str = "masters";
-/// Directory of an unfinished recovery, in the data directory.
-pub const STAGING: &str = "recovering";
 
 /// What ties a master to its cluster, besides the store.
 const FILES: &[&str] = &[
     OTHER_MASTERS,
-    STAGING,
+    RECOVER_SCRATCH,
     "pki",
     "admin.kubeconfig",
     "backup-series",
@@ -58,7 +56,7 @@ pub fn check_stopped(data_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Removes the master's files. The caller has begun an [`super::unfinished::Operation`].
+/// Removes the master's files. The caller has begun an [`super::unfinished::Operation`], or committed a swap.
 pub fn remove(data_dir: &Path) -> Result<()> {
     let store = Directories::below(data_dir).store();
     let remove = |name: &str| {

@@ -18,10 +18,13 @@ use crate::error::{Error, Result, cannot, require};
 pub const RESTORE_SCRATCH: &str = ".restoring";
 /// Scratch directory of `forestay import`, in the data directory.
 pub const IMPORT_SCRATCH: &str = ".importing";
+/// Scratch directory of `forestay recover`, in the data directory.
+pub const RECOVER_SCRATCH: &str = "recovering";
 
 /// An operation that changes a data directory in several steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
+    /// Only earlier builds write this marker and the next one. A [`crate::swap`] removes them.
     Restore,
     Import,
     Reset,
@@ -31,7 +34,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    const ALL: [Self; 5] = [Self::Restore, Self::Import, Self::Reset, Self::MasterReset, Self::Join];
+    pub(crate) const ALL: [Self; 5] = [Self::Restore, Self::Import, Self::Reset, Self::MasterReset, Self::Join];
 
     pub fn marker(self, data_dir: &Path) -> PathBuf {
         data_dir.join(match self {
@@ -107,7 +110,7 @@ pub fn check_complete_or_new(data_dir: &Path) -> Result<()> {
     if exists(&directories.store().join(raft_store::engine::IDENTITY))? {
         return Ok(());
     }
-    // The command was interrupted while it read its input, or was run by version 0.3, which has no markers.
+    // The command was interrupted before its swap, or was run by version 0.3.
     for (scratch, operation) in [(RESTORE_SCRATCH, Operation::Restore), (IMPORT_SCRATCH, Operation::Import)] {
         require(!exists(&data_dir.join(scratch))?, Error::LeftoverScratch(operation.advice(data_dir).into()))?;
     }
@@ -118,7 +121,7 @@ pub fn check_complete_or_new(data_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn exists(path: &Path) -> Result<bool> {
+pub(crate) fn exists(path: &Path) -> Result<bool> {
     path.try_exists().map_err(cannot("read", path))
 }
 

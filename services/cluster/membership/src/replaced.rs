@@ -10,7 +10,7 @@ use axum::{
     body::Body,
     response::{IntoResponse, Response},
 };
-use forestay_data_dir::{control::ControlSocket, new_store::OLD_MASTERS, revisions};
+use forestay_data_dir::{control::ControlSocket, revisions, staging::OLD_MASTERS};
 use forestay_machine::{calls, local_machine::LocalMachine};
 use forestay_pki::{certificates::Holder, server_chain::ServerChain};
 use futures::{

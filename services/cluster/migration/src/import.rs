@@ -15,10 +15,12 @@ use bytes::Bytes;
 use clap::Args;
 use forestay_data_dir::{
     lock::lock_data_dir,
-    master_state::{self, has_store},
-    new_store, revisions,
+    master_state::has_store,
+    revisions,
     scratch::Scratch,
+    staging::Staged,
     store::InProcessStore,
+    swap::{self, Swap},
     temporary_store::{Pages, TemporaryStore, put_all},
     unfinished::{self, IMPORT_SCRATCH, Operation},
 };
@@ -99,7 +101,7 @@ pub async fn import(mut cluster: impl ImportedFlags, flags: ImportFlags, provide
     let keyring = Keyring::create(theirs.authority.into(), Authority::generate("forestay-store")?, None)?
         .with_client_authority(theirs.client_authority.map(Authority::from))?;
     if !dry_run {
-        check_is_free(&local, &keyring.cluster.signer)?;
+        choose_swap(&local, &keyring.cluster.signer, swap::pending(&local.data_dir)?)?;
     }
     let domain = cluster.adopt_names(theirs.names, theirs.cluster_domain);
     leave_out.extend(k3s.iter().flat_map(|_| k3s::RECORDS.map(str::to_owned)));
@@ -146,7 +148,7 @@ pub async fn import(mut cluster: impl ImportedFlags, flags: ImportFlags, provide
         Some(file) if k3s.is_some() => Some(copy_encryption_config(&file, &local.data_dir)?),
         other => other,
     };
-    create_master(&cluster.local(), &cluster_flags, &keyring, &snapshot)?;
+    create_master(&cluster.local(), &cluster_flags, &keyring, &snapshot, scratch).await?;
     if k3s.is_some() {
         warn!(
             "do not run k3s-uninstall.sh: it deletes the local-path volumes in /var/lib/rancher/k3s/storage. \
@@ -194,10 +196,11 @@ pub fn check_not_imported(local: &LocalMachine) -> Result<()> {
     Ok(())
 }
 
-/// An import that was interrupted may be repeated. Version 0.3 left its keyring, but no marker.
-fn check_is_free(local: &LocalMachine, cluster: &Authority) -> Result<()> {
-    if unfinished::find(&local.data_dir)? == Some(Operation::Import) {
-        return Ok(());
+/// Returns an error if the data directory belongs to a cluster. An interrupted import may be repeated: version 0.3 left only its keyring.
+fn choose_swap(local: &LocalMachine, cluster: &Authority, interrupted: Option<Swap>) -> Result<Swap> {
+    let is_marked = interrupted.is_none() && unfinished::find(&local.data_dir)? == Some(Operation::Import);
+    if is_marked || matches!(interrupted, Some(Swap::Import | Swap::Reimport)) {
+        return Ok(Swap::Reimport);
     }
     unfinished::check_usable(&local.data_dir)?;
     let pki = local.directories().pki();
@@ -208,23 +211,24 @@ fn check_is_free(local: &LocalMachine, cluster: &Authority) -> Result<()> {
         "{} already belongs to a cluster: choose another --data-dir, or remove it with `forestay reset --force`",
         local.data_dir.display()
     );
-    Ok(())
+    Ok(Swap::Import)
 }
 
-fn create_master(local: &LocalMachine, cluster_flags: &str, created: &Keyring, snapshot: &Path) -> Result<()> {
-    let (_lock, directories, name) = (lock_data_dir(&local.data_dir)?, local.directories(), local.node_name());
-    check_is_free(local, &created.cluster.signer)?;
-    if unfinished::find(&local.data_dir)? == Some(Operation::Import) {
-        master_state::remove(&local.data_dir)?;
-    }
-    unfinished::begin(&local.data_dir, Operation::Import)?;
-    write_private(&local.data_dir.join(MARK), "")?;
-    new_store::forget_other_masters(local, &name)?;
-    let _keys_lock = keyring::lock(&directories.pki())?;
-    created.save(&directories.pki())?;
-    write_private(&directories.cluster_flags(), cluster_flags)?;
-    new_store::create_first_store(local, &name, snapshot, &directories.store(), 0)?;
-    unfinished::finish(&local.data_dir, Operation::Import)
+async fn create_master(
+    local: &LocalMachine,
+    cluster_flags: &str,
+    keys: &Keyring,
+    snapshot: &Path,
+    scratch: Scratch,
+) -> Result<()> {
+    let _no_server = lock_data_dir(&local.data_dir)?;
+    let lock = swap::lock(&local.data_dir).await?;
+    let staged = Staged::create(choose_swap(local, &keys.cluster.signer, lock.completed)?, &local.data_dir, scratch)?;
+    write_private(&staged.directories.root.join(MARK), "")?;
+    write_private(&staged.directories.cluster_flags(), cluster_flags)?;
+    keyring::lock(&staged.directories.pki()).and_then(|_lock| keys.save(&staged.directories.pki()))?;
+    staged.create_store(local, &local.node_name(), snapshot, 0)?;
+    Ok(staged.verify()?.swap(&lock)?)
 }
 
 #[derive(Default)]

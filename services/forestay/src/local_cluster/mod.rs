@@ -10,6 +10,7 @@ use std::{convert::Infallible, fs, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use forestay_config::{command_flags::UpFlags, own_keys, settings::Settings};
+use forestay_data_dir::swap;
 use forestay_machine::{calls::apiserver_ready, node_name};
 use forestay_membership::{addresses::follow::ProcessKind, join::token::MachineKind};
 use forestay_pki::{
@@ -32,6 +33,10 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Where the flags are invalid, a process cannot start, or too many exited.
 pub async fn up(flags: UpFlags, shutdown: Shutdown) -> Result<()> {
     let UpFlags { mut settings, masters, nodes } = flags;
+    let maintenance = tokio::select! {
+        lock = swap::lock_if_present(&settings.data_dir) => lock?,
+        () = shutdown.triggered() => return Ok(()),
+    };
     settings.settle_name_of_node()?;
     up::prepare_data_dir(&mut settings)?;
     let own_address = settings.settle_address();
@@ -40,6 +45,7 @@ pub async fn up(flags: UpFlags, shutdown: Shutdown) -> Result<()> {
     let settings = settings.with_resolved_identity();
     let plan = Plan::new(&settings, masters, nodes.unwrap_or(1))?;
     let _lock = reset::lock_to_run(&settings)?;
+    drop(maintenance);
     settings.check(&plan.ports())?;
     settings.create_keyring()?;
     make_certificates(&latest(&settings), &plan)?;

@@ -100,19 +100,35 @@ async fn interrupted_restore_or_reset_never_starts_an_empty_cluster() {
     let directory = tempfile::tempdir().unwrap();
     let (mut master, from) = backed_up_master(directory.path(), &[]).await;
     let (restore, data_dir) = (["restore", &from, "--replace"], master.settings.data_dir.clone());
-    let steps = ["+unfinished-restore", "-store", "-cluster-flags", "+pki/ca.crt", "+cluster-flags", "+store"];
+    let steps = ["+swap-replace", "-store", "-cluster-flags", "+cluster-flags", "+pki/ca.crt", "+store"];
     for count in 1..=steps.len() {
         kill_after(&master, &restore, &steps[..count]);
-        if data_dir.join("unfinished-restore").exists() || !data_dir.join("store").exists() {
-            for words in [&["up"][..], &["up", "--masters=3"], &["master", "--init"], &["raft-store"], &["recover"]] {
-                assert_start_fails(&mut master, words, "`forestay restore` did not finish").await;
-            }
+        if !data_dir.join("store").exists() {
             master.run(&["restore", &from]);
         }
     }
-    start(&mut master, &["master", "--init"]);
-    assert_has_all(&master.settings, &["early".to_owned()]).await;
-    master.process.kill();
+    kill_after(&master, &restore, &["-store"]);
+    master.run(&["recover"]);
+    kill_after(&master, &restore, &["-store"]);
+    saved_backup(&master.run(&["reset", "--master-only"]));
+    master.run(&["restore", &from]);
+    for words in [&["up"][..], &["master", "--init"]] {
+        kill_after(&master, &restore, &["-store"]);
+        start(&mut master, words);
+        // Until then, the replaced master's certificates may still exist.
+        eventually("the start completes the swap", || async { data_dir.join("store").exists().then_some(()) }).await;
+        assert_has_all(&master.settings, &["early".to_owned()]).await;
+        // Fails in the second round if the old store is back.
+        admin_client(&master.settings).await.create(&config_map("late")).await.unwrap();
+        master.process.kill();
+    }
+
+    // The marker of earlier builds.
+    fs::write(data_dir.join("unfinished-restore"), "").unwrap();
+    for words in [&["up"][..], &["up", "--masters=3"], &["master", "--init"], &["raft-store"], &["recover"]] {
+        assert_start_fails(&mut master, words, "`forestay restore` did not finish").await;
+    }
+    master.run(&["restore", &from]);
 
     // What an interrupted restore of version 0.3 leaves.
     fs::remove_dir_all(data_dir.join("store")).unwrap();
@@ -219,8 +235,10 @@ async fn interrupted_import_of_an_encrypted_export_can_be_repeated() {
         master.run(&["reset"]);
         kill_after(&master, &import, &[step]);
         let directories = master.settings.directories();
-        if directories.root.join("unfinished-import").exists() || !directories.store().exists() {
-            assert_start_fails(&mut master, &["master", "--init"], "`forestay import` did not finish").await;
+        if !directories.store().exists() {
+            if !directories.root.join("swap-import").exists() {
+                assert_start_fails(&mut master, &["master", "--init"], "`forestay import` did not finish").await;
+            }
             master.run(&import);
         }
     }

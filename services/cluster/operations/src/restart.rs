@@ -18,12 +18,14 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use process_runtime::shutdown::Shutdown;
+use tokio::sync::watch;
 use tracing::{info, warn};
 
 /// How long the roles may take to stop. What they have acknowledged is on disk anyway.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
 static REQUESTED: LazyLock<Shutdown> = LazyLock::new(Shutdown::new);
+static REQUESTED_IN_TURN: LazyLock<watch::Sender<String>> = LazyLock::new(watch::Sender::default);
 static HANDOVER: OnceLock<Handover> = OnceLock::new();
 
 /// How the binary preserves sockets and configuration across a restart.
@@ -38,7 +40,24 @@ pub fn set_handover(handover: Handover) {
     HANDOVER.get_or_init(|| handover);
 }
 
-/// Asks for a restart, and returns at once. A signal to stop wins over it.
+/// Like [`request`], but a serving master first waits for the restart lock.
+pub fn request_in_turn(reason: &str) {
+    if REQUESTED_IN_TURN.send(reason.to_owned()).is_err() {
+        request(reason);
+    }
+}
+
+/// Waits for [`request_in_turn`], and returns the reason. Further requests are absorbed until the second value is dropped.
+pub async fn until_requested_in_turn() -> (String, impl Send) {
+    let mut requests = REQUESTED_IN_TURN.subscribe();
+    // It cannot fail: the sender is static.
+    let _ = requests.changed().await;
+    let reason = requests.borrow().clone();
+    (reason, requests)
+}
+
+/// Asks for a restart, and returns at once. A signal to stop wins over it. A master must hold the restart lock, or have
+/// stopped voting.
 pub fn request(reason: &str) {
     info!(reason, "restart requested");
     if let Some(handover) = HANDOVER.get() {

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use apiserver_storage::{Store, keys};
 use forestay_data_dir::store::InProcessStore;
-use futures::{StreamExt, stream::BoxStream};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchResponse,
     compare::{CompareResult, CompareTarget, TargetUnion},
@@ -14,14 +17,18 @@ use raft_store::Member;
 use serde::{Serialize, de::DeserializeOwned};
 use tonic::Status;
 
-const ROOT: &str = "/registry/forestay/";
+use crate::view::Write;
+
+pub const ROOT: &str = "/registry/forestay/";
+/// Changes that one notification stands for.
+const BATCH: usize = 1024;
 
 /// A record that is absent has its type's default value, and one with that value is absent.
 #[derive(Clone)]
 pub struct Records(pub Member);
 
 /// Notifies of changes below a prefix.
-pub struct Changes(BoxStream<'static, Result<WatchResponse, Status>>);
+pub struct Changes(BoxStream<'static, Vec<Result<WatchResponse, Status>>>);
 
 impl Records {
     /// The id of this master, as a part of keys.
@@ -67,22 +74,35 @@ impl Records {
 
     /// What a read after this call misses is notified.
     pub async fn watch(&self, prefix: &str) -> Result<Changes, Status> {
-        let key = format!("{ROOT}{prefix}");
-        let range_end = keys::prefix_end(key.as_bytes());
-        let create = WatchCreateRequest { key: key.into(), range_end, ..WatchCreateRequest::default() };
-        let mut changes = Changes(InProcessStore(self.0.clone()).watch(create).await?);
-        // That it was created.
-        changes.changed().await?;
-        Ok(changes)
+        Changes::below(&InProcessStore(self.0.clone()), &[&format!("{ROOT}{prefix}")]).await
     }
 }
 
 impl Changes {
+    pub(crate) async fn below(store: &dyn Store, prefixes: &[&str]) -> Result<Self, Status> {
+        let mut watches = Vec::new();
+        for prefix in prefixes {
+            let RangeRequest { key, range_end, .. } = range_below(prefix);
+            let mut watch = store.watch(WatchCreateRequest { key, range_end, ..WatchCreateRequest::default() }).await?;
+            // The first response says that the watch was created.
+            check_open(watch.next().await.ok_or_else(closed)?)?;
+            watches.push(watch.chain(stream::iter([Err(closed())])).boxed());
+        }
+        Ok(Self(stream::select_all(watches).ready_chunks(BATCH).boxed()))
+    }
+
     /// Waits for the next change. Cancel safe.
     pub async fn changed(&mut self) -> Result<(), Status> {
-        let response = self.0.next().await.transpose()?.filter(|response| !response.canceled);
-        response.map(drop).ok_or_else(|| Status::unavailable("the store closed the watch"))
+        self.0.next().await.ok_or_else(closed)?.into_iter().try_for_each(check_open)
     }
+}
+
+fn check_open(response: Result<WatchResponse, Status>) -> Result<(), Status> {
+    if response?.canceled { Err(closed()) } else { Ok(()) }
+}
+
+fn closed() -> Status {
+    Status::unavailable("the store closed the watch")
 }
 
 /// Like [`Records::get`], for any store.
@@ -97,10 +117,9 @@ pub async fn get<T: DeserializeOwned + Default>(store: &dyn Store, key: &str) ->
 /// Like [`Records::list`], for any store.
 pub async fn list<T: DeserializeOwned>(store: &dyn Store, prefix: &str) -> Result<BTreeMap<String, T>, Status> {
     let key = format!("{ROOT}{prefix}");
-    let (range_end, length) = (keys::prefix_end(key.as_bytes()), key.len());
     let mut records = BTreeMap::new();
-    for pair in store.range(RangeRequest { key: key.into(), range_end, ..RangeRequest::default() }).await?.kvs {
-        records.insert(String::from_utf8_lossy(&pair.key[length..]).into_owned(), decode(prefix, &pair.value)?);
+    for pair in store.range(range_below(&key)).await?.kvs {
+        records.insert(String::from_utf8_lossy(&pair.key[key.len()..]).into_owned(), decode(prefix, &pair.value)?);
     }
     Ok(records)
 }
@@ -110,22 +129,52 @@ pub async fn replace<T>(store: &dyn Store, key: &str, revision: i64, record: &T)
 where
     T: Serialize + Default + PartialEq,
 {
-    let is_unchanged = Compare {
+    let key = format!("{ROOT}{key}");
+    let conditions = vec![unchanged(&key, revision)];
+    let write = match *record == T::default() {
+        true => Write::Delete(key),
+        false => Write::Put(key, serde_json::to_vec(record).map_err(|error| Status::internal(error.to_string()))?),
+    };
+    Ok(store.txn(transaction(conditions, vec![write])).await?.succeeded)
+}
+
+pub fn transaction(compare: Vec<Compare>, writes: Vec<Write>) -> TxnRequest {
+    let delete = |key, range_end| Request::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false });
+    let requests = writes.into_iter().map(|write| match write {
+        Write::Put(key, value) => {
+            Request::RequestPut(PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() })
+        }
+        Write::Delete(key) => delete(key.into(), "".into()),
+        Write::DeletePrefix(prefix) => delete(prefix.into(), keys::prefix_end(prefix.as_bytes())),
+    });
+    TxnRequest {
+        compare,
+        success: requests.map(|request| RequestOp { request: Some(request) }).collect(),
+        failure: Vec::new(),
+    }
+}
+
+pub fn has_value(key: &str, value: &str) -> Compare {
+    let target_union = Some(TargetUnion::Value(value.to_owned().into()));
+    Compare { target: CompareTarget::Value.into(), target_union, ..unchanged(key, 0) }
+}
+
+pub(crate) fn unchanged(key: &str, revision: i64) -> Compare {
+    Compare {
         result: CompareResult::Equal.into(),
         target: CompareTarget::Mod.into(),
-        key: format!("{ROOT}{key}").into(),
+        key: key.to_owned().into(),
         target_union: Some(TargetUnion::ModRevision(revision)),
         ..Compare::default()
-    };
-    let key = is_unchanged.key.clone();
-    let change = if *record == T::default() {
-        Request::RequestDeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() })
-    } else {
-        let value = serde_json::to_vec(record).map_err(|error| Status::internal(error.to_string()))?.into();
-        Request::RequestPut(PutRequest { key, value, ..PutRequest::default() })
-    };
-    let success = vec![RequestOp { request: Some(change) }];
-    Ok(store.txn(TxnRequest { compare: vec![is_unchanged], success, failure: Vec::new() }).await?.succeeded)
+    }
+}
+
+pub(crate) fn range_below(prefix: &str) -> RangeRequest {
+    RangeRequest {
+        key: prefix.to_owned().into(),
+        range_end: keys::prefix_end(prefix.as_bytes()),
+        ..RangeRequest::default()
+    }
 }
 
 fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, Status> {

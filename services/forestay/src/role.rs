@@ -245,6 +245,7 @@ impl ProcessContext {
                 .add_service(revoking)
                 .add_service(tunnels::service::server(api.clone()))
                 .add_service(upgrades.server())
+                .add_service(keys::service::server(local.clone()))
                 .add_service(shared_settings::server(local.clone(), self.current.subscribe()))
                 .add_service(diagnostics),
         );

@@ -250,6 +250,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "apiserver-storage",
             "apiserver-verbs",
             "build-files",
+            "files",
             "forestay-data-dir",
             "forestay-machine",
             "forestay-manifests",

@@ -21,6 +21,7 @@ mod limits;
 mod masters;
 mod monitoring;
 mod node_leases;
+mod operations;
 mod plan;
 mod pod_lifecycle;
 mod ports;

@@ -58,6 +58,8 @@ pub struct ServiceOptions {
     pub cluster_flags: Live<Vec<String>>,
     pub api_addresses: Live<AddressFlags>,
     pub witness: WitnessOptions,
+    /// The running operation, for the status.
+    pub operation: Live<futures::future::BoxFuture<'static, Option<api::Operation>>>,
 }
 
 /// The cluster service of one master.
@@ -394,9 +396,12 @@ impl Cluster for ClusterService {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         require_administrator(&request)?;
         let virtual_address = (self.options.api_addresses)().virtual_address;
-        let (status, problem) =
-            tokio::join!(status::master_status(&self.local), problems::of_master(&self.local, virtual_address));
-        Ok(Response::new(StatusResponse { address_problem: problem.map(Into::into), ..status? }))
+        let (status, problem, operation) = tokio::join!(
+            status::master_status(&self.local),
+            problems::of_master(&self.local, virtual_address),
+            (self.options.operation)()
+        );
+        Ok(Response::new(StatusResponse { operation, address_problem: problem.map(Into::into), ..status? }))
     }
 
     async fn signing_keys(

@@ -4,6 +4,8 @@
 #![recursion_limit = "256"]
 
 pub mod keys;
+pub mod master;
+mod plans;
 pub mod shared_settings;
 pub mod table;
 pub mod upgrade;

@@ -116,7 +116,7 @@ async fn change(caller: Caller, values: Values) -> Result<String> {
 async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T> {
     let answered = tokio::time::timeout(TIMEOUT, call).await.context("the master is not responding")?;
     answered.map(Response::into_inner).map_err(|status| match status.code() {
-        Code::InvalidArgument => anyhow!("nothing was changed: {}", status.message()),
+        Code::InvalidArgument | Code::AlreadyExists => anyhow!("nothing was changed: {}", status.message()),
         Code::Unimplemented if status.message().is_empty() => anyhow!("the master runs an older version: upgrade it"),
         _ => anyhow!("request to the master failed: {}", status_text(&status)),
     })

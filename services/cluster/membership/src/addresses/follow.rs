@@ -97,7 +97,9 @@ impl OwnAddress {
                 if let Some(next) = next.filter(|_| looks >= STEADY_LOOKS) {
                     // Listeners and routes are made for the families that the machine had at the start.
                     if matches!(kind, ProcessKind::Supervisor) || Family::of(next) != Family::of(own) {
-                        return restart::request(&format!("this machine's address has changed from {own} to {next}"));
+                        return restart::request_in_turn(&format!(
+                            "this machine's address has changed from {own} to {next}"
+                        ));
                     }
                     move_to(next, &local, &kind);
                     self = Self::Detected(network.best(&ranges).cloned());

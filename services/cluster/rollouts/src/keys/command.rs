@@ -12,11 +12,25 @@ use jiff::Timestamp;
 use process_runtime::tls::{PeerCertificate, fingerprint};
 use proto::k8s::core::v1::ConfigMap;
 
-use super::{
-    dependents::{self, Pending},
-    progress::{NAME, NAMESPACE, Progress},
-    rotation::{self, Ending, Goal, Masters},
+use super::rotation::{self, Ending, Goal};
+use crate::{
+    master::{dependents, masters::Masters},
+    plans::{
+        progress::{NAME, NAMESPACE, Progress},
+        skipping::{Pending, listed},
+    },
 };
+
+/// Pauses the rotation when a signal cancels the command, so that Ctrl-C keeps the old CAs trusted.
+struct PauseOnDrop<'a>(&'a LocalMachine, u64);
+
+impl Drop for PauseOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = rotation::pause(self.0, self.1) {
+            eprintln!("cannot pause the rotation, so it may continue on the master: {error:#}");
+        }
+    }
+}
 
 /// Runs a rotation to its end, and returns the status to print.
 ///
@@ -33,7 +47,11 @@ pub async fn rotate(local: &LocalMachine, goal: Goal, timeout: Duration) -> Resu
         "the cluster has no built-in encryption key: start a master with --secrets-encryption"
     );
     Masters::ask(local).await?;
-    rotation::run(local, &goal, timeout, &|line: &str| eprintln!("{line}")).await?;
+    let id = rand::random();
+    let interruption = PauseOnDrop(local, id);
+    let result = rotation::run(local, id, &goal, timeout, &|line: &str| eprintln!("{line}")).await;
+    std::mem::forget(interruption);
+    result?;
     if matches!(goal, Goal::NewAuthorities { ending: Ending::Drop | Ending::Force, .. }) {
         eprintln!("Earlier backups would restore the old CAs. Create a new one: `forestay backup --to DIRECTORY`.");
     }
@@ -52,7 +70,7 @@ pub async fn status(local: &LocalMachine) -> Result<String> {
         )?;
         match pending(local, &keyring).await {
             Ok(pending) if pending.is_empty() => {}
-            Ok(pending) => writeln!(text, "{}", rotation::listed(&pending))?,
+            Ok(pending) => writeln!(text, "{}", listed(&pending))?,
             Err(error) => writeln!(text, "  cannot determine what it is waiting for: {error:#}")?,
         }
     }

@@ -5,7 +5,7 @@ use forestay_pki::keyring::{Authority, Keyring, SecretsKey};
 use jiff::Timestamp;
 use process_runtime::tls::Ca;
 
-use super::progress::{Progress, Report};
+use crate::plans::progress::{Progress, Report};
 
 const NOW: Timestamp = Timestamp::UNIX_EPOCH;
 /// Its subject has an attribute with the OID 2.999.1, which rcgen cannot write again.

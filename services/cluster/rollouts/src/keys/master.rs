@@ -32,10 +32,8 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::{
-    progress::{NAME, NAMESPACE, Progress, Report},
-    rotation::{self, Goal},
-};
+use super::rotation::{self, Goal};
+use crate::plans::progress::{NAME, NAMESPACE, Progress, Report};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Some are normal while the API starts.
@@ -115,7 +113,7 @@ async fn turn_encryption_on(local: &LocalMachine) {
     };
     while !local.certificates().keyring().is_ok_and(is_on) {
         let log = |step: &str| info!(step, "enabling Secret encryption");
-        if let Err(error) = rotation::run(local, &Goal::FirstKey, WARNING_INTERVAL, &log).await {
+        if let Err(error) = rotation::run(local, rand::random(), &Goal::FirstKey, WARNING_INTERVAL, &log).await {
             warn!(error = format!("{error:#}"), "--secrets-encryption has not taken effect yet; retrying");
             sleep(WARNING_INTERVAL).await;
         }
@@ -201,7 +199,7 @@ impl Follower<'_> {
         info!(generation = newer.generation, stage = newer.stage.describe(), "adopted a new keyring");
         // It was no member yet when the others began to use the key. Its caches may lack Secrets.
         if newer.active_key().is_some_and(|key| !own.secrets_keys.contains(key)) {
-            restart::request("the encryption key was rotated while this master joined");
+            restart::request_in_turn("the encryption key was rotated while this master joined");
         }
         Ok(())
     }

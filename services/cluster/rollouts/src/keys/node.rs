@@ -16,27 +16,12 @@ use proto::{
     Kind,
     k8s::core::v1::{Namespace, Node},
 };
-use serde_json::json;
-use sha2::{Digest, Sha256};
 use tracing::warn;
 
-use super::progress::NAMESPACE;
-
-/// A [`digest`]. On the namespace `kube-system`, which every node may watch: what nodes should have. On a Node: what it has.
-pub const AUTHORITIES: &str = "forestay.dev/authorities";
+use crate::plans::progress::{AUTHORITIES, NAMESPACE, annotation_patch, digest};
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
-
-/// Stands for the trusted authorities, and by their order for the one that signs.
-pub fn digest(ca_pem: &str) -> String {
-    hex::encode(&Sha256::digest(ca_pem.trim())[..8])
-}
-
-/// Sets [`AUTHORITIES`].
-pub fn annotation_patch(digest: &str) -> String {
-    json!({"metadata": {"annotations": {AUTHORITIES: digest}}}).to_string()
-}
 
 /// For a process with the roles of a node.
 pub async fn follow(node: &NodeOptions, shutdown: &Shutdown) {
@@ -94,6 +79,6 @@ fn present(node: &NodeOptions) -> Result<Option<String>> {
             return Ok(None);
         }
     }
-    std::fs::File::open(node.local.directories().pki())?.sync_all()?;
+    files::sync_directory(&node.local.directories().pki())?;
     Ok(Some(digest(&trusted)))
 }

@@ -14,7 +14,6 @@ use std::{convert::Infallible, sync::Arc};
 
 use forestay_machine::local_machine::LocalMachine;
 use forestay_operations::store_records::Records;
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use self::values::SharedFlags;
@@ -23,17 +22,10 @@ pub use self::{
     saved::{Saved, end_trial},
     service::server,
 };
-
-/// The key of the [`Changed`] settings.
-const CHANGED: &str = "settings/changed";
-/// The key with the id of the master that is restarting for them.
-const RESTARTING: &str = "settings/restarting";
-/// The prefix of both.
-const FOLLOWED: &str = "settings/";
-/// The prefix of each master's [`Report`], by id.
-const MASTER_REPORTS: &str = "settings-reports/masters/";
-/// The prefix of the reports of nodes that have refused, by name.
-const NODE_REPORTS: &str = "settings-reports/nodes/";
+use crate::{
+    master,
+    plans::settings::{Changed, Report},
+};
 
 /// What a process is to its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,24 +53,6 @@ impl Machine {
     }
 }
 
-/// All settings that were ever changed through the API.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-struct Changed {
-    generation: u64,
-    values: values::Values,
-}
-
-/// How far a machine is with a generation.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-struct Report {
-    generation: u64,
-    /// Why it does not run with it; empty if it does.
-    reason: String,
-    has_refused: bool,
-}
-
 /// Follows the changes. To be run for as long as all roles of the process run.
 pub async fn follow(
     local: &LocalMachine,
@@ -88,7 +62,7 @@ pub async fn follow(
     let Some(saved) = saved else { return std::future::pending().await };
     let follower = follower::Follower::new(saved.clone(), current);
     match local.store.clone() {
-        Some(store) => on_master::run(Records(store), follower).await,
+        Some(store) => on_master::run(&master::engine(local, &store), Records(store), follower).await,
         None => on_node::run(local, follower).await,
     }
 }

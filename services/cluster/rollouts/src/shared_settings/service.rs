@@ -5,7 +5,10 @@ use std::sync::Arc;
 use apiserver_auth::revocation::NODE_USER;
 use forestay_machine::local_machine::LocalMachine;
 use forestay_membership::addresses::virtual_address;
-use forestay_operations::store_records::{Changes, Records};
+use forestay_operations::{
+    Error,
+    store_records::{Changes, Records},
+};
 use forestay_pki::callers::administrator;
 use futures::{StreamExt, stream::BoxStream};
 use process_runtime::grpc::ConnectInfo;
@@ -18,15 +21,17 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::{
-    CHANGED, Changed, MASTER_REPORTS, Machine, NODE_REPORTS, RESTARTING, Report,
+    Machine,
     values::{self, SharedFlags},
+};
+use crate::{
+    master,
+    plans::settings::{self as plan, CHANGED, Changed, NODE_REPORTS, Report, SettingsChange},
 };
 
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// What is kept of a node's report.
 const PROBLEM_CHARACTERS_MAX: usize = 1000;
-/// Nodes in one answer. More of them have the same reasons.
-const NODES_MAX: usize = 100;
 
 pub struct ConfigurationService<F> {
     local: LocalMachine,
@@ -43,7 +48,9 @@ pub fn server<F: SharedFlags>(
 impl<F: SharedFlags> ConfigurationService<F> {
     fn records(&self) -> Result<Records, Status> {
         let store = self.local.store.clone().map(Records);
-        store.ok_or_else(|| Status::unimplemented("the roles run as separate processes: change the flags of each process"))
+        store.ok_or_else(|| {
+            Status::unimplemented("the roles run as separate processes: change the flags of each process")
+        })
     }
 
     /// This master's settings once it has taken the changes.
@@ -75,27 +82,6 @@ fn describe<F: SharedFlags>(settings: &F, changed: &Changed) -> Vec<wire::Shared
     settings.names().into_iter().map(setting).collect()
 }
 
-async fn pending(records: &Records, generation: u64) -> Result<Vec<wire::PendingMachine>, Status> {
-    let (restarting, _) = records.get::<String>(RESTARTING).await?;
-    let mut of_masters = records.list::<Report>(MASTER_REPORTS).await?;
-    let of_nodes = records.list::<Report>(NODE_REPORTS).await?;
-    let masters = records.masters()?.into_iter().map(|(id, name)| {
-        let waiting = |reason: &str| Report { reason: reason.to_owned(), ..Report::default() };
-        let report = match of_masters.remove(&id).unwrap_or_default() {
-            _ if id == restarting => waiting("the master is restarting"),
-            report if report.generation == generation => report,
-            _ => waiting("the master has not reported yet; it may be down or run an older version"),
-        };
-        (format!("master {name}"), report)
-    });
-    let nodes = of_nodes.into_iter().filter(|(_, report)| report.generation == generation).take(NODES_MAX);
-    let all = masters.chain(nodes.map(|(name, report)| (format!("node {name}"), report)));
-    Ok(all
-        .filter(|(_, report)| !report.reason.is_empty())
-        .map(|(machine, report)| wire::PendingMachine { machine, reason: report.reason, refused: report.has_refused })
-        .collect())
-}
-
 /// The state of a stream: without a watch before its first message.
 type Watching = (Records, Option<Changes>);
 
@@ -118,25 +104,23 @@ impl<F: SharedFlags> Configuration for ConfigurationService<F> {
         request: Request<wire::ListSettingsRequest>,
     ) -> Result<Response<wire::ListSettingsResponse>, Status> {
         administrator(&request)?;
-        let records = self.records()?;
-        let (changed, _) = records.get::<Changed>(CHANGED).await?;
+        let view = master::engine(&self.local, &self.records()?.0).view().await?;
+        let changed = plan::changed(&view)?;
         let settings = describe(&self.settings_with(&changed)?, &changed);
-        Ok(Response::new(wire::ListSettingsResponse {
-            settings,
-            pending: pending(&records, changed.generation).await?,
-        }))
+        Ok(Response::new(wire::ListSettingsResponse { settings, pending: plan::pending(&view) }))
     }
 
     async fn change_settings(
         &self,
         request: Request<wire::ChangeSettingsRequest>,
     ) -> Result<Response<wire::ChangeSettingsResponse>, Status> {
-        let (user, records) = (administrator(&request)?, self.records()?);
+        let (user, engine) = (administrator(&request)?, master::engine(&self.local, &self.records()?.0));
         let changes = F::normalized(request.into_inner().values);
         let running = self.current.borrow().clone();
         running.check_request(&changes).map_err(invalid)?;
         loop {
-            let (mut changed, revision) = records.get::<Changed>(CHANGED).await?;
+            let view = engine.admit(&SettingsChange).await?;
+            let mut changed = plan::changed(&view)?;
             // Also for the same values: machines that did not start with them try again.
             changed.generation += 1;
             changed.values.extend(changes.clone());
@@ -146,12 +130,14 @@ impl<F: SharedFlags> Configuration for ConfigurationService<F> {
             if let Some(address) = address.filter(|_| changes.contains_key("virtual-address")) {
                 virtual_address::check_is_free(&self.local, address).await.map_err(invalid)?;
             }
-            if records.replace(CHANGED, revision, &changed).await? {
-                info!(user, ?changes, "changed the cluster's settings");
-                let mut settings = describe(&wanted, &changed);
-                settings.retain(|setting| changes.contains_key(&setting.name));
-                return Ok(Response::new(wire::ChangeSettingsResponse { settings }));
+            match engine.start(&view, &SettingsChange, None, plan::first_step(&changed)).await {
+                Err(Error::Conflict) => continue,
+                started => started?,
             }
+            info!(user, ?changes, "changed the cluster's settings");
+            let mut settings = describe(&wanted, &changed);
+            settings.retain(|setting| changes.contains_key(&setting.name));
+            return Ok(Response::new(wire::ChangeSettingsResponse { settings }));
         }
     }
 

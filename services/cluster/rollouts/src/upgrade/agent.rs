@@ -33,9 +33,9 @@ use super::{
     health, launcher,
     mailbox::Mailbox,
     plan::{self, MASTER, NODE, WITNESS},
-    record, staging, transfer,
+    staging, transfer,
 };
-use crate::upgrade_flags::UpgradeFlags;
+use crate::{master, upgrade_flags::UpgradeFlags};
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Well below the time in which a machine has to answer the checks.
@@ -199,6 +199,10 @@ impl Agent {
             Some(trial) if trial.upgrade == task.id => return self.continue_trial(task.action(), &spec, trial).await,
             // The cluster knows that upgrade no more. Only its word commits a build.
             Some(trial) if trial.is_running() => return self.revert(),
+            // The rollback is waiting for the restart lock.
+            Some(Trial { stage: Stage::Reverted, build, .. }) if builds::running().as_ref() == Some(&build) => {
+                return Ok(None);
+            }
             _ => {}
         }
         let build = match task.action() {
@@ -326,13 +330,13 @@ impl Agent {
             (selection.installed, selection.current, selection.trial) =
                 (Some(installed), builds::running(), Some(trial));
         })?;
-        restart::request("an upgrade installed a new build");
+        restart::request_in_turn("an upgrade installed a new build");
         Ok(())
     }
 
     fn revert(&self) -> Result<Option<State>> {
         self.builds.set_stage(Stage::Reverted, "")?;
-        restart::request("the upgrade is being rolled back");
+        restart::request_in_turn("the upgrade is being rolled back");
         Ok(None)
     }
 
@@ -371,8 +375,8 @@ impl Agent {
         };
         if let Some(store) = &self.local.store {
             // A linearizable read: this member has caught up with a quorum.
-            record::read(store).await.context("cannot read from the store")?;
-            health::pods_on(&client, &local.node_name()).await.context("cannot query the local API server")?;
+            master::engine(local, store).view().await.context("cannot read from the store")?;
+            health::pods_on(&client, &local.node_name()).await.context("cannot query its API server")?;
         }
         if self.options.has_kubelet {
             health::of_kubelet(&client, &local.node_name(), self.started).await?;

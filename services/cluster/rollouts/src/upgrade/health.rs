@@ -1,4 +1,4 @@
-//! What "healthy" means during an upgrade, for the cluster and for a machine with the new build.
+//! What "healthy" means during an upgrade, for a machine with the new build.
 
 use std::{
     collections::BTreeSet,
@@ -9,8 +9,6 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use api_client::{Client, Selection};
 use forestay_data_dir::builds::Restarts;
-use forestay_machine::local_machine::LocalMachine;
-use forestay_membership::status;
 use jiff::Timestamp;
 use objects::{condition, pod};
 use proto::{
@@ -24,46 +22,13 @@ use proto::{
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::timeout,
 };
 
-use super::plan::{MASTER, NODE};
+use crate::master::health::is_ready;
 
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// A pod that restarted or became unready more recently may do so again, whatever the build.
 const STABLE_AFTER_SECONDS: i64 = 600;
-
-/// Every member of the store answers and votes, the store has no alarm, and the nodes among `machines` are ready.
-pub async fn of_cluster(local: &LocalMachine, client: &Client, machines: &[String]) -> Vec<String> {
-    let problems = timeout(TIMEOUT, cluster_problems(local, client, machines)).await.context("no response");
-    problems.and_then(|found| found).unwrap_or_else(|error| vec![format!("cannot check the cluster: {error:#}")])
-}
-
-async fn cluster_problems(local: &LocalMachine, client: &Client, machines: &[String]) -> Result<Vec<String>> {
-    let store = status::master_status(local).await?.store.unwrap_or_default();
-    let mut problems: Vec<String> = store.errors.iter().map(|error| format!("the store reports: {error}")).collect();
-    if let Some(witness) =
-        store.witness.as_ref().filter(|witness| !witness.silence.is_empty() || !witness.disk_error.is_empty())
-    {
-        problems.push(format!("witness {} cannot vote: {}{}", witness.name, witness.silence, witness.disk_error));
-    }
-    for member in &store.members {
-        if !member.silence.is_empty() {
-            problems.push(format!("{MASTER}{} is not reachable: {}", member.name, member.silence));
-        } else if !member.votes {
-            problems.push(format!("{MASTER}{} is still joining", member.name));
-        }
-    }
-    let (nodes, _) = client.list::<Node>("", Selection::default()).await?;
-    let unready: BTreeSet<_> =
-        nodes.iter().filter(|node| !is_ready(node)).map(|node| format!("{NODE}{}", node.meta().name)).collect();
-    problems.extend(machines.iter().filter(|name| unready.contains(*name)).map(|name| format!("{name} is not ready")));
-    Ok(problems)
-}
-
-fn is_ready(node: &Node) -> bool {
-    node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY))
-}
 
 /// The kubelet has sent a heartbeat since `started`, and its node is ready.
 ///

@@ -1,21 +1,16 @@
 //! Rolling upgrades (docs/operate/upgrade.md, design 0029).
 //!
-//! The cluster's side: [`record`] keeps the upgrade in the store, [`plan`] decides its next step, [`coordinator`] takes it on
+//! The cluster's side: [`plan`] decides the next step, the engine takes it on
 //! the store's leader, and [`service`] is the API. A machine's side: [`agent`] does what its task says, with [`staging`] and
 //! [`health`]; `builds` has its files, [`launcher`] picks the program at each start, and [`guard`] watches a new one.
 //! Between the two sides stand, for a witness, [`relay`] on the masters and its [`mailbox`].
 
 mod agent;
-mod coordinator;
 mod guard;
 mod health;
 pub mod launcher;
 mod mailbox;
-mod plan;
-#[cfg(test)]
-mod plan_tests;
 mod privilege;
-mod record;
 mod relay;
 mod service;
 mod staging;
@@ -27,3 +22,4 @@ pub use self::{
     service::UpgradesService,
     staging::Finalization,
 };
+use crate::plans::upgrade as plan;

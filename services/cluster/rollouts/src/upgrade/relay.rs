@@ -19,19 +19,19 @@ use tracing::debug;
 
 use super::{
     plan::{self, WITNESS},
-    record::{self, Record},
-    service::printable_report,
+    service::{printable_report, store_report},
     transfer,
 };
+use crate::{master, plans::upgrade_operation};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// For a witness that is away after the upgrade has ended.
 const INTERVAL_AFTER_END: Duration = Duration::from_secs(10);
 
-pub async fn run(local: &LocalMachine, store: &Member, view: &watch::Sender<Option<Record>>) -> Infallible {
+pub async fn run(local: &LocalMachine, store: &Member, view: &watch::Sender<Option<Upgrade>>) -> Infallible {
     let (mut changes, mut sending) = (view.subscribe(), JoinSet::new());
     loop {
-        let upgrade = changes.borrow_and_update().as_ref().map(|record| record.upgrade.clone());
+        let upgrade = changes.borrow_and_update().clone();
         let pause = match upgrade.filter(|upgrade| !upgrade.id.is_empty()) {
             None => Duration::MAX,
             Some(upgrade) => match exchange(local, store, &mut sending).await {
@@ -52,9 +52,12 @@ pub async fn run(local: &LocalMachine, store: &Member, view: &watch::Sender<Opti
 /// Returns what the witness is to do.
 async fn exchange(local: &LocalMachine, store: &Member, sending: &mut JoinSet<()>) -> Result<Action> {
     let Some(witness) = store.witness() else { return Ok(Action::Wait) };
-    let (Record { upgrade, revision }, machine) = (record::read(store).await?, format!("{WITNESS}{}", witness.name));
+    let (view, machine) = (master::engine(local, store).view().await?, format!("{WITNESS}{}", witness.name));
+    let (upgrade, revision) = (upgrade_operation::last(&view)?, view.revision(upgrade_operation::HEAD));
     let task = plan::task(&upgrade, &machine);
     let action = task.action();
+    // A witness that missed its turn must not roll back while a master restarts.
+    ensure!(action != Action::Revert || view.lock_holder().is_none(), "a master is restarting");
     let mut client = WitnessUpgradesClient::new(connect(local, &witness.url, Expect::ThisAddress)?);
     let answered = answer(client.assign(AssignWitnessRequest { task: Some(task), revision })).await?;
     if action == Action::Wait {
@@ -63,7 +66,7 @@ async fn exchange(local: &LocalMachine, store: &Member, sending: &mut JoinSet<()
     if let Some(report) = answered.report.filter(|report| report.id == upgrade.id) {
         let report = printable_report(UpgradeReport { machine, ..report });
         if !upgrade.reports.contains(&report) {
-            record::report(store, &report).await?;
+            store_report(store, &report).await?;
         }
     }
     while sending.try_join_next().is_some() {}

@@ -11,8 +11,12 @@ use std::{
 
 use api_client::{Client, Selection};
 use apiserver_auth::revocation::NODE_USER;
-use forestay_data_dir::builds::Builds;
+use forestay_data_dir::{builds::Builds, store::InProcessStore};
 use forestay_machine::local_machine::LocalMachine;
+use forestay_operations::{
+    Error, Next, View,
+    store_records::{has_value, transaction},
+};
 use forestay_pki::{
     callers::{administrator, certified},
     certificates::{Holder, NODES},
@@ -39,10 +43,15 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
 use super::{
-    coordinator,
     plan::{self, MASTER, NODE, WITNESS},
-    record::{self, Record},
     relay, transfer,
+};
+use crate::{
+    master::{self, restarts},
+    plans::{
+        Engine,
+        upgrade_operation::{self as operation, RollingUpgrade},
+    },
 };
 
 pub(super) const MESSAGE_BYTES_MAX: usize = (1 << 20) + 1024;
@@ -55,7 +64,8 @@ const STREAMS_MAX: usize = 8;
 pub struct UpgradesService {
     local: LocalMachine,
     allow_upgrades: bool,
-    view: watch::Sender<Option<Record>>,
+    /// The last upgrade; `None` while this master may be behind.
+    view: watch::Sender<Option<Upgrade>>,
     /// Ends the streams.
     shutdown: Shutdown,
     uploading: Arc<Mutex<()>>,
@@ -79,14 +89,20 @@ impl UpgradesService {
         UpgradesServer::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Follows the store, and drives an upgrade while this master leads.
+    /// Runs this master's engine, for all operations, and passes the tasks of an upgrade on to the machines.
     pub fn run(&self) -> BoxFuture<'_, Infallible> {
         Box::pin(async move {
-            // Without them, `Start` says why it cannot.
-            let (Ok(store), Ok(client)) = (self.store(), self.client()) else { return std::future::pending().await };
+            // Without a store, `Start` says why it cannot.
+            let Ok(store) = self.store() else { return std::future::pending().await };
+            let (engine, watched) = (master::engine(&self.local, store), InProcessStore(store.clone()));
+            let machine = format!("{MASTER}{}", self.local.node_name());
+            let publish = |view: Option<&View>| {
+                let upgrade = view.and_then(|view| operation::last(view).ok());
+                self.view.send_if_modified(|known| std::mem::replace(known, upgrade) != *known);
+            };
             tokio::select! {
-                never = record::follow(store, &self.view) => never,
-                never = coordinator::run(&self.local, store, &client, &self.view) => never,
+                never = restarts::run(&engine, &machine) => never,
+                never = engine.run(&watched, &publish) => never,
                 never = relay::run(&self.local, store, &self.view) => never,
             }
         })
@@ -105,16 +121,8 @@ impl UpgradesService {
         Builds::of_master(&self.local.data_dir)
     }
 
-    /// The last upgrade, which must have ended.
-    async fn ended(&self) -> Result<Record, Status> {
-        let last = record::read(self.store()?).await?;
-        if plan::is_in_progress(&last.upgrade) {
-            let Upgrade { id, user, .. } = &last.upgrade;
-            return Err(Status::already_exists(format!(
-                "upgrade {id} by {user} is in progress: follow it with `stay upgrade --resume`, or stop it with --abort"
-            )));
-        }
-        Ok(last)
+    fn engine(&self) -> Result<Engine, Status> {
+        Ok(master::engine(&self.local, self.store()?))
     }
 
     async fn machines(&self, skip: &[String]) -> Result<Vec<String>, Status> {
@@ -147,7 +155,7 @@ impl UpgradesService {
 
     /// The last upgrade, in which `machine` must take part.
     fn upgrade_of(&self, machine: &String) -> Result<Upgrade, Status> {
-        let upgrade = self.view.borrow().as_ref().map(|record| record.upgrade.clone());
+        let upgrade = self.view.borrow().clone();
         let upgrade = upgrade.filter(|upgrade| upgrade.machines.contains(machine));
         upgrade.ok_or_else(|| Status::failed_precondition("this master has no upgrade for this machine"))
     }
@@ -186,6 +194,12 @@ fn refused(error: impl std::fmt::Display) -> Status {
     Status::failed_precondition(format!("{error:#}"))
 }
 
+/// Fails with `ABORTED` if the report is for another upgrade.
+pub(super) async fn store_report(store: &Member, report: &UpgradeReport) -> Result<(), Status> {
+    let request = transaction(vec![has_value(operation::ID, &report.id)], vec![operation::report(report)]);
+    if store.txn(request).await?.succeeded { Ok(()) } else { Err(Error::Conflict.into()) }
+}
+
 /// A machine's words end on an administrator's terminal.
 pub(super) fn printable_report(report: UpgradeReport) -> UpgradeReport {
     let printable = |text: &str, chars_max| -> String {
@@ -220,7 +234,7 @@ impl Upgrades for UpgradesService {
             )));
         }
         let _only = self.uploading.try_lock().map_err(|_| Status::already_exists("another upload is in progress"))?;
-        self.ended().await?;
+        self.engine()?.admit(&RollingUpgrade).await?;
         builds.keep_newest_files(plan::BUILDS_MAX - 1);
         builds.check_room(build.file_bytes).map_err(refused)?;
         let pieces = stream::iter([Ok(first.piece)]).chain(messages.map_ok(|message| message.piece)).boxed();
@@ -232,7 +246,7 @@ impl Upgrades for UpgradesService {
     async fn start(&self, request: Request<UpgradeSpec>) -> Result<Response<Upgrade>, Status> {
         let (user, spec) = (administrator(&request)?, request.into_inner());
         plan::validate(&spec).map_err(invalid)?;
-        let (store, last) = (self.store()?, self.ended().await?);
+        let (store, engine) = (self.store()?, self.engine()?);
         let upgrade = Upgrade {
             id: format!("{:08x}", rand::random::<u32>()),
             machines: self.machines(&spec.skip).await?,
@@ -243,12 +257,18 @@ impl Upgrades for UpgradesService {
             cluster_id: store.cluster_id(),
             ..Upgrade::default()
         };
-        if let Some(machine) = plan::uncommitted(&last.upgrade, &upgrade.machines) {
-            return Err(Status::failed_precondition(format!(
-                "{machine} has not confirmed the last upgrade: start it, remove it, or skip it with --skip-node or --skip-witness"
-            )));
+        loop {
+            let view = engine.admit(&RollingUpgrade).await?;
+            if let Some(machine) = plan::uncommitted(&operation::last(&view)?, &upgrade.machines) {
+                return Err(Status::failed_precondition(format!(
+                    "{machine} has not confirmed the last upgrade: start it, remove it, or skip it with --skip-node or --skip-witness"
+                )));
+            }
+            match engine.start(&view, &RollingUpgrade, None, operation::first_step(&upgrade)).await {
+                Err(Error::Conflict) => {}
+                started => break started?,
+            }
         }
-        record::write(store, &last, &upgrade).await?;
         let builds: Vec<_> = spec.builds.iter().map(|build| &build.file_sha256).collect();
         info!(id = upgrade.id, user = upgrade.user, ?builds, dry_run = spec.dry_run, "upgrade started");
         Ok(Response::new(upgrade))
@@ -256,7 +276,7 @@ impl Upgrades for UpgradesService {
 
     async fn get(&self, request: Request<wire::GetUpgradeRequest>) -> Result<Response<Upgrade>, Status> {
         administrator(&request)?;
-        let upgrade = record::read(self.store()?).await?.upgrade;
+        let upgrade = operation::last(&self.engine()?.view().await?)?;
         if upgrade.id.is_empty() {
             Err(Status::not_found("this cluster has never been upgraded"))
         } else {
@@ -265,17 +285,17 @@ impl Upgrades for UpgradesService {
     }
 
     async fn abort(&self, request: Request<wire::AbortUpgradeRequest>) -> Result<Response<Upgrade>, Status> {
-        let (user, store) = (administrator(&request)?, self.store()?);
-        let last = record::read(store).await?;
-        if !plan::is_in_progress(&last.upgrade) {
+        let (user, engine) = (administrator(&request)?, self.engine()?);
+        let view = engine.view().await?;
+        let mut upgrade = operation::last(&view)?;
+        if !plan::is_in_progress(&upgrade) {
             return Err(Status::failed_precondition(
                 "no upgrade is in progress: to roll back, upgrade to the previous build",
             ));
         }
-        let mut upgrade = last.upgrade.clone();
         if upgrade.phase() != Phase::RollingBack {
             plan::fail(&mut upgrade, vec![format!("aborted by {user}")]);
-            record::write(store, &last, &upgrade).await?;
+            engine.apply(&view, &RollingUpgrade, Next::Step(operation::publish(&upgrade), None)).await?;
         }
         Ok(Response::new(upgrade))
     }
@@ -286,7 +306,7 @@ impl Upgrades for UpgradesService {
         let tasks =
             stream::unfold((self.view.subscribe(), machine.clone(), None), |(mut view, machine, sent)| async move {
                 loop {
-                    let task = view.borrow_and_update().as_ref().map(|record| plan::task(&record.upgrade, &machine));
+                    let task = view.borrow_and_update().as_ref().map(|upgrade| plan::task(upgrade, &machine));
                     if task.is_some() && task != sent {
                         return Some((Ok(task.clone()?), (view, machine, task)));
                     }
@@ -300,7 +320,7 @@ impl Upgrades for UpgradesService {
         require_machine(&request, &request.get_ref().machine)?;
         let report = printable_report(request.into_inner());
         self.upgrade_of(&report.machine)?;
-        record::report(self.store()?, &report).await?;
+        store_report(self.store()?, &report).await?;
         Ok(Response::new(wire::UpgradeReportResponse {}))
     }
 

@@ -1,16 +1,9 @@
 //! Decides whether this machine takes a build, and puts its program in place. It relies on nothing that a master has checked.
 
-use std::{
-    env::consts::ARCH,
-    fs::{self, File},
-    io,
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
-    process::Stdio,
-    time::Duration,
-};
+use std::{env::consts::ARCH, fs::File, io, path::Path, process::Stdio, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use files::{Draft, Durability};
 use forestay_data_dir::builds::{self, Builds};
 use process_runtime::permissions;
 use proto::forestay::cluster::v1::{Build, UpgradeSpec};
@@ -20,7 +13,6 @@ use super::{
     launcher::PROBE,
     plan,
     privilege::{self, Program},
-    transfer::Partial,
 };
 use crate::upgrade_flags::UpgradeFlags;
 
@@ -63,17 +55,15 @@ pub fn admit<'a>(flags: &UpgradeFlags, spec: &'a UpgradeSpec) -> Result<&'a Buil
 pub fn unpack(builds: &Builds, build: &Build) -> Result<()> {
     let (file, program) = (builds.file(&build.file_sha256), builds.program(&build.program_sha256));
     ensure!(builds::sha256_of(&file)? == build.file_sha256, "{} is damaged", file.display());
-    let partial = Partial::beside(&file);
-    let mut written = File::options().write(true).create_new(true).mode(0o700).open(&partial.0)?;
-    privilege::protect(&written)?;
-    let found = build_files::unpack(&mut File::open(&file)?, &mut written)?;
-    ensure!(found.digest.sha256 == build.program_sha256, "the build's binary does not match the announced digest");
-    written.sync_all()?;
     permissions::create_private_dir(program.parent().unwrap_or(&builds.root))?;
-    fs::rename(&partial.0, &program)?;
+    let mut draft = Draft::create_unique(&program, 0o700)?;
+    privilege::protect(draft.file())?;
+    let found = build_files::unpack(&mut File::open(&file)?, draft.file())?;
+    ensure!(found.digest.sha256 == build.program_sha256, "the build's binary does not match the announced digest");
+    draft.commit(Durability::Intact)?;
     // Up to the data directory.
     for folder in program.ancestors().skip(1).take(5) {
-        File::open(folder)?.sync_all()?;
+        files::sync_directory(folder)?;
     }
     Ok(())
 }

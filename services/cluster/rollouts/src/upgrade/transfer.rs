@@ -1,12 +1,9 @@
 //! A build's file as a stream of pieces.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{io, path::Path, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use files::{Draft, Durability};
 use forestay_data_dir::builds::Builds;
 use futures::{
     Stream, StreamExt,
@@ -24,21 +21,6 @@ use tonic::Status;
 const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub type Pieces = BoxStream<'static, Result<Bytes, Status>>;
-
-/// A file that is removed unless it has been renamed.
-pub struct Partial(pub PathBuf);
-
-impl Partial {
-    pub fn beside(path: &Path) -> Self {
-        Self(path.with_extension(format!("{:x}.partial", rand::random::<u32>())))
-    }
-}
-
-impl Drop for Partial {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.0);
-    }
-}
 
 /// # Errors
 /// Where the file cannot be opened.
@@ -58,9 +40,8 @@ pub async fn send(path: &Path) -> io::Result<impl Stream<Item = Result<Bytes, St
 pub async fn receive(builds: &Builds, build: &Build, mut pieces: Pieces) -> Result<()> {
     builds.create()?;
     let path = builds.file(&build.file_sha256);
-    let partial = Partial::beside(&path);
-    let mut file =
-        File::from_std(fs::File::create(&partial.0).with_context(|| format!("cannot create {}", partial.0.display()))?);
+    let mut draft = Draft::create_unique(&path, 0o600).with_context(|| format!("cannot create {}", path.display()))?;
+    let mut file = File::from_std(draft.file().try_clone()?);
     let (mut hash, mut bytes) = (digest::Context::new(&digest::SHA256), 0);
     while let Some(piece) = tokio::time::timeout(PIECE_TIMEOUT, pieces.next()).await.context("the transfer stalled")? {
         let piece = piece.map_err(|status| anyhow!("{}", status.message()))?;
@@ -72,12 +53,13 @@ pub async fn receive(builds: &Builds, build: &Build, mut pieces: Pieces) -> Resu
     let sha256 = hex::encode(hash.finish());
     ensure!(sha256 == build.file_sha256, "the file's SHA-256 digest is {sha256}, expected {}", build.file_sha256);
     file.flush().await?;
-    file.sync_all().await?;
-    Ok(fs::rename(&partial.0, path)?)
+    Ok(tokio::task::spawn_blocking(|| draft.commit(Durability::Intact)).await??)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[tokio::test]

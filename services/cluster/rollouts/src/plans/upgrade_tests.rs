@@ -6,7 +6,7 @@ use proto::forestay::cluster::v1::{
     Build, Upgrade, UpgradeReport, UpgradeSpec, upgrade::Phase, upgrade_report::State, upgrade_task::Action,
 };
 
-use super::plan::{self, Observed};
+use super::upgrade::{self as plan, Observed};
 
 fn spec() -> UpgradeSpec {
     let build = Build { file_sha256: "a".repeat(64), program_sha256: "b".repeat(64), ..Build::default() };

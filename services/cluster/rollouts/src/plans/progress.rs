@@ -3,6 +3,8 @@
 use forestay_pki::keyring::{Keyring, Stage};
 use proto::{Kind, k8s::core::v1::ConfigMap};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::json;
+use sha2::{Digest, Sha256};
 
 pub const NAMESPACE: &str = "kube-system";
 pub const NAME: &str = "key-rotation";
@@ -13,6 +15,10 @@ const STAGE: &str = "stage";
 /// For `stay doctor`: when the last CA was dropped, as Unix time. Earlier backups would restore it.
 const CA_DROPPED: &str = "ca-dropped";
 
+/// A [`digest`]. On the namespace `kube-system`, which every node may watch: what nodes should have. On a Node: what it has.
+pub const AUTHORITIES: &str = "forestay.dev/authorities";
+
+#[derive(Clone)]
 pub struct Progress(pub ConfigMap);
 
 /// The keyring that one master has made as the next one.
@@ -69,20 +75,30 @@ impl Progress {
         self.report(master).is_some_and(|report| report.proof == keyring.proof(master))
     }
 
-    pub fn with_proposal(mut self, master: &str, next: &Keyring) -> serde_json::Result<ConfigMap> {
+    pub fn with_proposal(mut self, master: &str, next: &Keyring) -> Self {
         let proposal = Proposal { generation: next.generation, master: master.to_owned(), proof: next.proof("") };
         let data = &mut self.0.data;
-        data.insert(PROPOSAL.to_owned(), serde_json::to_string(&proposal)?);
+        data.insert(PROPOSAL.to_owned(), json!(proposal).to_string());
         data.insert(STAGE.to_owned(), next.stage.describe().to_owned());
         if next.stage == Stage::OldDropped {
             data.insert(CA_DROPPED.to_owned(), next.since.to_string());
         }
         data.remove(UNFINISHED);
         data.extend(next.stage.rotation().map(|rotation| (UNFINISHED.to_owned(), rotation.command().to_owned())));
-        Ok(self.0)
+        self
     }
 
     fn read<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         serde_json::from_str(self.0.data.get(key)?).ok()
     }
+}
+
+/// Stands for the trusted authorities, and by their order for the one that signs.
+pub fn digest(ca_pem: &str) -> String {
+    hex::encode(&Sha256::digest(ca_pem.trim())[..8])
+}
+
+/// Sets [`AUTHORITIES`].
+pub fn annotation_patch(digest: &str) -> String {
+    json!({"metadata": {"annotations": {AUTHORITIES: digest}}}).to_string()
 }

@@ -18,9 +18,10 @@ use proto::{
 };
 use tokio::time::timeout;
 
-use super::{
-    node::{AUTHORITIES, annotation_patch, digest},
-    progress::NAMESPACE,
+use crate::plans::{
+    progress::{AUTHORITIES, NAMESPACE, annotation_patch, digest},
+    rotation::STEP_TIMEOUT,
+    skipping::{Importance, Pending},
 };
 
 const ROOT_CA: &str = "kube-root-ca.crt";
@@ -29,47 +30,12 @@ const CA: &str = "ca.crt";
 const HOLLOW: &str = "forestay.dev/hollow";
 /// Aggregated API servers watch their authorities, but do not report which ones they have.
 const AGGREGATED_SECONDS: i64 = 10;
-/// Limit for one pass over the Secrets, ConfigMaps or pods of all namespaces.
-pub const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Limit for one pass over the Secrets, ConfigMaps or pods of all namespaces. The three together cannot make a step fail.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(STEP_TIMEOUT.as_secs() / 4);
 const UPDATES_MAX: usize = 16;
 
-/// Something that the next stage waits for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pending {
-    /// "node w1"
-    pub name: String,
-    pub reason: String,
-    pub importance: Importance,
-}
-
-/// What happens when something does not follow a stage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Importance {
-    /// It can never follow, so the rotation only warns.
-    Immutable,
-    /// A namespace's users control it, so the rotation continues after the timeout.
-    BestEffort,
-    /// The rotation continues after the timeout only with `--force`.
-    Optional,
-    Required,
-}
-
-impl Pending {
-    pub fn new(importance: Importance, name: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self { name: name.into(), reason: reason.into(), importance }
-    }
-
-    pub fn required(name: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self::new(Importance::Required, name, reason)
-    }
-
-    pub fn optional(name: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self::new(Importance::Optional, name, reason)
-    }
-
-    fn immutable(name: String) -> Self {
-        Self::new(Importance::Immutable, name, format!("is immutable and keeps its {CA}: delete and recreate it"))
-    }
+fn immutable(name: String) -> Pending {
+    Pending::new(Importance::Immutable, name, format!("is immutable and keeps its {CA}: delete and recreate it"))
 }
 
 fn with_field(fields: String) -> Selection {
@@ -120,7 +86,7 @@ async fn update_token_secrets(client: &Client, trusted: &str) -> Result<Vec<Pend
 async fn update_token_secret(client: &Client, mut secret: Secret, trusted: &str) -> Option<Pending> {
     let name = format!("Secret {}", name_of(&secret));
     if secret.immutable == Some(true) {
-        return Some(Pending::immutable(name));
+        return Some(immutable(name));
     }
     secret.data.insert(CA.to_owned(), trusted.as_bytes().to_vec());
     let error = client.update(&secret).await.err().filter(|error| !error.is_not_found())?;
@@ -138,7 +104,7 @@ fn of_config_map(map: &ConfigMap, trusted: &str) -> Option<Pending> {
     }
     let name = format!("ConfigMap {}", name_of(map));
     if map.immutable == Some(true) {
-        return Some(Pending::immutable(name));
+        return Some(immutable(name));
     }
     // The one in kube-system shows whether the controllers work at all.
     let importance = if map.meta().namespace == NAMESPACE { Importance::Optional } else { Importance::BestEffort };

@@ -83,6 +83,10 @@ fn unfinished(cluster: &Cluster) -> Option<Problem> {
     let (command, stage) = cluster.examined.keys.unfinished.as_ref()?;
     // Others than administrators may write the ConfigMap: its text must not become a command.
     let remedy = match command.ends_with("authorities") {
+        // The name of a paused rotation has a suffix.
+        _ if cluster.operation().is_some_and(|running| running.name.ends_with("rotation")) => {
+            "it is still running; `stay status` shows what it is waiting for"
+        }
         true => {
             "run `forestay keys rotate-authorities` on a master; `forestay keys status` shows what it is waiting for"
         }

@@ -26,8 +26,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Holds only a timer, so a crash or a new leader merely restarts the current timeout.
 #[derive(Default)]
 pub struct Driver {
-    /// The last step and state, and the uptime at which they were first seen.
-    progress: Option<((String, Value), Duration)>,
+    /// The operation's start time, step and state, and the uptime at which they were first seen.
+    progress: Option<((i64, String, Value), Duration)>,
 }
 
 impl Driver {
@@ -49,17 +49,19 @@ impl Driver {
             }
             return Ok(None);
         };
-        let Record { driver, state, .. } = view.record_of(operation.name()).cloned().unwrap_or_default();
+        let Record { driver, started, state, .. } = view.record_of(operation.name()).cloned().unwrap_or_default();
         if !driver.map_or(view.members.is_leader, |id| id == view.members.own_id) {
             return Ok(Some(2 * RETRY_DELAY));
         }
-        let reached = (step, state);
+        let reached = (started, step, state);
         let since = last.filter(|(last, _)| *last == reached).map_or(uptime, |(_, since)| since);
         self.progress = Some((reached, since));
         let waited = uptime.saturating_sub(since);
         let next = operation.next(&engine.cluster, &view, waited).await;
         engine.apply(&view, operation, next).await?;
-        Ok(Some((waited / 8).clamp(POLL_MIN, POLL_MAX)))
+        // Reports in the store wake the driver, so they need no fast polling.
+        let poll_min = if operation.keys().is_some() { RETRY_DELAY } else { POLL_MIN };
+        Ok(Some((waited / 8).clamp(poll_min, POLL_MAX)))
     }
 }
 

@@ -84,7 +84,7 @@ impl<C: Cluster + ?Sized> Engine<C> {
         admitted: &View,
         operation: &dyn Operation<C>,
         driver: Option<String>,
-        Step { state, writes }: Step,
+        Step { state, writes, .. }: Step,
     ) -> Result<(), Error> {
         self.store(admitted, Record { driver, state, ..new_record(admitted, operation.name()) }, writes).await
     }
@@ -97,19 +97,17 @@ impl<C: Cluster + ?Sized> Engine<C> {
         // An operation that version 0.3 started has no record yet.
         let record = view.record_of(operation.name()).cloned().unwrap_or_else(|| new_record(view, operation.name()));
         let record = Record { waiting_for: Vec::new(), ..record };
-        let (Step { state, writes }, effect) = match next {
+        let (Step { state, writes, is_overdue }, effect) = match next {
             Next::Step(step, effect) => (step, effect),
             Next::Wait(reasons) => return self.wait(view, record, &reasons).await,
             Next::Done(state) => return self.store(view, Record { is_running: false, state, ..record }, vec![]).await,
         };
         let after = view.after(&Record { state, ..record.clone() }, &writes);
-        let restarting = operation.restarting(&after);
-        if let Some(reason) =
-            lock_reason(view).filter(|_| restarting.is_some() && restarting != operation.restarting(view))
-        {
+        let step = operation.current_step(&after);
+        let passes_turn = step.is_some() && operation.restarting(&after) != operation.restarting(view);
+        if let Some(reason) = lock_reason(view).filter(|_| passes_turn && !is_overdue) {
             return self.wait(view, record, &[reason]).await;
         }
-        let step = operation.current_step(&after);
         self.store(view, Record { is_running: step.is_some(), ..after.record }, writes).await?;
         if step != operation.current_step(view) {
             info!(operation = operation.name(), step = step.as_deref().unwrap_or("ended"), "operation advanced");

@@ -70,4 +70,6 @@ pub struct Step {
     /// The operation's new state in the record.
     pub state: Value,
     pub writes: Vec<Write>,
+    /// The step may pass the turn to another machine although the restart lock is held, so that the operation can end.
+    pub is_overdue: bool,
 }

@@ -69,7 +69,15 @@ async fn rotation_ends_at_sigterm_and_a_node_that_misses_it_rejoins() {
     let words = [vec!["keys".to_owned()], arguments("rotate-authorities", &m1.settings, &[])].concat();
     let mut rotation = Process::forestay(&words, &log);
     until_logged(&log, "2/3").await;
+    let signaled = std::time::Instant::now();
     assert_eq!(rotation.terminate(), Some(1));
+    // On an overloaded machine, the command gives up pausing after 1.5 seconds.
+    if signaled.elapsed().as_millis() < 1500 {
+        eventually("the rotation is paused", async || {
+            m1.stay(&["status"]).0.contains("CA rotation (paused)").then_some(())
+        })
+        .await;
+    }
     assert!(m1.run(&["keys", "status"]).contains("Unfinished rotation, at 2/3"));
 
     let force = || m1.command(&["keys", "rotate-authorities", "--force", "--timeout=1s"]).output().unwrap();

@@ -2,7 +2,7 @@
 
 use std::{fmt::Write, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use forestay_machine::local_machine::LocalMachine;
 use forestay_pki::{
     certificates::Holder,
@@ -14,7 +14,10 @@ use proto::k8s::core::v1::ConfigMap;
 
 use super::rotation::{self, Ending, Goal};
 use crate::{
-    master::{dependents, masters::Masters},
+    master::{
+        dependents,
+        masters::{self, Masters},
+    },
     plans::{
         progress::{NAME, NAMESPACE, Progress},
         skipping::{Pending, listed},
@@ -46,7 +49,14 @@ pub async fn rotate(local: &LocalMachine, goal: Goal, timeout: Duration) -> Resu
         !matches!(goal, Goal::NewKey) || !keyring.secrets_keys.is_empty(),
         "the cluster has no built-in encryption key: start a master with --secrets-encryption"
     );
-    Masters::ask(local).await?;
+    let master = masters::status(local).await?;
+    ensure!(master.store.is_some(), masters::NO_STORE);
+    // New keys would overwrite those that a running rotation has not proposed yet.
+    let has_prepared_keys =
+        keyring.stage.rotation().is_none() && Keyring::proposed(&local.directories().pki()).is_some();
+    if let Some(running) = master.operation.filter(|running| has_prepared_keys && running.name.ends_with("rotation")) {
+        bail!("the {} is in progress: follow it with `stay status`; it pauses after its timeout", running.name);
+    }
     let id = rand::random();
     let interruption = PauseOnDrop(local, id);
     let result = rotation::run(local, id, &goal, timeout, &|line: &str| eprintln!("{line}")).await;

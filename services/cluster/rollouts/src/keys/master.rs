@@ -3,7 +3,7 @@
 use std::{convert::Infallible, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use api_client::PatchKind;
+use api_client::{Backoff, PatchKind};
 use apiserver_storage::{EncryptedStore, Store, keys};
 use apiserver_verbs::{Api, aggregation::FrontProxyStep};
 use forestay_machine::{
@@ -94,7 +94,7 @@ pub async fn follow(local: &LocalMachine, options: &KeyOptions, api: &Api, store
     };
     let turning_on = async {
         if options.secrets_encryption {
-            Box::pin(turn_encryption_on(local)).await;
+            Box::pin(turn_encryption_on(local, member)).await;
         }
         std::future::pending().await
     };
@@ -105,17 +105,24 @@ pub async fn follow(local: &LocalMachine, options: &KeyOptions, api: &Api, store
 }
 
 /// For `--secrets-encryption` on a cluster that exists.
-async fn turn_encryption_on(local: &LocalMachine) {
+async fn turn_encryption_on(local: &LocalMachine, store: &Member) {
     let is_on = |keyring: Keyring| match keyring.secrets_keys.len() {
         0 => false,
         1 => keyring.stage.rotation() != Some(Rotation::Encryption),
         _ => true,
     };
+    // Each attempt blocks other operations, so failing attempts become rare.
+    let (engine, mut backoff) =
+        (crate::master::engine(local, store), Backoff::new(WARNING_INTERVAL, 20 * WARNING_INTERVAL));
     while !local.certificates().keyring().is_ok_and(is_on) {
+        if !engine.view().await.is_ok_and(|view| engine.running(&view).is_none()) {
+            sleep(RETRY_DELAY).await;
+            continue;
+        }
         let log = |step: &str| info!(step, "enabling Secret encryption");
         if let Err(error) = rotation::run(local, rand::random(), &Goal::FirstKey, WARNING_INTERVAL, &log).await {
             warn!(error = format!("{error:#}"), "--secrets-encryption has not taken effect yet; retrying");
-            sleep(WARNING_INTERVAL).await;
+            sleep(backoff.wait()).await;
         }
     }
 }

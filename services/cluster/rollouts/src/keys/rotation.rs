@@ -110,7 +110,7 @@ pub(super) async fn run(
     let reached = local.certificates().keyring()?;
     ensure!(
         reached.generation >= request.last_generation && goal.has_given_keys(&reached),
-        "another command has taken over the rotation: run `forestay keys status` to see its progress"
+        "the rotation timed out, or another command has taken it over: run `forestay keys status` to see its progress"
     );
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use forestay_machine::local_machine::LocalMachine;
-use forestay_operations::{Error, View};
+use forestay_operations::{Error, Operation, View};
 use forestay_pki::{callers::administrator, keyring::Rotation};
 use proto::forestay::cluster::v1::{
     self as wire, KeyRotationRequest, StartKeyRotationRequest,
@@ -50,6 +50,10 @@ impl KeyRotations for KeyRotationsService {
         let state = State { id, last_generation, timeout, is_forced, ..State::default() };
         let operation = KeyRotation(if request.authorities { Rotation::Authorities } else { Rotation::Encryption });
         let view = engine.admit(&operation).await?;
+        // Taking over must not drop the CAs that the running request keeps.
+        if engine.running(&view).is_some() && last_generation > State::of(&view).last_generation {
+            return Err(Error::Busy { message: operation.rejection(&view) }.into());
+        }
         // Only this master has the first keyring.
         engine.start(&view, &operation, Some(view.members.own_id.clone()), state.step()).await?;
         info!(user, rotation = ?operation.0, "key rotation started");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use forestay_machine::{calls::status_text, local_machine::LocalMachine};
 use forestay_pki::{certificates::Holder, keyring::Keyring};
-use proto::forestay::cluster::v1::{Member, StatusRequest, Store, cluster_client::ClusterClient};
+use proto::forestay::cluster::v1::{Member, StatusRequest, StatusResponse, Store, cluster_client::ClusterClient};
 use tokio::time::timeout;
 
 use crate::plans::{progress::Progress, skipping::Pending};
@@ -18,12 +18,7 @@ pub struct Masters(pub Store);
 
 impl Masters {
     pub async fn ask(local: &LocalMachine) -> Result<Self> {
-        let mut master = ClusterClient::new(local.channel_as(&Holder::Admin)?);
-        let answer =
-            timeout(STATUS_TIMEOUT, master.status(StatusRequest {})).await.context("cannot query the master")?;
-        let status =
-            answer.map_err(|status| anyhow!("cannot query the master: {}", status_text(&status)))?.into_inner();
-        status.store.map(Self).context(NO_STORE)
+        status(local).await?.store.map(Self).context(NO_STORE)
     }
 
     /// Those that have not reported `keyring`.
@@ -48,4 +43,10 @@ impl Masters {
         let reason = format!("has not caught up yet: start it, or remove it with `forestay members --remove {name}`");
         Some(Pending::required(format!("witness {name}"), reason))
     }
+}
+
+pub async fn status(local: &LocalMachine) -> Result<StatusResponse> {
+    let mut master = ClusterClient::new(local.channel_as(&Holder::Admin)?);
+    let answer = timeout(STATUS_TIMEOUT, master.status(StatusRequest {})).await.context("cannot query the master")?;
+    Ok(answer.map_err(|status| anyhow!("cannot query the master: {}", status_text(&status)))?.into_inner())
 }

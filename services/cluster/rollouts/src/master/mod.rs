@@ -50,9 +50,9 @@ pub async fn operation_status(local: LocalMachine) -> Option<wire::Operation> {
         let stage = local.certificates().keyring().ok()?.stage;
         let rotation = stage.rotation()?;
         Some(wire::Operation {
-            name: KeyRotation(rotation).name().to_owned(),
+            name: format!("{} (paused)", KeyRotation(rotation).name()),
             step: stage.describe().to_owned(),
-            waiting_for: vec![format!("the rotation is paused; run `{}` to resume it", rotation.command())],
+            waiting_for: vec![format!("run `{}` to resume it", rotation.command())],
         })
     })
 }

@@ -3,6 +3,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use api_client::Backoff;
 use forestay_operations::restart;
 use tokio::{
     sync::Mutex,
@@ -12,7 +13,6 @@ use tracing::{info, warn};
 
 use crate::plans::Engine;
 
-const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// A master that cannot use the store for this long contributes to no quorum, and the restart may be what repairs it.
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 
@@ -23,6 +23,7 @@ pub static LOCK_USER: Mutex<()> = Mutex::const_new(());
 pub async fn run(engine: &Engine, machine: &str) -> Infallible {
     let (reason, _serving) = restart::until_requested_in_turn().await;
     let (mut reached_store, mut logged) = (Instant::now(), None);
+    let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
     let user = loop {
         let user = LOCK_USER.lock().await;
         match timeout(OUTAGE_MAX, engine.lock_restart(Some(machine))).await {
@@ -40,7 +41,7 @@ pub async fn run(engine: &Engine, machine: &str) -> Infallible {
             }
         }
         drop(user);
-        sleep(RETRY_DELAY).await;
+        sleep(backoff.wait()).await;
     };
     // This task may be dropped before the others have stopped.
     std::mem::forget(user);

@@ -34,6 +34,8 @@ pub struct State {
     pub is_forced: bool,
     /// The generation and stage that the machines must reach next.
     pub reached: Option<(u64, Stage)>,
+    /// When that stage began, as Unix time in seconds.
+    pub stage_started: i64,
     pub skipping: Skipping,
     /// For the command to print.
     pub messages: Vec<String>,
@@ -69,9 +71,14 @@ impl Operation<dyn Machines> for KeyRotation {
     }
 
     fn current_step(&self, view: &View) -> Option<String> {
-        view.record_of(self.name())?;
-        let stage = State::of(view).reached.map(|(_, stage)| stage).filter(|stage| *stage != Stage::Idle);
-        Some(stage.map_or("checking that all masters have the same keys", Stage::describe).to_owned())
+        let (record, state) = (view.record_of(self.name())?, State::of(view));
+        // A working driver pauses the rotation sooner. A lost one must not block other operations, or resume days later.
+        let limit = state.timeout.saturating_mul(2).saturating_add(3 * STEP_TIMEOUT);
+        let age = u64::try_from(view.now.saturating_sub(record.started.max(state.stage_started))).unwrap_or_default();
+        let stage = state.reached.map(|(_, stage)| stage).filter(|stage| *stage != Stage::Idle);
+        let step = stage.map_or("checking that all masters have the same keys", Stage::describe);
+        let driver = view.members.masters.get(record.driver.as_ref()?)?;
+        (age <= limit.as_secs()).then(|| format!("{step} (run by master {driver})"))
     }
 
     /// The command can be run again on any master, with other flags.
@@ -80,9 +87,10 @@ impl Operation<dyn Machines> for KeyRotation {
     }
 
     fn rejection(&self, _: &View) -> String {
-        let (name, command) = (self.name(), self.0.command());
         format!(
-            "the {name} is in progress: follow it with `{command}` on a master, and interrupt that command to pause it"
+            "the {} is in progress: follow it with `stay status`; to pause it, interrupt its command, or repeat that \
+             command with --timeout=0s",
+            self.name()
         )
     }
 
@@ -115,7 +123,7 @@ impl KeyRotation {
             Some(Err(error)) => {
                 return self.wait(state, &[Pending::required("the API", format!("fails: {error:#}"))], waited);
             }
-            None => return state.begin_stage(present),
+            None => return state.begin_stage(present, view.now),
         };
         let (awaited, skipped) = state.skipping.split(pending);
         if !awaited.is_empty() {
@@ -184,7 +192,7 @@ impl State {
     }
 
     pub fn step(&self) -> Step {
-        Step { state: json!(self), writes: Vec::new() }
+        Step { state: json!(self), ..Step::default() }
     }
 
     pub fn stop(self, error: String) -> Next {
@@ -195,7 +203,8 @@ impl State {
         self.reached == Some((keyring.generation, keyring.stage))
     }
 
-    fn begin_stage(mut self, keyring: &Keyring) -> Next {
+    fn begin_stage(mut self, keyring: &Keyring, now: i64) -> Next {
+        self.stage_started = now;
         self.reached = Some((keyring.generation, keyring.stage));
         self.skipping.begin_stage();
         self.messages.extend(keyring.stage.rotation().map(|_| keyring.stage.describe().to_owned()));

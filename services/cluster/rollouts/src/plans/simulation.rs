@@ -35,6 +35,7 @@ use super::{
 
 pub const MACHINES: [&str; 5] = ["master/m0", "master/m1", "master/m2", "witness/w", "node/n"];
 pub const MASTERS: usize = 3;
+pub const WITNESS: usize = 3;
 const VOTERS: usize = 4;
 const ROUND: Duration = Duration::from_secs(10);
 const RESTART_ROUNDS: u32 = 2;
@@ -219,6 +220,9 @@ impl Simulation {
         let is_on_trial = self.world.lock().machines[index].is_on_trial;
         let state = match (upgrade::task(&upgrade, name).action(), is_on_trial) {
             (Action::Wait, _) => return Ok(()),
+            (Action::Revert, _) if index == WITNESS && !upgrade_operation::may_witness_revert(view, &upgrade, name) => {
+                return Ok(());
+            }
             (Action::Switch, false) | (Action::Revert, true) => {
                 return self.restart(index, Some(name), |machine| machine.is_on_trial = !is_on_trial).await.map(drop);
             }

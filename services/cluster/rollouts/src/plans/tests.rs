@@ -10,7 +10,7 @@ use super::{
     OPERATIONS,
     rotation::{KeyRotation, State},
     settings::SettingsChange,
-    simulation::{Fault, MACHINES, MASTERS, Registered, Simulation, sample_upgrade},
+    simulation::{Fault, MACHINES, MASTERS, Registered, Simulation, WITNESS, sample_upgrade},
     upgrade,
     upgrade_operation::{self, RollingUpgrade},
 };
@@ -136,6 +136,29 @@ async fn offline_machine_does_not_block_other_operations_forever() {
             cluster.world.lock().machines[offline].is_offline = false;
             cluster.finish().await;
             assert!(cluster.world.lock().machines[..MASTERS].iter().all(|master| master.settings > 0));
+        }
+    }
+}
+
+#[tokio::test]
+async fn operation_ends_while_a_voter_is_down_and_its_return_causes_no_overlap() {
+    // The short outage ends during the rollback of an upgrade.
+    const SHORT: usize = 35;
+    const LONG: usize = 150;
+    for &operation in OPERATIONS {
+        for (lost, rounds) in [(0, SHORT), (0, LONG), (WITNESS, SHORT), (WITNESS, LONG)] {
+            for start in (0..).step_by(3) {
+                let Some(mut cluster) = running_for(operation, start).await else { break };
+                cluster.world.lock().machines[lost].is_offline = true;
+                let mut left = rounds;
+                while left > 0 && cluster.is_running().await {
+                    cluster.round().await;
+                    left -= 1;
+                }
+                assert!(rounds == SHORT || left > 0, "{} waits for {}", operation.name(), MACHINES[lost]);
+                cluster.world.lock().machines[lost].is_offline = false;
+                assert!(cluster.finish().await.iter().all(|machine| machine.contains("trial=false")));
+            }
         }
     }
 }

@@ -110,7 +110,6 @@ fn action(upgrade: &Upgrade, machine: &str, turn: usize) -> Action {
 /// The upgrade after its next step; the same if it has to wait.
 pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
     let (mut next, spec) = (upgrade.clone(), upgrade.spec.clone().unwrap_or_default());
-    let timeout = Duration::from_secs(spec.timeout_seconds.into());
     let states: BTreeMap<&String, State> = upgrade.reports.iter().map(|it| (&it.machine, it.state())).collect();
     let lagging = |machines: &[String], wanted: &[State], text: &str| -> Vec<String> {
         let lags = |name: &&String| !states.get(name).is_some_and(|it| *it == State::Failed || wanted.contains(it));
@@ -120,7 +119,7 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
     let failures: Vec<String> = failed.map(|report| format!("{}: {}", report.machine, report.error)).collect();
     let switched = upgrade.switched as usize;
     let current = upgrade.machines.get(switched.saturating_sub(1)..switched).unwrap_or_default();
-    let is_overdue = observed.waited > timeout + RESTART_ALLOWANCE;
+    let is_overdue = is_overdue(upgrade, observed.waited);
     // `waited` restarts with each leader. A rollback has no such deadline: it must restart masters one at a time.
     let deadline = duration_max(&spec, u32::try_from(upgrade.machines.len()).unwrap_or(u32::MAX)).as_secs();
     let is_expired = u64::try_from(observed.now.saturating_sub(upgrade.started)).is_ok_and(|age| age > deadline);
@@ -170,6 +169,11 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
         Phase::Unspecified | Phase::Succeeded | Phase::Failed => {}
     }
     next
+}
+
+pub fn is_overdue(upgrade: &Upgrade, waited: Duration) -> bool {
+    waited
+        > Duration::from_secs(upgrade.spec.as_ref().map_or(0, |spec| spec.timeout_seconds.into())) + RESTART_ALLOWANCE
 }
 
 fn advance(upgrade: &mut Upgrade, leader: &str) {

@@ -57,8 +57,7 @@ impl Operation<dyn Machines> for RollingUpgrade {
         }
         // A witness that missed the rollback restarts when it returns, and cannot take the lock itself.
         let witness = format!("{WITNESS}{}", view.members.witness.as_ref()?);
-        let state = upgrade.reports.iter().find(|report| report.machine == witness)?.state();
-        (upgrade.phase() == Phase::Failed && matches!(state, State::Healthy | State::Kept)).then_some(witness)
+        (upgrade.phase() == Phase::Failed && may_run_build(&upgrade, &witness)).then_some(witness)
     }
 
     fn is_replaceable(&self) -> bool {
@@ -79,7 +78,11 @@ impl Operation<dyn Machines> for RollingUpgrade {
         let observed = Observed { problems, leader, waited, now: view.now };
         match plan::step(&upgrade, &observed) {
             next if next == upgrade => Next::Wait([observed.problems, awaited(&upgrade)].concat()),
-            next => Next::Step(publish(&next), None),
+            next => {
+                // A rollback ends even if the lock's holder is lost. The other machines then roll back once they get the lock.
+                let is_overdue = next.phase() == Phase::RollingBack && plan::is_overdue(&upgrade, waited);
+                Next::Step(Step { is_overdue, ..publish(&next) }, None)
+            }
         }
     }
 }
@@ -110,6 +113,17 @@ pub fn publish(upgrade: &Upgrade) -> Step {
 
 pub fn report(report: &UpgradeReport) -> Write {
     Write::Put(format!("{REPORTS}{}", report.machine), report.encode_to_vec())
+}
+
+/// The witness cannot take the restart lock, so it is told to roll back only while the lock is free and reserved for it.
+pub fn may_witness_revert(view: &View, upgrade: &Upgrade, witness: &str) -> bool {
+    let has_turn = view.lock_holder().is_none() && RollingUpgrade.restarting(view).as_deref() == Some(witness);
+    has_turn || !may_run_build(upgrade, witness)
+}
+
+fn may_run_build(upgrade: &Upgrade, machine: &str) -> bool {
+    let state = upgrade.reports.iter().find(|report| report.machine == machine).map(UpgradeReport::state);
+    matches!(state, Some(State::Staged | State::Healthy | State::Kept))
 }
 
 /// The machine whose turn it is.

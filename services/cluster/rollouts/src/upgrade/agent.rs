@@ -199,6 +199,7 @@ impl Agent {
             Some(trial) if trial.upgrade == task.id => return self.continue_trial(task.action(), &spec, trial).await,
             // The cluster knows that upgrade no more. Only its word commits a build.
             Some(trial) if trial.is_running() => return self.revert(),
+            Some(Trial { stage: Stage::Requested, .. }) => self.builds.set_stage(Stage::Reverted, "")?,
             // The rollback is waiting for the restart lock.
             Some(Trial { stage: Stage::Reverted, build, .. }) if builds::running().as_ref() == Some(&build) => {
                 return Ok(None);
@@ -252,6 +253,11 @@ impl Agent {
             // The restart is under way.
             (Stage::Reverted, _) if builds::running().as_ref() == Some(&trial.build) => Ok(None),
             (Stage::Reverted, _) => Ok(Some(State::Reverted)),
+            // A master may still be waiting for the restart lock. It then restarts with its current build.
+            (Stage::Requested, Action::Revert) if self.local.store.is_some() => {
+                self.builds.set_stage(Stage::Reverted, "")?;
+                Ok(Some(State::Reverted))
+            }
             (Stage::Requested, _) | (Stage::Kept, Action::Switch) => Ok(None),
             (_, Action::Revert) => self.revert(),
             (_, Action::Switch) => {

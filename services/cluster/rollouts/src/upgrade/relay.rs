@@ -56,8 +56,9 @@ async fn exchange(local: &LocalMachine, store: &Member, sending: &mut JoinSet<()
     let (upgrade, revision) = (upgrade_operation::last(&view)?, view.revision(upgrade_operation::HEAD));
     let task = plan::task(&upgrade, &machine);
     let action = task.action();
-    // A witness that missed its turn must not roll back while a master restarts.
-    ensure!(action != Action::Revert || view.lock_holder().is_none(), "a master is restarting");
+    if action == Action::Revert && !upgrade_operation::may_witness_revert(&view, &upgrade, &machine) {
+        return Ok(action);
+    }
     let mut client = WitnessUpgradesClient::new(connect(local, &witness.url, Expect::ThisAddress)?);
     let answered = answer(client.assign(AssignWitnessRequest { task: Some(task), revision })).await?;
     if action == Action::Wait {

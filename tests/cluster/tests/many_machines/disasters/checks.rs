@@ -65,11 +65,14 @@ impl Cluster<'_> {
             let destroyed = machines.iter().copied().filter(|name| !self.site.has_power(name)).collect();
             let facts = Facts { machines, destroyed, database_node: self.database_node, is_database_down };
             let actions: Vec<Action> = problems.iter().filter_map(|problem| advice::action(problem, &facts)).collect();
-            if health.is_ok() && errors.is_empty() && actions.is_empty() {
+            let is_healthy = health.is_ok() && errors.is_empty() && actions.is_empty();
+            // An interrupted operation resumes by itself, and would exclude the next step.
+            let is_busy = is_healthy && self.site.query(FIRST_MASTER, "stay status").stdout.contains("Operation:");
+            if is_healthy && !is_busy {
                 return self.site.comment("healthy");
             }
 
-            if !errors.is_empty() || !actions.is_empty() {
+            if is_busy || !errors.is_empty() || !actions.is_empty() {
                 fault_reported = Instant::now();
             }
             let reports_split =

@@ -74,7 +74,7 @@ pub async fn find_runtime(
         "{name} may still have containers for {pods} pods: {remedy}, or leave them in {name} with --force ({error})"
     );
     if pods > 0 {
-        warn!(pods, %error, "{name} is not responding, leaving stopped containers in it");
+        warn!(pods, %error, "{name} is not responding, leaving its stopped containers in place");
     }
     Ok(None)
 }
@@ -137,7 +137,7 @@ pub async fn remove_containers(options: &Options, unreachable: UnreachableRuntim
                 Err(error) if unreachable == UnreachableRuntime::LeaveContainers && runtime.calls_network_plugins() => {
                     warn!(pod = %summary.pod, %error, "leaving a sandbox in the runtime");
                 }
-                removed => removed.with_context(|| format!("cannot remove the sandbox of {}", summary.pod))?,
+                removed => removed.with_context(|| format!("cannot remove the sandbox for {}", summary.pod))?,
             }
         }
     }

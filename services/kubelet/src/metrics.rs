@@ -35,8 +35,8 @@ impl Default for WorkMetrics {
         const VALID: &str = "names, labels and buckets are valid constants";
         let durations = |name: &str, help: &str| HistogramOpts::new(name, help).buckets(DURATIONS.to_vec());
         let worker = durations("kubelet_pod_worker_duration_seconds", "Duration of pod worker actions.");
-        let relist = durations("kubelet_pleg_relist_duration_seconds", "Time to list the runtime's containers.");
-        let evictions = Opts::new("kubelet_evictions", "Evicted pods by signal.");
+        let relist = durations("kubelet_pleg_relist_duration_seconds", "Time taken to list the runtime's containers.");
+        let evictions = Opts::new("kubelet_evictions", "Number of evicted pods by signal.");
         Self {
             pod_worker_duration: HistogramVec::new(worker, &["operation_type"]).expect(VALID),
             relist_duration: Histogram::with_opts(relist).expect(VALID),

@@ -273,7 +273,7 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     node.spawn("node --eviction-hard=nodefs.available<1Pi");
     eventually("the unfinished restore is removed", || async { (!staging.exists()).then_some(()) }).await;
     eventually("the node has no room", || async {
-        master.run(&overwrite).unwrap_err().contains("no pod is evicted").then_some(())
+        master.run(&overwrite).unwrap_err().contains("to avoid pod evictions").then_some(())
     })
     .await;
     assert!(rows() == "newer" && !staging.exists());

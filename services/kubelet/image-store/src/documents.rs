@@ -147,7 +147,7 @@ impl Config {
         }
         match config.rootfs.diff_ids.len() {
             count if count != layers => {
-                Err(Error(format!("the image's manifest has {layers} layers, but its configuration lists {count}")))
+                Err(Error(format!("the image's manifest lists {layers} layers, but its configuration lists {count}")))
             }
             count if count > LAYERS_MAX => {
                 Err(Error(format!("the image has {count} layers: build it with at most {LAYERS_MAX}")))

@@ -85,6 +85,6 @@ impl Download<'_> {
             self.stalls += 1;
             return Err(error);
         }
-        read?.ok_or_else(|| Error("the download is shorter than the size in its manifest".into()))
+        read?.ok_or_else(|| Error("the download is smaller than the size listed in the manifest".into()))
     }
 }

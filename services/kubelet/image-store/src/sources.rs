@@ -24,11 +24,13 @@ pub struct Mirror {
 /// Why a mirror is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum MirrorError {
-    #[error("credentials in flags are visible to other users: put USER:PASSWORD in \
-                     /etc/forestay/certs.d/HOST[:PORT]/mirror-login")]
+    #[error(
+        "credentials in flags are visible to other users: put USER:PASSWORD in \
+                     /etc/forestay/certs.d/HOST[:PORT]/mirror-login"
+    )]
     Credentials,
     #[error(
-        "specify a registry and a URL, as in docker.io=https://mirror.example or docker.io=https://harbor.example/v2/PROJECT"
+        "specify a registry and a URL, such as docker.io=https://mirror.example or docker.io=https://harbor.example/v2/PROJECT"
     )]
     Syntax,
 }

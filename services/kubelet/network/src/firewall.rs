@@ -151,7 +151,7 @@ fn sample_rules(family: Family) -> NatRules {
 pub async fn remove(pods: IpNet) -> Result<(), Error> {
     let family = Family::of_network(pods);
     let removed = firewalld::remove(pods).await;
-    removed.map_err(|error| Error::Refused(format!("cannot remove the policies for pods from firewalld: {error}")))?;
+    removed.map_err(|error| Error::Refused(format!("cannot remove the pod policies from firewalld: {error}")))?;
     for (chain, addresses) in present(&list_rules(family).await.unwrap_or_default(), pods) {
         iptables(family, &["-D", chain], addresses).await;
     }
@@ -187,7 +187,7 @@ struct AcceptRule {
 pub async fn add_accept_rules(rules: &NatRules) -> Result<(), Error> {
     add_to_iptables(rules).await;
     let accepted = firewalld::accept(rules.pod_cidr, &local_destinations(rules)).await;
-    accepted.map_err(|error| Error::Refused(format!("cannot write the policies for pods in /etc/firewalld: {error}")))
+    accepted.map_err(|error| Error::Refused(format!("cannot write the pod policies to /etc/firewalld: {error}")))
 }
 
 /// The node's addresses that pods may connect to: those of Services, and that of DNS.
@@ -203,7 +203,7 @@ async fn add_to_iptables(rules: &NatRules) {
         // Some versions of iptables list an existing rule in another form.
         let is_present = iptables(family, &["-C", chain], &addresses).await;
         if !is_present && !iptables(family, &["-I", chain, &position.to_string()], &addresses).await {
-            debug!(chain, addresses, "cannot add an accept rule for pods");
+            debug!(chain, addresses, "cannot add an accept rule for pod traffic");
         }
     }
 }

@@ -39,7 +39,7 @@ pub async fn accept(pods: IpNet, local: &[IpNet]) -> io::Result<()> {
         // firewalld does not start with a damaged policy.
         files::write(&path, text, 0o644, Durability::Intact)?;
     }
-    info!(%pods, "added policies for pods to firewalld, reloading it");
+    info!(%pods, "added pod policies to firewalld, reloading it");
     reload().await;
     Ok(())
 }
@@ -65,7 +65,7 @@ async fn reload() {
     if let Err(error) = run("systemctl", &["reload", "firewalld.service"], "").await {
         warn!(
             error = format!("{error:#}"),
-            "cannot reload firewalld to apply the policies for pods: run `firewall-cmd --reload`"
+            "cannot reload firewalld to apply the pod policies: run `firewall-cmd --reload`"
         );
     }
 }

@@ -57,7 +57,7 @@ pub fn of_pod(spec: &PodSpec, ip: IpAddr) -> PodPorts {
 
 /// The API takes any text as a `hostIP`, and a mistake in 127.0.0.1 must not open the port at all addresses.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
-#[error("hostIP {0:?} is not an IP address: correct it, or omit it to use all addresses of the node")]
+#[error("hostIP {0:?} is not an IP address: correct it, or omit it to use all of the node's addresses")]
 pub struct InvalidHostIp(String);
 
 /// # Errors
@@ -106,7 +106,7 @@ pub fn of_label(label: &str, ip: IpAddr) -> PodPorts {
 
 /// Two pods want the same host port.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
-#[error("host port {0} is used by another pod on this node")]
+#[error("host port {0} is already in use by another pod on this node")]
 pub struct PortConflict(HostPort);
 
 /// Host ports of all pods of the node, by pod uid.
@@ -209,7 +209,7 @@ mod tests {
         ports.open("a", of(&pod(vec![port(8080, 80, "", "10.0.0.1")]))).unwrap();
         assert!(ports.open("b", of(&pod(vec![port(8080, 80, "", "10.0.0.2")]))).is_ok());
         let refused = ports.open("c", of(&pod(vec![port(8080, 80, "", "")]))).unwrap_err().to_string();
-        assert_eq!(refused, "host port 8080/TCP is used by another pod on this node");
+        assert_eq!(refused, "host port 8080/TCP is already in use by another pod on this node");
         assert!(ports.open("c", of(&pod(vec![port(8080, 80, "UDP", "")]))).is_ok());
     }
 }

@@ -82,7 +82,7 @@ impl Network {
             let service_cidr = config.service_cidr.and_then(|services| services.of(Family::of_network(pods)));
             let rules = NatRules { pod_cidr: pods, service_cidr, ports: HostPorts::default(), is_encrypted: false };
             if let Err(error) = firewall::add_accept_rules(&rules).await {
-                tracing::warn!(%error, "cannot open the firewall for pods, retrying");
+                tracing::warn!(%error, "cannot open the firewall for pod traffic, retrying");
             }
             firewalls.push(Firewall { filter, rules });
         }

@@ -465,7 +465,7 @@ fn enable_ip_forwarding(family: Family, state_dir: &Path) -> Result<(), Error> {
     if now.trim() == "0" {
         if family == Family::IPv6 {
             netfilter::keep_advertised_routes()
-                .map_err(io_error("cannot keep the routes from router advertisements"))?;
+                .map_err(io_error("cannot preserve the routes learned from router advertisements"))?;
         }
         let mark = state_dir.join(ip_forward_was_off(family));
         let marked = fs::create_dir_all(state_dir).and_then(|()| fs::write(&mark, ""));

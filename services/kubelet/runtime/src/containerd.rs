@@ -54,7 +54,7 @@ impl Containerd {
         // It has no lease: containerd's garbage collector takes it, after a crash too, and may have been faster.
         let remove = self.request(RemoveSnapshotRequest { snapshotter: snapshotter.clone(), key });
         if let Err(error) = answer(client.remove(remove)).await {
-            tracing::debug!(%error, "cannot remove a view of an image");
+            tracing::debug!(%error, "cannot remove an image view");
         }
         let other = || Error::Refused(format!("containerd's snapshotter must be overlayfs, not {snapshotter}"));
         layers_of(&mounts).ok_or_else(other)

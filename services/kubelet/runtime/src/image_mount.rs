@@ -35,7 +35,7 @@ pub fn mount(id: &str, layers: &[PathBuf], target: &Path) -> Result<(), Error> {
     let layers: Vec<String> = layers.iter().map(|layer| layer.display().to_string()).collect();
     let options = format!("lowerdir={}", layers.join(":"));
     if options.len() > OPTIONS_BYTES_MAX {
-        return Err(Error::Refused(format!("the image has {} layers, too many for a volume", layers.len())));
+        return Err(Error::Refused(format!("the image has {} layers, too many to mount as a volume", layers.len())));
     }
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     let mounted = mount_syscall(Some(id), target, Some("overlay"), flags, Some(options.as_str()));

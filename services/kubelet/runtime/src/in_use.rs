@@ -10,8 +10,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 pub enum InUse {
     #[error(
-        "container {id} of pod {pod} is still running. If this machine had another node name when it started, restore that name with \
-         --node-name, or remove the container: docker rm -f {id}, or under containerd: crictl rm -f {id}"
+        "container {id} of pod {pod} is still running. If this machine had a different node name when the container \
+         started, restore that name with --node-name, or remove the container: docker rm -f {id}, or under \
+         containerd: crictl rm -f {id}"
     )]
     Running { pod: PodKey, id: String },
     #[error("cannot determine whether the pod has a running container: {0}")]

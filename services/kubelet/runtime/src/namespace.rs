@@ -27,7 +27,7 @@ impl NetworkNamespace {
     /// # Errors
     /// It is none of a pod, or it is gone.
     pub fn open(&self) -> io::Result<File> {
-        let Self::At(path) = self else { return Err(io::Error::other("the pod's network namespace is not known")) };
+        let Self::At(path) = self else { return Err(io::Error::other("the pod's network namespace is unknown")) };
         // trusted: provided by the kernel
         File::open(path)
             .map_err(|error| io::Error::new(error.kind(), format!("cannot open {}: {error}", path.display())))
@@ -50,6 +50,6 @@ impl NetworkNamespace {
         std::thread::Builder::new().name("pod network".to_owned()).spawn(move || {
             let _ = sender.send(enter());
         })?;
-        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the thread in the pod's network panicked")))
+        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the thread in the pod's network namespace panicked")))
     }
 }

@@ -97,14 +97,14 @@ impl CpuManager {
         };
         let reserved = reserved
             .with_context(|| format!("more CPUs are reserved than this machine has ({})", topology::text(&all)))?;
-        ensure!(!reserved.is_empty(), "no CPU is reserved: set --reserved-cpus");
+        ensure!(!reserved.is_empty(), "no CPUs are reserved: set --reserved-cpus");
         let read =
             state_file::read(&checkpoint).with_context(|| format!("cannot read {}: remove it", checkpoint.display()));
         let (mut assigned, usable): (BTreeMap<String, PodCpus>, _) = (read?.unwrap_or_default(), &all - &reserved);
         assigned.retain(|uid, pod| {
             let is_usable = pod.values().all(|cpus| cpus.is_subset(&usable));
             if !is_usable {
-                warn!(uid, "a pod's exclusive CPUs are now reserved or offline: it uses shared CPUs until one of its containers restarts");
+                warn!(uid, "a pod's exclusive CPUs are now reserved or offline: the pod will use shared CPUs until one of its containers restarts");
             }
             is_usable
         });

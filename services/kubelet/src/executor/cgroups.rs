@@ -125,7 +125,7 @@ impl PodExecutor {
             let removed = contain_async(panics::ACTION, &uid, removal).await;
             if let Ok(Err(error)) = removed {
                 if errors.get(&uid) != Some(&error) {
-                    warn!(parent: &span, error, "cannot remove the files of an orphaned pod, retrying");
+                    warn!(parent: &span, error, "cannot remove an orphaned pod's files, retrying");
                 }
                 errors.insert(uid, error);
             }
@@ -142,7 +142,7 @@ impl PodExecutor {
         }
         self.remove_cgroups(uid).await;
         volumes.discard(uid).await.map_err(|error| error.to_string())?;
-        info!("removing files of a deleted pod");
+        info!("removing the files left by a deleted pod");
         Ok(())
     }
 

@@ -56,7 +56,7 @@ impl PodExecutor {
         let message = match reason {
             StopReason::UnknownState => format!("Container {name} is in an unknown state, will be restarted"),
             StopReason::Resized => format!("Container {name} resize requires restart"),
-            StopReason::PodRestarts => format!("Stopping container {name}: all containers of the pod are restarting"),
+            StopReason::PodRestarts => format!("Stopping container {name}: all containers in the pod are restarting"),
             StopReason::Deleted | StopReason::PodFinished | StopReason::LostSandbox => {
                 format!("Stopping container {name}")
             }
@@ -64,7 +64,7 @@ impl PodExecutor {
             StopReason::FailedStartup => format!("Container {name} failed startup probe{then}"),
             StopReason::FailedPostStart => "FailedPostStartHook".to_owned(),
             StopReason::SpecChanged => format!("Container {name} definition changed, will be restarted"),
-            StopReason::Superseded => format!("Stopping an earlier instance of container {name} that was restarted"),
+            StopReason::Superseded => format!("Stopping an earlier instance of restarted container {name}"),
         };
         let failed_probe = match reason {
             StopReason::FailedLiveness => Some(ProbeType::Liveness),

@@ -272,7 +272,10 @@ impl Profile {
         let ignored = self.registration.apply_to_existing(&mut known);
         if !ignored.is_empty() {
             let flags = ignored.join(" ");
-            warn!(flags, "these flags apply only to a new Node: change this one with `stay label`, `taint` or `edit`");
+            warn!(
+                flags,
+                "these flags apply only to a new Node: change the existing Node with `stay label`, `taint` or `edit`"
+            );
         }
         if *known.meta() == before {
             return Ok(());

@@ -29,7 +29,7 @@ pub fn remember(folder: &Path, node: &Node, pod_cidr: &str) {
     let meta = node.meta();
     let remembered = Remembered { name: meta.name.clone(), uid: meta.uid.clone(), pod_cidr: pod_cidr.to_owned() };
     if let Err(error) = state_file::write(&path(folder), &remembered, Durability::Intact) {
-        warn!(path = %path(folder).display(), %error, "static pods cannot start without an API server: the node's pod CIDR is not saved");
+        warn!(path = %path(folder).display(), %error, "static pods cannot start without an API server: the node's pod CIDR has not been saved");
     }
 }
 

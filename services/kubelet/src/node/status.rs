@@ -146,7 +146,7 @@ pub async fn run(
                     let registered = Box::pin(profile.register_again(&client, &health, &pod_cidrs)).await;
                     match registered {
                         Ok(_) => {
-                            warn!(node = profile.name, "the Node object was deleted; registered it again")
+                            warn!(node = profile.name, "the Node object was deleted; registered the node again")
                         }
                         Err(error) if retry.should_log(&error) => {
                             warn!(node = profile.name, %error, "cannot register the node again, retrying");

@@ -44,7 +44,7 @@ pub async fn allow_delay(delay: Duration) -> anyhow::Result<()> {
         }
         tokio::time::sleep(RELOAD_POLL).await;
     }
-    bail!("logind limits the shutdown delay: remove the InhibitDelayMaxSec that overrides {SETTINGS}")
+    bail!("logind limits the shutdown delay: remove the InhibitDelayMaxSec setting that overrides {SETTINGS}")
 }
 
 /// # Errors

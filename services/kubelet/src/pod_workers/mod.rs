@@ -276,7 +276,7 @@ impl PodWorkers {
         let earlier: Vec<PodKey> = self.last_seen.values().map(|(key, _)| key).filter(is_earlier).cloned().collect();
         for key in earlier {
             if !self.workers.contains_key(&key.uid) {
-                info!(parent: &pod_span(&key), "removing containers of an earlier static pod");
+                info!(parent: &pod_span(&key), "removing the containers left by an earlier static pod");
                 self.start_worker(key.uid.clone(), Desired::orphan(Arc::new(pod_from_key(&key))));
             }
         }
@@ -463,7 +463,7 @@ impl PodWorkers {
         let in_api: BTreeSet<String> = self.executor.pods.list().iter().map(|pod| pod.meta().uid.clone()).collect();
         for (uid, (pod, _)) in &by_uid {
             if !in_api.contains(uid) && !self.workers.contains_key(uid) {
-                info!(parent: &pod_span(pod), "removing containers of a deleted pod");
+                info!(parent: &pod_span(pod), "removing the containers left by a deleted pod");
                 self.start_worker(uid.clone(), Desired::orphan(Arc::new(pod_from_key(pod))));
             }
         }

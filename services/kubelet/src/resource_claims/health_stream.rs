@@ -40,7 +40,7 @@ impl HealthStream {
             self.wake(changed).await;
             match followed {
                 Err(status) if status.code() == Code::Unimplemented => {
-                    return info!(driver = %self.driver, "a driver does not report the health of its devices");
+                    return info!(driver = %self.driver, "a DRA driver does not report the health of its devices");
                 }
                 Err(status) if logged != Some(status.code()) => {
                     warn!(driver = %self.driver, error = status.message(), "cannot watch device health, retrying");

@@ -174,7 +174,7 @@ impl NodeService {
         match peer {
             Some(peer) if peer.organizations.iter().any(|organization| organization == SYSTEM_MASTERS) => Ok(()),
             Some(peer) => Err(Status::permission_denied(format!(
-                "\"{}\" may not access the kubelet: use the apiserver",
+                "\"{}\" may not access the kubelet: use the API server",
                 peer.common_name
             ))),
             None => Err(Status::unauthenticated("an API server or administrator client certificate is required")),

@@ -78,7 +78,7 @@ impl NodeService {
                     .map_err(|_| refused("echo.packet_bytes", &packet_bytes, "a size from 0 to 65535"))?;
                 Ok(Probe::Echo { address: ip, packet_bytes })
             }
-            None => Err(Status::invalid_argument("target: name, tcp or echo is missing")),
+            None => Err(Status::invalid_argument("target: one of name, tcp or echo is required")),
         }
     }
 }

@@ -59,8 +59,9 @@ impl Volumes for VolumesService {
     async fn export(&self, request: Request<ExportVolumeRequest>) -> Result<Response<Self::ExportStream>, Status> {
         self.node.authorize(request.extensions())?;
         let folder = self.folder(&request.get_ref().folder)?;
-        let busy =
-            |_| Status::resource_exhausted(format!("this node is already sending {EXPORTS_MAX} volumes: try again"));
+        let busy = |_| {
+            Status::resource_exhausted(format!("this node is already sending {EXPORTS_MAX} volumes: try again later"))
+        };
         let permit = self.exports.clone().try_acquire_owned().map_err(busy)?;
         // The rest stays on disk until the client reads.
         let (responses, queue) = mpsc::channel(2);
@@ -81,7 +82,7 @@ impl Volumes for VolumesService {
         let folder = self.folder(&first.folder)?;
         // Files that this node still has are newer than a backup.
         self.data.catch_up().await.map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
-        let busy = |_| Status::resource_exhausted("this node is restoring another volume: try again");
+        let busy = |_| Status::resource_exhausted("this node is restoring another volume: try again later");
         let permit = self.imports.clone().try_acquire_owned().map_err(busy)?;
         let service = self.clone();
         let imported = tasks::blocking(move || {
@@ -113,7 +114,7 @@ impl VolumesService {
 
     fn remove_staging(&self) {
         if let Err(error) = import::remove_staging(&self.data.root) {
-            warn!(%error, "cannot remove the temporary files of a volume import");
+            warn!(%error, "cannot remove the temporary files left by a volume import");
         }
     }
 
@@ -124,8 +125,8 @@ impl VolumesService {
         let inodes = headroom::inodes(&self.thresholds, disk.f_files);
         if disk.f_bavail.saturating_mul(disk.f_frsize) < bytes.saturating_add(needed) || disk.f_ffree < inodes {
             return Err(io::Error::other(format!(
-                "not enough space on the node's disk, where {} MiB and {inodes} inodes must stay free so that no pod \
-                 is evicted: free some space, or lower the node's --eviction-hard and --eviction-soft",
+                "not enough space on the node's disk, where {} MiB and {inodes} inodes must stay free to avoid pod \
+                 evictions: free some space, or lower the node's --eviction-hard and --eviction-soft",
                 bytes >> 20
             )));
         }
@@ -169,7 +170,10 @@ impl VolumesService {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             entries => entries?.next().is_none(),
         };
-        anyhow::ensure!(is_empty || request.overwrite, "the volume has files: use --overwrite to replace them");
+        anyhow::ensure!(
+            is_empty || request.overwrite,
+            "the volume already contains files: use --overwrite to replace them"
+        );
         for pod in self.node.pods.list() {
             let (namespace, name) = (&pod.meta().namespace, &pod.meta().name);
             let has_claim = *namespace == request.claim_namespace

@@ -34,7 +34,7 @@ pub async fn start(
     let summaries = context.runtime.pods().await.context("cannot list the runtime's containers")?;
     network.restore_addresses(&summaries);
     let uids: Vec<String> = summaries.iter().map(|summary| summary.pod.uid.clone()).collect();
-    network.detach_all_except(&uids).await.context("cannot remove network interfaces of deleted pods")?;
+    network.detach_all_except(&uids).await.context("cannot remove the network interfaces left by deleted pods")?;
     let ports = open_host_ports(&summaries, &context.pods);
     network.restore_host_ports(&ports).await.context("cannot apply the NAT rules for pods")?;
     start_monitor(context, network.clone());

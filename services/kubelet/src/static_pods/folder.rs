@@ -93,7 +93,7 @@ impl ManifestFolder {
             let pod = match self.read_file(&path) {
                 Ok(pod) => Some(pod),
                 Err(error) => {
-                    let consequence = if before.is_some() { "its pod is unchanged" } else { "no pod is started" };
+                    let consequence = if before.is_some() { "its pod is unchanged" } else { "no pod was started" };
                     warn!(error, "a static pod manifest is invalid: {consequence}");
                     before
                 }
@@ -131,7 +131,10 @@ impl ManifestFolder {
             }
         }
         for duplicate in duplicates.difference(&self.duplicates) {
-            warn!(manifest = duplicate, "another manifest has a pod with the same name or uid: ignoring this manifest");
+            warn!(
+                manifest = duplicate,
+                "another manifest defines a pod with the same name or uid: ignoring this manifest"
+            );
         }
         self.duplicates = duplicates;
         pods

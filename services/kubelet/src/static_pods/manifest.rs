@@ -153,7 +153,7 @@ fn check_containers(spec: &PodSpec, refuse: &mut impl FnMut(&str, &str)) {
     let mut volumes = BTreeSet::new();
     for (index, volume) in spec.volumes.iter().enumerate() {
         if volume.name.is_empty() || !volumes.insert(volume.name.as_str()) {
-            refuse(&format!("spec.volumes[{index}].name"), "each volume needs a unique name");
+            refuse(&format!("spec.volumes[{index}].name"), "each volume must have a unique name");
         }
     }
     let mut names = BTreeSet::new();

@@ -42,7 +42,7 @@ impl Volumes {
         Some(tokio::task::spawn_blocking(move || {
             for path in paths {
                 if let Err(error) = file_tree::remove(&path) {
-                    warn!(path = %path.display(), %error, "cannot remove the files of a deleted pod, retrying");
+                    warn!(path = %path.display(), %error, "cannot remove the files left by a deleted pod, retrying");
                 }
             }
             drop(removing);

@@ -290,7 +290,7 @@ fn huge_page_size(medium: &str, pod: &Pod) -> Result<Option<String>, String> {
     match (named.strip_prefix('-'), requested.as_slice()) {
         (Some(size), _) => Ok(Some(size.to_owned())),
         (None, [size]) => Ok(Some(size.clone())),
-        (None, _) => Err(format!("medium {medium} needs a pod that requests huge pages of one size")),
+        (None, _) => Err(format!("medium {medium} needs a pod that requests huge pages of a single size")),
     }
 }
 

@@ -57,7 +57,7 @@ impl Volumes {
         let used: BTreeSet<Option<u32>> = self.uids().iter().map(|other| recorded(other)).collect::<Result<_, _>>()?;
         // At random, as in Kubernetes' `allocateOne`: pods of other nodes, and earlier ones, then rarely had the same ids.
         let host_id = free_block(rand::random_range(BLOCKS), &used)
-            .ok_or_else(|| io::Error::other("no user ID range is free"))?;
+            .ok_or_else(|| io::Error::other("no user ID range is available"))?;
         let mapping = [Mapping { host_id, container_id: 0, length: IDS_PER_POD }];
         super::create_dir(&self.pod_dir(uid)?, 0o750).map_err(io::Error::other)?;
         state_file::write(&path(uid)?, &Record { uid_mappings: mapping, gid_mappings: mapping }, Durability::Intact)?;

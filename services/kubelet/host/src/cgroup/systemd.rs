@@ -43,7 +43,7 @@ async fn set_properties(slice: &str, properties: &[String]) {
     let args: Vec<&str> =
         ["set-property", "--runtime", slice].into_iter().chain(properties.iter().map(String::as_str)).collect();
     if let Err(message) = systemctl(&args).await {
-        warn!(slice, message, "cannot set the limits of a slice");
+        warn!(slice, message, "cannot set a slice's limits");
     }
 }
 

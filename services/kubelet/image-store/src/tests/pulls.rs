@@ -346,7 +346,7 @@ async fn nothing_is_kept_of_what_a_registry_has_changed() {
         (index.clone(), vec![b' '; 5 << 20], "more than 4 MiB"),
         (Digest::of(&config(&layers)), config(&[file("wrong")]), "one of the image's blobs is invalid"),
         (Digest::of(&gzip(&layers[0])), other_layer, "digest mismatch"),
-        (Digest::of(&gzip(&layers[0])), Vec::new(), "shorter than the size in its manifest"),
+        (Digest::of(&gzip(&layers[0])), Vec::new(), "smaller than the size listed in the manifest"),
     ];
     for (digest, changed, expected) in cases {
         registry.push("1", &layers);

@@ -39,7 +39,7 @@ pub async fn create(handle: &Handle, pods: Cidrs) -> Result<u32, Error> {
 /// The node's own address there is the first of its pod CIDR, which no pod gets: peers accept none from outside of that.
 pub async fn bring_up(handle: &Handle, index: u32, mtu: u32, pods: Cidrs, cluster: Cidrs) -> Result<(), Error> {
     let up = handle.link().set(LinkUnspec::new_with_index(index).mtu(mtu).up().build()).execute().await;
-    up.map_err(netlink_error(format!("cannot bring {INTERFACE} up, which needs UDP port {WIREGUARD}")))?;
+    up.map_err(netlink_error(format!("cannot bring {INTERFACE} up (it needs UDP port {WIREGUARD})")))?;
     for all in cluster.iter() {
         let mut route = route_to(all).output_interface(index);
         if let Some(own) = pods.of(Family::of_network(all)).and_then(|pods| nth_address(pods, 1)) {

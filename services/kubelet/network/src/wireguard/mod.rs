@@ -180,10 +180,13 @@ impl WireguardController {
             Some(installed) => installed,
             None => self.set_up().await?,
         };
-        installed.set_peers(peers::peers(&nodes.list(), &self.local)).await.context("cannot set the peers")?;
+        installed
+            .set_peers(peers::peers(&nodes.list(), &self.local))
+            .await
+            .context("cannot set the WireGuard peers")?;
         let key = self.installed.insert(installed).key;
         if own.is_some_and(|own| peers::public_key(&own) != Some(key)) {
-            publish(client, &self.local.name, key).await.context("cannot write the public key to the Node")?;
+            publish(client, &self.local.name, key).await.context("cannot write the public key to the Node object")?;
         }
         Ok(())
     }

@@ -42,7 +42,7 @@ impl Shared {
         let _no_new_users = self.image_removal.write().await;
         let (id, store) = (self.image(name)?.id, self.store.clone());
         if self.images_in_use().contains(id.as_str()) {
-            return Err(Error::Conflict(format!("image {name} is used by a pod")));
+            return Err(Error::Conflict(format!("image {name} is in use by a pod")));
         }
         blocking(move || store.remove(&id).map_err(refused)).await
     }

@@ -76,7 +76,7 @@ impl Builtin {
         if host.is_service
             && let Err(error) = legacy_units::protect().await
         {
-            warn!(%error, "cannot protect containers started by version 0.3 from restarts after library upgrades");
+            warn!(%error, "cannot protect containers started by version 0.3 from being restarted after library upgrades");
         }
         let shared = Arc::new(Shared {
             node: node.name.to_owned(),

@@ -55,7 +55,9 @@ pub fn mount(dir: &Path, layers: &[PathBuf], owner: u32) -> io::Result<PathBuf> 
     // Without `volatile`, which Linux has since 5.10, each unmount syncs the node's whole disk.
     let mounted = mount(&format!("{options},volatile")).or_else(|_| mount(&options));
     mounted.map(|()| root).map_err(|error| {
-        io::Error::other(format!("cannot mount an overlay: {error}: the kubelet's directory needs ext4, XFS or btrfs"))
+        io::Error::other(format!(
+            "cannot mount an overlay: {error}: the kubelet's directory must be on ext4, XFS or btrfs"
+        ))
     })
 }
 

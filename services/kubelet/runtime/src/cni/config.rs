@@ -106,7 +106,8 @@ pub(crate) fn capability_arguments(
         let key = format!("kubernetes.io/{direction}-bandwidth");
         let Some(text) = config.annotations.get(&key) else { continue };
         let rate = Amount::parse(text).map(|rate| rate.value()).filter(|rate| (1000..=10_i64.pow(15)).contains(rate));
-        let rate = rate.ok_or_else(|| format!("annotation {key}: {text:?}: specify bits per second, from 1k to 1P"))?;
+        let rate = rate
+            .ok_or_else(|| format!("annotation {key}: {text:?}: specify a rate in bits per second, from 1k to 1P"))?;
         bandwidth.insert(format!("{direction}Rate"), json!(rate));
         bandwidth.insert(format!("{direction}Burst"), json!(u32::MAX));
     }

@@ -161,7 +161,7 @@ impl Cni {
         let ips = one_of_each_family(result.iter().flat_map(config::addresses), self.primary_family);
         if ips.is_empty() {
             return Err(Error::Refused(format!(
-                "the plugins of network {:?} did not assign an address to {INTERFACE}",
+                "the plugins for network {:?} did not assign an address to {INTERFACE}",
                 record.network.name
             )));
         }

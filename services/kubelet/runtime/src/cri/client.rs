@@ -63,7 +63,7 @@ impl Client {
             Code::Unavailable => Error::Unavailable(format!("{socket}: {message}")),
             Code::Unimplemented if message.starts_with("unknown service") => Error::Unavailable(format!(
                 "{socket} does not serve CRI ({message}): remove \"cri\" from disabled_plugins in \
-                 /etc/containerd/config.toml, restart containerd, and read its log"
+                 /etc/containerd/config.toml, restart containerd, and check its log"
             )),
             _ => Error::Refused(message),
         }

@@ -286,7 +286,7 @@ impl Runtime for Cri {
         if !config.ips.is_empty() && sandbox.ips != config.ips {
             self.remove_sandbox(&sandbox.id).await?;
             return Err(Error::Refused(format!(
-                "another CNI plugin has given the pod the addresses {:?}: remove its configuration, or use --pod-network cni",
+                "another CNI plugin has assigned the pod the addresses {:?}: remove its configuration, or use --pod-network cni",
                 sandbox.ips
             )));
         }
@@ -307,13 +307,15 @@ impl Runtime for Cri {
         let is_recursive = settings::features(&status, &config.sandbox.runtime_handler).recursive_read_only_mounts;
         let needs_recursive = |mount: &Mount| mount.recursive_read_only == RecursiveReadOnly::Enabled;
         if !is_recursive && config.mounts.iter().any(needs_recursive) {
-            return Err(self.lacks("volumeMounts: recursiveReadOnly: Enabled", "use IfPossible, or containerd 2.0"));
+            return Err(
+                self.lacks("volumeMounts: recursiveReadOnly: Enabled", "use IfPossible, or upgrade to containerd 2.0")
+            );
         }
         if config.security.has_strict_groups && !status.features.is_some_and(|has| has.supplemental_groups_policy) {
-            return Err(self.lacks("supplementalGroupsPolicy: Strict", "use Merge, or containerd 2.0"));
+            return Err(self.lacks("supplementalGroupsPolicy: Strict", "use Merge, or upgrade to containerd 2.0"));
         }
         if !config.cdi_devices.is_empty() && !self.settings().await?.has_cdi {
-            return Err(self.lacks("a CDI device", "use containerd 1.7 with enable_cdi, or 2.0"));
+            return Err(self.lacks("a CDI device", "use containerd 1.7 with enable_cdi, or containerd 2.0"));
         }
         let (sandbox, container) =
             (config::sandbox(&self.node, &config.sandbox), config::container(&self.node, config, is_recursive));
@@ -397,7 +399,7 @@ impl Runtime for Cri {
     async fn delete_image(&self, name: &str) -> Result<(), Error> {
         let image = self.image(name).await?.ok_or_else(|| Error::NotFound(format!("No such image: {name}")))?;
         if self.images_in_use().await?.contains(&image.id) {
-            return Err(Error::Conflict(format!("image {name} is used by a pod")));
+            return Err(Error::Conflict(format!("image {name} is in use by a pod")));
         }
         let request = api::ImageStatusRequest { image: Some(images::spec(&image.id)), verbose: false };
         self.client.images::<api::Empty>("RemoveImage", request).await.map(drop)
@@ -444,7 +446,9 @@ impl Runtime for Cri {
     ) -> Result<String, Error> {
         let (is_saved, archive) = archive::detect_saved_image(archive).await;
         if !is_saved {
-            return Err(self.lacks("an image from a root file system", "send an archive created by `docker save`"));
+            return Err(
+                self.lacks("creating an image from a root file system", "send an archive created by `docker save`")
+            );
         }
         self.load_images(archive).await?;
         let image = self.image(name).await?;

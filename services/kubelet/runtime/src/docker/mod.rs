@@ -454,7 +454,7 @@ impl Runtime for Docker {
         })?;
         if !config.host_network && sandbox.network_namespace == NetworkNamespace::Unknown {
             self.remove_container(&id).await?;
-            let message = "the sandbox's process is not visible: run forestay on Docker's machine, in the PID namespace of dockerd";
+            let message = "the sandbox's process is not visible: run forestay on the Docker host, in the PID namespace of dockerd";
             return Err(Error::Refused(message.to_owned()));
         }
         let Some(cni) = cni else { return Ok(sandbox) };
@@ -463,7 +463,7 @@ impl Runtime for Docker {
             Err(error) => {
                 // If it stays, it counts as stopped, and is removed before the next one starts.
                 if let Err(error) = self.remove_sandbox(&id).await {
-                    tracing::warn!(%error, "cannot remove a sandbox without a network");
+                    tracing::warn!(%error, "cannot remove a sandbox that has no network");
                 }
                 Err(Error::Refused(format!("failed to setup network for sandbox: {error}")))
             }
@@ -672,7 +672,7 @@ impl Runtime for Docker {
             match logs::read(format, path, options, wait_for_exit(self.clone(), id.to_owned())).await {
                 Ok(log) => return Ok(log),
                 // Docker may run in another mount namespace.
-                Err(error) => tracing::debug!(id, %error, "cannot read the log file, using Docker's log API"),
+                Err(error) => tracing::debug!(id, %error, "cannot read the log file, falling back to Docker's log API"),
             }
         }
         let since = options.since.map_or(0, |since| since.as_second().max(0));

@@ -139,7 +139,7 @@ impl LogFiles {
         self.files.extend(files);
         if known.is_none() || self.files.len() > HELD_MAX {
             return Err(io::Error::other(
-                "lines were lost: the container is logging faster than its output can be read",
+                "log lines were lost: the container is logging faster than its output can be read",
             ));
         }
         Ok(())

@@ -109,7 +109,7 @@ fn pattern_problem(pattern: &str) -> Option<&'static str> {
 }
 
 fn duration(field: &Field<'_>) -> Result<Duration, Error> {
-    const REMEDY: &str = "use a duration such as 10m, or 0s for no cache";
+    const REMEDY: &str = "use a duration such as 10m, or 0s to disable caching";
     let text = field.required(REMEDY)?;
     proto::duration::parse_unsigned(&text).map_err(|error| field.invalid(&format!("{error}: {REMEDY}")))
 }
@@ -155,7 +155,7 @@ impl Field<'_> {
         match self.value {
             Value::Null => Ok(Vec::new()),
             Value::Array(values) => Ok(values.iter().enumerate().map(item).collect()),
-            _ => Err(self.error("must be a list: put it in [ ]")),
+            _ => Err(self.error("must be a list: enclose it in square brackets")),
         }
     }
 
@@ -163,7 +163,7 @@ impl Field<'_> {
         match self.value {
             Value::Null => Ok(String::new()),
             Value::String(text) => Ok(text.clone()),
-            _ => Err(self.error("must be a string: put it in quotes")),
+            _ => Err(self.error("must be a string: enclose it in quotes")),
         }
     }
 

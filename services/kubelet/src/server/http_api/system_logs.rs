@@ -59,7 +59,8 @@ impl SystemLogs {
 
     pub async fn answer(&self, uri: &Uri, shutdown: Shutdown) -> Response {
         if uri.query().unwrap_or_default().split('&').any(|pair| pair.split('=').next() == Some("query")) {
-            let message = "query: the journal is not served: name a file in the path, or use journalctl on the node\n";
+            let message =
+                "query: the journal is not served: specify a file in the path, or use journalctl on the node\n";
             return (StatusCode::BAD_REQUEST, message).into_response();
         }
         let Ok(reader) = self.readers.clone().try_acquire_owned() else {

@@ -24,7 +24,7 @@ const COUNTERS: &[Definition<Stats>] = &[
 const GAUGES: &[Definition<Stats>] = &[
     ("container_memory_cache", "Page cache in bytes.", |stats| stats.memory.cache as f64),
     ("container_memory_mapped_file", "Bytes of mapped files.", |stats| stats.memory.mapped_files as f64),
-    ("container_memory_rss", "Memory without page cache, in bytes.", |stats| stats.memory.rss as f64),
+    ("container_memory_rss", "Memory usage excluding page cache, in bytes.", |stats| stats.memory.rss as f64),
     ("container_memory_swap", "Swap usage in bytes.", |stats| stats.memory.swap as f64),
     ("container_memory_usage_bytes", "Memory usage, including page cache.", |stats| stats.memory.usage as f64),
     ("container_memory_working_set_bytes", "Working set in bytes.", |stats| stats.memory_bytes as f64),
@@ -51,7 +51,7 @@ const OF_DISKS: &[Definition<DiskStats>] = &[
 
 const OF_RECEIVED: &[Definition<Traffic>] = &[
     ("container_network_receive_bytes_total", "Bytes received.", |traffic| traffic.bytes as f64),
-    ("container_network_receive_errors_total", "Errors while receiving.", |traffic| traffic.errors as f64),
+    ("container_network_receive_errors_total", "Number of errors while receiving.", |traffic| traffic.errors as f64),
     ("container_network_receive_packets_dropped_total", "Received packets that were dropped.", |traffic| {
         traffic.dropped as f64
     }),
@@ -60,7 +60,7 @@ const OF_RECEIVED: &[Definition<Traffic>] = &[
 
 const OF_SENT: &[Definition<Traffic>] = &[
     ("container_network_transmit_bytes_total", "Bytes sent.", |traffic| traffic.bytes as f64),
-    ("container_network_transmit_errors_total", "Errors while sending.", |traffic| traffic.errors as f64),
+    ("container_network_transmit_errors_total", "Number of errors while sending.", |traffic| traffic.errors as f64),
     (
         "container_network_transmit_packets_dropped_total",
         "Packets that were dropped before they were sent.",
@@ -209,7 +209,11 @@ fn add_spec(metrics: &mut Metrics, rows: &[Row]) {
     let of_all = |value: fn(&crate::runtime::Resources) -> i64| {
         specs.iter().map(move |(row, resources)| Sample::now(row.labels(), value(resources) as f64))
     };
-    metrics.gauge("container_spec_cpu_shares", "CPU shares; a core has 1024.", of_all(|spec| spec.cpu_shares));
+    metrics.gauge(
+        "container_spec_cpu_shares",
+        "CPU shares; 1024 shares equal one core.",
+        of_all(|spec| spec.cpu_shares),
+    );
     let limited = || specs.iter().filter(|(_, resources)| resources.cpu_quota_us > 0);
     metrics.gauge(
         "container_spec_cpu_period",
@@ -218,7 +222,7 @@ fn add_spec(metrics: &mut Metrics, rows: &[Row]) {
     );
     metrics.gauge(
         "container_spec_cpu_quota",
-        "CPU limit in microseconds for each period.",
+        "CPU limit in microseconds per period.",
         limited().map(|(row, resources)| Sample::now(row.labels(), resources.cpu_quota_us as f64)),
     );
     let help = "Memory limit; 0 if unlimited.";

@@ -42,20 +42,20 @@ pub fn kubelet(
     metrics.gauge("kubelet_node_name", "The node's name. Always 1.", [Sample::now(vec![("node", node)], 1.0)]);
     let by_state = [("exited", containers.exited), ("running", containers.running)];
     let by_state = by_state.map(|(state, count)| Sample::now(vec![("container_state", state)], count as f64));
-    metrics.gauge("kubelet_running_containers", "Containers by state.", by_state);
+    metrics.gauge("kubelet_running_containers", "Number of containers by state.", by_state);
     let pods = [Sample::now(Vec::new(), containers.pods as f64)];
-    metrics.gauge("kubelet_running_pods", "Pods with a running sandbox.", pods);
+    metrics.gauge("kubelet_running_pods", "Number of pods with a running sandbox.", pods);
     for (name, help, count) in [
-        ("kubelet_started_pods_errors_total", "Sandboxes that failed to start.", starts.errors),
-        ("kubelet_started_pods_total", "Attempts to start a sandbox.", starts.pods),
+        ("kubelet_started_pods_errors_total", "Number of sandboxes that failed to start.", starts.errors),
+        ("kubelet_started_pods_total", "Number of attempts to start a sandbox.", starts.pods),
         (
             "kubelet_started_user_namespaced_pods_errors_total",
-            "Failed starts of pods with a user namespace.",
+            "Number of failed attempts to start a pod with a user namespace.",
             starts.user_namespaced_errors,
         ),
         (
             "kubelet_started_user_namespaced_pods_total",
-            "Attempts to start a pod with a user namespace.",
+            "Number of attempts to start a pod with a user namespace.",
             starts.user_namespaced_pods,
         ),
     ] {
@@ -66,9 +66,9 @@ pub fn kubelet(
         let labels = vec![("container_type", end.container_type), ("exit_code", code.as_str()), ("reason", end.reason)];
         Sample::now(labels, *count as f64)
     });
-    metrics.counter("kubelet_terminated_containers_total", "Containers that have terminated.", ends);
+    metrics.counter("kubelet_terminated_containers_total", "Number of containers that have terminated.", ends);
     let panics = crate::panics::counts().map(|(work, count)| Sample::now(vec![("work", work)], count as f64));
-    metrics.counter("kubelet_pod_panics_total", "Panics in pod workers; the work is retried.", panics);
+    metrics.counter("kubelet_pod_panics_total", "Number of panics in pod workers; the work is retried.", panics);
     // Several pods may use a claim.
     let claims: BTreeMap<(&str, &str), &DiskSpace> =
         claims.iter().map(|usage| ((usage.namespace.as_str(), usage.claim.as_str()), &usage.space)).collect();
@@ -95,7 +95,11 @@ pub fn certificate(remaining: SignedDuration, renewal_errors: u64) -> String {
     }
     for name in ["kubelet_certificate_manager_client_expiration_renew_errors", "kubelet_server_expiration_renew_errors"]
     {
-        metrics.counter(name, "Failed certificate renewals.", [Sample::now(Vec::new(), renewal_errors as f64)]);
+        metrics.counter(
+            name,
+            "Number of failed certificate renewals.",
+            [Sample::now(Vec::new(), renewal_errors as f64)],
+        );
     }
     metrics.text()
 }
@@ -114,7 +118,7 @@ pub fn probes(counts: &ProbeCounts) -> String {
         Sample::now(labels, *count as f64)
     });
     let mut metrics = Metrics::default();
-    metrics.counter("prober_probe_total", "Probes by result.", samples);
+    metrics.counter("prober_probe_total", "Number of probes by result.", samples);
     metrics.text()
 }
 

@@ -40,12 +40,12 @@ pub enum Error {
     #[error("the device has partitions: specify one of them")]
     Partitions,
     #[error(
-        "the device has no known file system, and is not empty. If its data is not needed, format it on the node: mkfs.{0}"
+        "the device has no known file system, but is not empty. If its data is not needed, format it on the node: mkfs.{0}"
     )]
     UnknownData(String),
-    #[error("the device has no file system, and cannot be formatted for a read-only mount")]
+    #[error("the device has no file system and cannot be formatted for a read-only mount")]
     UnformattedReadOnly,
-    #[error("the device is mounted read-only, and becomes writable after its current pods terminate")]
+    #[error("the device is mounted read-only and will become writable after the pods that are using it terminate")]
     MountedReadOnly,
     #[error("file systems of type {0:?} cannot be expanded")]
     CannotGrow(String),

@@ -238,7 +238,9 @@ impl CsiVolumes {
         if known.as_ref().is_some_and(|known| !known.is_same_volume(&volume.record)) {
             // Both would have the same folder.
             let name = &volume.record.name;
-            return Err(format!("the pod also has a PersistentVolume named {name:?}: give this volume another name"));
+            return Err(format!(
+                "the pod also has a PersistentVolume named {name:?}: give this volume a different name"
+            ));
         }
         // The scheduler sees to it too, but a pod can name its node.
         if known.is_none()

@@ -203,7 +203,7 @@ impl Registration {
                 let options = DeleteOptions { preconditions, ..Default::default() };
                 match self.client.delete::<CsiNode>("", &self.node, options).await {
                     Err(error) if !error.is_not_found() && !error.is_conflict() => {
-                        return Err(format!("cannot delete the CSINode of an earlier node: {error}"));
+                        return Err(format!("cannot delete the CSINode left by an earlier node: {error}"));
                     }
                     _ => continue,
                 }

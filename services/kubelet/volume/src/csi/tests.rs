@@ -315,7 +315,7 @@ async fn a_pods_own_volume_cannot_have_the_name_of_a_persistent_one() {
     pod.spec.as_mut().unwrap().containers[0].volume_mounts.push(mount("disk"));
     let prepared = kubelet.prepare(&pod, &testbed.files("one")).await;
     kubelet.release("one").await.unwrap();
-    assert!(prepared.unwrap_err().to_string().ends_with("give this volume another name"));
+    assert!(prepared.unwrap_err().to_string().ends_with("give this volume a different name"));
     testbed.stop().await;
 }
 

@@ -33,7 +33,7 @@ pub fn routes(local: LocalMachine, server: WeakServer) -> Router {
         let user = extensions.get::<Arc<RequestContext>>().filter(|user| !is_anonymous(user));
         let user =
             user.ok_or_else(|| Error::from_status(failure(401, "Unauthorized", "Unauthorized: log in first")))?;
-        let stopping = || Error::from_status(failure(503, "ServiceUnavailable", "this server is stopping"));
+        let stopping = || Error::from_status(failure(503, "ServiceUnavailable", "this server is shutting down"));
         let channel =
             server.upgrade().ok_or_else(stopping)?.channel_within_request(RequestContext::clone(user), extensions);
         Ok(Client::from_channel(channel).with_field_manager("console"))

@@ -90,7 +90,7 @@ enum Command {
     Token(Box<TokenFlags>),
     /// Show a command's effective configuration on this machine, and the source of each value
     Config(Box<ConfigFlags>),
-    /// List and change the settings that all machines of the cluster share
+    /// List and change the settings shared by all machines in the cluster
     Settings(Box<SettingsFlags>),
     /// Show and rotate the certificate authorities and the key that encrypts Secrets
     Keys(Box<KeysFlags>),
@@ -105,7 +105,7 @@ enum Command {
     Backups(Box<WithSettings<ListFlags>>),
     /// Recover a cluster that has lost its quorum, using this master's data. The master may be running or stopped
     Recover(Box<RecoverFlags>),
-    /// Restore a cluster from a backup with this machine as its first master, or restore the data of claims
+    /// Restore a cluster from a backup with this machine as its first master, or restore claim data
     Restore(Box<WithSettings<RestoreFlags>>),
     /// Import the objects, CAs and keys of a kubeadm or k3s cluster, with this machine as its first master
     Import(Box<WithSettings<ImportFlags>>),
@@ -130,7 +130,8 @@ enum Command {
     Kubelet(Box<Settings>),
     /// Run the service proxy
     Proxy(Box<Settings>),
-    /// Remove what a stopped node left behind: containers, network, service rules, and all data except volumes, backups and upgraded builds
+    /// Remove what a stopped node left behind: containers, network, Service rules, and all data except volumes, backups
+    /// and upgraded builds
     Reset(Box<ResetFlags>),
     #[command(flatten)]
     Test(TestCommand),

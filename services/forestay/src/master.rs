@@ -206,7 +206,7 @@ async fn start_mode(
     let folder = settings.data_dir.display();
     ensure!(
         init,
-        "{folder} contains no master: create a cluster with --init, or run `forestay token create --for master --print-join-command` on an existing master to get a join command"
+        "{folder} contains no master data: create a cluster with --init, or run `forestay token create --for master --print-join-command` on an existing master to get a join command"
     );
     Ok(StartMode::NewCluster)
 }

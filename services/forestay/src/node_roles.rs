@@ -32,7 +32,7 @@ pub(crate) fn bind_pod_api_proxy(settings: &Settings, roles: &[Role]) -> Option<
     match proxy::dns::bind_tcp(address) {
         Ok(listener) => Some((listener, address)),
         Err(error) => {
-            warn!(%address, %error, "cannot bind the API proxy for pods: they connect to the masters directly, and failover takes longer");
+            warn!(%address, %error, "cannot bind the API proxy for pods: they will connect to the masters directly, and failover will take longer");
             None
         }
     }

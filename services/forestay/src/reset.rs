@@ -93,7 +93,7 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     }
     let of_witness = Files::in_data_dir(&settings.data_dir);
     if *witness || (of_witness.exist() && fs::read_dir(folder)?.count() == 1) {
-        anyhow::ensure!(of_witness.exist(), "{} contains no witness", folder.display());
+        anyhow::ensure!(of_witness.exist(), "{} contains no witness data", folder.display());
         return if *keep_data { Ok(()) } else { Ok(of_witness.remove()?) };
     }
     let witness_lock = (of_witness.exist() && !keep_data).then(|| of_witness.lock()).transpose()?;
@@ -148,10 +148,10 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
         removed.context("cannot remove pods and their network")?;
     }
     if has_proxy_rules(settings) && !is_isolated {
-        proxy::cleanup(&directories.proxy()).await.context("cannot remove service rules")?;
+        proxy::cleanup(&directories.proxy()).await.context("cannot remove Service rules")?;
     }
     if *keep_data {
-        info!(folder = %folder.display(), "removed containers and network rules; the data is kept");
+        info!(folder = %folder.display(), "removed containers and network rules; the data was kept");
         return Ok(());
     }
     if let Some(lock) = witness_lock {
@@ -215,7 +215,7 @@ fn remove_data(settings: &Settings, volumes: OnReset) -> Result<()> {
     master_state::remove(&settings.data_dir)?;
     let mut kept = builds::settle_for_reset(folder)?;
     for build in &kept {
-        warn!(folder = %build.display(), "kept the binary from `stay upgrade`: delete it to run the installed binary");
+        warn!(folder = %build.display(), "kept the binary installed by `stay upgrade`: delete it to run the installed binary");
     }
     let backups = folder.join(DEFAULT_FOLDER);
     if backups.is_dir() && fs::remove_dir(&backups).is_err() {

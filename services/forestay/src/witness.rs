@@ -40,11 +40,11 @@ pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown:
     swap::check_none_pending(&settings.data_dir)?;
     ensure!(
         !has_store(&settings.data_dir),
-        "{folder} contains a master: run the witness on a third machine, or run `forestay reset` here first"
+        "{folder} contains master data: run the witness on a third machine, or run `forestay reset` here first"
     );
     ensure!(
         files.has_joined() || joining.target()?.is_some(),
-        "{folder} contains no witness: run `forestay token create --for witness --print-join-command` on a master to get a join command"
+        "{folder} contains no witness data: run `forestay token create --for witness --print-join-command` on a master to get a join command"
     );
     let _lock = files.lock()?;
     settings.upgrades.public_keys()?;
@@ -115,7 +115,7 @@ async fn join_once(settings: &Settings, joining: &JoinFlags, files: &Files) -> R
         }
         return Ok(());
     }
-    let (master, token) = joining.target()?.context("--join is missing")?;
+    let (master, token) = joining.target()?.context("--join is required")?;
     settings.local().report_address();
     let key = Request::create()?;
     let request = JoinWitnessRequest {
@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
         fs::create_dir(settings.directories().store()).unwrap();
         fs::write(settings.directories().store().join("IDENTITY"), "").unwrap();
-        assert!(refusal().await.contains("contains a master"));
+        assert!(refusal().await.contains("contains master data"));
     }
 
     #[test]

@@ -84,7 +84,7 @@ async fn changes_are_backed_up_and_a_reset_machine_goes_back_to_a_time() {
     let (time, early) = machine.change("early").await;
     let (_, late) = machine.change("late").await;
     machine.stop();
-    machine.refuses("restore --to-time=now", "already holds a master");
+    machine.refuses("restore --to-time=now", "already holds master data");
 
     let empty = Machine::new("m1");
     for file in ["store.snapshot", "authorities", "cluster-flags"] {

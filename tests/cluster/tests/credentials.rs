@@ -221,7 +221,7 @@ async fn a_renewal_needs_a_node_and_a_right() {
     object.meta_mut().name = "w1".to_owned();
     admin.create(&object).await.unwrap();
     assert_eq!(renew("127.0.0.1").await, None);
-    assert!(renew("192.0.2.100").await.unwrap().contains("for a new address"));
+    assert!(renew("192.0.2.100").await.unwrap().contains("to use a new address"));
     admin.delete::<ClusterRoleBinding>("", "forestay:node-renewal", DeleteOptions::default()).await.unwrap();
     until_refused_for("nodes/renewal").await;
     cluster.stop().await.unwrap();

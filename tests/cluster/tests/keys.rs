@@ -304,7 +304,7 @@ async fn an_operator_gives_authorities_and_unfit_ones_are_refused_by_name() {
         ([root[0].clone(), with("other", "")[1].clone()], "does not belong"),
         ([root[0].clone(), root[1].replace("root.key", "root.crt")], "not in PEM format"),
         (root.map(|flag| flag.replace("--cluster", "--store")), "every node could read the store"),
-        (issuing, "another subject"),
+        (issuing, "a different subject"),
     ] {
         let error = refusal(&m1, &["keys", "rotate-authorities", &flags[0], &flags[1]]);
         assert!(error.contains(why), "{why}: {error}");

@@ -122,7 +122,7 @@ async fn two_masters_and_a_witness_without_data_survive_the_loss_of_any_one() {
 
     let mut written = kill_under_writes(&mut witness, &a).await;
     until_stay_says(&a, "doctor", 1, "witness w is not responding").await;
-    assert!(refusal(&witness, &["master", "--init"]).contains("contains a witness"));
+    assert!(refusal(&witness, &["master", "--init"]).contains("contains witness data"));
     restart("witness", &mut witness);
     let (mut first, mut second) = if leader_of_three(&a).await == "a" { (a, b) } else { (b, a) };
     written.extend(kill_under_writes(&mut first, &second).await);
@@ -245,7 +245,7 @@ async fn recover_needs_force_if_the_witness_does_not_answer() {
     kill_under_writes(&mut b, &a).await;
     a.process.kill();
     witness.process.kill();
-    assert!(refusal(&b, &["recover"]).contains("cannot tell whether writes are missing"));
+    assert!(refusal(&b, &["recover"]).contains("cannot determine whether writes are missing"));
     b.run(&["recover", "--force"]);
     // The recovered cluster has no witness to ask.
     b.run(&["recover"]);

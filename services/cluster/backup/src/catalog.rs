@@ -71,8 +71,8 @@ async fn give_up(options: BackupOptions, place: Location, uid: String) -> Result
         let copy = manifests.flat_map(|manifest| manifest.last_copies).find(|copy| copy.volume.uid == wanted);
         copy.with_context(|| {
             format!(
-                "no backup in {place} keeps a last copy of volume {wanted}: run `stay doctor` to list the retained \
-                 volumes"
+                "no backup in {place} retains the last copy of volume {wanted}: run `stay doctor` to list the \
+                 retained volumes"
             )
         })
     })
@@ -80,7 +80,7 @@ async fn give_up(options: BackupOptions, place: Location, uid: String) -> Result
     let release = Release { time: copy_time(), copy_time: copy_time(), restored_to: None };
     report::release(&options.local.client_as(&Holder::Admin)?, &uid, &release).await?;
     Ok(format!(
-        "Stopped retaining volume {uid} of {}. Its copy is deleted when the existing backups expire.\n",
+        "Stopped retaining volume {uid} of {}. Its copy will be deleted when the existing backups expire.\n",
         copy.claim
     ))
 }

@@ -170,12 +170,12 @@ async fn receive(
     loop {
         let due = Instant::now().min(start + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)) + CHUNK_TIMEOUT;
         let response = timeout_at(due, responses.next()).await.ok().filter(|_| Instant::now() <= due);
-        let response = response.context("the node stopped sending, or is sending too slowly")?;
-        let response = response.context("the archive ended early")?.map_err(refused)?;
+        let response = response.context("the node stopped sending data, or is sending it too slowly")?;
+        let response = response.context("the archive ended unexpectedly")?.map_err(refused)?;
         bytes += response.chunk.len() as u64;
         ensure!(
             bytes <= bytes_max,
-            "the volume exceeds {} MiB, which is all that is left of its namespace's share of the backup space: delete files, expand the claim, or free space in --backup-dir",
+            "the volume exceeds {} MiB, the remainder of its namespace's share of the backup space: delete files, expand the claim, or free space in --backup-dir",
             bytes_max >> 20
         );
         reserve.check(response.chunk.len() as u64)?;
@@ -210,7 +210,7 @@ fn verify_archive(mut file: std::fs::File) -> Result<()> {
 
 pub fn refused(status: Status) -> anyhow::Error {
     match status.code() {
-        Code::Unimplemented => anyhow!("the node or the master runs an earlier version: upgrade it"),
+        Code::Unimplemented => anyhow!("the node or the master is running an earlier version: upgrade it"),
         _ => anyhow!(
             "{}",
             status.message().chars().filter(|it| !it.is_control()).take(MESSAGE_CHARS_MAX).collect::<String>()

@@ -42,7 +42,7 @@ pub fn choose(candidates: &[Candidate], claim: &str, volume: Option<&str>, relea
     let all: Vec<&Candidate> = candidates.iter().filter(|candidate| is_wanted(&candidate.copy)).collect();
     let chosen = *all.first().with_context(|| {
         let volume = volume.map(|uid| format!(" with volume {uid}")).unwrap_or_default();
-        format!("found no claim {claim}{volume}: run `forestay backups` to see which backups have claims")
+        format!("found no claim {claim}{volume}: run `forestay backups` to see which backups include claims")
     })?;
     let copies = || all.iter().map(|candidate| &candidate.copy);
     let mut seen = BTreeSet::from([&chosen.copy.volume.uid]);
@@ -63,7 +63,8 @@ pub fn choose(candidates: &[Candidate], claim: &str, volume: Option<&str>, relea
         others.len() + 1,
         line(&chosen.copy)
     );
-    let note = if lines.is_empty() { lines } else { format!("; earlier volumes of that name have copies too:{lines}") };
+    let note =
+        if lines.is_empty() { lines } else { format!("; earlier volumes with that name also have copies:{lines}") };
     Ok(Choice { chosen: chosen.clone(), note })
 }
 

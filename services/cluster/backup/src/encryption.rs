@@ -40,7 +40,7 @@ impl Key {
             })?,
         };
         let secret = STANDARD.decode(text.trim()).ok().and_then(|bytes| <[u8; 32]>::try_from(bytes).ok());
-        let secret = secret.with_context(|| format!("{source} is not a 32-byte key in base64: {REMEDY}"))?;
+        let secret = secret.with_context(|| format!("{source} is not a base64-encoded 32-byte key: {REMEDY}"))?;
         Ok(Self { secret, source })
     }
 
@@ -128,7 +128,7 @@ impl<R: Read> Decryptor<R> {
         let header = read_up_to(&mut input, MAGIC.len() + 64)?;
         let header = header.strip_prefix(MAGIC).filter(|rest| rest.len() == 64);
         let (salt, check) =
-            header.context("the object is damaged, from a later version, or not a backup")?.split_at(32);
+            header.context("the object is damaged, was written by a later version, or is not a backup")?.split_at(32);
         ensure!(
             check == key.derive(salt, b"check"),
             "wrong key: the backup was not encrypted with the key from {} (or its first bytes are damaged)",

@@ -20,7 +20,7 @@ pub const DEFAULT_FOLDER: &str = "backups";
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Backups")]
 pub struct ScheduleFlags {
-    /// How often this master backs up the cluster, unless nothing has changed; 0s disables scheduled backups
+    /// Interval between scheduled backups on this master; 0s disables them. A backup is skipped if nothing has changed
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = interval)]
     pub backup_interval: Duration,
 
@@ -36,8 +36,8 @@ pub struct ScheduleFlags {
     #[arg(long, value_name = "N", default_value_t = 7)]
     pub backup_keep_daily: u16,
 
-    /// Percentage of the disk that a scheduled backup, or one with claims, must leave free [default: the eviction threshold
-    /// plus a margin: 20, but at most 6Gi]
+    /// Percentage of disk space that scheduled backups and backups with claims must leave free [default: the eviction
+    /// threshold plus a margin: 20, but at most 6Gi]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     pub backup_free_percent: Option<u8>,
 
@@ -50,7 +50,7 @@ pub struct ScheduleFlags {
     #[arg(long, value_name = "DURATION", value_parser = time_limit)]
     pub backup_claims_timeout: Option<Duration>,
 
-    /// Copy each scheduled backup to S3, encrypted: s3://BUCKET or s3://BUCKET/PREFIX
+    /// Upload an encrypted copy of each scheduled backup to s3://BUCKET or s3://BUCKET/PREFIX
     #[arg(long, value_name = "URL")]
     pub backup_s3: Option<S3Path>,
 
@@ -68,12 +68,12 @@ pub struct S3Flags {
     #[arg(long, value_name = "NAME")]
     pub s3_region: Option<String>,
 
-    /// File in the format of ~/.aws/credentials, whose default profile is used [default: $AWS_ACCESS_KEY_ID,
-    /// $AWS_SECRET_ACCESS_KEY and $AWS_SESSION_TOKEN]
+    /// S3 credentials file, in the same format as ~/.aws/credentials. The default profile is used [default:
+    /// $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY and $AWS_SESSION_TOKEN]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub s3_credentials_file: Option<PathBuf>,
 
-    /// Use the instance's role, with credentials from this IMDSv2 service: http://169.254.169.254 on EC2
+    /// Use the instance's role, with credentials from this IMDSv2 service, such as http://169.254.169.254 on EC2
     #[arg(long, value_name = "URL", value_parser = metadata_service)]
     pub s3_instance_metadata: Option<Url>,
 
@@ -89,8 +89,8 @@ pub struct S3Flags {
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub s3_ca_file: Option<PathBuf>,
 
-    /// File with the key that encrypts backups in S3: 32 random bytes in base64. Keep a copy elsewhere [default: the key
-    /// in $FORESTAY_BACKUP_KEY]
+    /// File containing the encryption key for S3 backups (32 random bytes, base64-encoded). Keep a copy elsewhere
+    /// [default: the key in $FORESTAY_BACKUP_KEY]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub backup_key_file: Option<PathBuf>,
 }
@@ -106,11 +106,12 @@ pub struct BackupFlags {
 /// The flags of `forestay backups`.
 #[derive(Clone, Debug, Args)]
 pub struct ListFlags {
-    /// A directory of backups, or s3://BUCKET/PREFIX [default: --backup-dir]
+    /// Location of the backups to list: a directory or s3://BUCKET/PREFIX [default: --backup-dir]
     #[arg(long, value_name = "FOLDER")]
     pub from: Option<Location>,
 
-    /// Instead of listing, stop keeping the last copy of this lost volume, so that retention deletes its files
+    /// Instead of listing backups, stop retaining the last copy of this lost volume, so that its files are deleted as
+    /// backups expire
     #[arg(long, value_name = "UID")]
     pub give_up_volume: Option<String>,
 }
@@ -118,16 +119,18 @@ pub struct ListFlags {
 /// The flags of `forestay restore`.
 #[derive(Clone, Debug, Args)]
 pub struct RestoreFlags {
-    /// Backup to restore: a directory or s3://BUCKET/PREFIX/NAME. With --to-time: the directory or prefix of the
-    /// backups [default: --backup-dir]
+    /// Backup to restore: a directory or s3://BUCKET/PREFIX/NAME. With --to-time, specify the directory or prefix that
+    /// contains the backups [default: --backup-dir]
     #[arg(long, value_name = "FOLDER", required_unless_present = "to_time")]
     pub from: Option<Location>,
 
-    /// Use the newest backup taken at or before this time: 2027-03-01T14:00Z, 14:00 (local time), 90m (ago), or `now`
+    /// Use the newest backup taken at or before this time, such as 2027-03-01T14:00Z, 14:00 (local time), 90m (ago), or
+    /// `now`
     #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
     pub to_time: Option<Timestamp>,
 
-    /// Test the backup: restore into a temporary directory in --data-dir, start the store there, and read all of it
+    /// Test the backup by restoring it to a temporary directory in --data-dir, starting the store there, and reading
+    /// all its data
     #[arg(long, conflicts_with = "claims")]
     pub dry_run: bool,
 
@@ -140,15 +143,15 @@ pub struct RestoreFlags {
     #[arg(long, value_name = "NAMESPACE/NAME,...", value_delimiter = ',')]
     pub claims: Vec<String>,
 
-    /// With --claims: replace a claim's existing files
+    /// With --claims, replace a claim's existing files
     #[arg(long, requires = "claims")]
     pub overwrite: bool,
 
-    /// With --claims: move the claims of a lost node to this node
+    /// With --claims, move the claims of a lost node to this node
     #[arg(long, value_name = "NODE", requires = "claims")]
     pub to_node: Option<String>,
 
-    /// With one claim in --claims: use the copy of this volume, if the claim has had several
+    /// With one claim in --claims, restore the copy of this volume. Use this if the claim has had several volumes
     #[arg(long, value_name = "UID", requires = "claims")]
     pub volume: Option<String>,
 }
@@ -176,7 +179,7 @@ impl ScheduleFlags {
         );
         if let Some(key) = self.s3.backup_key_file.as_ref().filter(|key| key.starts_with(data_dir)) {
             bail!(
-                "--backup-key-file {} is in the data directory, where `forestay reset` would delete it before a restore needs it: move it",
+                "--backup-key-file {} is in the data directory, where `forestay reset` would delete it before a restore needs it: move the file elsewhere",
                 key.display()
             );
         }

@@ -53,7 +53,7 @@ impl Inventory {
         );
         let lists = timeout(CHUNK_TIMEOUT, lists).await.context("the API is not responding")?;
         let ((claims, _), (volumes, _), (nodes, _)) =
-            lists.context("cannot list the claims, which requires a running API")?;
+            lists.context("cannot list the claims (this requires a running API server)")?;
         Ok(Self::of(&claims, &volumes, &nodes))
     }
 

@@ -165,11 +165,11 @@ impl Manifest {
     pub fn check_complete(&self) -> Result<()> {
         ensure!(
             !self.claims_pending,
-            "the backup has the cluster's objects, but no claim data: --backup-claims needs a running API. Keep the volumes on the nodes, and back up again when the cluster is running"
+            "the backup contains the cluster's objects, but no claim data: --backup-claims needs a running API. Keep the volumes on the nodes, and back up again when the cluster is running"
         );
         let Some((claim, why)) = self.missing_claims.first_key_value() else { return Ok(()) };
         let (missing, all) = (self.missing_claims.len(), self.missing_claims.len() + self.claims.len());
-        anyhow::bail!("the backup was created, but lacks {missing} of {all} claims; {claim}: {why}")
+        anyhow::bail!("the backup was created, but is missing {missing} of {all} claims; {claim}: {why}")
     }
 }
 

@@ -35,8 +35,8 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
     unfinished::check_usable(data_dir)?;
     let Some(lock) = lock.filter(|_| has_store(data_dir)) else {
         bail!(
-            "{} contains no master: run this command on a master that still has its data, or run `forestay restore` with a \
-         backup",
+            "{} contains no master data: run this command on a master that still has its data, or run `forestay \
+         restore` with a backup",
             data_dir.display()
         );
     };
@@ -68,7 +68,7 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
     }
     ensure!(
         !StoppedMember::is_in_use(&store),
-        "{} is in use by `forestay up`, or by a master of an earlier version: stop that process, and run this again",
+        "{} is in use by `forestay up`, or by a master running an earlier version: stop that process, and run this command again",
         store.display()
     );
     let (verified, kept, revision) =
@@ -79,13 +79,13 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
     if was_running {
         poll(|| Ok(control::await_api(data_dir)?))
             .await
-            .context("the store is recovered, but the master is not serving")?;
+            .context("the store was recovered, but the master is not serving")?;
     }
     Ok(format!(
-        "Recovered with all writes up to revision {kept}; later writes that only other masters have are missing. The \
-         cluster continues at revision {revision} with {name} as its only master. {}\nTo add masters, use the command printed \
-         by `forestay token create --for master --print-join-command`. An old master that comes back is rejected; run \
-         `forestay reset --master-only` on it before it joins.\n",
+        "Recovered with all writes up to revision {kept}; later writes that exist only on other masters are missing. \
+         The cluster continues at revision {revision} with {name} as its only master. {}\nTo add masters, use the \
+         command printed by `forestay token create --for master --print-join-command`. An old master that comes back \
+         will be rejected; run `forestay reset --master-only` on it before it joins.\n",
         if was_running { "It is serving again." } else { "Start it as before (`forestay master`)." }
     ))
 }
@@ -103,14 +103,14 @@ impl Required {
         match self {
             Self::UpTo(required) => ensure!(
                 applied.map(|id| (id.term, id.index)) >= required.map(|id| (id.term, id.index)),
-                "this master lacks writes that another one has committed with the witness: start that master, or \
+                "this master lacks writes that another master has committed with the witness: start that master, or \
                  recover there; use --force to continue without those writes"
             ),
             Self::Unknown => ensure!(
                 !has_witness,
-                "cannot tell whether writes are missing on this master, because the witness is not responding: start \
-                 the witness or the other master; use --force to continue without any writes that only the other \
-                 master has"
+                "cannot determine whether writes are missing on this master, because the witness is not responding: \
+                 start the witness or the other master; use --force to continue without any writes that only the \
+                 other master has"
             ),
         }
         Ok(())
@@ -173,8 +173,8 @@ impl Others {
         if let Some(Successor { name, peer_url, .. }) = &self.successor {
             return Some(format!(
                 "the cluster was already recovered or restored, and continues on {name} ({peer_url}): run `forestay \
-                 reset --master-only` here, and join it; use --force to continue on this master instead, without what \
-                 was written there"
+                 reset --master-only` here, and join that cluster; use --force to continue on this master instead, \
+                 without the writes made there"
             ));
         }
         let running = self.running.iter().map(|(url, answer)| match answer.revision {
@@ -185,8 +185,8 @@ impl Others {
         (!running.is_empty()).then(|| {
             format!(
                 "other masters are responding ({running}), and may have writes that this one lacks: if they form a \
-             majority with this one, start it and remove the lost ones with `forestay members --remove`; otherwise run \
-             `forestay recover --force` on the one with the highest revision"
+             majority with this one, start it and remove the lost ones with `forestay members --remove`; otherwise \
+             run `forestay recover --force` on the master with the highest revision"
             )
         })
     }

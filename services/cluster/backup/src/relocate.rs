@@ -74,11 +74,11 @@ pub async fn relocate<F: Future<Output = Result<()>>>(
     let pods = finished
         .context("the API is not responding")
         .and_then(|finished| finished)
-        .with_context(|| format!("the files are on node {node}, but the move is unfinished; repeat the command"))?;
+        .with_context(|| format!("the files are on node {node}, but the move is unfinished; run the command again"))?;
     Ok(match (planned.needs_upload, local::node(&planned.volume) == Some(node)) {
         (true, _) => format!("restored on node {node}{pods}"),
         (false, false) => format!(
-            "restored on node {node}, with the files that an interrupted run had copied (--overwrite replaces them){pods}"
+            "restored on node {node}, with the files copied by an interrupted run (--overwrite replaces them){pods}"
         ),
         (false, true) => format!("already on node {node}; its files are unchanged (--overwrite replaces them){pods}"),
     })

@@ -87,7 +87,7 @@ impl Remote {
             }
             Ok(io::copy(&mut archive.into_inner(), &mut io::sink())?)
         };
-        read().map(drop).with_context(|| format!("cannot read {object} back"))
+        read().map(drop).with_context(|| format!("cannot read back {object}"))
     }
 
     fn archive<'a>(&'a self, object: &'a S3Path) -> Result<tar::Archive<impl Read + 'a>> {

@@ -163,7 +163,7 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics::new().expect("the 
 
 impl Metrics {
     fn new() -> prometheus::Result<Self> {
-        let runs = Opts::new("forestay_backup_runs_total", "Scheduled backup runs on this master.");
+        let runs = Opts::new("forestay_backup_runs_total", "Number of scheduled backup runs on this master.");
         let runs = IntCounterVec::new(runs, &["result"])?;
         for outcome in [Outcome::Made, Outcome::Unchanged, Outcome::Failed] {
             runs.with_label_values(&[outcome.label()]).reset();
@@ -171,7 +171,7 @@ impl Metrics {
         let failing = IntGauge::new("forestay_backup_failing", "1 if the last scheduled backup failed.")?;
         let last_success = IntGauge::new(
             "forestay_backup_last_success_timestamp_seconds",
-            "When a backup was last made, or found to be current; 0 before the first run.",
+            "Time at which a backup was last made, or found to be current; 0 before the first run.",
         )?;
         let registry = Registry::new();
         let all: [Box<dyn Collector>; 3] =

@@ -73,7 +73,7 @@ fn replaces_master(local: &LocalMachine, replace: bool) -> Result<bool> {
     }
     ensure!(
         replace || !has_store(&local.data_dir),
-        "{} already holds a master, whose data may be newer than the backup: run `forestay recover` to keep that data; \
+        "{} already holds master data, which may be newer than the backup: run `forestay recover` to keep that data; \
          to roll back to the backup, stop the master and add --replace, which saves its current state first",
         local.data_dir.display()
     );
@@ -210,7 +210,7 @@ fn merge_present_keys(present: &Directories, staged: &Directories) -> Result<()>
         let read = |directories: &Directories| fs::read(directories.pki().join(name)).ok();
         ensure!(
             read(present).is_none_or(|own| Some(own) == read(staged)),
-            "{} belongs to a different cluster than the backup, or has different CAs: choose another --data-dir, or add --replace if it was a master's",
+            "{} belongs to a different cluster than the backup, or has different CAs: choose another --data-dir, or add --replace if the directory belonged to a master",
             present.root.display()
         );
     }

@@ -232,7 +232,11 @@ async fn import(
     if volume.id.uid != copy.volume.uid {
         let release = Release { time: copy_time(), copy_time: copy.time, restored_to: Some(volume.id.uid) };
         if let Err(error) = report::release(&client, &copy.volume.uid, &release).await {
-            warn!(claim, error = format!("{error:#}"), "cannot record the restore; backups keep the old volume's copy");
+            warn!(
+                claim,
+                error = format!("{error:#}"),
+                "cannot record the restore; backups will keep the old volume's copy"
+            );
         }
     }
     Ok(format!("{line}\n  from the copy of {}", copy.time))

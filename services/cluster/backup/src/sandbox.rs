@@ -11,7 +11,7 @@ pub fn check(folder: &Path) -> Result<()> {
     let (folder, mounts) = (folder.display(), fs::read_to_string("/proc/self/mountinfo").unwrap_or_default());
     ensure!(
         !is_private_tmp(&mounts, &nearest),
-        "--backup-dir {folder} is in this service's private temporary directory, which systemd deletes when it stops: choose another"
+        "--backup-dir {folder} is in this service's private temporary directory, which systemd deletes when the service stops: choose another directory"
     );
     ensure!(
         !statvfs(&nearest).is_ok_and(|disk| disk.flags().contains(FsFlags::ST_RDONLY)),

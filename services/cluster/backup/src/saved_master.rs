@@ -46,7 +46,7 @@ pub async fn save(options: &BackupOptions, held: Option<&Lock>) -> Result<String
                     format!("cannot back up this master ({error:#}), or move its store to {}", to.display())
                 })?;
                 format!(
-                    "Could not back up this master ({error:#}). Kept its store and keys as they are: {}\n",
+                    "Could not back up this master ({error:#}). Kept its store and keys unchanged: {}\n",
                     to.display()
                 )
             }

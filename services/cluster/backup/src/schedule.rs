@@ -129,7 +129,7 @@ impl Run {
     /// Makes a backup unless the last one is current or younger than `age_min`, and sees to it that S3 has it.
     async fn back_up(&mut self, options: &BackupOptions, age_min: Duration) -> Result<()> {
         let flags = options.flags.clone();
-        let store = options.local.store.as_ref().context("the store runs in another process")?;
+        let store = options.local.store.as_ref().context("the store is running in another process")?;
         let own = options.clone();
         let series = blocking(move || Series::open(&own)).await?;
         let own = series.clone();

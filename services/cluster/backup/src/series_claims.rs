@@ -103,7 +103,7 @@ pub fn inherit(
             }
             Err(error) => {
                 let _ = fs::remove_file(to.join(file));
-                warn!(claim = copy.claim, backup = %from.display(), error = format!("{error:#}"), "cannot carry over the last copy of a volume; keeping that backup");
+                warn!(claim = copy.claim, backup = %from.display(), error = format!("{error:#}"), "cannot carry over the last copy of a volume; keeping the backup that contains it");
                 new.gaps.insert(backup.time);
             }
         }

@@ -26,8 +26,8 @@ const REVIEW_VERSION: &str = "v1beta1";
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Authentication")]
 pub struct AuthenticationFlags {
-    /// Issuers of service account tokens, separated by commas. The first issues new tokens; tokens from all are
-    /// accepted [default: https://kubernetes.default.svc.<cluster domain>]
+    /// Issuers of service account tokens, separated by commas. The first is used for new tokens; tokens from any of
+    /// them are accepted [default: https://kubernetes.default.svc.<cluster domain>]
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub service_account_issuer: Vec<String>,
 
@@ -39,7 +39,8 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "URL")]
     pub service_account_jwks_uri: Option<String>,
 
-    /// Static token file, required on every master and read at startup. Each line is token,user,uid,"group1,group2"
+    /// Static token file, required on every master and read at startup. Each line has the form
+    /// token,user,uid,"group1,group2"
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub token_auth_file: Option<PathBuf>,
 
@@ -80,7 +81,7 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "PATH", value_parser = absolute(), requires = "oidc_issuer_url")]
     pub oidc_ca_file: Option<PathBuf>,
 
-    /// Kubeconfig file of the token authentication webhook, required on every master
+    /// Kubeconfig file for the token authentication webhook, required on every master
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub authentication_token_webhook_config_file: Option<PathBuf>,
 
@@ -96,7 +97,7 @@ pub struct AuthenticationFlags {
     #[arg(long, value_name = "MODES", value_delimiter = ',', help_heading = "Authorization")]
     pub authorization_mode: Vec<String>,
 
-    /// Kubeconfig file of the authorization webhook, required on every master
+    /// Kubeconfig file for the authorization webhook, required on every master
     #[arg(long, value_name = "PATH", value_parser = absolute(), help_heading = "Authorization")]
     pub authorization_webhook_config_file: Option<PathBuf>,
 

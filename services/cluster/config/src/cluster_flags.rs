@@ -97,7 +97,7 @@ impl Settings {
                     true
                 }
             };
-            ensure!(is_read, "this build cannot read the cluster's {flag}");
+            ensure!(is_read, "this build cannot read the cluster's {flag} value");
         }
         Ok(())
     }
@@ -129,7 +129,7 @@ impl Settings {
                 if is_restored {
                     warn!(
                         flag = saved,
-                        "the backup has a flag that is missing from this command line: pass the flag to keep it, unless it was set with `forestay settings`"
+                        "the backup records a flag that is missing from this command line: pass the flag to keep it, unless it was set with `forestay settings`"
                     );
                 }
                 continue;

@@ -21,7 +21,7 @@ pub struct UpFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Number of masters, each in its own process. With 1 and no --nodes, one process runs everything
+    /// Number of masters, each in its own process. With 1 master and no --nodes, one process runs everything
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub masters: usize,
 
@@ -98,7 +98,8 @@ pub enum TokenAction {
         #[arg(long = "for", value_enum, value_name = "PART", default_value_t = MachineKind::Node)]
         kind: MachineKind,
 
-        /// Lifetime of the token, such as 90m; 0s never expires [default: 24h for a node, 2h for a master or witness]
+        /// Lifetime of the token, such as 90m; 0s means no expiration [default: 24h for a node, 2h for a master or
+        /// witness]
         #[arg(long, value_name = "DURATION", value_parser = user_time::duration::signed)]
         ttl: Option<SignedDuration>,
 
@@ -106,7 +107,7 @@ pub enum TokenAction {
         #[arg(long, value_name = "TEXT", default_value = "")]
         description: String,
 
-        /// Print the whole command to run on the new machine
+        /// Print the full command to run on the new machine
         #[arg(long)]
         print_join_command: bool,
     },
@@ -120,7 +121,7 @@ pub enum TokenAction {
         #[command(flatten)]
         settings: Settings,
 
-        /// The ID of each token, or the whole token
+        /// Tokens to delete, each given as an ID or a full token
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
     },
@@ -132,8 +133,8 @@ pub struct ResetFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Reset even if this may be the last copy of the cluster's data, the other masters lose their quorum, or the
-    /// runtime is not responding and containers are left behind
+    /// Reset even if this may be the last copy of the cluster's data, the other masters would lose their quorum, or the
+    /// runtime is not responding and containers would be left behind
     #[arg(long)]
     pub force: bool,
 
@@ -162,7 +163,7 @@ pub struct RecoverFlags {
     pub settings: Settings,
 
     /// Recover even if other masters are responding, the witness is unreachable, or the cluster was recovered
-    /// elsewhere. The other masters stop serving, and writes that only they have are excluded
+    /// elsewhere. The other masters stop serving, and writes that exist only on them are excluded
     #[arg(long)]
     pub force: bool,
 }
@@ -173,11 +174,11 @@ pub struct MembersFlags {
     #[command(flatten)]
     pub settings: Settings,
 
-    /// Address of the master to query, as for `master --join` [default: this machine's]
+    /// Address of the master to query, in the same format as `master --join` [default: this machine's master]
     #[arg(long, value_name = "ADDRESS")]
     pub at: Option<String>,
 
-    /// Remove the master or witness with this name from the cluster permanently
+    /// Permanently remove the named master or witness from the cluster
     #[arg(long, value_name = "NAME")]
     pub remove: Option<String>,
 }

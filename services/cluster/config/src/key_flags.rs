@@ -23,12 +23,12 @@ pub struct KeyFlags {
     #[arg(long)]
     pub secrets_encryption: bool,
 
-    /// Create a new cluster that does not encrypt Secrets, and so does not keep their values in the history
+    /// Create a new cluster that does not encrypt Secrets and therefore does not keep their values in the history
     #[arg(long, conflicts_with = "secrets_encryption")]
     pub no_secrets_encryption: bool,
 
-    /// Do not keep the values of Secrets in the history. Saved when a cluster is created; for an existing cluster, pass
-    /// it to all masters
+    /// Do not keep the values of Secrets in the history. This setting is saved when a cluster is created; for an
+    /// existing cluster, pass it to all masters
     #[arg(long, conflicts_with = "history_secret_values")]
     pub no_history_secret_values: bool,
 
@@ -37,7 +37,7 @@ pub struct KeyFlags {
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub cluster_ca_file: Option<PathBuf>,
 
-    /// The private key of --cluster-ca-file: RSA or ECDSA, in PEM format
+    /// Private key for --cluster-ca-file (RSA or ECDSA), in PEM format
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub cluster_ca_key_file: Option<PathBuf>,
 
@@ -45,7 +45,7 @@ pub struct KeyFlags {
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub store_ca_file: Option<PathBuf>,
 
-    /// The private key of --store-ca-file
+    /// Private key for --store-ca-file
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub store_ca_key_file: Option<PathBuf>,
 }

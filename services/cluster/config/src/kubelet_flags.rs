@@ -37,7 +37,7 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub shutdown_grace_period_critical_pods: Duration,
 
-    /// Directory or file with static pod manifests, which the node runs with or without an API server
+    /// Directory or file containing static pod manifests, which the node runs with or without an API server
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub pod_manifest_path: Option<PathBuf>,
 
@@ -53,11 +53,11 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub max_parallel_image_pulls: u32,
 
-    /// Disk usage, in percent, at which removal of unused images starts
+    /// Disk usage percentage at which image garbage collection starts
     #[arg(long, value_name = "PERCENT", default_value_t = 85, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub image_gc_high_threshold: u8,
 
-    /// Disk usage, in percent, at which removal of unused images stops
+    /// Disk usage percentage at which image garbage collection stops
     #[arg(long, value_name = "PERCENT", default_value_t = 80, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub image_gc_low_threshold: u8,
 
@@ -74,7 +74,7 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration::parse)]
     pub deleted_volume_retention: Duration,
 
-    /// Which images require the pod's credentials even if they are already on the node
+    /// Policy that determines which images require the pod's credentials even if the images are already on the node
     #[arg(long, value_enum, value_name = "POLICY", default_value_t = VerificationChoice::NeverVerifyPreloadedImages)]
     pub image_pull_credentials_verification_policy: VerificationChoice,
 
@@ -83,11 +83,12 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub preloaded_images_verification_allowlist: Vec<String>,
 
-    /// File or directory with a CredentialProviderConfig, which lists the plugins that provide registry credentials
+    /// File or directory containing a CredentialProviderConfig, which lists the plugins that provide registry
+    /// credentials
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub image_credential_provider_config: Option<PathBuf>,
 
-    /// Directory with the credential provider binaries
+    /// Directory containing the credential provider binaries
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub image_credential_provider_bin_dir: Option<PathBuf>,
 
@@ -100,7 +101,7 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "SIGNAL<LEVEL,...", default_value = "", hide_default_value = true)]
     pub eviction_soft: String,
 
-    /// Grace period for each signal of --eviction-soft, such as memory.available=1m30s
+    /// Grace period for each signal in --eviction-soft, such as memory.available=1m30s
     #[arg(long, value_name = "SIGNAL=DURATION,...", default_value = "", hide_default_value = true)]
     pub eviction_soft_grace_period: String,
 
@@ -128,16 +129,16 @@ pub struct KubeletFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub single_process_oom_kill: bool,
 
-    /// Sysctls that pods may set besides the safe ones, such as kernel.msg*,net.core.somaxconn; empty for none
+    /// Unsafe sysctls that pods may set, such as kernel.msg*,net.core.somaxconn; an empty value allows none
     #[arg(long, value_name = "NAMES", value_delimiter = ',', default_value = "*")]
     pub allowed_unsafe_sysctls: Vec<String>,
 
-    /// Directory on the image file system, which eviction and image garbage collection monitor. By default the runtime
-    /// reports it
+    /// Directory on the image file system to monitor for eviction and image garbage collection. Defaults to the
+    /// directory reported by the runtime
     #[arg(long, value_name = "FOLDER")]
     pub image_fs_dir: Option<PathBuf>,
 
-    /// How Docker stores the output of new containers
+    /// Docker logging driver for new containers
     #[arg(long, value_enum, value_name = "DRIVER", default_value_t = LogDriverChoice::Local)]
     pub container_log_driver: LogDriverChoice,
 
@@ -154,7 +155,7 @@ pub struct KubeletFlags {
 pub enum LogDriverChoice {
     /// Stores container output unmodified
     Local,
-    /// For log collectors that read Docker's files. Invalid UTF-8 is replaced
+    /// Stores output as JSON, for log collectors that read Docker's files. Invalid UTF-8 is replaced
     JsonFile,
 }
 
@@ -198,7 +199,7 @@ impl KubeletFlags {
         let ShutdownGrace { total, critical_pods } = self.shutdown_grace();
         ensure!(
             critical_pods <= total,
-            "--shutdown-grace-period-critical-pods {critical_pods:?} must not exceed --shutdown-grace-period {total:?}, which includes it"
+            "--shutdown-grace-period-critical-pods {critical_pods:?} must not exceed --shutdown-grace-period {total:?}, which includes that period"
         );
         self.exclusive_cpus().map(drop)
     }

@@ -5,8 +5,8 @@ use clap::{ArgAction, Args};
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Remote nodes")]
 pub struct RemoteNodeFlags {
-    /// Use if other machines cannot connect to this node. Masters reach its kubelet through tunnels that the node
-    /// opens. Its pods can reach pods on other nodes only with --wireguard
+    /// Use this flag if other machines cannot connect to this node. Masters reach its kubelet through tunnels that the
+    /// node opens. Its pods can reach pods on other nodes only with --wireguard
     #[arg(long)]
     pub behind_nat: bool,
 

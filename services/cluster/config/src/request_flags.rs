@@ -23,11 +23,11 @@ pub const ADMISSION_PLUGINS: [&str; 5] =
 #[command(next_help_heading = "Requests")]
 pub struct RequestFlags {
     /// Maximum number of concurrent requests per API server, excluding long-running requests such as watches. Priority
-    /// levels share the sum of this and --max-mutating-requests-inflight
+    /// levels share the sum of this value and --max-mutating-requests-inflight
     #[arg(long, value_name = "N", default_value_t = 400)]
     pub max_requests_inflight: u32,
 
-    /// Additional concurrent requests, added to --max-requests-inflight
+    /// Number of concurrent requests to allow in addition to --max-requests-inflight
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub max_mutating_requests_inflight: u32,
 
@@ -36,19 +36,19 @@ pub struct RequestFlags {
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = ADMISSION_PLUGINS)]
     pub enable_admission_plugins: Vec<String>,
 
-    /// Audit log file, with one event per line; - for standard output [default: no audit log]
+    /// Audit log file, with one event per line; use - for standard output [default: no audit log]
     #[arg(long, value_name = "PATH")]
     pub audit_log_path: Option<PathBuf>,
 
-    /// File with the audit policy [default: metadata of all requests]
+    /// Audit policy file [default: log metadata for all requests]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub audit_policy_file: Option<PathBuf>,
 
-    /// Days to keep rotated audit logs; 0 keeps them forever
+    /// Number of days to keep rotated audit logs; 0 keeps them forever
     #[arg(long, value_name = "DAYS", default_value_t = 0)]
     pub audit_log_maxage: u32,
 
-    /// Number of rotated audit logs to keep; 0 keeps all until their disk is 80% full
+    /// Number of rotated audit logs to keep; 0 keeps them all until the disk is 80% full
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub audit_log_maxbackup: u32,
 
@@ -56,12 +56,12 @@ pub struct RequestFlags {
     #[arg(long, value_name = "MIB", default_value_t = 100)]
     pub audit_log_maxsize: u64,
 
-    /// MiB of audit events per hour for each user, and for the service accounts of each namespace. Further requests are rejected
-    /// with 429; 0 means no limit
+    /// Hourly limit on audit events, in MiB, for each user and for the service accounts of each namespace. Further
+    /// requests are rejected with 429; 0 means no limit
     #[arg(long, value_name = "MIB", default_value_t = TENANT_MIB_PER_HOUR)]
     pub audit_tenant_budget: u32,
 
-    /// Kubeconfig file of a webhook that receives batches of audit events
+    /// Kubeconfig file for a webhook that receives batches of audit events
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub audit_webhook_config_file: Option<PathBuf>,
 
@@ -89,7 +89,7 @@ pub struct RequestFlags {
     #[arg(long, value_name = "MIB", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub history_max_size: u16,
 
-    /// Keep the values of Secrets in the history, while Secrets are encrypted. Must be the same on all masters
+    /// Keep the values of Secrets in the history as long as Secrets are encrypted. Must be the same on all masters
     #[arg(long)]
     pub history_secret_values: bool,
 

@@ -21,8 +21,8 @@ pub struct RuntimeFlags {
     #[arg(long, value_name = "URL", value_parser = socket)]
     pub container_runtime_endpoint: Option<PathBuf>,
 
-    /// The OCI runtime for --runtime builtin, or for the RuntimeClasses with this handler. May be repeated [default: crun, or
-    /// else runc]
+    /// OCI runtime for --runtime builtin, or for the RuntimeClasses with this handler. May be repeated [default: crun,
+    /// falling back to runc]
     #[arg(long, value_name = "[HANDLER=]PATH", value_parser = oci_runtime)]
     pub oci_runtime: Vec<(String, PathBuf)>,
 
@@ -30,8 +30,8 @@ pub struct RuntimeFlags {
     #[arg(long, value_name = "REGISTRY=URL")]
     pub registry_mirror: Vec<builtin::Mirror>,
 
-    /// Directory with CAs, client certificates and mirror logins in HOST[:PORT]/, for --runtime builtin [default: /etc/forestay/certs.d and
-    /// /etc/docker/certs.d]
+    /// Directory containing CAs, client certificates and mirror logins in HOST[:PORT]/, for --runtime builtin [default:
+    /// /etc/forestay/certs.d and /etc/docker/certs.d]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub registry_certs_dir: Option<PathBuf>,
 
@@ -39,11 +39,12 @@ pub struct RuntimeFlags {
     #[arg(long, value_enum, value_name = "NETWORK", default_value_t = PodNetworkChoice::Builtin)]
     pub pod_network: PodNetworkChoice,
 
-    /// Directories with CNI plugins, for --pod-network cni without containerd [default: /opt/cni/bin,/usr/lib/cni]
+    /// Directories containing CNI plugins, for --pod-network cni without containerd [default:
+    /// /opt/cni/bin,/usr/lib/cni]
     #[arg(long, value_name = "PATHS", value_delimiter = ',', value_parser = absolute())]
     pub cni_bin_dir: Vec<PathBuf>,
 
-    /// Directory with the CNI configuration [default: /etc/cni/net.d]
+    /// Directory containing the CNI configuration [default: /etc/cni/net.d]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub cni_conf_dir: Option<PathBuf>,
 }

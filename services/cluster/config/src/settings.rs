@@ -50,12 +50,12 @@ pub struct Settings {
     #[arg(long, value_name = "NAME")]
     pub node_name: Option<String>,
 
-    /// Address that this machine's servers listen on; 0.0.0.0 means all, including IPv6 if --service-cidr has an IPv6
-    /// range
+    /// Address that this machine's servers listen on; 0.0.0.0 means all addresses, including IPv6 if --service-cidr has
+    /// an IPv6 range
     #[arg(long, value_name = "ADDRESS", default_value_t = IpAddr::V4(Ipv4Addr::UNSPECIFIED))]
     pub bind_address: IpAddr,
 
-    /// Address by which other machines reach this one, or one of each IP family, such as 10.0.0.7,fd00::7 [default:
+    /// Address at which other machines reach this one, or one address per IP family, such as 10.0.0.7,fd00::7 [default:
     /// --bind-address, or the source address of the default route; the second family's address is looked up on its
     /// interface]
     #[arg(long, value_name = "ADDRESS[,ADDRESS]")]
@@ -68,19 +68,19 @@ pub struct Settings {
     #[command(flatten)]
     pub addresses: AddressFlags,
 
-    /// URL of the API server, if it runs as a separate process; repeat for several
+    /// URL of the API server, if it runs as a separate process; repeat the flag for multiple servers
     #[arg(long = "server", value_name = "URL")]
     pub servers: Vec<String>,
 
-    /// URLs of the API server's store, if it runs as a separate process: https://a:2379,https://b:2379
+    /// URLs of the API server's store if it runs as a separate process, such as https://a:2379,https://b:2379
     #[arg(long, value_name = "URLS", value_delimiter = ',')]
     pub store: Vec<String>,
 
     #[command(flatten)]
     pub ports: Ports,
 
-    /// Address range for Services. With one of each IP family, such as 10.96.0.0/16,fd00:10:96::/112, Services can have
-    /// two addresses; the first family is the default
+    /// Address range for Services. With one range per IP family, such as 10.96.0.0/16,fd00:10:96::/112, Services can
+    /// have two addresses; the first family is the default
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.96.0.0/16")]
     pub service_cidr: Cidrs,
 
@@ -89,7 +89,7 @@ pub struct Settings {
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.244.0.0/16")]
     pub pod_cidr: Cidrs,
 
-    /// Prefix length of a new node's IPv4 pod range: 24 allows about 250 pods, and 23 about 500
+    /// Prefix length of a new node's IPv4 pod range: 24 allows about 250 pods, and 23 allows about 500
     #[arg(long, value_name = "BITS", default_value_t = NODE_CIDR_MASK_SIZE)]
     pub node_cidr_mask_size: u8,
 
@@ -107,17 +107,17 @@ pub struct Settings {
     #[arg(long, value_name = "DOMAIN", default_value = ports_and_paths::CLUSTER_DOMAIN)]
     pub cluster_domain: String,
 
-    /// DNS servers for pods, separated by commas. Each node serves an address within --service-cidr itself; any other
+    /// DNS servers for pods, separated by commas. An address within --service-cidr is served by each node; any other
     /// address must be your own server [default: the tenth address of --service-cidr, if this machine has a proxy]
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     pub cluster_dns: Vec<IpAddr>,
 
-    /// File with this machine's own DNS resolvers, to which other names are forwarded [default: /etc/resolv.conf; for
-    /// pods without cluster DNS, the upstream servers of systemd-resolved]
+    /// File listing the DNS resolvers to which queries for non-cluster names are forwarded [default: /etc/resolv.conf;
+    /// for pods without cluster DNS, the upstream servers of systemd-resolved]
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub resolv_conf: Option<PathBuf>,
 
-    /// Container runtime of this node
+    /// Container runtime to use on this node
     #[arg(long, value_enum, default_value_t = RuntimeChoice::Auto)]
     pub runtime: RuntimeChoice,
 
@@ -125,11 +125,11 @@ pub struct Settings {
     #[arg(long, value_name = "PATH", default_value = DOCKER_SOCKET, value_parser = absolute())]
     pub docker_socket: PathBuf,
 
-    /// Static binary that holds a pod's namespaces open, instead of the built-in one
+    /// Static binary to use instead of the built-in one to hold a pod's namespaces open
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub pause_binary: Option<PathBuf>,
 
-    /// How Service traffic is balanced in the kernel
+    /// Kernel mechanism used to load-balance Service traffic
     #[arg(long, visible_alias = "mode", value_enum, default_value_t = ProxyChoice::Auto)]
     pub proxy_mode: ProxyChoice,
 
@@ -138,7 +138,7 @@ pub struct Settings {
     #[arg(long)]
     pub always_tunnel: bool,
 
-    /// Keep service rules and routes when stopping, so that Services work during a restart
+    /// Keep Service rules and routes on shutdown, so that Services keep working during a restart
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, value_name = "BOOL")]
     pub keep_rules: bool,
 
@@ -146,13 +146,13 @@ pub struct Settings {
     #[arg(long, env = "FORESTAY_NETWORK_POLICIES", default_value_t = true, action = clap::ArgAction::Set, value_name = "BOOL")]
     pub network_policies: bool,
 
-    /// Number of hollow nodes, which run pods on a fake runtime, for load tests
+    /// Number of hollow nodes to start for load tests. Hollow nodes run pods on a fake runtime
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub hollow_nodes: usize,
 
     /// Lease age at which a node becomes NotReady; nodes renew their lease four times per period. Must be the same on
-    /// masters and nodes. With several masters use at least 12, the time needed to fail over from a master that lost
-    /// power
+    /// masters and nodes. With several masters, use at least 12 seconds, the time needed to fail over from a master
+    /// that lost power
     #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u64>, default_value_t = 40)]
     pub node_grace_seconds: u64,
 
@@ -178,7 +178,7 @@ pub struct Settings {
     pub machine_version_max: Option<u32>,
 
     /// How long to wait, once all masters run a newer build, before the store upgrades its state machine, such as 24h;
-    /// 0s means immediately. Until then a downgrade to the previous build is possible
+    /// 0s means immediately. Until then, a downgrade to the previous build is possible
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration::parse)]
     pub finalize_upgrade_after: Duration,
 
@@ -222,7 +222,7 @@ pub struct Ports {
     /// Loopback port for the node's API proxy, which fails over between the masters
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::API_PROXY.default)]
     pub failover_port: u16,
-    /// Port of the store, if it runs as a separate process
+    /// Port for the store, if it runs as a separate process
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::STORE_CLIENT.default)]
     pub store_port: u16,
     /// Port for store traffic between masters
@@ -237,10 +237,10 @@ pub struct Ports {
     /// Port on which the service proxy serves /healthz over plain HTTP, for load balancers
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::PROXY_HEALTH.default)]
     pub proxy_health_port: u16,
-    /// Diagnostics port of the controllers
+    /// Diagnostics port for the controllers
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::CONTROLLERS.default)]
     pub controllers_port: u16,
-    /// Diagnostics port of the scheduler
+    /// Diagnostics port for the scheduler
     #[arg(long, value_name = "PORT", default_value_t = ports_and_paths::SCHEDULER.default)]
     pub scheduler_port: u16,
 }
@@ -395,7 +395,7 @@ impl Settings {
             let shortest = network.prefix_len().max(16);
             ensure!(
                 (shortest..=28).contains(&mask_size),
-                "--node-cidr-mask-size {mask_size} does not fit --pod-cidr {network}: use {shortest} to 28"
+                "--node-cidr-mask-size {mask_size} does not fit --pod-cidr {network}: use a value from {shortest} to 28"
             );
         }
         ensure!(
@@ -405,7 +405,7 @@ impl Settings {
         for family in services.families() {
             ensure!(
                 pods.of(family).is_some(),
-                "--service-cidr has {family} addresses, but --pod-cidr {pods} has none: add a network for pods"
+                "--service-cidr has {family} addresses, but --pod-cidr {pods} has none: add a matching range for pods"
             );
         }
         ensure!(
@@ -486,7 +486,7 @@ impl Settings {
     pub fn pause_binary(&self) -> Option<PathBuf> {
         let path = self.pause_binary.clone()?;
         if !path.is_file() {
-            warn!(path = %path.display(), "--pause-binary does not exist; using the built-in pause binary");
+            warn!(path = %path.display(), "--pause-binary does not exist; falling back to the built-in pause binary");
             return None;
         }
         Some(path)

@@ -92,7 +92,7 @@ impl SharedFlags for Settings {
                 "{name} is a per-machine setting: set it in each machine's configuration file"
             );
             if let Some((_, why)) = FIXED.iter().find(|(fixed, _)| *fixed == name.as_str()) {
-                bail!("{name} cannot change, because {why}: a different value requires a new cluster");
+                bail!("{name} cannot be changed because {why}: a different value requires a new cluster");
             }
             ensure!(
                 value.len() <= VALUE_BYTES_MAX && !value.contains(char::is_control),
@@ -107,7 +107,10 @@ impl SharedFlags for Settings {
 
     fn check_start(&self, machine: Machine) -> Result<()> {
         GRAMMAR.clone().try_get_matches_from(self.cluster_flags()).map_err(|error| {
-            anyhow!("{}; change settings that depend on each other in one command", flag_values::summary(&error))
+            anyhow!(
+                "{}; use a single command to change settings that depend on each other",
+                flag_values::summary(&error)
+            )
         })?;
         self.check(&[])?;
         if !machine.is_node() {

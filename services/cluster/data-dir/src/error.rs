@@ -63,10 +63,10 @@ pub enum Error {
     )]
     NotPrivate(PathBuf, u32, u32),
     #[error(
-        "{0} contains a witness: start it with `forestay witness`, or remove it with `forestay members --remove` on a master and `forestay reset --witness` here"
+        "{0} contains witness data: start it with `forestay witness`, or remove it with `forestay members --remove` on a master and `forestay reset --witness` here"
     )]
     HasWitness(PathBuf),
-    #[error("the file has format {0}, but this build supports {1}")]
+    #[error("the file uses format version {0}, but this build supports {1}")]
     UnknownFormat(u32, u32),
     #[error("the build {0:?} is not a SHA-256 digest")]
     InvalidDigest(String),

@@ -56,7 +56,7 @@ pub struct NodeAddresses(pub Vec<IpAddr>);
 pub enum AddressesError {
     #[error("{part:?} is not an IP address such as 10.0.0.7")]
     Invalid { part: String },
-    #[error("{other} and {address} are of the same IP family: use one of each")]
+    #[error("{other} and {address} are in the same IP family: use one of each")]
     SameFamily { other: IpAddr, address: IpAddr },
 }
 

@@ -34,7 +34,11 @@ pub fn settle(directories: &Directories, given: &mut Option<String>) -> Result<(
         );
     }
     if given.is_none() && name != host::host_name() {
-        info!(node = name, host = host::host_name(), "this machine keeps its node name although its host name differs");
+        info!(
+            node = name,
+            host = host::host_name(),
+            "this machine is keeping its node name although its host name differs"
+        );
     }
     *given = Some(name);
     Ok(())

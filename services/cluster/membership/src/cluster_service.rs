@@ -203,7 +203,7 @@ impl ClusterService {
             None => return Ok(()),
         };
         Err(Status::permission_denied(format!(
-            "{address} is the address {owner}, and this machine connects from {source}: pass its own address with --advertise-address"
+            "{address} is the address {owner}, and this machine is connecting from {source}: pass its own address with --advertise-address"
         )))
     }
 }
@@ -222,13 +222,15 @@ fn is_own_address(address: IpAddr, source: IpAddr, renewed: Option<&PeerCertific
         return Ok(true);
     }
     let refused = |why: &str| {
-        Err(Status::permission_denied(format!("this machine connects from {source} and advertises {address}: {why}")))
+        Err(Status::permission_denied(format!(
+            "this machine is connecting from {source} but advertises {address}: {why}"
+        )))
     };
     if address.is_unspecified() || address.is_multicast() || (address.is_loopback() && !source.is_loopback()) {
-        return refused("pass an address that the masters can reach with --advertise-address");
+        return refused("set --advertise-address to an address that the masters can reach");
     }
     if !address.is_loopback() && renewed.is_some_and(|present| !present.is_valid_for(&address.to_string())) {
-        return refused(&format!("for a new address that the master cannot see, {JOIN_AGAIN}"));
+        return refused(&format!("to use a new address that the master cannot see, {JOIN_AGAIN}"));
     }
     Ok(false)
 }
@@ -417,7 +419,7 @@ impl Cluster for ClusterService {
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         require_administrator(&request)?;
         let store = self.local.store.as_ref().ok_or_else(|| {
-            Status::unimplemented("the store runs in another process: use `etcdctl snapshot save` there")
+            Status::unimplemented("the store is running in another process: use `etcdctl snapshot save` there")
         })?;
         let pieces = store.snapshot().await?.map_ok(|sent| SnapshotResponse {
             piece: sent.blob,

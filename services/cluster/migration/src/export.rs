@@ -53,7 +53,7 @@ pub async fn export(
     providers: Option<PathBuf>,
     kube_apiserver_flags: impl FnOnce() -> Result<Vec<String>>,
 ) -> Result<String> {
-    ensure!(!to.exists(), "--to {} exists: choose a new directory", to.display());
+    ensure!(!to.exists(), "--to {} already exists: choose a new directory", to.display());
     let name = to.file_name().with_context(|| format!("--to {} is not a valid directory name", to.display()))?;
     let keyring = Keyring::load(&options.local.directories().pki())?;
     ensure!(
@@ -72,7 +72,9 @@ pub async fn export(
     } else if fs::read_to_string(options.local.directories().known_stores())
         .is_ok_and(|known| known.lines().count() > 1)
     {
-        warn!("the export has only the writes that reached this master: it must be the one that was stopped last");
+        warn!(
+            "the export contains only the writes that reached this master: it must be the last master that was stopped"
+        );
     }
     let backup = contents::open(&copy)?;
     let encryption = encryption_configuration(&backup.keys, providers.as_deref())?;

@@ -50,7 +50,7 @@ const DNS_SERVICE: &str = "/registry/services/kube-system/kube-dns";
 /// The flags of `forestay import`.
 #[derive(Clone, Debug, Args)]
 pub struct ImportFlags {
-    /// A snapshot of the cluster's etcd, the data directory of a stopped member, or a k3s SQLite database
+    /// Source to import: an etcd snapshot, the data directory of a stopped member, or a k3s SQLite database
     #[arg(long, value_name = "PATH", required_unless_present = "k3s")]
     pub from: Option<PathBuf>,
 
@@ -58,11 +58,11 @@ pub struct ImportFlags {
     #[arg(long, value_name = "FOLDER", conflicts_with_all = ["pki", "manifests"])]
     pub k3s: Option<PathBuf>,
 
-    /// Directory with kubeadm's certificates and keys
+    /// Directory containing kubeadm's certificates and keys
     #[arg(long, value_name = "FOLDER", default_value = "/etc/kubernetes/pki")]
     pub pki: PathBuf,
 
-    /// Directory with the kube-apiserver and kube-controller-manager manifests, from which their flags are read
+    /// Directory containing the kube-apiserver and kube-controller-manager manifests, from which their flags are read
     #[arg(long, value_name = "FOLDER", default_value = "/etc/kubernetes/manifests")]
     pub manifests: PathBuf,
 
@@ -246,7 +246,7 @@ impl Found {
         let (refused, more) = (self.refused, if self.refused > LISTED_MAX { "\n  ..." } else { "" });
         ensure!(
             refused == 0,
-            "{refused} keys cannot be imported, and nothing was changed. Delete or repair them in Kubernetes, or skip \
+            "{refused} keys cannot be imported, so nothing was changed. Delete or repair them in Kubernetes, or skip \
              them with --leave-out:\n  {}{more}",
             self.reasons.join("\n  ")
         );
@@ -334,7 +334,7 @@ impl Converter {
         if let Some(address) = key.strip_prefix(keys::MASTER_LEASES) {
             warn!(
                 address,
-                "this kube-apiserver ran less than 15 s before the snapshot: if it kept running, its later writes are missing"
+                "this kube-apiserver was running less than 15 s before the snapshot: if it kept running, its later writes are missing"
             );
         }
         if is_record(&key) || self.leave_out.iter().any(|prefix| key.starts_with(prefix)) {

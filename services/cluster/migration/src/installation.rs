@@ -57,7 +57,10 @@ impl Keys {
         let authority = |name: &str| {
             let (certificate, key) = (read(folder, &format!("{name}.crt"))?, read(folder, &format!("{name}.key"))?);
             if certificate.matches("BEGIN CERTIFICATE").count() > 1 {
-                warn!(file = format!("{name}.crt"), "only the first certificate in this file is trusted from now on");
+                warn!(
+                    file = format!("{name}.crt"),
+                    "only the first certificate in this file will be trusted from now on"
+                );
             }
             Ca::import(&certificate, &key, now).with_context(|| using(&format!("{name}.crt and {name}.key")))
         };

@@ -18,9 +18,9 @@ pub enum Error {
     Io(#[from] io::Error),
     #[error(transparent)]
     Tls(#[from] process_runtime::tls::Error),
-    #[error("the current CA is also named {0}: provide a CA with another subject")]
+    #[error("the current CA is also named {0}: provide a CA with a different subject")]
     SameSubject(String),
-    #[error("{0} has the key of a retired CA: provide a CA with a new key")]
+    #[error("{0} uses the same key as a retired CA: provide a CA with a new key")]
     RetiredKey(String),
     #[error("{0} uses the same key as another CA: the old and new cluster and store CAs each need their own key")]
     SharedKey(String),

@@ -13,7 +13,7 @@ pub struct UpgradeFlags {
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, value_name = "BOOL")]
     pub allow_upgrades: bool,
 
-    /// PEM file with Ed25519 public keys. Only builds signed with a matching key are accepted
+    /// PEM file containing Ed25519 public keys. Only builds signed with a matching key are accepted
     #[arg(long, value_name = "FILE")]
     pub upgrade_public_key: Option<PathBuf>,
 }

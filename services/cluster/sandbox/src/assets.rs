@@ -24,7 +24,7 @@ pub struct EnvtestFlags {
 /// Returns the folder's absolute path. Replaces links, and no other files.
 pub fn write(flags: &EnvtestFlags) -> Result<PathBuf> {
     let made = fs::create_dir_all(&flags.to).and_then(|()| flags.to.canonicalize());
-    let folder = made.with_context(|| format!("cannot create --to {}", flags.to.display()))?;
+    let folder = made.with_context(|| format!("cannot create the --to directory {}", flags.to.display()))?;
     let program = env::current_exe().context("cannot find the forestay binary")?;
     let is_file = |name: &str| fs::symlink_metadata(folder.join(name)).is_ok_and(|found| !found.is_symlink());
     for name in [ETCD, KUBE_APISERVER] {

@@ -28,10 +28,10 @@ const YEARS_MAX: u64 = 5;
 
 #[derive(Args)]
 pub struct AdvanceFlags {
-    /// Time to skip, such as 90s or 30d
+    /// Amount of time to skip, such as 90s or 30d
     #[arg(value_name = "DURATION", value_parser = user_time::duration::parse)]
     by: Duration,
-    /// The sandbox's kubeconfig
+    /// Path to the sandbox's kubeconfig
     #[arg(long, env = "KUBECONFIG", value_name = "FILE")]
     kubeconfig: PathBuf,
 }
@@ -76,7 +76,7 @@ pub async fn serve(listener: UnixListener) -> io::Error {
 fn advance(by: Duration) -> String {
     if clock::ahead().unsigned_abs() + by > Duration::from_secs(YEARS_MAX * 365 * 24 * 3600) {
         return format!(
-            "{REFUSED}a sandbox can skip {YEARS_MAX} years in total: use a shorter duration, or start a new sandbox"
+            "{REFUSED}a sandbox can skip at most {YEARS_MAX} years in total: use a shorter duration, or start a new sandbox"
         );
     }
     clock::advance(by);

@@ -19,7 +19,7 @@ pub struct Flags {
     /// Data directory. If it is an envtest temporary directory, the data stays in memory
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: PathBuf,
-    /// Where to serve clients: a loopback address, such as http://127.0.0.1:2379
+    /// Loopback URL on which to serve clients, such as http://127.0.0.1:2379
     #[arg(long, value_name = "URL")]
     listen_client_urls: String,
     /// Has no effect: the store has only one member

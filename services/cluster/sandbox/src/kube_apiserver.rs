@@ -41,13 +41,13 @@ const ALWAYS_ON: [&str; 5] = [
 #[command(mut_arg("enable_admission_plugins", |flag| flag.value_parser(ValueParser::string())))]
 #[command(mut_arg("authorization_mode", |flag| flag.help("Authorization modes: RBAC, Node, AlwaysAllow [default: AlwaysAllow]")))]
 pub struct Flags {
-    /// URL of the store, with http://
+    /// URL of the store; must start with http://
     #[arg(long, value_name = "URL")]
     etcd_servers: String,
-    /// Directory with apiserver.crt and apiserver.key
+    /// Directory containing apiserver.crt and apiserver.key
     #[arg(long, value_name = "FOLDER")]
     cert_dir: PathBuf,
-    /// CA for client certificates
+    /// CA file for verifying client certificates
     #[arg(long, value_name = "FILE")]
     client_ca_file: Option<PathBuf>,
     /// Address to listen on
@@ -59,16 +59,16 @@ pub struct Flags {
     /// Address of this server in the kubernetes Service, unless it is loopback
     #[arg(long, value_name = "ADDRESS")]
     advertise_address: Option<IpAddr>,
-    /// Address range for Services, or one of each IP family
+    /// Address range for Services, or one range per IP family
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.0.0.0/24")]
     service_cluster_ip_range: Cidrs,
-    /// Admission plugins to turn off
+    /// Admission plugins to disable
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     disable_admission_plugins: Vec<String>,
     /// Privileged containers are always allowed
     #[arg(long = "allow-privileged", value_name = "BOOL", value_parser = ["true"], num_args = 0..=1, require_equals = true)]
     _allow_privileged: Option<String>,
-    /// Has no effect: the keys of service account tokens are in the store, and published at /openid/v1/jwks
+    /// Has no effect: the keys for service account tokens are in the store, and published at /openid/v1/jwks
     #[arg(long, value_name = "FILE")]
     service_account_key_file: Vec<PathBuf>,
     /// Has no effect: the signing key is in the store
@@ -141,7 +141,10 @@ impl Flags {
         for name in &on {
             let is_known =
                 [&OPTIONAL_ADMISSION_PLUGINS[..], &ADMISSION_PLUGINS, &ALWAYS_ON].concat().contains(&name.as_str());
-            ensure!(is_known, "--enable-admission-plugins: Forestay has no plugin {name}: remove it from the list");
+            ensure!(
+                is_known,
+                "--enable-admission-plugins: Forestay has no plugin named {name}: remove it from the list"
+            );
             ensure!(
                 !off.contains(name),
                 "{name} is in both --enable-admission-plugins and --disable-admission-plugins"
@@ -150,7 +153,7 @@ impl Flags {
         for name in &off {
             ensure!(
                 OPTIONAL_ADMISSION_PLUGINS.contains(&name.as_str()),
-                "--disable-admission-plugins: {name} cannot be turned off; these can: {}",
+                "--disable-admission-plugins: {name} cannot be turned off; these plugins can: {}",
                 OPTIONAL_ADMISSION_PLUGINS.join(", ")
             );
         }

@@ -50,14 +50,14 @@ pub struct SandboxFlags {
     /// Number of fake nodes
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(..=NODES_MAX))]
     nodes: u16,
-    /// Start with the objects and nodes of this backup, without the values of Secrets
+    /// Start with the objects and nodes in this backup, excluding Secret values
     #[arg(long, value_name = "FOLDER", conflicts_with = "nodes")]
     from: Option<PathBuf>,
     /// EncryptionConfiguration of the backed-up cluster, used to decrypt its objects
     #[arg(long, value_name = "FILE", requires = "from")]
     encryption_provider_config: Option<PathBuf>,
-    /// Command to run with KUBECONFIG set; the sandbox exits with its exit code [default: print the kubeconfig's path
-    /// and run until interrupted]
+    /// Command to run with KUBECONFIG set; the sandbox exits with the command's exit code [default: print the
+    /// kubeconfig's path and run until interrupted]
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -150,7 +150,8 @@ async fn create(flags: &SandboxFlags, folder: &Path, kubeconfig: &Path) -> Resul
         None => Nodes::numbered(flags.nodes),
         Some(backup) => {
             let loaded = from_backup::load(backup, flags.encryption_provider_config.clone(), folder, &member).await;
-            let (nodes, service_cidr) = loaded.with_context(|| format!("cannot read --from {}", backup.display()))?;
+            let (nodes, service_cidr) =
+                loaded.with_context(|| format!("cannot read the --from backup {}", backup.display()))?;
             options.service_cidr = service_cidr.unwrap_or(options.service_cidr);
             nodes
         }

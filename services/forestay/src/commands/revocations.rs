@@ -45,7 +45,7 @@ pub enum RevocationsAction {
         #[command(flatten)]
         caller: Caller,
 
-        /// Name from the list of revocations, or a PEM file
+        /// Revocation to remove: a name from the revocation list, or a PEM file
         #[arg(value_name = "CERTIFICATE")]
         name: String,
     },

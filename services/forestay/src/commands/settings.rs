@@ -36,7 +36,7 @@ enum Action {
         #[command(flatten)]
         caller: Caller,
 
-        /// The name of a flag and its value, such as eviction-seconds=60
+        /// Settings to change, each given as a flag name and a value, such as eviction-seconds=60
         #[arg(value_name = "NAME=VALUE", required = true)]
         pairs: Vec<String>,
     },
@@ -45,7 +45,7 @@ enum Action {
         #[command(flatten)]
         caller: Caller,
 
-        /// Names of the settings
+        /// Names of the settings to reset
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
     },
@@ -107,7 +107,7 @@ async fn change(caller: Caller, values: Values) -> Result<String> {
     }
     if changed.iter().any(|setting| setting.effect() != Effect::Live) {
         text.push_str(
-            "Affected processes will restart; pods keep running. Run `forestay settings list` to see the progress.\n",
+            "Affected processes will restart; pods will keep running. Run `forestay settings list` to see the progress.\n",
         );
     }
     Ok(text)
@@ -117,7 +117,9 @@ async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> R
     let answered = tokio::time::timeout(TIMEOUT, call).await.context("the master is not responding")?;
     answered.map(Response::into_inner).map_err(|status| match status.code() {
         Code::InvalidArgument | Code::AlreadyExists => anyhow!("nothing was changed: {}", status.message()),
-        Code::Unimplemented if status.message().is_empty() => anyhow!("the master runs an older version: upgrade it"),
+        Code::Unimplemented if status.message().is_empty() => {
+            anyhow!("the master is running an older version: upgrade it")
+        }
         _ => anyhow!("request to the master failed: {}", status_text(&status)),
     })
 }

@@ -27,12 +27,12 @@ pub enum SigningKeysAction {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Remove a key that no longer signs. Its tokens become invalid immediately
+    /// Remove a key that is no longer used for signing. Tokens signed with it become invalid immediately
     Remove {
         #[command(flatten)]
         settings: Settings,
 
-        /// ID of the key
+        /// ID of the key to remove
         #[arg(value_name = "ID")]
         id: String,
     },

@@ -48,7 +48,7 @@ impl Plan {
             || !matches!(settings.proxy_mode, ProxyChoice::Recording | ProxyChoice::None);
         ensure!(
             nodes <= 1 || !shares_kernel,
-            "--nodes {nodes} would share one Docker and one packet filter: use --runtime fake with --proxy-mode recording, or one node per machine"
+            "--nodes {nodes} would share one Docker daemon and one packet filter: use --runtime fake with --proxy-mode recording, or one node per machine"
         );
         let first_peer = settings.local().peer_url();
         let all: Vec<Settings> = (0..masters).map(|index| master_settings(settings, index)).collect::<Result<_>>()?;
@@ -124,7 +124,7 @@ fn shift_ports(ports: &Ports, index: usize) -> Result<Ports> {
             "port 0 cannot be used with several processes, because they need to know each other's ports"
         );
         let shifted = port.checked_add(by);
-        shifted.ok_or_else(|| anyhow::anyhow!("port {port} plus {by} is above 65535: choose a lower one"))
+        shifted.ok_or_else(|| anyhow::anyhow!("port {port} plus {by} is above 65535: choose a lower port"))
     };
     Ok(Ports {
         api_port: shift(ports.api_port)?,

@@ -94,10 +94,10 @@ impl Supervisor {
         error!(%kind, name, how, "exited and will not be restarted automatically");
         let left = self.of_kind(kind).filter(|process| process.ended.is_none()).count();
         if !can_continue(kind, left, all) {
-            bail!("{kind} {name} exited ({how}), and {left} of {all} are too few to continue");
+            bail!("{kind} {name} exited ({how}), and the remaining {left} of {all} are too few to continue");
         }
         let restart = format!("kill -HUP {}", std::process::id());
-        info!(left, of = all, restart, "the cluster keeps running");
+        info!(left, of = all, restart, "the cluster is still running");
         Ok(())
     }
 

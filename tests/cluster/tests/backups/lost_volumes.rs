@@ -37,7 +37,7 @@ async fn last_copy_outlives_retention_and_a_new_claim_of_the_same_name() {
     machine.refuses(restore, "copies of 3 volumes");
     machine.run(&format!("{restore} --volume={}", uids[0])).unwrap();
     assert_eq!(fs::read_to_string(directory.join("rows")).unwrap(), "wanted");
-    machine.refuses("backups --give-up-volume=other", "keeps a last copy");
+    machine.refuses("backups --give-up-volume=other", "retains the last copy");
     machine.run(&format!("backups --give-up-volume={}", uids[1])).unwrap();
     eventually("a backup has only the current volume", || async {
         let manifest = fs::read_to_string(format!("{}/backup.json", machine.backups("").pop()?.1)).ok()?;

@@ -87,7 +87,7 @@ async fn lost_nodes_claim_moves(cluster: &mut Cluster<'_>) {
     fs::write(cluster.testbed.machine("m1").path("/run/policy.json"), policy.to_string()).unwrap();
     until_stay_says(cluster, "apply -f /run/policy.json", &["created"]).await;
     until_stay_says(cluster, "label pv --all a=b --dry-run=server", &["pinned"]).await;
-    assert!(forestay(cluster, "m1", MOVE).unwrap_err().contains("repeat the command"));
+    assert!(forestay(cluster, "m1", MOVE).unwrap_err().contains("run the command again"));
     until_stay_says(cluster, "delete -f /run/policy.json", &["deleted"]).await;
     eventually("the move is finished", || std::future::ready(forestay(cluster, "m1", MOVE).ok())).await;
 

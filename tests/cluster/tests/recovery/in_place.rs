@@ -88,7 +88,7 @@ async fn restore_in_place_keeps_volumes_ranges_and_the_replaced_state() {
 
     fs::write(directories.store().join("IDENTITY"), "damaged").unwrap();
     let output = master.run(&["restore", &replaced, "--replace"]);
-    let moved = Path::new(output.split_once("as they are: ").unwrap().1.lines().next().unwrap());
+    let moved = Path::new(output.split_once("keys unchanged: ").unwrap().1.lines().next().unwrap());
     assert!(moved.join("store/IDENTITY").exists() && moved.join("pki/ca.key").exists());
     start(&mut master, &["up"]);
     assert_has_all(&master.settings, &["late".to_owned()]).await;

@@ -190,7 +190,7 @@ fn empty_list(flag: &Arg) -> Result<Vec<String>, String> {
     let has_default = flag.get_default_values().iter().any(|value| !value.is_empty());
     let accepts_empty = is_comma_separated(flag) && flag_values::check(flag, "").is_ok();
     match (has_default, accepts_empty) {
-        (true, false) => Err("an empty list is not valid here: give a value, or remove the key".to_owned()),
+        (true, false) => Err("an empty list is not valid here: specify a value, or remove the key".to_owned()),
         (false, false) => Ok(Vec::new()),
         // An empty value would become one empty element.
         (false, true) if matches!(flag.get_action(), ArgAction::Append) => Ok(Vec::new()),

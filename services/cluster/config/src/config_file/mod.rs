@@ -138,7 +138,7 @@ fn missing_entries(grammar: &Command, given: &ArgMatches) -> Result<Vec<Entry>> 
     let (keys, mut latest) = (Keys::new(), BTreeMap::new());
     for path in paths {
         let text = read(&path).with_context(|| {
-            format!("cannot read the configuration {} (use --config to choose another file)", path.display())
+            format!("cannot read the configuration file {} (use --config to choose another file)", path.display())
         })?;
         latest.extend(keys.entries(&text, &path, name)?.into_iter().map(|entry| (entry.key.clone(), entry)));
     }
@@ -154,7 +154,7 @@ fn read(path: &Path) -> Result<String> {
     // A pipe would be empty then, or never end.
     ensure!(
         found.is_file() || path.canonicalize().is_ok_and(|real| real == Path::new("/dev/null")),
-        "the path must be a regular file, because a running process reads it again"
+        "the path must be a regular file, because a running process rereads it"
     );
     ensure!(found.len() <= FILE_BYTES_MAX, "the file is larger than {} KiB", FILE_BYTES_MAX >> 10);
     Ok(user_files::text::read(path)?)
@@ -162,7 +162,8 @@ fn read(path: &Path) -> Result<String> {
 
 /// The file, then its drop-ins by name. One that was named must exist, unless it has drop-ins.
 fn files(named: Option<&Path>) -> Result<Vec<PathBuf>> {
-    let file = std::path::absolute(named.unwrap_or(Path::new(DEFAULT_PATH))).context("cannot find --config")?;
+    let file =
+        std::path::absolute(named.unwrap_or(Path::new(DEFAULT_PATH))).context("cannot find the --config file")?;
     let folder = file.with_added_extension("d");
     let mut paths = Vec::new();
     // What is out of reach must not pass for absent: a link to a disk that is not mounted, or another user's folder for a

@@ -39,7 +39,7 @@ pub fn run(local: &LocalMachine, ReconnectFlags { masters }: &ReconnectFlags) ->
         folders.iter().map(|folder| folder.root.as_path()).chain(witness.as_ref().map(Files::folder)).collect();
     ensure!(
         !folders.is_empty(),
-        "{} contains no master, node or witness, or is not readable: run this command as root with the correct --data-dir",
+        "{} contains no master, node or witness data, or is not readable: run this command as root with the correct --data-dir",
         local.data_dir.display()
     );
     for folder in folders {

@@ -13,7 +13,7 @@ pub struct JoinFlags {
     #[arg(long, value_name = "ADDRESS")]
     pub join: Option<String>,
 
-    /// The token from `forestay token create`
+    /// Join token printed by `forestay token create`
     #[arg(long, value_name = "TOKEN", env = "FORESTAY_TOKEN", hide_env_values = true)]
     pub token: Option<Token>,
 }

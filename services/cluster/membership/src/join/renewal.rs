@@ -93,7 +93,7 @@ async fn watch_for_other_ca(node: &NodeOptions, target: Option<(&str, &Token)>) 
         if let Some((address, token)) = target
             && rejoin::is_needed(&node.local, &master_url(address, API.default), token).await
         {
-            restart::request("the masters use another CA; rejoining with the node's token");
+            restart::request("the masters use a different CA; rejoining with the node's token");
         } else if !is_logged && let Some(master) = master_with_other_ca(node, target).await {
             error!(
                 master,
@@ -154,7 +154,7 @@ pub async fn renew(node: &NodeOptions) -> Result<()> {
     let validity = own.validity()?;
     ensure!(
         !validity.is_due(Timestamp::now()),
-        "the new certificate is dated {}: correct the clock of the master or of this machine",
+        "the new certificate is dated {}: correct the clock on the master or on this machine",
         validity.issued
     );
     Ok(())

@@ -119,7 +119,7 @@ pub enum TokenError {
     #[error("the token {id} is for a {expected}, but this machine is joining as a {kind}: create a matching token with `forestay token create{}` on a master", flag(.kind))]
     WrongKind { id: String, expected: MachineKind, kind: MachineKind },
     #[error(
-        "the token {0} was modified, or was not created by a master of version 0.3 or later with the current CA: create a new one with `forestay token create --for {1}` on such a master"
+        "the token {0} was modified, or was not created by a master running version 0.3 or later with the current CA: create a new one with `forestay token create --for {1}` on such a master"
     )]
     Unsealed(String, MachineKind),
     #[error(

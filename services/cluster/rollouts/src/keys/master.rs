@@ -206,7 +206,7 @@ impl Follower<'_> {
         info!(generation = newer.generation, stage = newer.stage.describe(), "adopted a new keyring");
         // It was no member yet when the others began to use the key. Its caches may lack Secrets.
         if newer.active_key().is_some_and(|key| !own.secrets_keys.contains(key)) {
-            restart::request_in_turn("the encryption key was rotated while this master joined");
+            restart::request_in_turn("the encryption key was rotated while this master was joining");
         }
         Ok(())
     }

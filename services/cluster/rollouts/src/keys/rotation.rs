@@ -168,7 +168,9 @@ where
         };
         match status.code() {
             Code::AlreadyExists | Code::PermissionDenied => bail!("{}", status.message()),
-            Code::Unimplemented => bail!("the master runs an older version: upgrade it, or use that version's command"),
+            Code::Unimplemented => {
+                bail!("the master is running an older version: upgrade it, or use that version's command")
+            }
             _ if began.elapsed() < patience.max(CALL_TIMEOUT) => sleep(2 * POLL_MIN).await,
             _ => bail!(
                 "the rotation timed out:\n  the API fails: {}\nit continues when this master is available; `stay status` shows its progress",
@@ -182,6 +184,7 @@ where
 fn lock(local: &LocalMachine) -> Result<Flock<File>> {
     let path = local.directories().pki().join("rotation.lock");
     let file = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
-    Flock::lock(file, FlockArg::LockExclusiveNonblock)
-        .map_err(|_| anyhow!("a rotation is running on this machine: run `forestay keys status` to see its progress"))
+    Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| {
+        anyhow!("a rotation is already running on this machine: run `forestay keys status` to see its progress")
+    })
 }

@@ -35,7 +35,11 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(STEP_TIMEOUT.as_secs() / 4);
 const UPDATES_MAX: usize = 16;
 
 fn immutable(name: String) -> Pending {
-    Pending::new(Importance::Immutable, name, format!("is immutable and keeps its {CA}: delete and recreate it"))
+    Pending::new(
+        Importance::Immutable,
+        name,
+        format!("is immutable and still has its old {CA}: delete and recreate it"),
+    )
 }
 
 fn with_field(fields: String) -> Selection {

@@ -221,5 +221,5 @@ pub fn last_generation(keyring: &Keyring, until: Stage) -> u64 {
 }
 
 pub fn unfinished(rotation: Rotation) -> String {
-    format!("another rotation is unfinished: run `{}` without further flags first", rotation.command())
+    format!("another rotation is unfinished: run `{}` without additional flags first", rotation.command())
 }

@@ -96,7 +96,7 @@ pub fn pending(view: &View) -> Vec<PendingMachine> {
             report if report.generation == generation && report.reason.is_empty() => report,
             _ if view.lock_holder() == Some((id, name)) => waiting("the master is restarting"),
             report if report.generation == generation => report,
-            _ => waiting("the master has not reported yet; it may be down or run an older version"),
+            _ => waiting("the master has not reported yet; it may be down or running an older version"),
         };
         (format!("master {name}"), report)
     });

@@ -37,7 +37,7 @@ pub struct Observed {
 /// Names the field that is wrong.
 pub fn validate(spec: &UpgradeSpec) -> Result<()> {
     let UpgradeSpec { builds, timeout_seconds: timeout, min_ready_seconds: ready, .. } = spec;
-    ensure!((1..=BUILDS_MAX).contains(&builds.len()), "builds: pass one for each architecture, not {}", builds.len());
+    ensure!((1..=BUILDS_MAX).contains(&builds.len()), "builds: expected one per architecture, got {}", builds.len());
     for (index, build) in builds.iter().enumerate() {
         let architecture = &build.architecture;
         ensure!(
@@ -129,8 +129,8 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
             fail(&mut next, [failures, vec![error]].concat());
         }
         Phase::Checking => {
-            let text = "is not responding: it is down or its build does not support `stay upgrade` and must be \
-                 upgraded with a package";
+            let text = "is not responding: either it is down, or its build does not support `stay upgrade` and it \
+                 must be upgraded with a package";
             let silent = lagging(&upgrade.machines, &[State::Checked], text);
             let is_complete = silent.is_empty() || observed.waited > CHECK_TIMEOUT;
             let errors = [failures, silent, observed.problems.clone()].concat();

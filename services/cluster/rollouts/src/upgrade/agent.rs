@@ -109,7 +109,7 @@ fn run(agent: Result<Agent>) -> BoxFuture<'static, Infallible> {
 impl Agent {
     fn new(local: &LocalMachine, machine: String, builds: Builds, link: Link, options: AgentOptions) -> Result<Self> {
         if launcher::is_superseded(&builds.read()?) {
-            info!("another binary was installed: removing builds from earlier upgrades");
+            info!("another binary was installed: removing builds left by earlier upgrades");
             builds.write(Selection::default())?;
             builds.prune();
         }

@@ -84,8 +84,8 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
                 warn!(
                     installed = env!("CARGO_PKG_VERSION"),
                     build,
-                    "the master's build from `stay upgrade` runs only in its sandbox, so this is the installed binary: \
-                     if it is too old for the data, use bin/forestay from that build's archive"
+                    "the master's build installed by `stay upgrade` runs only in its sandbox, so this is the \
+                     installed binary: if it is too old for the data, use bin/forestay from that build's archive"
                 );
                 Ok(())
             }
@@ -94,7 +94,7 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
         _ if purpose == Purpose::Tool => Ok(()),
         Start::Here => Ok(()),
         Start::Current(build) => {
-            info!(program = %builds.program(build).display(), "starting the build from the last upgrade");
+            info!(program = %builds.program(build).display(), "starting the build installed by the last upgrade");
             execute(&builds, build)
         }
         Start::ReturnToGuard => process::exit(guard::START_AGAIN),

@@ -1,7 +1,12 @@
 //! Upgrades, settings changes and key rotations exclude each other, and `stay status` shows the one that runs.
 
-use std::process::{Command, Stdio};
+use std::{
+    fs,
+    process::{Command, Stdio},
+};
 
+use forestay_pki::certificates::Holder;
+use proto::forestay::cluster::v1::{GetUpgradeRequest, upgrades_client::UpgradesClient};
 use tests::{
     builds::Build,
     cluster::{admin_client, binary},
@@ -45,6 +50,11 @@ fn in_background(command: &mut Command) -> ChildProcess {
     ChildProcess(command.stdout(Stdio::null()).spawn().unwrap())
 }
 
+fn start_upgrade(master: &Master, arguments: &[&str]) -> ChildProcess {
+    let kubeconfig = master.settings.directories().admin_kubeconfig();
+    in_background(Command::new(binary("stay")).arg("--kubeconfig").arg(kubeconfig).arg("upgrade").args(arguments))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operations_exclude_each_other_and_survive_their_commands() {
     let directory = tempfile::tempdir().unwrap();
@@ -62,10 +72,21 @@ async fn operations_exclude_each_other_and_survive_their_commands() {
     m3.process.terminate();
     until_output(&m1, &SET, "tls-san is api.example").await;
     until_shown(&m1, ["Operation: settings change", "Waiting: master m3: the master has not reported"]).await;
-    let (output, code) = m1.stay(&["upgrade", &build.archive, "--dry-run"]);
-    assert!(code == Some(1) && output.contains("a settings change is in progress"), "{output}");
-    until_output(&m1, &ROTATE, "a settings change is in progress").await;
+    let mut check = start_upgrade(&m1, &[&build.archive, "--dry-run"]);
+    let mut upgrades = UpgradesClient::new(m1.settings.local().channel_as(&Holder::Admin).unwrap());
+    eventually("the upgrade is stored", async || upgrades.get(GetUpgradeRequest {}).await.ok()).await;
+    until_shown(&m1, ["Operation: settings change", "Waiting: master m3"]).await;
     m3 = Master::start_with(m3.settings.clone(), root, "m3", &[]);
+    assert!(eventually("the upgrade has waited", async || check.0.try_wait().unwrap()).await.success());
+
+    m3.process.terminate();
+    until_output(&m1, &SET, "tls-san is api.example").await;
+    until_shown(&m1, ["Operation: settings change", "Waiting: master m3"]).await;
+    let log = root.join("rotation.log");
+    let mut waiting = in_background(m1.command(&ROTATE).stderr(fs::File::create(&log).unwrap()));
+    eventually("the rotation waits", async || fs::read_to_string(&log).unwrap().find("waiting for a settings")).await;
+    m3 = Master::start_with(m3.settings.clone(), root, "m3", &[]);
+    assert!(eventually("the rotation has waited", async || waiting.0.try_wait().unwrap()).await.success());
     until_idle(&m1).await;
 
     m3.process.terminate();
@@ -79,9 +100,7 @@ async fn operations_exclude_each_other_and_survive_their_commands() {
     until_idle(&m1).await;
     assert_ne!(m1.run(&["keys", "status"]), keys);
 
-    let mut stay = Command::new(binary("stay"));
-    stay.arg("--kubeconfig").arg(m1.settings.directories().admin_kubeconfig());
-    let upgrade = in_background(stay.args(["upgrade", &build.archive, "--min-ready=50m", "--timeout=1h"]));
+    let upgrade = start_upgrade(&m1, &[&build.archive, "--min-ready=50m", "--timeout=1h"]);
     until_shown(&m1, ["Operation: upgrade\nStep: restarting master/", "has not been healthy for long enough"]).await;
     drop(upgrade);
     until_output(&m1, &SET, "is in progress: follow it with `stay upgrade --resume`").await;

@@ -66,8 +66,15 @@ impl<C: Cluster + ?Sized> Engine<C> {
     /// # Errors
     /// Returns [`Error::Busy`] if a running operation excludes this one.
     pub async fn admit(&self, operation: &dyn Operation<C>) -> Result<View, Error> {
-        let view = self.view().await?;
-        match self.running(&view) {
+        self.admit_in(self.view().await?, operation)
+    }
+
+    /// Like [`Self::admit`], with a view that the caller has read.
+    ///
+    /// # Errors
+    /// Returns [`Error::Busy`] if a running operation excludes this one.
+    pub fn admit_in(&self, view: View, operation: &dyn Operation<C>) -> Result<View, Error> {
+        match self.running(&view).filter(|(running, _)| !running.is_background(&view)) {
             Some((running, _)) if running.name() != operation.name() || !running.is_replaceable() => {
                 Err(Error::Busy { message: running.rejection(&view) })
             }
@@ -157,8 +164,11 @@ impl<C: Cluster + ?Sized> Engine<C> {
         self.commit(view, writes).await
     }
 
-    /// The published keys are compared too, because version 0.3 changes them without the record.
-    pub(crate) async fn commit(&self, view: &View, writes: Vec<Write>) -> Result<(), Error> {
+    /// Writes keys without changing the record. The published keys are compared too, because version 0.3 ignores the record.
+    ///
+    /// # Errors
+    /// Returns [`Error::Conflict`] if `view` is outdated.
+    pub async fn commit(&self, view: &View, writes: Vec<Write>) -> Result<(), Error> {
         let keys = self.operations.iter().filter_map(|operation| Some(operation.keys()?.0));
         let conditions = keys.chain([RECORD, RESTART_LOCK]).map(|key| unchanged(key, view.revision(key))).collect();
         let response = self.cluster.txn(transaction(conditions, writes)).await?;

@@ -47,6 +47,11 @@ pub trait Operation<C: Cluster + ?Sized>: Sync {
     /// Whether a new request of this kind replaces a running one, instead of being rejected.
     fn is_replaceable(&self) -> bool;
 
+    /// Whether any request may replace the running operation, because no user asked for it and it starts again by itself.
+    fn is_background(&self, _: &View) -> bool {
+        false
+    }
+
     /// The error for other requests while this operation runs. It says how to finish or stop the operation.
     fn rejection(&self, view: &View) -> String;
 

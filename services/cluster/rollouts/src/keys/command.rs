@@ -4,6 +4,7 @@ use std::{fmt::Write, time::Duration};
 
 use anyhow::{Result, bail, ensure};
 use forestay_machine::local_machine::LocalMachine;
+use forestay_operations::Operation;
 use forestay_pki::{
     certificates::Holder,
     keyring::{Keyring, Rotation},
@@ -20,6 +21,7 @@ use crate::{
     },
     plans::{
         progress::{NAME, NAMESPACE, Progress},
+        settings::SettingsChange,
         skipping::{Pending, listed},
     },
 };
@@ -51,6 +53,9 @@ pub async fn rotate(local: &LocalMachine, goal: Goal, timeout: Duration) -> Resu
     );
     let master = masters::status(local).await?;
     ensure!(master.store.is_some(), masters::NO_STORE);
+    if master.operation.as_ref().is_some_and(|running| running.name == SettingsChange.name()) {
+        eprintln!("waiting for a settings change to finish");
+    }
     // New keys would overwrite those that a running rotation has not proposed yet.
     let has_prepared_keys =
         keyring.stage.rotation().is_none() && Keyring::proposed(&local.directories().pki()).is_some();

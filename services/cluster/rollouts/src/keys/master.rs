@@ -33,7 +33,10 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::rotation::{self, Goal};
-use crate::plans::progress::{NAME, NAMESPACE, Progress, Report};
+use crate::plans::{
+    progress::{NAME, NAMESPACE, Progress, Report},
+    rotation::BACKGROUND_ID,
+};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Some are normal while the API starts.
@@ -111,7 +114,7 @@ async fn turn_encryption_on(local: &LocalMachine, store: &Member) {
         1 => keyring.stage.rotation() != Some(Rotation::Encryption),
         _ => true,
     };
-    // Each attempt blocks other operations, so failing attempts become rare.
+    // Each attempt writes to the store, so failing attempts become rare.
     let (engine, mut backoff) =
         (crate::master::engine(local, store), Backoff::new(WARNING_INTERVAL, 20 * WARNING_INTERVAL));
     while !local.certificates().keyring().is_ok_and(is_on) {
@@ -120,7 +123,7 @@ async fn turn_encryption_on(local: &LocalMachine, store: &Member) {
             continue;
         }
         let log = |step: &str| info!(step, "enabling Secret encryption");
-        if let Err(error) = rotation::run(local, rand::random(), &Goal::FirstKey, WARNING_INTERVAL, &log).await {
+        if let Err(error) = rotation::run(local, BACKGROUND_ID, &Goal::FirstKey, WARNING_INTERVAL, &log).await {
             warn!(error = format!("{error:#}"), "--secrets-encryption has not taken effect yet; retrying");
             sleep(backoff.wait()).await;
         }

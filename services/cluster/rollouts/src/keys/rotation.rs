@@ -156,7 +156,7 @@ async fn call<F>(local: &LocalMachine, patience: Duration, method: impl Fn(Clien
 where
     F: Future<Output = Result<Response<KeyRotation>, Status>>,
 {
-    let began = Instant::now();
+    let mut began = Instant::now();
     loop {
         let response = match local.channel_as(&Holder::Admin) {
             Ok(channel) => timeout(CALL_TIMEOUT, method(Client::new(channel))).await,
@@ -170,6 +170,11 @@ where
             Code::AlreadyExists | Code::PermissionDenied => bail!("{}", status.message()),
             Code::Unimplemented => {
                 bail!("the master is running an older version: upgrade it, or use that version's command")
+            }
+            // A settings change is running, which has a deadline of its own.
+            Code::FailedPrecondition => {
+                began = Instant::now();
+                sleep(POLL_MAX / 2).await;
             }
             _ if began.elapsed() < patience.max(CALL_TIMEOUT) => sleep(2 * POLL_MIN).await,
             _ => bail!(

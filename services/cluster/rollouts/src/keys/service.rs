@@ -18,6 +18,7 @@ use crate::{
     plans::{
         Engine,
         rotation::{KeyRotation, State},
+        settings,
     },
 };
 
@@ -33,7 +34,7 @@ pub fn server(local: LocalMachine) -> KeyRotationsServer<KeyRotationsService> {
 
 impl KeyRotationsService {
     fn engine(&self) -> Result<Engine, Status> {
-        let store = self.0.store.as_ref().ok_or_else(|| Status::failed_precondition(master::masters::NO_STORE))?;
+        let store = self.0.store.as_ref().ok_or_else(|| Status::unimplemented(master::masters::NO_STORE))?;
         Ok(master::engine(&self.0, store))
     }
 }
@@ -49,9 +50,14 @@ impl KeyRotations for KeyRotationsService {
         let timeout = Duration::from_millis(request.timeout_milliseconds);
         let state = State { id, last_generation, timeout, is_forced, ..State::default() };
         let operation = KeyRotation(if request.authorities { Rotation::Authorities } else { Rotation::Encryption });
-        let view = engine.admit(&operation).await?;
+        let view = engine.view().await?;
+        if settings::is_running(&view) {
+            return Err(Status::failed_precondition("a settings change is in progress: try again"));
+        }
+        let view = engine.admit_in(view, &operation)?;
         // Taking over must not drop the CAs that the running request keeps.
-        if engine.running(&view).is_some() && last_generation > State::of(&view).last_generation {
+        let takes_over = operation.current_step(&view).is_some() && !operation.is_background(&view);
+        if takes_over && last_generation > State::of(&view).last_generation {
             return Err(Error::Busy { message: operation.rejection(&view) }.into());
         }
         // Only this master has the first keyring.

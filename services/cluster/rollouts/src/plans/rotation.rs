@@ -20,6 +20,9 @@ use super::{
 /// Limit for one observation, and for this master to adopt its own proposal.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The id of the rotation that a master starts for `--secrets-encryption`.
+pub const BACKGROUND_ID: u64 = 1;
+
 pub struct KeyRotation(pub Rotation);
 
 /// The state in the engine's record. It holds no secret.
@@ -84,6 +87,10 @@ impl Operation<dyn Machines> for KeyRotation {
     /// The command can be run again on any master, with other flags.
     fn is_replaceable(&self) -> bool {
         true
+    }
+
+    fn is_background(&self, view: &View) -> bool {
+        State::of(view).id == BACKGROUND_ID
     }
 
     fn rejection(&self, _: &View) -> String {

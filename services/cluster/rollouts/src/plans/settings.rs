@@ -78,6 +78,11 @@ impl Operation<dyn Machines> for SettingsChange {
     }
 }
 
+/// `forestay settings set` returns at once, so the next command of a script waits for the change instead of being rejected.
+pub fn is_running(view: &View) -> bool {
+    SettingsChange.current_step(view).is_some()
+}
+
 pub fn changed(view: &View) -> Result<Changed, Status> {
     let stored = view.value(CHANGED_KEY).map_or_else(|| Ok(Changed::default()), serde_json::from_slice);
     stored.map_err(|error| Status::internal(format!("read {CHANGED_KEY}: {error}")))

@@ -8,7 +8,7 @@ use proto::forestay::cluster::v1::{Upgrade, upgrade::Phase};
 
 use super::{
     OPERATIONS,
-    rotation::{KeyRotation, State},
+    rotation::{BACKGROUND_ID, KeyRotation, State},
     settings::SettingsChange,
     simulation::{Fault, MACHINES, MASTERS, Registered, Simulation, WITNESS, sample_upgrade},
     upgrade,
@@ -35,6 +35,13 @@ async fn at_each_round(operation: Registered) -> Vec<Simulation> {
     }
     assert!(!clusters.is_empty());
     clusters
+}
+
+async fn abort(cluster: &Simulation) {
+    let view = cluster.view().await;
+    let mut aborted = upgrade_operation::last(&view).unwrap();
+    upgrade::fail(&mut aborted, Vec::new());
+    cluster.engines[0].commit(&view, upgrade_operation::publish(&aborted).writes).await.unwrap();
 }
 
 async fn put(cluster: &Simulation, key: &str, value: impl Into<Vec<u8>>) {
@@ -176,13 +183,55 @@ async fn restored_record_blocks_nothing() {
 #[tokio::test]
 async fn aborted_upgrade_rolls_back_one_voter_at_a_time() {
     for mut cluster in at_each_round(&RollingUpgrade).await {
-        let view = cluster.view().await;
-        let mut aborted = upgrade_operation::last(&view).unwrap();
-        upgrade::fail(&mut aborted, Vec::new());
-        let step = Next::Step(upgrade_operation::publish(&aborted), None);
-        cluster.engines[0].apply(&view, &RollingUpgrade, step).await.unwrap();
+        abort(&cluster).await;
         cluster.world.lock().machines[1].is_0_3 = true;
         assert!(cluster.finish().await.iter().all(|machine| machine.starts_with("build=0 trial=false")));
+    }
+}
+
+#[tokio::test]
+async fn crash_or_repetition_during_a_rollback_does_not_change_the_result() {
+    let rolling_back = async || {
+        let mut cluster = running_for(&RollingUpgrade, 0).await.unwrap();
+        while upgrade_operation::last(&cluster.view().await).unwrap().accepted as usize <= WITNESS {
+            cluster.round().await;
+        }
+        abort(&cluster).await;
+        cluster.world.lock().writes = 0;
+        cluster
+    };
+    let mut undisturbed = rolling_back().await;
+    let expected = undisturbed.finish().await;
+    let writes = undisturbed.world.lock().writes;
+    for fault in (0..writes).flat_map(|at| [Fault::CrashBefore, Fault::CrashAfter, Fault::Repeat].map(|it| (at, it))) {
+        let mut cluster = rolling_back().await;
+        cluster.world.lock().fault = Some(fault);
+        assert_eq!(cluster.finish().await, expected, "{fault:?}");
+    }
+}
+
+#[tokio::test]
+async fn one_upgrade_waits_for_a_settings_change() {
+    for mut cluster in at_each_round(&SettingsChange).await {
+        let view = upgrade_operation::admit(&cluster.engines[1]).await.unwrap();
+        upgrade_operation::start(&cluster.engines[1], &view, &sample_upgrade(&view)).await.unwrap();
+        assert!(matches!(upgrade_operation::admit(&cluster.engines[1]).await, Err(Error::Busy { .. })));
+        while cluster.world.lock().machines[..MASTERS].iter().any(|master| master.settings == 0) {
+            assert_eq!(cluster.engines[0].status().await.unwrap().name, "settings change");
+            cluster.round().await;
+        }
+        assert!(cluster.finish().await[..MASTERS].iter().all(|it| it.starts_with("build=1 trial=false settings=1")));
+    }
+}
+
+#[tokio::test]
+async fn background_rotation_yields_to_any_request() {
+    for &operation in OPERATIONS {
+        let (cluster, rotation) = (Simulation::new(), KeyRotation(Rotation::Encryption));
+        let step = State { id: BACKGROUND_ID, ..State::default() }.step();
+        cluster.engines[0].start(&cluster.view().await, &rotation, Some("0".to_owned()), step).await.unwrap();
+        assert!(cluster.is_running().await);
+        cluster.start(operation, 1).await.unwrap();
     }
 }
 

@@ -3,13 +3,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use forestay_operations::{Operation, Step, View, Write};
+use forestay_operations::{Error, Operation, Step, View, Write};
 use prost::Message;
 use proto::forestay::cluster::v1::{Upgrade, UpgradeReport, upgrade::Phase, upgrade_report::State};
 use tonic::Status;
 
 use super::{
-    Machines, Next,
+    Engine, Machines, Next, settings,
     upgrade::{self as plan, MASTER, Observed, WITNESS},
 };
 
@@ -39,6 +39,7 @@ impl Operation<dyn Machines> for RollingUpgrade {
         let staged = upgrade.reports.iter().filter(|report| report.state() == State::Staged).count();
         Some(match (upgrade.phase(), current(&upgrade)) {
             (Phase::Unspecified | Phase::Succeeded | Phase::Failed, _) => return None,
+            (Phase::Checking, _) if settings::is_running(view) => return None,
             (Phase::Checking, _) => "checking the machines".to_owned(),
             (Phase::Staging, _) => format!("distributing the build ({staged} of {total} machines have it)"),
             (_, None) => "checking the cluster's health".to_owned(),
@@ -98,6 +99,23 @@ pub fn last(view: &View) -> Result<Upgrade, Status> {
         plan::interrupt(&mut upgrade);
     }
     Ok(upgrade)
+}
+
+/// Like [`Engine::admit`], but one upgrade may wait for a settings change.
+pub async fn admit(engine: &Engine) -> Result<View, Error> {
+    let view = engine.view().await?;
+    if plan::is_in_progress(&last(&view)?) {
+        return Err(Error::Busy { message: RollingUpgrade.rejection(&view) });
+    }
+    if settings::is_running(&view) { Ok(view) } else { engine.admit_in(view, &RollingUpgrade) }
+}
+
+/// A waiting upgrade is stored without the record, so it survives the restarts for the settings. The driver then adopts it.
+pub async fn start(engine: &Engine, admitted: &View, upgrade: &Upgrade) -> Result<(), Error> {
+    match settings::is_running(admitted) {
+        true => engine.commit(admitted, first_step(upgrade).writes).await,
+        false => engine.start(admitted, &RollingUpgrade, None, first_step(upgrade)).await,
+    }
 }
 
 pub fn first_step(upgrade: &Upgrade) -> Step {

@@ -14,7 +14,7 @@ use apiserver_auth::revocation::NODE_USER;
 use forestay_data_dir::{builds::Builds, store::InProcessStore};
 use forestay_machine::local_machine::LocalMachine;
 use forestay_operations::{
-    Error, Next, View,
+    Error, View,
     store_records::{has_value, transaction},
 };
 use forestay_pki::{
@@ -48,10 +48,7 @@ use super::{
 };
 use crate::{
     master::{self, restarts},
-    plans::{
-        Engine,
-        upgrade_operation::{self as operation, RollingUpgrade},
-    },
+    plans::{Engine, upgrade_operation as operation},
 };
 
 pub(super) const MESSAGE_BYTES_MAX: usize = (1 << 20) + 1024;
@@ -234,7 +231,7 @@ impl Upgrades for UpgradesService {
             )));
         }
         let _only = self.uploading.try_lock().map_err(|_| Status::already_exists("another upload is in progress"))?;
-        self.engine()?.admit(&RollingUpgrade).await?;
+        operation::admit(&self.engine()?).await?;
         builds.keep_newest_files(plan::BUILDS_MAX - 1);
         builds.check_room(build.file_bytes).map_err(refused)?;
         let pieces = stream::iter([Ok(first.piece)]).chain(messages.map_ok(|message| message.piece)).boxed();
@@ -258,13 +255,13 @@ impl Upgrades for UpgradesService {
             ..Upgrade::default()
         };
         loop {
-            let view = engine.admit(&RollingUpgrade).await?;
+            let view = operation::admit(&engine).await?;
             if let Some(machine) = plan::uncommitted(&operation::last(&view)?, &upgrade.machines) {
                 return Err(Status::failed_precondition(format!(
                     "{machine} has not confirmed the last upgrade: start it, remove it, or skip it with --skip-node or --skip-witness"
                 )));
             }
-            match engine.start(&view, &RollingUpgrade, None, operation::first_step(&upgrade)).await {
+            match operation::start(&engine, &view, &upgrade).await {
                 Err(Error::Conflict) => {}
                 started => break started?,
             }
@@ -295,7 +292,8 @@ impl Upgrades for UpgradesService {
         }
         if upgrade.phase() != Phase::RollingBack {
             plan::fail(&mut upgrade, vec![format!("aborted by {user}")]);
-            engine.apply(&view, &RollingUpgrade, Next::Step(operation::publish(&upgrade), None)).await?;
+            // The record may belong to a settings change that the upgrade is waiting for.
+            engine.commit(&view, operation::publish(&upgrade).writes).await?;
         }
         Ok(Response::new(upgrade))
     }

@@ -137,15 +137,26 @@ async fn restore_from(
     let mut message = if is_replacing { saved_master::save(&options, Some(&lock)).await? } else { String::new() };
     verified.swap(&lock).map_err(|error| anyhow!("{message}{error}"))?;
     message += &format!(
-        "Restored as revision {revision}. Start this master as before (`forestay master` or `up`), then rejoin the \
-         other masters with the command printed by `forestay token create --for master \
-         --print-join-command`.\n{missing_files}"
+        "Restored as revision {revision}. Start this master as before (`forestay-start up` or `forestay-start master` \
+         for the systemd service). To rejoin any other masters, use the command printed by `forestay token create \
+         --for master --print-join-command`.\n{missing_files}"
     );
     if !manifest.copies().is_empty() {
         message += "Once the nodes are running, run `forestay restore --claims all --from` with this backup to \
              restore the claims' data.\n";
+        message.extend(describe_rename(&manifest.master, &options.local.node_name()));
     }
     Ok(message)
+}
+
+/// Volumes are tied to the name of their node.
+fn describe_rename(old: &str, new: &str) -> Option<String> {
+    (old != new).then(|| {
+        format!(
+            "The backup was taken on {old}, but this machine is named {new}. If node {old} is lost, restore each of its \
+             claims with `--claims NAMESPACE/NAME --to-node NODE` instead, then run `stay delete node {old}`.\n"
+        )
+    })
 }
 
 /// A trial runs beside pods.
@@ -254,4 +265,16 @@ async fn read_all(store: &Member) -> Result<i64> {
     let keys = store.range(RangeRequest { count_only: true, serializable: true, ..all }).await?.count;
     ensure!(keys > 0, "it is empty");
     Ok(keys)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restore_under_a_new_name_explains_how_to_move_claims() {
+        assert_eq!(describe_rename("m1", "m1"), None);
+        let note = describe_rename("m1", "m2").unwrap();
+        assert!(note.contains("--to-node") && note.contains("stay delete node m1"), "{note}");
+    }
 }

@@ -108,11 +108,11 @@ fn check_port(settings: &Settings, (port, number): (Port, u16)) -> Option<Findin
     match preflight::ports::listener(number) {
         Some(listener) if listener.name == "forestay" => None,
         Some(listener) => Some(Finding::error(
-            format!("port {number}, for the {name}, is in use by {} (pid {})", listener.name, listener.pid),
+            format!("port {number} for the {name} is in use by {} (pid {})", listener.name, listener.pid),
             format!("stop that process, or choose another port with {flag}"),
         )),
         None => Some(Finding::error(
-            format!("cannot listen on port {number} of {address}, for the {name}: {error}"),
+            format!("cannot listen on port {number} of {address} for the {name}: {error}"),
             format!("choose another port with {flag}, or another --bind-address"),
         )),
     }

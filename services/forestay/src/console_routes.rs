@@ -49,7 +49,7 @@ pub fn routes(local: LocalMachine, server: WeakServer) -> Router {
 async fn masters(local: &LocalMachine, extensions: &Extensions) -> Response {
     let user = extensions.get::<Arc<RequestContext>>();
     if !user.is_some_and(|user| is_superuser(user)) {
-        let message = format!("only the group {SYSTEM_MASTERS} may see the status of masters");
+        let message = format!("only the group {SYSTEM_MASTERS} may view the status of masters");
         return console::refusal(&Error::from_status(failure(403, "Forbidden", message)));
     }
     let (own, others) = tokio::join!(status::master_status(local), others(local));

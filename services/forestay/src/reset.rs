@@ -189,8 +189,7 @@ async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
     if settings.directories().kubelet().exists() {
         println!(
             "The node created by `forestay up` in this directory cannot run without its master. Unless you restore a \
-             backup here, run `forestay reset` before this machine joins a cluster: it removes that node's pods and \
-             keeps its volumes."
+             backup here, run `forestay reset` before this machine joins a cluster. The reset removes that node's pods but keeps its volumes."
         );
     }
     Ok(())
@@ -198,7 +197,9 @@ async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
 
 async fn save_master(settings: &Settings, membership: Membership) -> Result<()> {
     if membership == Membership::Replaced {
-        println!("This old master may have the only copy of writes that the recovered or restored cluster lacks.");
+        println!(
+            "This old master may have the only copy of writes that are missing from the recovered or restored cluster."
+        );
     }
     print!("{}", saved_master::save(&settings.backup_options(), None).await?);
     Ok(())
@@ -215,11 +216,11 @@ fn remove_data(settings: &Settings, volumes: OnReset) -> Result<()> {
     master_state::remove(&settings.data_dir)?;
     let mut kept = builds::settle_for_reset(folder)?;
     for build in &kept {
-        warn!(folder = %build.display(), "kept the binary installed by `stay upgrade`: delete it to run the installed binary");
+        warn!(folder = %build.display(), "kept the binary installed by `stay upgrade`: delete it to revert to the originally installed binary");
     }
     let backups = folder.join(DEFAULT_FOLDER);
     if backups.is_dir() && fs::remove_dir(&backups).is_err() {
-        warn!(folder = %backups.display(), "removed everything except the backups, which contain the cluster's keys and Secrets: delete them when they are no longer needed");
+        warn!(folder = %backups.display(), "removed everything except the backups, which contain the cluster's keys and Secrets: delete the backups when they are no longer needed");
         kept.push(backups);
     }
     let encryption = folder.join(forestay_migration::ENCRYPTION_CONFIG);
@@ -259,7 +260,7 @@ fn reset_kubelets(directories: &Directories, volumes: OnReset) -> Result<Vec<Pat
     for root in &roots {
         let kept = volume_data::reset(root, volumes).with_context(|| format!("cannot clean up {}", root.display()))?;
         if !kept.is_empty() {
-            println!("Kept these volumes; `forestay reset --delete-volumes` deletes them:");
+            println!("Kept these volumes (run `forestay reset --delete-volumes` to delete them):");
         }
         for volume in kept {
             println!("  {}", volume.display());
@@ -309,7 +310,7 @@ async fn find_membership(settings: &Settings, force: bool) -> Result<Membership>
         // `up --masters`: the others are in this directory, and are removed with it.
         Copies::MayBeLast(_) if settings.directories().master("m2").root.exists() => Ok(Membership::None),
         Copies::MayBeLast(stores) => bail!(
-            "no other master is responding ({}), so {} may hold the last copy of the cluster's data and keys; nothing was removed\n  to continue the cluster on this master:  forestay recover\n  to save its data:                        forestay backup --to FOLDER\n  to save it and remove only the master:   forestay reset --master-only --force\n  to delete it anyway:                     forestay reset --force",
+            "no other master is responding ({}), so {} may hold the last copy of the cluster's data and keys; nothing was removed\n  to recover the cluster on this master:   forestay recover\n  to save its data:                        forestay backup --to FOLDER\n  to save it and remove only the master:   forestay reset --master-only --force\n  to delete it anyway:                     forestay reset --force",
             stores.join(", "),
             settings.data_dir.display()
         ),

@@ -33,7 +33,9 @@ pub(crate) fn check(masters: Channel) -> kubelet::IsRevoked {
                 known.0 = Some(Instant::now());
                 match fetched {
                     Ok(list) => known.1 = list,
-                    Err(error) => debug!(%error, "cannot fetch the revoked certificates; using the last known list"),
+                    Err(error) => {
+                        debug!(%error, "cannot fetch the list of revoked certificates; using the last known list")
+                    }
                 }
             }
             known.1.refusal(&Certificate::of(&certificate)).is_some()

@@ -111,7 +111,7 @@ fn with_cluster_flags(own: Settings, files: &Files) -> Settings {
 async fn join_once(settings: &Settings, joining: &JoinFlags, files: &Files) -> Result<()> {
     if files.has_joined() {
         if joining.join.is_some() {
-            info!("--join and --token are ignored: this witness has already joined");
+            info!("ignoring --join and --token: this witness has already joined");
         }
         return Ok(());
     }

@@ -16,7 +16,7 @@ pub struct CpuFlags {
 
     /// CPUs that are never assigned exclusively, such as 0-1,8. Their count replaces the cpu value of --system-reserved
     /// and --kube-reserved
-    #[arg(long, value_name = "CPUS", value_parser = |text: &str| topology::parse(text).ok_or("expected numbers and ranges, such as 0-1,8"))]
+    #[arg(long, value_name = "CPUS", value_parser = |text: &str| topology::parse(text).ok_or("expected CPU numbers and ranges, such as 0-1,8"))]
     pub reserved_cpus: Option<CpuSet>,
 }
 

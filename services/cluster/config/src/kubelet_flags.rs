@@ -199,7 +199,7 @@ impl KubeletFlags {
         let ShutdownGrace { total, critical_pods } = self.shutdown_grace();
         ensure!(
             critical_pods <= total,
-            "--shutdown-grace-period-critical-pods {critical_pods:?} must not exceed --shutdown-grace-period {total:?}, which includes that period"
+            "--shutdown-grace-period-critical-pods {critical_pods:?} must not exceed --shutdown-grace-period {total:?}, the total grace period"
         );
         self.exclusive_cpus().map(drop)
     }

@@ -39,7 +39,10 @@ impl RegistrationFlags {
         for text in self.register_with_taints.iter().filter(|text| !text.is_empty()) {
             let taint = parse_taint(text).map_err(|why| anyhow!("--register-with-taints {text:?}: {why}"))?;
             let is_new = registration.taints.iter().all(|other| other.key != taint.key || other.effect != taint.effect);
-            ensure!(is_new, "--register-with-taints {text:?}: another taint has this key and effect: remove one");
+            ensure!(
+                is_new,
+                "--register-with-taints {text:?}: another taint has the same key and effect; remove one of them"
+            );
             registration.taints.push(taint);
         }
         Ok(registration)

@@ -395,12 +395,12 @@ impl Settings {
             let shortest = network.prefix_len().max(16);
             ensure!(
                 (shortest..=28).contains(&mask_size),
-                "--node-cidr-mask-size {mask_size} does not fit --pod-cidr {network}: use a value from {shortest} to 28"
+                "--node-cidr-mask-size {mask_size} is out of range for --pod-cidr {network}: use a value from {shortest} to 28"
             );
         }
         ensure!(
             pods.of(Family::IPv4).is_some() || mask_size == NODE_CIDR_MASK_SIZE,
-            "--node-cidr-mask-size is for IPv4, but --pod-cidr {pods} has no IPv4 range: remove the flag"
+            "--node-cidr-mask-size applies only to IPv4, but --pod-cidr {pods} has no IPv4 range: remove the flag"
         );
         for family in services.families() {
             ensure!(
@@ -608,9 +608,9 @@ pub mod tests {
         assert_eq!(checked(&only), Ok(()));
         assert_eq!(settings(&only).own_dns(), "fd00:10:96::a".parse().ok());
         for (flags, problem) in [
-            (&["--node-cidr-mask-size=15"][..], "use 16 to 28"),
-            (&["--node-cidr-mask-size=29"][..], "use 16 to 28"),
-            (&[only[0], only[1], "--node-cidr-mask-size=23"][..], "is for IPv4"),
+            (&["--node-cidr-mask-size=15"][..], "from 16 to 28"),
+            (&["--node-cidr-mask-size=29"][..], "from 16 to 28"),
+            (&[only[0], only[1], "--node-cidr-mask-size=23"][..], "only to IPv4"),
             (&both[..1], "--pod-cidr 10.244.0.0/16 has none"),
             (&["--service-cidr=fd00::/48", "--pod-cidr=fd01::/56"][..], "fd00::/48 is too large: use a /64"),
             (&["--service-cidr=fd00::/112", "--pod-cidr=fd01::/72"][..], "each node gets a /64"),

@@ -39,7 +39,7 @@ pub enum AddressError {
         "{0:?} is not a DNS name or IP address: use a value such as k8s.example.com or 203.0.113.7, without a port"
     )]
     NotAName(String),
-    #[error("{0:?} is not a unicast address such as 192.168.1.10")]
+    #[error("invalid address {0:?}: expected a unicast address such as 192.168.1.10")]
     NotUnicast(String),
 }
 

@@ -141,7 +141,7 @@ impl ClusterService {
             Ok(_) => Ok(is_kubelet(info)),
             Err(Error::NotFound(_)) if !has_kubelet => Ok(false),
             Err(Error::NotFound(_)) => Err(Status::permission_denied(format!(
-                "the cluster has no node {name} to renew certificates for: {JOIN_AGAIN}"
+                "cannot renew certificates because the cluster has no node {name}: {JOIN_AGAIN}"
             ))),
             Err(error) => Err(api_unavailable(error)),
         }
@@ -203,7 +203,7 @@ impl ClusterService {
             None => return Ok(()),
         };
         Err(Status::permission_denied(format!(
-            "{address} is the address {owner}, and this machine is connecting from {source}: pass its own address with --advertise-address"
+            "{address} is the address {owner}, but this machine is connecting from {source}: pass this machine's own address with --advertise-address"
         )))
     }
 }
@@ -419,7 +419,9 @@ impl Cluster for ClusterService {
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         require_administrator(&request)?;
         let store = self.local.store.as_ref().ok_or_else(|| {
-            Status::unimplemented("the store is running in another process: use `etcdctl snapshot save` there")
+            Status::unimplemented(
+                "the store is running in another process: run `etcdctl snapshot save` against that process",
+            )
         })?;
         let pieces = store.snapshot().await?.map_ok(|sent| SnapshotResponse {
             piece: sent.blob,

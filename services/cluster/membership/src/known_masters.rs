@@ -201,7 +201,7 @@ impl KnownMasters {
                     revision,
                     seen = self.trust.revision,
                     file = %self.trust_file().display(),
-                    "rejecting a master that predates the cluster's recovery or restore: reset that master; to use it anyway, stop this node and delete the file"
+                    "rejecting a master that predates the cluster's recovery or restore: reset that master; to use it anyway, stop this node and delete the indicated file"
                 );
                 self.reported.push(master);
             }

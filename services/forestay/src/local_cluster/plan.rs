@@ -41,14 +41,14 @@ impl Plan {
     pub fn new(settings: &Settings, masters: usize, nodes: usize) -> Result<Self> {
         ensure!(
             (1..=MASTERS_MAX).contains(&masters) && masters % 2 == 1,
-            "--masters {masters} is not 1, 3, 5 or 7: an even number adds no fault tolerance"
+            "--masters {masters} must be 1, 3, 5 or 7: an even number of masters adds no fault tolerance"
         );
         ensure!(nodes <= NODES_MAX, "--nodes {nodes} is too large: one machine can run at most {NODES_MAX}");
         let shares_kernel = settings.runtime.runs_containers()
             || !matches!(settings.proxy_mode, ProxyChoice::Recording | ProxyChoice::None);
         ensure!(
             nodes <= 1 || !shares_kernel,
-            "--nodes {nodes} would share one Docker daemon and one packet filter: use --runtime fake with --proxy-mode recording, or one node per machine"
+            "with --nodes {nodes}, the nodes would share one Docker daemon and one packet filter: use --runtime fake with --proxy-mode recording, or run one node per machine"
         );
         let first_peer = settings.local().peer_url();
         let all: Vec<Settings> = (0..masters).map(|index| master_settings(settings, index)).collect::<Result<_>>()?;
@@ -124,7 +124,7 @@ fn shift_ports(ports: &Ports, index: usize) -> Result<Ports> {
             "port 0 cannot be used with several processes, because they need to know each other's ports"
         );
         let shifted = port.checked_add(by);
-        shifted.ok_or_else(|| anyhow::anyhow!("port {port} plus {by} is above 65535: choose a lower port"))
+        shifted.ok_or_else(|| anyhow::anyhow!("port {port} plus {by} exceeds 65535: choose a lower port"))
     };
     Ok(Ports {
         api_port: shift(ports.api_port)?,
@@ -297,8 +297,8 @@ mod tests {
         let refused = |masters, nodes| Plan::new(&settings(&[]), masters, nodes).unwrap_err().to_string();
         assert!(refused(2, 1).contains("--masters 2"));
         assert!(refused(0, 1).contains("--masters 0"));
-        assert!(refused(3, 2).contains("--nodes 2 would share one Docker"));
+        assert!(refused(3, 2).contains("--nodes 2, the nodes would share one Docker"));
         let low = settings(&["--api-port=65500"]);
-        assert!(Plan::new(&low, 3, 0).unwrap_err().to_string().contains("above 65535"));
+        assert!(Plan::new(&low, 3, 0).unwrap_err().to_string().contains("exceeds 65535"));
     }
 }

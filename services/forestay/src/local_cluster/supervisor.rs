@@ -71,7 +71,7 @@ impl Supervisor {
                 self.restart_exited()?;
                 continue;
             };
-            self.children[index].ended = Some(ended.context("cannot wait for a process")?);
+            self.children[index].ended = Some(ended.context("cannot wait for a child process")?);
             self.report_exit(index)?;
         }
     }

@@ -152,7 +152,7 @@ impl File<'_> {
             Value::Bool(_) | Value::Number(_) => {
                 documents::as_written(self.text, self.document, field).map_or_else(|| value.to_string(), str::to_owned)
             }
-            _ => return Err("expected a value as on the command line, or a list of such values".to_owned()),
+            _ => return Err("expected a value in command-line syntax, or a list of such values".to_owned()),
         };
         // Commands are run in any directory, and must all mean the same file. `-` is standard output.
         if flag_values::is_path(flag) && !matches!(text.as_str(), "" | "-") {

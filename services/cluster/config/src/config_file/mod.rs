@@ -174,7 +174,7 @@ fn files(named: Option<&Path>) -> Result<Vec<PathBuf>> {
         Err(error) => is_required && !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
     };
     if may_exist(&folder) {
-        let failed = || format!("cannot read the drop-ins in {}", folder.display());
+        let failed = || format!("cannot read the drop-in files in {}", folder.display());
         for entry in fs::read_dir(&folder).with_context(failed)? {
             let entry = entry.with_context(failed)?;
             if !entry.file_name().as_encoded_bytes().starts_with(b".") && is_drop_in(&entry.path()) {

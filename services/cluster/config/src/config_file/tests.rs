@@ -128,7 +128,7 @@ fn errors_name_the_file_the_key_and_the_remedy() {
     }
     let files = Fixture::new("");
     fs::remove_file(files.0.path().join("c.yaml")).unwrap();
-    assert!(files.parse("master").unwrap_err().contains("read the configuration c.yaml"));
+    assert!(files.parse("master").unwrap_err().contains("read the configuration file c.yaml"));
     assert!(files.parse("master --help").unwrap_err().contains("Usage"));
 }
 
@@ -160,7 +160,7 @@ fn files_that_are_out_of_reach_or_cannot_be_read_twice_are_errors() {
     assert!(files.keys("master").is_empty());
     fs::remove_dir(&drop_ins).unwrap();
     std::os::unix::fs::symlink("not-mounted", &drop_ins).unwrap();
-    assert!(files.parse("master").unwrap_err().contains("read the drop-ins in c.yaml.d"));
+    assert!(files.parse("master").unwrap_err().contains("read the drop-in files in c.yaml.d"));
 }
 
 #[test]

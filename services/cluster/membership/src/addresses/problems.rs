@@ -57,7 +57,9 @@ fn of_own_address(local: &LocalMachine) -> Option<Problem> {
 pub fn lost(local: &LocalMachine) -> Problem {
     let remedy = match follow::pinning_flag(local) {
         Some(flag) => {
-            format!("{flag} pins the address: restore it on the machine, or change or remove the flag and restart")
+            format!(
+                "{flag} pins the address: restore that address on the machine, or change or remove the flag and restart"
+            )
         }
         None => "the machine recovers automatically once it has a new address with a default route".to_owned(),
     };

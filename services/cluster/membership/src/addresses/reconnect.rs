@@ -47,7 +47,7 @@ pub fn run(local: &LocalMachine, ReconnectFlags { masters }: &ReconnectFlags) ->
     }
     let listed: Vec<String> = masters.iter().map(|(host, port)| authority(host, *port)).collect();
     Ok(format!(
-        "This machine will look for masters at {} within seconds, or at its next start if it is stopped. Run `stay status` to check.\n",
+        "This machine will look for masters at {} within seconds, or at its next start if it is stopped. Run `stay status` to check the result.\n",
         listed.join(", ")
     ))
 }
@@ -57,7 +57,9 @@ fn parse(text: &str, port: u16) -> Result<Master> {
     let master = endpoints(std::slice::from_ref(&url)).ok().and_then(|mut masters| masters.pop());
     let master = master.filter(|(host, port)| url == url_of(host, *port) && !host.contains('*'));
     let master = master.and_then(|(host, port)| Some((alternative_name(&host).ok()?, port)));
-    master.ok_or_else(|| anyhow::anyhow!("{text:?} is not a master address such as 10.0.0.1 or 10.0.0.1:6443"))
+    master.ok_or_else(|| {
+        anyhow::anyhow!("invalid address {text:?}: expected a master address such as 10.0.0.1 or 10.0.0.1:6443")
+    })
 }
 
 fn url_of(host: &str, port: u16) -> String {

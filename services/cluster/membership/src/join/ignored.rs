@@ -12,7 +12,7 @@ const WAYS_ON: &str =
 pub fn on_master(local: &LocalMachine, init: bool, flags: &JoinFlags) {
     let data = local.data_dir.display();
     if init {
-        warn!(%data, "ignoring --init: this master already has a cluster; `forestay reset` deletes it");
+        warn!(%data, "ignoring --init: this master already has a cluster; run `forestay reset` to delete it");
     }
     if let Some(given) = given(flags) {
         warn!(%data, "ignoring {given}: this master already has a cluster; {WAYS_ON}");

@@ -135,7 +135,7 @@ fn has_joined(certificates: &Certificates, holder: &Holder, token: &Token) -> Re
     ensure!(
         certificates.has_trusted(&token.authority)?,
         "this machine belongs to another cluster, which did not issue the token: run `forestay reset` to leave that \
-         cluster; if it is the same cluster after a CA rotation or a restore, delete pki/ca.crt in the data directory \
+         cluster; if it is the same cluster after a CA rotation or a restore, delete pki/ca.crt from the data directory \
          instead"
     );
     let has_expired =

@@ -112,7 +112,7 @@ pub struct TokenRecord {
 /// Why a token was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    #[error("this cluster has no such token, or it was deleted: create one with `forestay token create{}` on a master", flag(.0))]
+    #[error("this cluster has no such token (it may have been deleted): create one with `forestay token create{}` on a master", flag(.0))]
     Unknown(MachineKind),
     #[error("the token {id} expired at {at}: create a new one with `forestay token create{}` on a master", flag(.kind))]
     Expired { id: String, at: Timestamp, kind: MachineKind },

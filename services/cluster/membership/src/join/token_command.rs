@@ -66,7 +66,7 @@ pub async fn create(
 pub async fn join_commands(local: &LocalMachine) -> Result<String> {
     let mut text = String::from("The cluster is ready.\n");
     for (machine, kind, hours) in
-        [("further master", MachineKind::Master, MASTER_HOURS), ("node", MachineKind::Node, NODE_HOURS)]
+        [("additional master", MachineKind::Master, MASTER_HOURS), ("node", MachineKind::Node, NODE_HOURS)]
     {
         let token = create(local, kind, None, "created with the cluster".to_owned()).await?;
         write!(text, "\nOn each {machine}, within {hours} hours:\n\n    {}", join_command(local, kind, &token))?;

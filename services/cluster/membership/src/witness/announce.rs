@@ -36,7 +36,7 @@ pub async fn run(local: &LocalMachine, files: &Files, voter: &Witness) -> Infall
         if !has_warned && started.elapsed() > SILENCE_MAX && !voter.has_heard_leader(SILENCE_MAX) {
             has_warned = true;
             warn!(
-                "no leader is contacting this witness: the masters are down, cannot reach it, or no longer use it; see `stay doctor`. If they have moved, run `forestay reconnect` here"
+                "no leader is contacting this witness: the masters are down, cannot reach it, or no longer use it; run `stay doctor` for details. If the masters have moved, run `forestay reconnect` here"
             );
         }
         let WitnessSettings { mut masters, api_authorities, .. } = files.settings().unwrap_or_default();

@@ -60,7 +60,7 @@ pub async fn rotate(local: &LocalMachine, goal: Goal, timeout: Duration) -> Resu
     let has_prepared_keys =
         keyring.stage.rotation().is_none() && Keyring::proposed(&local.directories().pki()).is_some();
     if let Some(running) = master.operation.filter(|running| has_prepared_keys && running.name.ends_with("rotation")) {
-        bail!("the {} is in progress: follow it with `stay status`; it pauses after its timeout", running.name);
+        bail!("the {} is in progress: run `stay status` to monitor it; it will pause if it times out", running.name);
     }
     let id = rand::random();
     let interruption = PauseOnDrop(local, id);
@@ -68,7 +68,9 @@ pub async fn rotate(local: &LocalMachine, goal: Goal, timeout: Duration) -> Resu
     std::mem::forget(interruption);
     result?;
     if matches!(goal, Goal::NewAuthorities { ending: Ending::Drop | Ending::Force, .. }) {
-        eprintln!("Earlier backups would restore the old CAs. Create a new one: `forestay backup --to DIRECTORY`.");
+        eprintln!(
+            "Earlier backups would restore the old CAs. Create a new backup with `forestay backup --to DIRECTORY`."
+        );
     }
     status(local).await
 }
@@ -86,7 +88,7 @@ pub async fn status(local: &LocalMachine) -> Result<String> {
         match pending(local, &keyring).await {
             Ok(pending) if pending.is_empty() => {}
             Ok(pending) => writeln!(text, "{}", listed(&pending))?,
-            Err(error) => writeln!(text, "  cannot determine what it is waiting for: {error:#}")?,
+            Err(error) => writeln!(text, "  cannot determine what the rotation is waiting for: {error:#}")?,
         }
     }
     Ok(text)

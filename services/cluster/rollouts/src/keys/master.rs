@@ -70,7 +70,7 @@ pub fn encrypted(local: &LocalMachine, options: &KeyOptions, store: Arc<dyn Stor
     let file = options.encryption_provider_config.clone();
     if file.is_some() && (options.secrets_encryption || own.active.is_some()) {
         warn!(
-            "Secrets are written with the cluster's own key: the providers in --encryption-provider-config are used \
+            "Secrets are encrypted with the cluster's own key: the providers in --encryption-provider-config are used \
              only for reading"
         );
     }

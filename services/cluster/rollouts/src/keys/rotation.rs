@@ -136,7 +136,7 @@ async fn follow(local: &LocalMachine, id: u64, patience: Duration, log: &(dyn Fn
         // The master reports timeouts itself, unless the store rejects writes.
         ensure!(
             began.elapsed() / 3 < patience.saturating_add(STEP_TIMEOUT),
-            "the rotation timed out because this master makes no progress: run `stay doctor`"
+            "the rotation timed out because this master is not making progress: run `stay doctor`"
         );
     }
 }
@@ -169,7 +169,9 @@ where
         match status.code() {
             Code::AlreadyExists | Code::PermissionDenied => bail!("{}", status.message()),
             Code::Unimplemented => {
-                bail!("the master is running an older version: upgrade it, or use that version's command")
+                bail!(
+                    "the master is running an older version: upgrade it, or run this command with that version's binary"
+                )
             }
             // A settings change is running, which has a deadline of its own.
             Code::FailedPrecondition => {
@@ -178,7 +180,7 @@ where
             }
             _ if began.elapsed() < patience.max(CALL_TIMEOUT) => sleep(2 * POLL_MIN).await,
             _ => bail!(
-                "the rotation timed out:\n  the API fails: {}\nit continues when this master is available; `stay status` shows its progress",
+                "the rotation timed out:\n  the API is failing: {}\nthe rotation will continue when this master is available; run `stay status` to see its progress",
                 status_text(&status)
             ),
         }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::plans::{progress::Progress, skipping::Pending};
 
-pub const NO_STORE: &str = "rotation needs `forestay up` or `forestay master`, not roles in separate processes";
+pub const NO_STORE: &str = "rotation needs `forestay up` or `forestay master`, not roles running in separate processes";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The masters, as the one on this machine sees them.

@@ -95,7 +95,7 @@ impl Operation<dyn Machines> for KeyRotation {
 
     fn rejection(&self, _: &View) -> String {
         format!(
-            "the {} is in progress: follow it with `stay status`; to pause it, interrupt its command, or repeat that \
+            "the {} is in progress: run `stay status` to monitor it; to pause it, interrupt the command that started it or rerun that \
              command with --timeout=0s",
             self.name()
         )
@@ -184,7 +184,7 @@ impl KeyRotation {
             return Next::Step(state.step(), None);
         }
         let are_optional = awaited.iter().all(|one| one.importance < Importance::Required);
-        let force = if are_optional { "; --force skips these, which may lock them out" } else { "" };
+        let force = if are_optional { "; --force skips these items but may lock them out" } else { "" };
         state.stop(format!(
             "the rotation timed out:\n{}\nrun `{}` to resume it{force}",
             listed(awaited),

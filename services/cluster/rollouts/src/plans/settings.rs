@@ -69,7 +69,7 @@ impl Operation<dyn Machines> for SettingsChange {
 
     fn rejection(&self, _: &View) -> String {
         format!(
-            "a settings change is in progress, for at most {DEADLINE_MINUTES} minutes: follow it with `stay status`, or correct it with `forestay settings set`"
+            "a settings change is in progress and can take up to {DEADLINE_MINUTES} minutes: run `stay status` to monitor it or `forestay settings set` to correct it"
         )
     }
 

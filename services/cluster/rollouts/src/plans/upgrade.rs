@@ -42,7 +42,7 @@ pub fn validate(spec: &UpgradeSpec) -> Result<()> {
         let architecture = &build.architecture;
         ensure!(
             builds[..index].iter().all(|other| other.architecture != *architecture),
-            "builds: found two builds for {architecture}: pass only one"
+            "builds: found two builds for {architecture}; pass only one"
         );
         validate_file(&build.file_sha256, build.file_bytes)?;
         validate_file(&build.program_sha256, build.program_bytes)?;
@@ -62,7 +62,11 @@ pub fn validate(spec: &UpgradeSpec) -> Result<()> {
 /// Where this is no digest, or the file is too large.
 pub fn validate_file(sha256: &str, bytes: u64) -> Result<()> {
     ensure!(build_files::is_sha256(sha256), "builds: a SHA-256 digest must be 64 lowercase hexadecimal digits");
-    ensure!(bytes <= build_files::BYTES_MAX, "builds: {bytes} bytes exceeds {} MiB", build_files::BYTES_MAX >> 20);
+    ensure!(
+        bytes <= build_files::BYTES_MAX,
+        "builds: {bytes} bytes exceeds the limit of {} MiB",
+        build_files::BYTES_MAX >> 20
+    );
     Ok(())
 }
 
@@ -129,8 +133,7 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
             fail(&mut next, [failures, vec![error]].concat());
         }
         Phase::Checking => {
-            let text = "is not responding: either it is down, or its build does not support `stay upgrade` and it \
-                 must be upgraded with a package";
+            let text = "is not responding: either it is down or its build does not support `stay upgrade` (in that case, upgrade it with a package)";
             let silent = lagging(&upgrade.machines, &[State::Checked], text);
             let is_complete = silent.is_empty() || observed.waited > CHECK_TIMEOUT;
             let errors = [failures, silent, observed.problems.clone()].concat();
@@ -205,8 +208,7 @@ pub fn fail(upgrade: &mut Upgrade, errors: Vec<String>) {
 pub fn interrupt(upgrade: &mut Upgrade) {
     if is_in_progress(upgrade) {
         upgrade.switched = 0;
-        let cause =
-            "the cluster was recovered or restored during the upgrade; a machine that had committed the build keeps it";
+        let cause = "the cluster was recovered or restored during the upgrade; machines that had already committed the build will keep it";
         fail(upgrade, vec![cause.to_owned()]);
     }
 }

@@ -64,7 +64,7 @@ impl<F: SharedFlags> ConfigurationService<F> {
 fn node<T>(request: &Request<T>) -> Result<String, Status> {
     let peer = request.extensions().get::<ConnectInfo>().and_then(|info| info.peer.as_ref());
     let name = peer.and_then(|peer| peer.common_name.strip_prefix(NODE_USER));
-    name.map(str::to_owned).ok_or_else(|| Status::permission_denied("only nodes may do this"))
+    name.map(str::to_owned).ok_or_else(|| Status::permission_denied("only nodes may make this request"))
 }
 
 fn invalid(error: anyhow::Error) -> Status {

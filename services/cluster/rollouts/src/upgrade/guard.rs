@@ -73,7 +73,7 @@ async fn start_and_watch(
     let folder = File::open(&builds.root)?;
     let path = format!("/proc/{}/fd/{}/notify", process::id(), folder.as_raw_fd());
     let _ = fs::remove_file(&path);
-    let notifications = UnixDatagram::bind(&path).context("cannot listen for the new build")?;
+    let notifications = UnixDatagram::bind(&path).context("cannot listen for notifications from the new build")?;
     command.env(GUARDED, "1").env("NOTIFY_SOCKET", path).env_remove("WATCHDOG_PID");
     command.env(WATCHDOG, (SILENCE_MAX / 2).as_micros().to_string());
     // Or `kill -9` of this process would leave a child that holds the ports. It refers to this thread, which is the main one.

@@ -113,7 +113,7 @@ pub async fn of_proxy(address: IpAddr, port: u16) -> Result<()> {
     stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n").await?;
     let mut status = [0; "HTTP/1.0 200".len()];
     stream.read_exact(&mut status).await?;
-    ensure!(status.ends_with(b"200"), "the Service rules are not applied");
+    ensure!(status.ends_with(b"200"), "the Service rules have not been applied");
     Ok(())
 }
 

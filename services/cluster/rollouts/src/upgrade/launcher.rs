@@ -84,8 +84,7 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
                 warn!(
                     installed = env!("CARGO_PKG_VERSION"),
                     build,
-                    "the master's build installed by `stay upgrade` runs only in its sandbox, so this is the \
-                     installed binary: if it is too old for the data, use bin/forestay from that build's archive"
+                    "falling back to the installed binary because the master's build, added by `stay upgrade`, runs only in its sandbox: if this binary is too old for the data, use bin/forestay from that build's archive"
                 );
                 Ok(())
             }
@@ -191,7 +190,7 @@ fn execute(builds: &Builds, build: &str) -> Result<()> {
     };
     start().with_context(|| {
         format!(
-            "cannot start {} (without {}, the installed binary runs)",
+            "cannot start {} (remove {} to fall back to the installed binary)",
             builds.program(build).display(),
             builds.root.display()
         )

@@ -105,7 +105,7 @@ pub fn check_finalization(finalization: &Finalization, version: u32, duration: D
     let reached = finalization.version_max.map_or(version, |max| max.min(version));
     ensure!(
         reached <= MACHINE_VERSION || finalization.after > duration,
-        "the store could switch to state machine {reached} during the upgrade, which would prevent a rollback: raise --finalize-upgrade-after above {}s, set --machine-version-max={MACHINE_VERSION}, or lower the upgrade's --timeout",
+        "the store could switch to state machine version {reached} during the upgrade, which would prevent a rollback: raise --finalize-upgrade-after above {}s, set --machine-version-max={MACHINE_VERSION}, or lower the upgrade's --timeout",
         duration.as_secs()
     );
     Ok(())

@@ -51,7 +51,11 @@ pub async fn receive(builds: &Builds, build: &Build, mut pieces: Pieces) -> Resu
         file.write_all(&piece).await?;
     }
     let sha256 = hex::encode(hash.finish());
-    ensure!(sha256 == build.file_sha256, "the file's SHA-256 digest is {sha256}, expected {}", build.file_sha256);
+    ensure!(
+        sha256 == build.file_sha256,
+        "the file's SHA-256 digest is {sha256}, but {} was expected",
+        build.file_sha256
+    );
     file.flush().await?;
     Ok(tokio::task::spawn_blocking(|| draft.commit(Durability::Intact)).await??)
 }

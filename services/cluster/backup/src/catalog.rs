@@ -80,21 +80,23 @@ async fn give_up(options: BackupOptions, place: Location, uid: String) -> Result
     let release = Release { time: copy_time(), copy_time: copy_time(), restored_to: None };
     report::release(&options.local.client_as(&Holder::Admin)?, &uid, &release).await?;
     Ok(format!(
-        "Stopped retaining volume {uid} of {}. Its copy will be deleted when the existing backups expire.\n",
+        "Stopped retaining volume {uid} for claim {}. Its copy will be deleted when the existing backups expire.\n",
         copy.claim
     ))
 }
 
 /// Blocks.
 pub fn manifest(backup: &Location, s3: &S3Flags) -> Result<Manifest> {
-    let read = || match backup {
+    let read = || {
+        match backup {
         Location::Folder(directory) => Manifest::read(directory)?.with_context(|| {
             format!(
-                "the backup has no {MANIFEST}, and therefore no claim data (to select one from a directory of backups, \
+                "the backup has no {MANIFEST}, and therefore no claim data (to select a backup from a directory of backups, \
                  use --to-time)"
             )
         }),
         Location::S3(object) => Remote::open(object, s3)?.manifest(object),
+    }
     };
     read().with_context(|| format!("cannot read {backup}"))
 }
@@ -153,13 +155,13 @@ pub fn choose(entries: &[Entry], time: Timestamp) -> Result<&Entry> {
     let oldest = entries.first().context("no backups found: pass their directory or prefix as --from")?;
     let earlier = &entries[..entries.partition_point(|entry| entry.name.time <= time)];
     let Some(newest) = earlier.last() else {
-        bail!("no backup was taken at or before {time}: the oldest is from {}", oldest.name.time)
+        bail!("no backup was taken at or before {time}: the oldest was taken at {}", oldest.name.time)
     };
     let known = earlier.iter().filter(|entry| !entry.name.cluster.is_empty());
     let clusters: BTreeMap<_, _> = known.map(|entry| (&entry.name.cluster, entry.location.to_string())).collect();
     ensure!(
         clusters.len() <= 1,
-        "the backups belong to different clusters: pass one of these as --from, without --to-time: {}",
+        "the backups belong to different clusters: omit --to-time and pass one of these backups as --from: {}",
         clusters.into_values().collect::<Vec<_>>().join(", ")
     );
     Ok(newest)
@@ -181,8 +183,8 @@ mod tests {
             Ok(entry) => entry.location.to_string(),
             Err(error) => error.to_string(),
         };
-        assert!(at("09:59").ends_with("the oldest is from 2027-03-01T10:00:00Z"));
+        assert!(at("09:59").ends_with("the oldest was taken at 2027-03-01T10:00:00Z"));
         assert_eq!([at("10:59:59"), at("11:00")], ["100000Z_m1_old", "110000Z_m2_old"]);
-        assert!(at("12:00").ends_with("without --to-time: 120000Z_m1_new, 110000Z_m2_old"));
+        assert!(at("12:00").ends_with("as --from: 120000Z_m1_new, 110000Z_m2_old"));
     }
 }

@@ -106,7 +106,7 @@ async fn export_from<S: Stream<Item = Result<ExportVolumeResponse, Status>> + Un
                 File::create_new(folder.join(&file)).await.with_context(|| format!("cannot create {file}"))?;
             let (time_left, late) = (
                 time.saturating_sub(namespace_start.elapsed()),
-                "its namespace has used up its share of --backup-claims-timeout",
+                "the claim's namespace has used up its share of --backup-claims-timeout",
             );
             let copy = async {
                 ensure!(!time_left.is_zero(), late);
@@ -175,7 +175,7 @@ async fn receive(
         bytes += response.chunk.len() as u64;
         ensure!(
             bytes <= bytes_max,
-            "the volume exceeds {} MiB, the remainder of its namespace's share of the backup space: delete files, expand the claim, or free space in --backup-dir",
+            "the volume exceeds the {} MiB left in its namespace's share of the backup space: delete files, expand the claim, or free space in --backup-dir",
             bytes_max >> 20
         );
         reserve.check(response.chunk.len() as u64)?;
@@ -197,7 +197,7 @@ pub fn verify(folder: &Path, manifest: &Manifest) -> Result<()> {
     for VolumeCopy { claim, file, .. } in &manifest.copies() {
         let opened = shared_directory::open(&folder.join(file)).with_context(|| format!("cannot read {file}"))?;
         verify_archive(opened).map_err(|error| {
-            anyhow!("the claim {claim} cannot be restored from {file} ({error:#}): use another backup for it")
+            anyhow!("the claim {claim} cannot be restored from {file} ({error:#}): restore it from another backup")
         })?;
     }
     Ok(())
@@ -249,7 +249,7 @@ mod tests {
         let chunks = || stream::repeat(chunk.clone()).map(Ok).take(100);
         let reserve = Reserve::minimal(folder.path(), &options(&[])).unwrap();
         let refused = receive(chunks(), &mut out, &reserve, 2 << 20).await;
-        assert!(refused.unwrap_err().to_string().starts_with("the volume exceeds 2 MiB"));
+        assert!(refused.unwrap_err().to_string().starts_with("the volume exceeds the 2 MiB"));
         let refused = receive(chunks(), &mut out, &reserve.raised_by(u64::MAX), u64::MAX).await;
         assert!(refused.unwrap_err().to_string().starts_with("not enough space"));
         out.flush().await.unwrap();

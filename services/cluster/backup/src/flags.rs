@@ -179,7 +179,7 @@ impl ScheduleFlags {
         );
         if let Some(key) = self.s3.backup_key_file.as_ref().filter(|key| key.starts_with(data_dir)) {
             bail!(
-                "--backup-key-file {} is in the data directory, where `forestay reset` would delete it before a restore needs it: move the file elsewhere",
+                "--backup-key-file {} is in the data directory, where `forestay reset` would delete it: move the file elsewhere, because a restore requires it",
                 key.display()
             );
         }
@@ -241,7 +241,7 @@ impl S3Path {
 
 #[derive(Debug, thiserror::Error)]
 pub enum LocationError {
-    #[error("use s3://BUCKET or s3://BUCKET/PREFIX, with letters, digits, '-', '.' and '_'")]
+    #[error("use s3://BUCKET or s3://BUCKET/PREFIX, containing only letters, digits, '-', '.' and '_'")]
     NotS3,
     #[error(transparent)]
     Path(#[from] user_files::lookalike::SettingError),

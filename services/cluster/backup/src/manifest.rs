@@ -99,7 +99,7 @@ impl Manifest {
         let manifest: Self = serde_json::from_slice(text).with_context(|| format!("{MANIFEST} is damaged"))?;
         let is_sound = manifest.files.keys().all(|name| !name.contains('/'))
             && manifest.copies().iter().all(|copy| manifest.files.contains_key(&copy.file));
-        ensure!(is_sound, "{MANIFEST} is damaged: it names a file that is not part of the backup");
+        ensure!(is_sound, "{MANIFEST} is damaged: it lists a file that is not part of the backup");
         Ok(manifest)
     }
 
@@ -165,7 +165,7 @@ impl Manifest {
     pub fn check_complete(&self) -> Result<()> {
         ensure!(
             !self.claims_pending,
-            "the backup contains the cluster's objects, but no claim data: --backup-claims needs a running API. Keep the volumes on the nodes, and back up again when the cluster is running"
+            "the backup contains the cluster's objects, but no claim data: --backup-claims requires a running API server. Keep the volumes on the nodes, and back up again when the cluster is running"
         );
         let Some((claim, why)) = self.missing_claims.first_key_value() else { return Ok(()) };
         let (missing, all) = (self.missing_claims.len(), self.missing_claims.len() + self.claims.len());

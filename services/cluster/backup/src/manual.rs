@@ -67,7 +67,7 @@ pub async fn backup(options: &BackupOptions, BackupFlags { to }: BackupFlags) ->
         Location::S3(prefix) => {
             let (written, object) =
                 write_object(options, prefix).await.with_context(|| format!("cannot back up to {to}"))?;
-            (written, object.to_string(), "keep a copy of its key elsewhere")
+            (written, object.to_string(), "keep a copy of its encryption key elsewhere")
         }
     };
     match source {
@@ -77,7 +77,7 @@ pub async fn backup(options: &BackupOptions, BackupFlags { to }: BackupFlags) ->
             {
                 warn!(
                     error = format!("{error:#}"),
-                    "the backup can be restored, but is not recorded in the cluster; if the masters have no quorum, stop this one and back up again to include the writes that it has not applied yet"
+                    "the backup can be restored, but is not recorded in the cluster; if the masters have no quorum, stop this master and back up again to include the writes that it has not applied yet"
                 );
             }
         }
@@ -86,7 +86,7 @@ pub async fn backup(options: &BackupOptions, BackupFlags { to }: BackupFlags) ->
              cluster; run `forestay recover` to recover the cluster from this master"
         ),
         Source::StoppedMaster => warn!(
-            "this master is stopped: the backup lacks any writes that other masters have accepted since it stopped, and is not recorded in the cluster"
+            "this master is stopped: the backup lacks any writes that other masters have accepted in the meantime, and is not recorded in the cluster"
         ),
     }
     manifest.check_complete().context(location.clone())?;

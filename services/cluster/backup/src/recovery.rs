@@ -84,8 +84,8 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
     Ok(format!(
         "Recovered with all writes up to revision {kept}; later writes that exist only on other masters are missing. \
          The cluster continues at revision {revision} with {name} as its only master. {}\nTo add masters, use the \
-         command printed by `forestay token create --for master --print-join-command`. An old master that comes back \
-         will be rejected; run `forestay reset --master-only` on it before it joins.\n",
+         command printed by `forestay token create --for master --print-join-command`. A former master that comes back \
+         online will be rejected; run `forestay reset --master-only` on it before it rejoins.\n",
         if was_running { "It is serving again." } else { "Start it as before (`forestay master`)." }
     ))
 }
@@ -104,7 +104,7 @@ impl Required {
             Self::UpTo(required) => ensure!(
                 applied.map(|id| (id.term, id.index)) >= required.map(|id| (id.term, id.index)),
                 "this master lacks writes that another master has committed with the witness: start that master, or \
-                 recover there; use --force to continue without those writes"
+                 run the recovery on it; use --force to continue without those writes"
             ),
             Self::Unknown => ensure!(
                 !has_witness,
@@ -123,7 +123,7 @@ async fn ask_witness(local: &LocalMachine, cluster_id: u64) -> Result<Required> 
     };
     ensure!(
         !answer.has_leader,
-        "a master is leading with the witness's vote, so the cluster still has a quorum: remove a lost master with \
+        "a master holds leadership with the witness's vote, so the cluster still has a quorum: remove a lost master with \
          `forestay members --remove`; use --force to recover anyway"
     );
     Ok(Required::UpTo(answer.state.unwrap_or_default().required))
@@ -132,7 +132,11 @@ async fn ask_witness(local: &LocalMachine, cluster_id: u64) -> Result<Required> 
 async fn poll(is_done: impl Fn() -> Result<bool>) -> Result<()> {
     let began = Instant::now();
     while !is_done()? {
-        ensure!(began.elapsed() < RESTART_TIMEOUT, "timed out after {} s: check its log", RESTART_TIMEOUT.as_secs());
+        ensure!(
+            began.elapsed() < RESTART_TIMEOUT,
+            "timed out after {} s: check the master's log",
+            RESTART_TIMEOUT.as_secs()
+        );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
@@ -172,9 +176,9 @@ impl Others {
     fn objection(&self) -> Option<String> {
         if let Some(Successor { name, peer_url, .. }) = &self.successor {
             return Some(format!(
-                "the cluster was already recovered or restored, and continues on {name} ({peer_url}): run `forestay \
-                 reset --master-only` here, and join that cluster; use --force to continue on this master instead, \
-                 without the writes made there"
+                "the cluster was already recovered or restored, and now continues on {name} ({peer_url}): run `forestay \
+                 reset --master-only` here, and join that cluster; use --force to recover from this master instead, \
+                 losing the writes made on the other master"
             ));
         }
         let running = self.running.iter().map(|(url, answer)| match answer.revision {
@@ -185,7 +189,7 @@ impl Others {
         (!running.is_empty()).then(|| {
             format!(
                 "other masters are responding ({running}), and may have writes that this one lacks: if they form a \
-             majority with this one, start it and remove the lost ones with `forestay members --remove`; otherwise \
+             majority with this master, start it and remove the lost masters with `forestay members --remove`; otherwise \
              run `forestay recover --force` on the master with the highest revision"
             )
         })

@@ -74,7 +74,7 @@ pub async fn relocate<F: Future<Output = Result<()>>>(
     let pods = finished
         .context("the API is not responding")
         .and_then(|finished| finished)
-        .with_context(|| format!("the files are on node {node}, but the move is unfinished; run the command again"))?;
+        .with_context(|| format!("the files are on node {node}, but the move did not finish; run the command again"))?;
     Ok(match (planned.needs_upload, local::node(&planned.volume) == Some(node)) {
         (true, _) => format!("restored on node {node}{pods}"),
         (false, false) => format!(
@@ -91,7 +91,8 @@ async fn begin(local: &LocalMachine, client: &Client, request: &Request<'_>) -> 
     let target = client.get::<Node>("", node).await.with_context(|| format!("cannot get node {node}"))?;
     ensure!(is_ready(&target), "node {node} is not ready: choose another --to-node");
     let root = target.meta().annotations.get(local::FOLDERS).cloned();
-    let root = root.with_context(|| format!("node {node} has no built-in volumes: choose another --to-node"))?;
+    let root =
+        root.with_context(|| format!("node {node} does not provide built-in volumes: choose another --to-node"))?;
     check_source_is_lost(local, client, &volume, node).await?;
 
     let is_moved = local::node(&volume) == Some(node);
@@ -99,8 +100,8 @@ async fn begin(local: &LocalMachine, client: &Client, request: &Request<'_>) -> 
     let exists = has_directory(local, node, &directory).await?;
     ensure!(
         !exists || is_moved || is_resumed || overwrite,
-        "node {node} already has a copy of this volume, which may be older or newer than the backup: use it with \
-         `stay volume adopt {directory} --node {node} --claim {claim} -n {namespace}`, or replace it with --overwrite"
+        "node {node} already has a copy of this volume, which may be older or newer than the backup: adopt the \
+         copy with `stay volume adopt {directory} --node {node} --claim {claim} -n {namespace}`, or replace it with --overwrite"
     );
     if !exists && !is_moved {
         // Imports are atomic, so a later run that finds the directory knows that it is complete and from a backup.
@@ -166,7 +167,7 @@ async fn has_directory(local: &LocalMachine, node: &str, name: &str) -> Result<b
     let listed = match nodes.list(ListVolumeDirectoriesRequest { node: node.to_owned() }).await {
         Ok(listed) => listed.into_inner().directories,
         Err(status) if status.code() == Code::Unimplemented => {
-            bail!("--to-node needs Forestay 0.4 or later on the masters and on node {node}: run `stay upgrade`")
+            bail!("--to-node requires Forestay 0.4 or later on the masters and on node {node}: run `stay upgrade`")
         }
         Err(status) => bail!(
             "node {node} is reported as ready, but did not list its volumes ({}): try again in a minute",

@@ -91,7 +91,7 @@ impl Remote {
     }
 
     fn archive<'a>(&'a self, object: &'a S3Path) -> Result<tar::Archive<impl Read + 'a>> {
-        ensure!(!object.key.is_empty(), "this is a bucket: specify a backup in it, or add --to-time");
+        ensure!(!object.key.is_empty(), "this location is a bucket: specify a backup in it, or add --to-time");
         Ok(tar::Archive::new(Decryptor::new(&self.key, self.bucket.download(&object.key))?))
     }
 
@@ -187,7 +187,7 @@ fn parse_manifest(object: &S3Path, text: &[u8]) -> Result<Manifest> {
     let manifest = Manifest::parse(text)?;
     if let Some(name) = object.key.rsplit('/').next().and_then(Name::parse) {
         let own = manifest.name(&name.series);
-        ensure!(own == name, "the object's name does not match its backup: {own}");
+        ensure!(own == name, "the object's name does not match its backup: expected {own}");
     }
     Ok(manifest)
 }

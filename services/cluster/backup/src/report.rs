@@ -168,10 +168,10 @@ impl Metrics {
         for outcome in [Outcome::Made, Outcome::Unchanged, Outcome::Failed] {
             runs.with_label_values(&[outcome.label()]).reset();
         }
-        let failing = IntGauge::new("forestay_backup_failing", "1 if the last scheduled backup failed.")?;
+        let failing = IntGauge::new("forestay_backup_failing", "1 if the last scheduled backup failed, 0 otherwise.")?;
         let last_success = IntGauge::new(
             "forestay_backup_last_success_timestamp_seconds",
-            "Time at which a backup was last made, or found to be current; 0 before the first run.",
+            "Time at which a backup was last created or confirmed to be up to date; 0 before the first run.",
         )?;
         let registry = Registry::new();
         let all: [Box<dyn Collector>; 3] =

@@ -63,7 +63,7 @@ pub async fn restore(options: BackupOptions, flags: RestoreFlags, configure: Con
     let backup = blocking(move || choose(&own.0, &own.1)).await?;
     let message =
         restore_from(&backup, options, flags, configure).await.with_context(|| format!("cannot restore {backup}"))?;
-    Ok(format!("{message}The backup: {backup}\n"))
+    Ok(format!("{message}Backup used: {backup}\n"))
 }
 
 /// Whether the data directory has files of a master that the restore replaces. Returns an error if that needs `--replace`.
@@ -74,7 +74,7 @@ fn replaces_master(local: &LocalMachine, replace: bool) -> Result<bool> {
     ensure!(
         replace || !has_store(&local.data_dir),
         "{} already holds master data, which may be newer than the backup: run `forestay recover` to keep that data; \
-         to roll back to the backup, stop the master and add --replace, which saves its current state first",
+         to roll back to the backup, stop the master and add --replace, which saves the current state first",
         local.data_dir.display()
     );
     Ok(replace && master_state::exists(&local.data_dir))
@@ -84,8 +84,7 @@ fn choose(options: &BackupOptions, RestoreFlags { from, to_time, .. }: &RestoreF
     let place = from.clone().unwrap_or_else(|| Location::Folder(options.flags.folder(&options.local.data_dir)));
     let Some(time) = to_time else { return Ok(place) };
     let entries = catalog::candidates(&place, &options.flags.s3)?;
-    let chosen =
-        catalog::choose(&entries, *time).with_context(|| format!("cannot choose among the backups in {place}"))?;
+    let chosen = catalog::choose(&entries, *time).with_context(|| format!("cannot select a backup from {place}"))?;
     Ok(chosen.location.clone())
 }
 
@@ -112,7 +111,7 @@ async fn restore_from(
         let claims = manifest.copies().len();
         blocking(move || claims::verify(&folder, &manifest)).await?;
         return Ok(format!(
-            "The backup can be restored: {keys} keys, and the data of {claims} claims.\n{missing_files}"
+            "The backup can be restored: it contains {keys} keys and the data of {claims} claims.\n{missing_files}"
         ));
     }
     let _no_server = lock_data_dir(&data_dir)?;
@@ -181,8 +180,8 @@ fn fetch(
         Location::Folder(folder) => {
             ensure!(
                 folder.join(STORE).exists(),
-                "{STORE} is missing (was it written by `forestay backup`? To select one from a directory of backups, \
-                 use --to-time)"
+                "{STORE} is missing (specify a backup written by `forestay backup`, or use --to-time to select one \
+                 from a directory of backups)"
             );
             let is_scheduled = folder.file_name().and_then(|name| Name::parse(name.to_str()?)).is_some();
             ensure!(!is_scheduled || folder.join(MANIFEST).exists(), "the backup is damaged: {MANIFEST} is missing");
@@ -263,7 +262,7 @@ async fn read_all(store: &Member) -> Result<i64> {
     store.hash_kv(HashKvRequest::default()).await?;
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() };
     let keys = store.range(RangeRequest { count_only: true, serializable: true, ..all }).await?.count;
-    ensure!(keys > 0, "it is empty");
+    ensure!(keys > 0, "the store is empty");
     Ok(keys)
 }
 

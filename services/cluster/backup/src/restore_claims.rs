@@ -51,9 +51,12 @@ pub async fn restore(options: &BackupOptions, flags: RestoreFlags) -> Result<Str
     let is_all = flags.claims == ["all"];
     ensure!(
         flags.volume.is_none() || (flags.claims.len() == 1 && !is_all),
-        "--volume needs exactly one claim in --claims"
+        "--volume requires exactly one claim in --claims"
     );
-    ensure!(flags.to_node.is_none() || !is_all, "--to-node cannot be used with --claims all: name the claims to move");
+    ensure!(
+        flags.to_node.is_none() || !is_all,
+        "--to-node cannot be used with --claims all: specify the claims to move"
+    );
     let (own, time) = ((options.clone(), flags.clone()), flags.to_time.unwrap_or(Timestamp::MAX));
     let backups = blocking(move || Backups::read(&own.0, &own.1)).await?;
     let client = options.local.client_as(&Holder::Admin)?;
@@ -64,7 +67,7 @@ pub async fn restore(options: &BackupOptions, flags: RestoreFlags) -> Result<Str
         backups.check_readable_since(Timestamp::MIN)?;
         bail!(
             "found no claim data: only backups made with --backup-claims include it; run `forestay backups` to list \
-             them"
+             those backups"
         );
     }
 
@@ -97,7 +100,7 @@ pub async fn restore(options: &BackupOptions, flags: RestoreFlags) -> Result<Str
                 Err(error) => failed += &format!("{claim}: {error:#}\n"),
             }
         }
-        restored += &format!("The backup: {backup}\n");
+        restored += &format!("Backup used: {backup}\n");
     }
     ensure!(failed.is_empty(), "not every claim was restored\n{restored}{}", failed.trim_end());
     Ok(restored)
@@ -239,7 +242,7 @@ async fn import(
             );
         }
     }
-    Ok(format!("{line}\n  from the copy of {}", copy.time))
+    Ok(format!("{line}\n  from the copy made at {}", copy.time))
 }
 
 async fn send(local: &LocalMachine, first: ImportVolumeRequest, archive: File) -> Result<()> {

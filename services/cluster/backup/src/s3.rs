@@ -133,7 +133,7 @@ impl Bucket {
 /// S3 never sends a DOCTYPE, and the XML parser panics on one inside an element.
 fn xml_text(body: &[u8]) -> Result<String> {
     let text = String::from_utf8_lossy(body);
-    ensure!(!text.contains("<!D") && !text.contains("<!d"), "not an S3 server: check --s3-endpoint");
+    ensure!(!text.contains("<!D") && !text.contains("<!d"), "the endpoint is not an S3 server: check --s3-endpoint");
     Ok(text.into_owned())
 }
 
@@ -143,7 +143,7 @@ fn upload_id(body: &[u8]) -> Result<String> {
 
 fn listing(body: &[u8]) -> Result<ListObjectsV2Response> {
     let text = xml_text(body)?;
-    ensure!(text.contains("<ListBucketResult"), "not an S3 server: check --s3-endpoint");
+    ensure!(text.contains("<ListBucketResult"), "the endpoint is not an S3 server: check --s3-endpoint");
     // The library requires DisplayName in an owner, which servers may leave out.
     let mut page = ListObjectsV2::parse_response(text.replace("Owner>", "Unread>"))?;
     page.next_continuation_token.take_if(|token| token.is_empty());

@@ -27,12 +27,12 @@ impl S3Flags {
         let endpoint = self.s3_endpoint.clone().or_else(|| variable("AWS_ENDPOINT_URL"));
         let endpoint = endpoint.context("specify the S3 server with --s3-endpoint or AWS_ENDPOINT_URL")?;
         ensure!(!endpoint.contains('@'), "--s3-endpoint must not contain credentials: use --s3-credentials-file");
-        let invalid = || format!("--s3-endpoint {endpoint} is not a URL such as https://HOST:PORT");
+        let invalid = || format!("invalid --s3-endpoint {endpoint}: expected a URL such as https://HOST:PORT");
         let region = self.s3_region.clone().or_else(|| variable("AWS_REGION")).unwrap_or_else(|| "us-east-1".into());
         let url: Url = format!("{}/", endpoint.trim_end_matches('/')).parse().with_context(invalid)?;
         ensure!(
             !self.s3_virtual_hosted || url.domain().is_some(),
-            "--s3-virtual-hosted needs a DNS name in --s3-endpoint"
+            "--s3-virtual-hosted requires a DNS name in --s3-endpoint"
         );
         let style = if self.s3_virtual_hosted { UrlStyle::VirtualHost } else { UrlStyle::Path };
         Bucket::new(url, style, name.to_owned(), region).with_context(invalid)
@@ -40,21 +40,24 @@ impl S3Flags {
 
     pub(super) fn credential_source(&self) -> Result<CredentialSource> {
         let Some(service) = &self.s3_instance_metadata else { return self.credentials().map(CredentialSource::Static) };
-        ensure!(self.s3_credentials_file.is_none(), "use either --s3-instance-metadata or --s3-credentials-file");
+        ensure!(
+            self.s3_credentials_file.is_none(),
+            "use either --s3-instance-metadata or --s3-credentials-file, not both"
+        );
         Ok(CredentialSource::Role(Box::new(InstanceRole::new(service)?)))
     }
 
     fn credentials(&self) -> Result<Credentials> {
         let Some(file) = &self.s3_credentials_file else {
             return credentials(|name| variable(&name.to_uppercase())).context(
-                "provide S3 credentials with --s3-credentials-file, or with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; an instance role needs --s3-instance-metadata",
+                "provide S3 credentials with --s3-credentials-file, or with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; to use an instance role, pass --s3-instance-metadata",
             );
         };
         let flag = format!("--s3-credentials-file {}", file.display());
         let text = user_files::text::read(file).with_context(|| format!("cannot read {flag}"))?;
         let profile = default_profile(&text);
         credentials(|name| profile.get(name).cloned())
-            .with_context(|| format!("{flag} needs aws_access_key_id and aws_secret_access_key under [default]"))
+            .with_context(|| format!("{flag} must contain aws_access_key_id and aws_secret_access_key under [default]"))
     }
 
     pub(super) fn client(&self, server: &Url) -> Result<Client> {
@@ -102,7 +105,7 @@ mod tests {
     fn virtual_hosted_bucket_is_part_of_a_dns_name() {
         let bucket = |endpoint: &str| options(&["--s3-virtual-hosted", "--s3-endpoint", endpoint]).flags.s3.bucket("b");
         assert_eq!(bucket("https://s3.test:9000").unwrap().base_url().as_str(), "https://b.s3.test:9000/");
-        assert!(bucket("https://127.0.0.1").unwrap_err().to_string().contains("needs a DNS name"));
+        assert!(bucket("https://127.0.0.1").unwrap_err().to_string().contains("requires a DNS name"));
     }
 
     #[test]

@@ -71,7 +71,7 @@ impl InstanceRole {
             };
             if !is_transient || !backoff.wait(None).await {
                 let response = result?;
-                ensure!(response.status().is_success(), "the service responded with {}", response.status());
+                ensure!(response.status().is_success(), "the metadata service responded with {}", response.status());
                 return Ok(String::from_utf8_lossy(response.body()).into_owned());
             }
         }

@@ -172,7 +172,7 @@ impl Run {
         })
         .await?;
         self.in_s3 = in_s3;
-        claims_added.context("the store was backed up, but its claims were not").and(ended)
+        claims_added.context("the store was backed up, but the claims were not").and(ended)
     }
 }
 

@@ -20,7 +20,7 @@ pub fn full_store_advice(store: &Path) -> Option<String> {
     let free = disk.blocks_available().saturating_mul(disk.fragment_size());
     (free < STORE_BYTES_MIN / 2).then(|| {
         format!(
-            "the disk that holds {} has only {} MiB free, and a backup needs space there even if it is written to another disk. Free {} MiB and try again. Do not stop a running master: it cannot start on a full disk",
+            "the disk that holds {} has only {} MiB free, and a backup needs space there even if the backup is written to another disk. Free {} MiB and try again. Do not stop a running master: it cannot start on a full disk",
             store.display(),
             free >> 20,
             STORE_BYTES_MIN >> 20
@@ -74,7 +74,7 @@ impl Reserve {
     pub fn check(&self, needed: u64) -> Result<()> {
         ensure!(
             self.room()? > needed,
-            "not enough space in {}, where {} MiB must stay free: free some space, use another disk, or lower \
+            "not enough space in {}, where {} MiB must remain available: free some space, use another disk, or lower \
              --backup-keep or --backup-free-percent",
             self.folder.display(),
             self.bytes >> 20

@@ -172,7 +172,10 @@ impl Builds {
             return Ok(Selection::default());
         }
         let read = || Selection::parse(&fs::read(&path)?);
-        read().map_err(failed(format!("cannot read {} (without it, the installed binary runs)", path.display())))
+        read().map_err(failed(format!(
+            "cannot read {} (if this file is removed, the installed binary is used)",
+            path.display()
+        )))
     }
 
     /// # Errors

@@ -63,7 +63,7 @@ impl ControlSocket {
             fs::set_permissions(short, Permissions::from_mode(0o600)).map(|()| listener)
         });
         if let Err(error) = &bound {
-            warn!(path = %path.display(), %error, "cannot create the control socket: without a quorum, stop this master before `forestay backup` or `recover`");
+            warn!(path = %path.display(), %error, "cannot create the control socket: if quorum is lost, stop this master before running `forestay backup` or `recover`");
         }
         Self { listener: bound.ok(), path }
     }

@@ -28,14 +28,14 @@ pub enum Error {
     Store(anyhow::Error),
     #[error("{0} is in use by another forestay process: stop it, or choose another --data-dir")]
     Locked(PathBuf),
-    #[error("{0} is in use: stop the process that runs the store")]
+    #[error("{0} is in use: stop the process that is running the store")]
     StoreInUse(PathBuf),
     #[error("a restore, recovery or import did not finish in {0}: start the master, or run that command again")]
     SwapPending(PathBuf),
-    #[error("{0} exists and is not an empty directory: move it away, or choose another --data-dir")]
+    #[error("{0} exists and is not an empty directory: move it elsewhere, or choose another --data-dir")]
     StoreExists(PathBuf),
     #[error(
-        "cannot replace {0}, which is a mount point: save any data in it with `forestay backup`, unmount it, then restore or import"
+        "cannot replace {0}, which is a mount point: save any data in it with `forestay backup`, unmount it, then run the restore or import again"
     )]
     MountPoint(PathBuf),
     #[error(
@@ -51,7 +51,7 @@ pub enum Error {
     #[error("{0}; to create a new cluster instead, run `forestay reset` first")]
     LeftoverScratch(Box<Error>),
     #[error(
-        "{0} belonged to a master whose store is gone, or to a node: restore a backup with `forestay restore`, or run `forestay reset` before you join or create a cluster"
+        "{0} belonged to a node, or to a master whose store is gone: restore a backup with `forestay restore`, or run `forestay reset` before you join or create a cluster"
     )]
     StoreLost(PathBuf),
     #[error("another forestay process is using {0}: wait for it to finish")]
@@ -59,24 +59,24 @@ pub enum Error {
     #[error("{0} is a symbolic link: remove it")]
     SymbolicLink(PathBuf),
     #[error(
-        "{0} is not private (owner {1}, mode {2:o}), so another user could read the cluster's keys: remove it, or choose another directory"
+        "{0} is not private (owner {1}, mode {2:o}), so another user could read the cluster's keys: remove the directory, or choose another one"
     )]
     NotPrivate(PathBuf, u32, u32),
     #[error(
-        "{0} contains witness data: start it with `forestay witness`, or remove it with `forestay members --remove` on a master and `forestay reset --witness` here"
+        "{0} contains witness data: start the witness with `forestay witness`, or remove it by running `forestay members --remove` on a master and `forestay reset --witness` here"
     )]
     HasWitness(PathBuf),
-    #[error("the file uses format version {0}, but this build supports {1}")]
+    #[error("the file uses format version {0}, but this build supports version {1}")]
     UnknownFormat(u32, u32),
-    #[error("the build {0:?} is not a SHA-256 digest")]
+    #[error("invalid build {0:?}: expected a SHA-256 digest")]
     InvalidDigest(String),
-    #[error("other users can write to {0} or a directory above it: make them writable only by this user")]
+    #[error("other users can write to {0} or a directory above it: make these directories writable only by this user")]
     WritableByOthers(PathBuf),
-    #[error("{0} is mounted with noexec: upgrade with a package")]
+    #[error("{0} is mounted with noexec: upgrade by installing a package")]
     NoExec(PathBuf),
-    #[error("{0} has {1} MiB free, but needs {2}")]
+    #[error("{0} has {1} MiB free, but needs {2} MiB")]
     NoSpace(PathBuf, u64, u64),
-    #[error("user {0} is neither root nor the user that runs this master")]
+    #[error("user {0} is neither root nor the user running this master")]
     ForeignUser(u32),
     #[error("the running master closed the connection: check its log")]
     ConnectionClosed,

@@ -54,7 +54,7 @@ pub struct NodeAddresses(pub Vec<IpAddr>);
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressesError {
-    #[error("{part:?} is not an IP address such as 10.0.0.7")]
+    #[error("invalid address {part:?}: expected an IP address such as 10.0.0.7")]
     Invalid { part: String },
     #[error("{other} and {address} are in the same IP family: use one of each")]
     SameFamily { other: IpAddr, address: IpAddr },

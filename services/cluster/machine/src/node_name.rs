@@ -29,7 +29,7 @@ pub fn settle(directories: &Directories, given: &mut Option<String>) -> Result<(
         // The first master of `up --masters` shares its directory with a node, and has another name.
         ensure!(
             used.contains(&name) || member_name(directories).as_ref() == Some(&name),
-            "--node-name is {name}, but {} belongs to {known}: start without the flag, or with --node-name {known}; to rename the machine, first remove it from its cluster with `forestay reset`",
+            "--node-name is {name}, but {} belongs to node {known}: start without the flag, or with --node-name {known}; to rename the machine, first remove it from its cluster with `forestay reset`",
             directories.root.display()
         );
     }

@@ -75,8 +75,9 @@ pub(super) fn plan<'content>(
         let target = Target { version: manifest.version.clone(), ..target_of(resource, &manifest.namespace, name) };
         let key = key_of(&target);
         if !seen.insert(key.clone()) {
-            plan.problems
-                .push(format!("{place}: {kind} {name} appears in the directory twice; only the first is applied"));
+            plan.problems.push(format!(
+                "{place}: {kind} {name} appears in the directory twice; only the first occurrence is applied"
+            ));
             continue;
         }
         let digest = &digest_key.protect(&key, digest);

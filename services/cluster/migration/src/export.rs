@@ -73,7 +73,7 @@ pub async fn export(
         .is_ok_and(|known| known.lines().count() > 1)
     {
         warn!(
-            "the export contains only the writes that reached this master: it must be the last master that was stopped"
+            "the export contains only the writes that reached this master: make sure that this master was the last one to be stopped"
         );
     }
     let backup = contents::open(&copy)?;
@@ -102,7 +102,7 @@ pub async fn export(
     fs::rename(&out, &to).with_context(|| format!("cannot create {}", to.display()))?;
     files::sync_parent(&to)?;
     Ok(format!(
-        "Exported {count} objects. Run `etcdutl snapshot restore` on {}. kube-apiserver needs the keys in {}, and {}\n",
+        "Exported {count} objects. Run `etcdutl snapshot restore` on {}. kube-apiserver needs the keys in {} and these flags: {}\n",
         to.join(SNAPSHOT).display(),
         to.join("pki").display(),
         flags.join(" ")
@@ -132,7 +132,7 @@ async fn copy(source: &EncryptedStore, target: &Member, pki: &Path) -> Result<us
             {
                 warn!(
                     revoked,
-                    "Kubernetes does not support revocation, and will accept this certificate again: run `forestay keys rotate-authorities` before the export"
+                    "Kubernetes does not support revocation, and will accept this certificate again: run `forestay keys rotate-authorities` before exporting"
                 );
             }
             write_keys(&key, &stored.value, pki).with_context(|| format!("cannot export {key}"))?;
@@ -168,7 +168,7 @@ fn write_keys(key: &str, value: &[u8], pki: &Path) -> Result<()> {
             if !all.iter().all(|key| key.is_imported()) {
                 warn!(
                     "kube-apiserver does not accept tokens signed with Forestay's own keys: restart the pods that use \
-                     the API, and recreate other tokens"
+                     the API, and recreate any other tokens"
                 );
             }
             let public = all.iter().map(|key| pem("PUBLIC KEY", &key.export().1)).collect();

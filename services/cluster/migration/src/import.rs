@@ -122,7 +122,7 @@ pub async fn import(mut cluster: impl ImportedFlags, flags: ImportFlags, provide
         };
         if let (None, Some(file)) = (&providers, flags.values("--encryption-provider-config").pop()) {
             bail!(
-                "kube-apiserver has --encryption-provider-config={file}: pass that file here, and later to every master"
+                "kube-apiserver uses --encryption-provider-config={file}: pass that file here, and later pass it to every master"
             );
         }
         cluster.adopt_flags(&flags.of_cluster())?;
@@ -157,7 +157,7 @@ pub async fn import(mut cluster: impl ImportedFlags, flags: ImportFlags, provide
     }
     flags.extend(providers.map(|file| format!("--encryption-provider-config={}", file.display())));
     Ok(format!(
-        "Imported {objects} objects. Writes after the snapshot are lost, so all Kubernetes API servers must have stopped before it was taken. Start this master: forestay master {}\n",
+        "Imported {objects} objects. Writes made after the snapshot are lost, so all Kubernetes API servers must have stopped before it was taken. Start this master: forestay master {}\n",
         flags.join(" ")
     ))
 }
@@ -208,7 +208,7 @@ fn choose_swap(local: &LocalMachine, cluster: &Authority, interrupted: Option<Sw
         pki.join("ca.crt").exists() && !Keyring::load(&pki).is_ok_and(|own| own.cluster.signer.key == cluster.key);
     ensure!(
         !has_store(&local.data_dir) && !is_of_other,
-        "{} already belongs to a cluster: choose another --data-dir, or remove it with `forestay reset --force`",
+        "{} already belongs to a cluster: choose another --data-dir, or clear this one with `forestay reset --force`",
         local.data_dir.display()
     );
     Ok(Swap::Import)
@@ -340,7 +340,7 @@ impl Converter {
         if is_record(&key) || self.leave_out.iter().any(|prefix| key.starts_with(prefix)) {
             return Ok(Vec::new());
         }
-        let storage_key = StorageKey::in_kubernetes(&key).context("not an object of a supported resource")?;
+        let storage_key = StorageKey::in_kubernetes(&key).context("not an object of a supported resource type")?;
         if storage_key.is_held_by_control_plane() {
             return Ok(Vec::new());
         }

@@ -95,8 +95,8 @@ impl Flags {
     pub fn of_manifests(folder: &Path) -> Result<Self> {
         let mut flags = Self(Vec::new());
         for name in ["kube-apiserver.yaml", "kube-controller-manager.yaml"] {
-            let text =
-                read(folder, name).context("--manifests must name the directory that the static pods were moved to")?;
+            let text = read(folder, name)
+                .context("--manifests must name the directory that the static pod manifests were moved to")?;
             let pod = user_files::documents::parse(&text, name)?
                 .into_iter()
                 .next()
@@ -107,7 +107,7 @@ impl Flags {
         }
         if flags.values("--allocate-node-cidrs") != ["true"] {
             warn!(
-                "these nodes have no spec.podCIDR, so Forestay will assign one from --pod-cidr: check that the network add-on ignores it"
+                "these nodes have no spec.podCIDR, so Forestay will assign each a range from --pod-cidr: check that the network add-on ignores that field"
             );
         }
         Ok(flags)

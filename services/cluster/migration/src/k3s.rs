@@ -68,7 +68,7 @@ pub async fn flags(
         flags
     } else {
         warn!(
-            "no Node records the k3s server flags, as happens with --disable-agent: using this command's --pod-cidr and --service-cidr"
+            "no Node records the k3s server flags (as happens with --disable-agent); falling back to this command's --pod-cidr and --service-cidr"
         );
         let mut flags = Server::default().kubernetes_flags(domain);
         flags.retain(|flag| !flag.starts_with("--cluster-cidr=") && !flag.starts_with("--service-cluster-ip-range="));

@@ -81,7 +81,7 @@ fn decode(
         let api_version = known_version(api_version, kind);
         let message = message_of(&api_version, kind)?;
         if let Some(field) = unknown_fields::first(message, raw)? {
-            bail!("Forestay does not recognize its {field}: run `stay migrate check` to see the field's name");
+            bail!("Forestay does not recognize the object's {field}: run `stay migrate check` to see the field's name");
         }
         return Ok((api_version, kind.to_owned(), codec::canonical(message, raw)?));
     }
@@ -207,7 +207,7 @@ mod tests {
         let refused = |key: &str, stored: &[u8]| import(key, stored).unwrap_err();
         // Field 200 of the spec, with the value 1.
         let newer = envelope::wrap("v1", "Pod", &[0x12, 3, 0xc0, 0x0c, 1]);
-        assert!(refused("/registry/pods/a/b", &newer).contains("its field 200 of PodSpec"));
+        assert!(refused("/registry/pods/a/b", &newer).contains("the object's field 200 of PodSpec"));
         assert!(
             refused("/registry/pods/a/b", br#"{"apiVersion":"v1","kind":"Pod","spec":{"new":1}}"#).contains("spec.new")
         );

@@ -22,10 +22,10 @@ pub enum Error {
     SameSubject(String),
     #[error("{0} uses the same key as a retired CA: provide a CA with a new key")]
     RetiredKey(String),
-    #[error("{0} uses the same key as another CA: the old and new cluster and store CAs each need their own key")]
+    #[error("{0} uses the same key as another CA: each cluster CA and store CA, old or new, needs its own key")]
     SharedKey(String),
     #[error(
-        "{0} has a path length of 0, so kubelets would reject the masters: replace it with `k3s certificate rotate-ca`"
+        "{0} has a path length of 0, so kubelets would reject the masters: replace the CA by running `k3s certificate rotate-ca`"
     )]
     CannotCrossSign(String),
     #[error(
@@ -34,7 +34,7 @@ pub enum Error {
     StoreCaIsIssuer,
     #[error("the keyring is corrupt, or was written by a newer version")]
     CorruptKeyring,
-    #[error("the bundle has text before its first file")]
+    #[error("the bundle contains text before its first file")]
     MalformedBundle,
     #[error("the bundle is missing a file: {0}")]
     IncompleteBundle(&'static str),

@@ -143,7 +143,7 @@ impl Flags {
                 [&OPTIONAL_ADMISSION_PLUGINS[..], &ADMISSION_PLUGINS, &ALWAYS_ON].concat().contains(&name.as_str());
             ensure!(
                 is_known,
-                "--enable-admission-plugins: Forestay has no plugin named {name}: remove it from the list"
+                "--enable-admission-plugins: Forestay has no plugin named {name}; remove it from the list"
             );
             ensure!(
                 !off.contains(name),
@@ -153,7 +153,7 @@ impl Flags {
         for name in &off {
             ensure!(
                 OPTIONAL_ADMISSION_PLUGINS.contains(&name.as_str()),
-                "--disable-admission-plugins: {name} cannot be turned off; these plugins can: {}",
+                "--disable-admission-plugins: {name} cannot be turned off; you can disable only these plugins: {}",
                 OPTIONAL_ADMISSION_PLUGINS.join(", ")
             );
         }
@@ -164,7 +164,7 @@ impl Flags {
         self.requests.check()?;
         for (flag, values) in [("--feature-gates", &self.feature_gates), ("--runtime-config", &self.runtime_config)] {
             if let Some(off) = values.iter().flat_map(|list| list.split(',')).find(|one| one.ends_with("=false")) {
-                bail!("{flag} {off}: this cannot be disabled in Forestay: remove the value");
+                bail!("{flag} {off}: this feature cannot be disabled in Forestay; remove the value");
             }
         }
         let has_encryption = self.requests.encryption_provider_config.is_some();
@@ -234,7 +234,7 @@ mod tests {
             ("--authorization-mode=ABAC", "ABAC is not supported"),
             ("--encryption-provider-config=/x", "--encryption-provider-config is not supported"),
             ("--authorization-webhook-version=v1", "--authorization-webhook-version=v1 is not supported"),
-            ("--feature-gates=A=true,B=false", "B=false: this cannot be disabled"),
+            ("--feature-gates=A=true,B=false", "B=false: this feature cannot be disabled"),
             ("--allow-privileged=false", "--allow-privileged"),
             ("--watch-cache=false", "--watch-cache"),
         ] {

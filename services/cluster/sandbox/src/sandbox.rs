@@ -111,7 +111,7 @@ pub async fn run(flags: SandboxFlags) -> Result<u8> {
         tempfile::Builder::new().prefix("forestay-sandbox-").permissions(Permissions::from_mode(0o700)).tempdir();
     let folder = folder.context("cannot create a temporary directory: set TMPDIR to a writable directory")?;
     let kubeconfig = folder.path().join("kubeconfig");
-    let clock = clock::listen(folder.path()).context("cannot listen for `forestay sandbox advance`")?;
+    let clock = clock::listen(folder.path()).context("cannot listen for `forestay sandbox advance` requests")?;
     let cluster = Box::pin(create(&flags, folder.path(), &kubeconfig)).await?;
     let (is_ready, ready) = oneshot::channel();
     let work = async {
@@ -132,7 +132,7 @@ pub async fn run(flags: SandboxFlags) -> Result<u8> {
     };
     tokio::select! {
         ended = Box::pin(cluster.run(is_ready, Shutdown::new())) => ended.and(Err(anyhow::anyhow!("the cluster has stopped"))),
-        failed = clock::serve(clock) => Err(failed).context("cannot serve `forestay sandbox advance`"),
+        failed = clock::serve(clock) => Err(failed).context("cannot serve `forestay sandbox advance` requests"),
         code = work => code,
     }
 }

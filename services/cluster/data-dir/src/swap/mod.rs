@@ -279,7 +279,7 @@ fn retire_store(store: &Path, directory: &Path, replaces: Replaces) -> Result<()
         // Servers of version 0.3 open the store without the maintenance lock.
         let _lock = store.is_dir().then(|| RocksDataDir::lock(store)).transpose()?;
         if let Ok(target) = fs::read_link(store) {
-            warn!(link = %store.display(), target = %target.display(), "the new store replaces this link; its target keeps the old store");
+            warn!(link = %store.display(), target = %target.display(), "replacing this symbolic link with the new store; the old store remains at the link's target");
         }
         if replaces == Replaces::Store { exchange(store, directory) } else { rename(store, &directory.join(OLD_STORE)) }
     };

@@ -71,7 +71,7 @@ pub async fn find_runtime(
     let pods = options.volumes().uids().len();
     ensure!(
         pods == 0 || unreachable == UnreachableRuntime::LeaveContainers,
-        "{name} may still have containers for {pods} pods: {remedy}, or leave them in {name} with --force ({error})"
+        "{name} may still have containers for {pods} pods: {remedy}, or pass --force to leave the containers in {name} ({error})"
     );
     if pods > 0 {
         warn!(pods, %error, "{name} is not responding, leaving its stopped containers in place");
@@ -90,7 +90,7 @@ pub async fn clean_up(options: &Options, unreachable: UnreachableRuntime) -> any
         csi::clean_up(root, &options.node_name, &volumes.uids()).context("cannot unmount CSI volumes")?;
     }
     for uid in volumes.uids() {
-        volumes.remove(&uid).await.with_context(|| format!("cannot remove the files of pod {uid}"))?;
+        volumes.remove(&uid).await.with_context(|| format!("cannot remove the files for pod {uid}"))?;
     }
     if let Some(root) = &options.plugin_root {
         remove_plugin_folders(root);

@@ -34,8 +34,11 @@ impl Default for WorkMetrics {
     fn default() -> Self {
         const VALID: &str = "names, labels and buckets are valid constants";
         let durations = |name: &str, help: &str| HistogramOpts::new(name, help).buckets(DURATIONS.to_vec());
-        let worker = durations("kubelet_pod_worker_duration_seconds", "Duration of pod worker actions.");
-        let relist = durations("kubelet_pleg_relist_duration_seconds", "Time taken to list the runtime's containers.");
+        let worker = durations("kubelet_pod_worker_duration_seconds", "Duration of pod worker actions, in seconds.");
+        let relist = durations(
+            "kubelet_pleg_relist_duration_seconds",
+            "Time taken to list the runtime's containers, in seconds.",
+        );
         let evictions = Opts::new("kubelet_evictions", "Number of evicted pods by signal.");
         Self {
             pod_worker_duration: HistogramVec::new(worker, &["operation_type"]).expect(VALID),

@@ -110,8 +110,8 @@ impl Setup {
             if is_other_cri || (before.runtime, before.pod_network) != (self.runtime, self.pod_network) {
                 ensure!(
                     !has_running_pods(options),
-                    "this node's pods run with {before}: keep that setting, or drain the node and run \
-                     `forestay reset --keep-data` before you change to {self}"
+                    "this node's pods are running with {before}: keep that setting, or drain the node and run \
+                     `forestay reset --keep-data` before switching to {self}"
                 );
                 before.remove_network(options).await?;
             } else if before.cni != self.cni {

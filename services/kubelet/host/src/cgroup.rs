@@ -95,7 +95,7 @@ pub async fn remove(cgroup: &str) {
     let paths = paths(&relative_path(cgroup));
     if systemd::is_slice(cgroup) {
         match paths.iter().find(|path| has_processes_below(path)) {
-            Some(path) => debug!(path = %path.display(), "not removing a slice with running processes"),
+            Some(path) => debug!(path = %path.display(), "not removing a slice that still has running processes"),
             None => systemd::remove(cgroup, !paths.is_empty()).await,
         }
         return;

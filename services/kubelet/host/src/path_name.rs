@@ -13,7 +13,7 @@ use std::{
 pub enum InvalidName {
     #[error("{what} {name:?} cannot be used as a file name: it must not be empty, \".\" or \"..\", or contain \"/\"")]
     FileName { what: &'static str, name: String },
-    #[error("{what} {path:?} must be a relative path without \"..\"")]
+    #[error("{what} {path:?} must be a relative path and must not contain \"..\"")]
     RelativePath { what: &'static str, path: String },
 }
 

@@ -21,7 +21,7 @@ fn owner(id: i64) -> io::Result<Option<u32>> {
     match u32::try_from(id) {
         Ok(id) => Ok((id != u32::MAX).then_some(id)),
         Err(_) if id == -1 => Ok(None),
-        Err(_) => Err(io::Error::other(format!("owner {id} is out of range"))),
+        Err(_) => Err(io::Error::other(format!("owner ID {id} is out of range"))),
     }
 }
 

@@ -33,7 +33,7 @@ pub fn read(directories: &[PathBuf], endpoint: &Endpoint) -> Result<HostAccess, 
                 // Like containerd, look for the key in the same file if it has none of its own.
                 let key = Some(path.with_extension("key")).filter(|key| key.exists()).unwrap_or_else(|| path.clone());
                 let pair = ClientCertificate::from_pem(&content(&path)?, &content(&key)?);
-                let hint = "NAME.cert is a client certificate and needs NAME.key; a CA certificate belongs in NAME.crt";
+                let hint = "NAME.cert is a client certificate and requires a matching NAME.key; a CA certificate belongs in NAME.crt";
                 certificates.push(pair.map_err(|error| invalid(format!("{error} ({hint})")))?);
             }
             None if path.ends_with("mirror-login") && mirror_login.is_none() => {

@@ -142,7 +142,7 @@ impl Config {
         if !is_small || config.config.volumes.len() > VOLUMES_MAX {
             let kib = SETTINGS_BYTES_MAX >> 10;
             return Err(Error(format!(
-                "the image has more than {kib} KiB of settings or {VOLUMES_MAX} volumes: set them in the pod"
+                "the image has more than {kib} KiB of settings or more than {VOLUMES_MAX} volumes: set them in the pod spec instead"
             )));
         }
         match config.rootfs.diff_ids.len() {
@@ -150,7 +150,7 @@ impl Config {
                 Err(Error(format!("the image's manifest lists {layers} layers, but its configuration lists {count}")))
             }
             count if count > LAYERS_MAX => {
-                Err(Error(format!("the image has {count} layers: build it with at most {LAYERS_MAX}")))
+                Err(Error(format!("the image has {count} layers: rebuild it with at most {LAYERS_MAX} layers")))
             }
             _ => Ok(config),
         }

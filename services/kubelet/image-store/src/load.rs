@@ -69,7 +69,7 @@ impl Archive {
         while let Some(entry) = archive.next_entry()? {
             names_bytes += entry.path.as_os_str().len() + entry.link_target.as_os_str().len();
             if locations.len() >= ENTRIES_MAX || names_bytes > NAMES_BYTES_MAX {
-                return Err(io::Error::other("too many files: save fewer images in one archive"));
+                return Err(io::Error::other("too many files: save fewer images per archive"));
             }
             let name = plain(&entry.path);
             let location = match entry.kind {

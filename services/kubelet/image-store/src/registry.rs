@@ -198,9 +198,9 @@ async fn successful(response: Response, endpoint: &Endpoint) -> Result<Response,
     let reason = refusal.and_then(|it| it.errors.into_iter().next()).map(|it| format!(": {:.300}", it.message));
     let remedy = match status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if endpoint.is_mirror => {
-            " (check the mirror's path, and its mirror-login file on the node)"
+            " (check the mirror's path and its mirror-login file on the node)"
         }
-        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => " (check the image's name, and the pod's imagePullSecrets)",
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => " (check the image name and the pod's imagePullSecrets)",
         _ => "",
     };
     Err(Error(format!("{status}{}{remedy}", reason.unwrap_or_default().replace(char::is_control, " "))))

@@ -55,7 +55,7 @@ pub fn unpack(layer: impl Read, target: &Path, limits: Limits) -> io::Result<Dig
         if bytes > limits.bytes || count + unpacker.folder.implied > limits.entries {
             let Limits { bytes, entries } = limits;
             return Err(io::Error::other(format!(
-                "the layer has more than {bytes} bytes or {entries} files: split it"
+                "the layer has more than {bytes} bytes or {entries} files: split it into smaller layers"
             )));
         }
         let named =
@@ -150,7 +150,7 @@ impl Unpacker {
 fn hide(parent: &OwnedFd, name: &[u8]) -> io::Result<()> {
     match name {
         OPAQUE => return make_opaque(parent),
-        b"" | b"." | b".." => return Err(io::Error::other("the whiteout does not name a file")),
+        b"" | b"." | b".." => return Err(io::Error::other("the whiteout entry does not name a file")),
         // Other marks of AUFS.
         _ if name.starts_with(WHITEOUT) => return Ok(()),
         _ => {}

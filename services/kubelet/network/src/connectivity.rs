@@ -198,11 +198,11 @@ fn read_echo_answer(packet: &[u8], from: IpAddr, id: u16) -> Option<ProbeResult>
             }
             Some(match reason {
                 DestUnreachableHeader::FragmentationNeeded { next_hop_mtu } => {
-                    answered(format!("{from} only forwards packets of up to {next_hop_mtu} bytes"))
+                    answered(format!("{from} cannot forward packets larger than {next_hop_mtu} bytes"))
                 }
                 DestUnreachableHeader::NetworkProhibited
                 | DestUnreachableHeader::HostProhibited
-                | DestUnreachableHeader::FilterProhibited => unanswered(format!("refused by the firewall of {from}")),
+                | DestUnreachableHeader::FilterProhibited => unanswered(format!("refused by the firewall on {from}")),
                 _ => unanswered(format!("{from} has no route to the destination")),
             })
         }
@@ -256,7 +256,10 @@ mod tests {
                 .map(|id| read_echo_answer(&message, NODE.into(), id).map(|result| (result.error, result.is_answered)))
         };
         let too_long = DestUnreachableHeader::FragmentationNeeded { next_hop_mtu: 1400 };
-        assert_eq!(told(too_long), [Some(("10.0.0.2 only forwards packets of up to 1400 bytes".into(), true)), None]);
+        assert_eq!(
+            told(too_long),
+            [Some(("10.0.0.2 cannot forward packets larger than 1400 bytes".into(), true)), None]
+        );
         assert_eq!(
             told(DestUnreachableHeader::Host),
             [Some(("10.0.0.2 has no route to the destination".into(), false)), None]

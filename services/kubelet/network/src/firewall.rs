@@ -50,7 +50,7 @@ impl PacketFilter {
         info!(reason = nftables, "nftables is not usable, trying iptables");
         Self::iptables(family).await.map_err(|error| {
             Error::Refused(format!(
-                "neither nftables nor iptables is usable (Debian: apt install nftables): {nftables}; {error:#}"
+                "neither nftables nor iptables is usable (on Debian, run `apt install nftables`): {nftables}; {error:#}"
             ))
         })
     }

@@ -147,9 +147,9 @@ impl RouteController {
             match self.fallback.record(peer, answers, now) {
                 Some(Path::Trial) => warn!(
                     %node,
-                    "the network is dropping packets with pod addresses; trying VXLAN, which needs UDP port {POD_TUNNEL} and Forestay 0.4 or newer on both nodes"
+                    "the network is dropping packets with pod addresses; trying VXLAN, which requires UDP port {POD_TUNNEL} and Forestay 0.4 or newer on both nodes"
                 ),
-                Some(path) => info!(%node, ?path, "changed the path to a node's pods"),
+                Some(path) => info!(%node, ?path, "changed the network path to a node's pods"),
                 None => {}
             }
         }

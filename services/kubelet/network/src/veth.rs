@@ -396,7 +396,7 @@ impl VethPairs {
             let is_own = alias(&link).is_some_and(|alias| alias.starts_with(&self.alias_prefix()));
             let is_wanted = name(&link).is_some_and(|name| wanted.iter().any(|wanted| wanted == name));
             if is_own && !is_wanted {
-                info!(interface = name(&link).unwrap_or_default(), "removing the interface of a deleted pod");
+                info!(interface = name(&link).unwrap_or_default(), "removing the interface left by a deleted pod");
                 self.remove(&link).await?;
             }
         }
@@ -406,10 +406,10 @@ impl VethPairs {
 
 async fn configure_inside(inside: &Handle, ips: &[IpAddr], path_mtu: Option<u32>) -> Result<(), Error> {
     let link = link(inside, POD_INTERFACE).await?;
-    let index = link.ok_or_else(|| Error::Refused(format!("the pod has no {POD_INTERFACE}")))?.header.index;
+    let index = link.ok_or_else(|| Error::Refused(format!("the pod has no {POD_INTERFACE} interface")))?.header.index;
     if let Some(loopback) = self::link(inside, "lo").await? {
         let up = LinkUnspec::new_with_index(loopback.header.index).up().build();
-        inside.link().set(up).execute().await.map_err(netlink_error("cannot bring lo up"))?;
+        inside.link().set(up).execute().await.map_err(netlink_error("cannot bring the loopback interface up"))?;
     }
     for ip in ips.iter().copied() {
         assign_address(inside, index, ip).await.map_err(netlink_error(format!("cannot assign {ip} to the pod")))?;
@@ -448,7 +448,7 @@ fn unreachable_route(net: IpNet) -> RouteMessage {
 
 async fn pod_interfaces(handle: &Handle) -> Result<Vec<LinkMessage>, Error> {
     let links: Vec<LinkMessage> =
-        handle.link().get().execute().try_collect().await.map_err(netlink_error("cannot list links"))?;
+        handle.link().get().execute().try_collect().await.map_err(netlink_error("cannot list network interfaces"))?;
     Ok(links.into_iter().filter(|link| name(link).is_some_and(is_interface_name)).collect())
 }
 

@@ -53,7 +53,7 @@ pub enum Error {
         "fieldPath \"{0}\" is not supported: use metadata.name, metadata.namespace, metadata.uid, metadata.labels['key'], metadata.annotations['key'], spec.nodeName, spec.serviceAccountName, status.hostIP(s) or status.podIP(s)"
     )]
     FieldPath(String),
-    #[error("resource \"{0}\" is not supported: use limits or requests of cpu, memory or ephemeral-storage")]
+    #[error("resource \"{0}\" is not supported: use limits or requests for cpu, memory or ephemeral-storage")]
     ResourceName(String),
     #[error("container \"{0}\" referenced by resourceFieldRef is not in the pod")]
     NoContainer(String),
@@ -63,7 +63,7 @@ pub enum Error {
     File { path: String, volume: String, why: env_file::InvalidLine },
     #[error("env \"{0}\": this value source is not supported")]
     Source(String),
-    #[error("env \"{name}\": the container's variables have {source}: mount large values as a volume")]
+    #[error("env \"{name}\": the container's environment variables total {source}: mount large values as a volume")]
     TooLarge { name: String, source: TooLarge },
 }
 
@@ -451,7 +451,7 @@ mod tests {
         assert!(environment_of(&fixture(), (0..22).map(variable).collect()).is_ok());
         assert_eq!(
             environment_of(&fixture(), (0..25).map(variable).collect()).map(drop).unwrap_err().to_string(),
-            "env \"V22\": the container's variables have more than 8388608 bytes after $(NAME) expansion: mount large values \
+            "env \"V22\": the container's environment variables total more than 8388608 bytes after $(NAME) expansion: mount large values \
              as a volume"
         );
     }

@@ -25,9 +25,9 @@ const BIND_OPTIONS: [&str; 8] = ["bind", "rbind", "rw", "private", "rprivate", "
 pub enum Error {
     #[error("unresolvable CDI device {0}: no spec in /etc/cdi or /var/run/cdi defines it")]
     Unknown(String),
-    #[error("unresolvable CDI device {0}: several specs in one directory define it")]
+    #[error("unresolvable CDI device {0}: multiple specs in the same directory define it")]
     Ambiguous(String),
-    #[error("CDI device {device}: {edit} needs Docker 25 or newer, with the cdi feature enabled")]
+    #[error("CDI device {device}: {edit} requires Docker 25 or newer with the cdi feature enabled")]
     Unsupported { device: String, edit: String },
 }
 
@@ -292,7 +292,7 @@ devices:
         assert!(matches!(injected(&["c"], &[&[GPUS]]), Err(Error::Unknown(_))));
         assert_eq!(
             injected(&["hooked"], &[&[GPUS]]).unwrap_err().to_string(),
-            "CDI device example.com/gpu=hooked: containerEdits.hooks needs Docker 25 or newer, with the cdi feature enabled"
+            "CDI device example.com/gpu=hooked: containerEdits.hooks requires Docker 25 or newer with the cdi feature enabled"
         );
     }
 }

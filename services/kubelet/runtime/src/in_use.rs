@@ -11,8 +11,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 pub enum InUse {
     #[error(
         "container {id} of pod {pod} is still running. If this machine had a different node name when the container \
-         started, restore that name with --node-name, or remove the container: docker rm -f {id}, or under \
-         containerd: crictl rm -f {id}"
+         started, restore that name with --node-name, or remove the container with `docker rm -f {id}` (`crictl rm -f {id}` for containerd)"
     )]
     Running { pod: PodKey, id: String },
     #[error("cannot determine whether the pod has a running container: {0}")]

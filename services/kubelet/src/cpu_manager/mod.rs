@@ -98,8 +98,8 @@ impl CpuManager {
         let reserved = reserved
             .with_context(|| format!("more CPUs are reserved than this machine has ({})", topology::text(&all)))?;
         ensure!(!reserved.is_empty(), "no CPUs are reserved: set --reserved-cpus");
-        let read =
-            state_file::read(&checkpoint).with_context(|| format!("cannot read {}: remove it", checkpoint.display()));
+        let read = state_file::read(&checkpoint)
+            .with_context(|| format!("cannot read {}: remove the file", checkpoint.display()));
         let (mut assigned, usable): (BTreeMap<String, PodCpus>, _) = (read?.unwrap_or_default(), &all - &reserved);
         assigned.retain(|uid, pod| {
             let is_usable = pod.values().all(|cpus| cpus.is_subset(&usable));

@@ -81,7 +81,7 @@ impl Level {
     fn parse(text: &str) -> Result<Self, ParseError> {
         if let Some(percent) = text.strip_suffix('%') {
             let percent = percent.parse::<f64>().ok().filter(|percent| (0.0..=100.0).contains(percent));
-            let percent = percent.ok_or_else(|| invalid(text, &"not a percentage from 0% to 100%"))?;
+            let percent = percent.ok_or_else(|| invalid(text, &"expected a percentage from 0% to 100%"))?;
             return Ok(Self::Share { millionths: (percent * 10_000.0).round() as u64, amount_max: u64::MAX });
         }
         let amount = quantity::parse(text).map_err(|error| invalid(text, &error))?;
@@ -159,7 +159,7 @@ pub enum ParseError {
     Signal(String),
     #[error("{text:?}: {reason}")]
     Invalid { text: String, reason: String },
-    #[error("each threshold in --eviction-soft needs a duration in --eviction-soft-grace-period")]
+    #[error("each threshold in --eviction-soft requires a matching duration in --eviction-soft-grace-period")]
     MissingGrace,
 }
 
@@ -260,7 +260,7 @@ mod tests {
         for (found, problem) in [
             (flags(Some("memory<1Gi"), "", "", ""), "unknown signal \"memory\""),
             (flags(Some("memory.available=1Gi"), "", "", ""), "signal<value"),
-            (flags(Some("memory.available<101%"), "", "", ""), "not a percentage"),
+            (flags(Some("memory.available<101%"), "", "", ""), "expected a percentage"),
             (flags(Some("memory.available<-1"), "", "", ""), "negative"),
             (flags(None, "memory.available<1Gi", "", ""), "--eviction-soft-grace-period"),
         ] {

@@ -150,11 +150,11 @@ pub enum ConfigError {
          Unconfined"
     )]
     AppArmorProfile(String),
-    #[error("seccompProfile.localhostProfile {0:?} must be a relative path without \"..\"")]
+    #[error("seccompProfile.localhostProfile {0:?} must be a relative path and must not contain \"..\"")]
     SeccompProfile(String),
-    #[error("command and args have {0}: mount large values as a volume")]
+    #[error("command and args total {0}: mount large values as a volume")]
     Command(#[source] TooLarge),
-    #[error("volumeMounts \"{0}\": subPathExpr has {1}: use a shorter path")]
+    #[error("volumeMounts \"{0}\": subPathExpr is {1}: use a shorter path")]
     SubPath(String, TooLarge),
     #[error("missing value for {0}")]
     MissingVariables(String),

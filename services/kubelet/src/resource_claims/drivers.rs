@@ -203,7 +203,7 @@ impl ClaimManager {
             sleep(CHECK_INTERVAL).await;
             let is_open = connection.is_open().await;
             if is_running.swap(is_open, Ordering::Relaxed) != is_open {
-                info!(driver, reachable = is_open, "the connection to a DRA driver has changed");
+                info!(driver, reachable = is_open, "a DRA driver's connection state changed");
                 self.reconsider(&driver);
             }
         }
@@ -224,7 +224,7 @@ impl PluginHandler for DraPluginHandler {
         let Some(service) = SERVICES.into_iter().find(is_offered) else {
             let (offered, needed) = (plugin.versions.join(" "), SERVICES.join(" or "));
             return Err(Rejection::Unsupported(format!(
-                "none of the services [{offered}] is supported: the driver must implement {needed}"
+                "none of the offered services [{offered}] is supported: the driver must implement {needed}"
             )));
         };
         let (manager, ended) = (&self.0, self.0.shutdown.child());

@@ -42,7 +42,7 @@ impl Images for NodeService {
         self.authorize(request.extensions())?;
         let image = request.into_inner().image;
         if image.is_empty() {
-            return Err(Status::invalid_argument("image: required, in the form \"name:tag\""));
+            return Err(Status::invalid_argument("image: a name is required, in the form \"name:tag\""));
         }
         self.runtime.delete_image(&image).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(RemoveImageResponse {}))

@@ -174,7 +174,7 @@ impl NodeService {
         match peer {
             Some(peer) if peer.organizations.iter().any(|organization| organization == SYSTEM_MASTERS) => Ok(()),
             Some(peer) => Err(Status::permission_denied(format!(
-                "\"{}\" may not access the kubelet: use the API server",
+                "\"{}\" is not allowed to access the kubelet: use the API server",
                 peer.common_name
             ))),
             None => Err(Status::unauthenticated("an API server or administrator client certificate is required")),
@@ -340,7 +340,7 @@ impl Node for NodeService {
         let first = input.message().await?;
         let first = first.ok_or_else(|| Status::invalid_argument("the first request must specify the image"))?;
         if first.image.is_empty() {
-            return Err(Status::invalid_argument("image: required, in the form \"name:tag\""));
+            return Err(Status::invalid_argument("image: a name is required, in the form \"name:tag\""));
         }
         let rest = input.filter_map(async |request| request.ok().map(|request| request.chunk));
         let archive = stream::iter([first.chunk]).chain(rest).filter(|chunk| std::future::ready(!chunk.is_empty()));

@@ -26,7 +26,7 @@ impl Network for NodeService {
         let ProbeRequest { pod, probes, .. } = request.into_inner();
         if probes.len() > PROBES_MAX {
             return Err(Status::invalid_argument(format!(
-                "probes: {} exceeds the limit of {PROBES_MAX}",
+                "the number of probes ({}) exceeds the limit of {PROBES_MAX}",
                 probes.len()
             )));
         }
@@ -56,7 +56,7 @@ impl NodeService {
 
     fn read(&self, wanted: Wanted) -> Result<Probe, Status> {
         let refused = |field: &str, value: &dyn Debug, expected: &str| {
-            Status::invalid_argument(format!("{field}: {value:?} is not {expected}"))
+            Status::invalid_argument(format!("{field}: invalid value {value:?}: expected {expected}"))
         };
         match wanted.target {
             Some(What::Name(name)) => {

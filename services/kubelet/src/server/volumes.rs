@@ -60,7 +60,7 @@ impl Volumes for VolumesService {
         self.node.authorize(request.extensions())?;
         let folder = self.folder(&request.get_ref().folder)?;
         let busy = |_| {
-            Status::resource_exhausted(format!("this node is already sending {EXPORTS_MAX} volumes: try again later"))
+            Status::resource_exhausted(format!("this node is already exporting {EXPORTS_MAX} volumes: try again later"))
         };
         let permit = self.exports.clone().try_acquire_owned().map_err(busy)?;
         // The rest stays on disk until the client reads.
@@ -126,7 +126,7 @@ impl VolumesService {
         if disk.f_bavail.saturating_mul(disk.f_frsize) < bytes.saturating_add(needed) || disk.f_ffree < inodes {
             return Err(io::Error::other(format!(
                 "not enough space on the node's disk, where {} MiB and {inodes} inodes must stay free to avoid pod \
-                 evictions: free some space, or lower the node's --eviction-hard and --eviction-soft",
+                 evictions: free some space, or lower the node's --eviction-hard and --eviction-soft thresholds",
                 bytes >> 20
             )));
         }

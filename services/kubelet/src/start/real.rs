@@ -68,7 +68,7 @@ impl Host for RealHost {
         if options.wireguard {
             wireguard::check_kernel().await?;
         }
-        let setup = Setup::wanted(options).context("a real node needs a container runtime")?;
+        let setup = Setup::wanted(options).context("a real node requires a container runtime")?;
         match setup.runtime {
             RuntimeKind::Docker => open_docker(setup, options, tasks, shutdown).await,
             RuntimeKind::Cri => open_cri(setup, options, tasks, shutdown).await,

@@ -93,7 +93,8 @@ impl ManifestFolder {
             let pod = match self.read_file(&path) {
                 Ok(pod) => Some(pod),
                 Err(error) => {
-                    let consequence = if before.is_some() { "its pod is unchanged" } else { "no pod was started" };
+                    let consequence =
+                        if before.is_some() { "the existing pod was left unchanged" } else { "no pod was started" };
                     warn!(error, "a static pod manifest is invalid: {consequence}");
                     before
                 }

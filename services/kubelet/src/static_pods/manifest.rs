@@ -51,7 +51,7 @@ pub fn read(text: &str, file: &str, node: &str, now: Timestamp) -> Result<Manife
         user_files::documents::parse_within(text, file, VALUES_MAX).map_err(|error| error.to_string())?;
     let document = documents.pop().ok_or_else(|| format!("{file}: the file does not contain a pod"))?;
     if !documents.is_empty() {
-        return Err(format!("{file}: the file has several documents: put each pod in its own file"));
+        return Err(format!("{file}: the file contains multiple documents: put each pod in its own file"));
     }
     let kind = |field: &str| document.value[field].as_str().unwrap_or_default();
     if (kind("apiVersion"), kind("kind")) != ("v1", Pod::KIND) {
@@ -168,7 +168,7 @@ fn check_containers(spec: &PodSpec, refuse: &mut impl FnMut(&str, &str)) {
         for (index, mount) in container.volume_mounts.iter().enumerate() {
             let path = format!("{path}.volumeMounts[{index}]");
             if !volumes.contains(mount.name.as_str()) {
-                refuse(&format!("{path}.name"), &format!("the pod has no volume {:?}", mount.name));
+                refuse(&format!("{path}.name"), &format!("the pod has no volume named {:?}", mount.name));
             }
             if mount.mount_path.is_empty() {
                 refuse(&format!("{path}.mountPath"), "this field is required");
@@ -257,7 +257,7 @@ spec:
         refused(
             ("    livenessProbe", "    volumeMounts: [{name: v}]\n    livenessProbe"),
             "8:21",
-            "spec.containers[0].volumeMounts[0].name: the pod has no volume \"v\"; web.yaml:8:",
+            "spec.containers[0].volumeMounts[0].name: the pod has no volume named \"v\"; web.yaml:8:",
         );
     }
 

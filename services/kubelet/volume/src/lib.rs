@@ -290,7 +290,7 @@ fn huge_page_size(medium: &str, pod: &Pod) -> Result<Option<String>, String> {
     match (named.strip_prefix('-'), requested.as_slice()) {
         (Some(size), _) => Ok(Some(size.to_owned())),
         (None, [size]) => Ok(Some(size.clone())),
-        (None, _) => Err(format!("medium {medium} needs a pod that requests huge pages of a single size")),
+        (None, _) => Err(format!("medium {medium} requires the pod to request huge pages of a single size")),
     }
 }
 
@@ -346,7 +346,7 @@ pub fn is_mount_point(path: &Path) -> io::Result<bool> {
 fn host_path(source: &HostPathVolumeSource) -> Result<PathBuf, String> {
     let path = PathBuf::from(&source.path);
     if !path.is_absolute() || path.components().any(|part| part == Component::ParentDir) {
-        return Err(format!("hostPath \"{}\" must be an absolute path without \"..\"", source.path));
+        return Err(format!("hostPath \"{}\" must be an absolute path and must not contain \"..\"", source.path));
     }
     let kind = source.r#type.as_deref().unwrap_or("");
     let made = match kind {

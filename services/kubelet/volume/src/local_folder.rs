@@ -89,13 +89,13 @@ async fn recover_or_create(data: &VolumeData, volume: &PersistentVolume, name: &
     }
     anyhow::ensure!(
         !has_finalizer(meta, FOLDER),
-        "its directory is missing. Restore it from a backup or another copy: `stay doctor` prints the commands. Expected location: {}",
+        "its directory is missing. Restore it from a backup or another copy (run `stay doctor` to see the commands). Expected location: {}",
         path.display()
     );
     if let Some(deleted) = meta.annotations.get(RESTORE_VOLUME) {
         anyhow::bail!(
             "waiting for the files of volume {deleted}, which has not been deleted yet or is past its retention \
-             period. To start with an empty volume: kubectl annotate pv {} {RESTORE_VOLUME}-",
+             period. To start with an empty volume, run: kubectl annotate pv {} {RESTORE_VOLUME}-",
             meta.name
         );
     }

@@ -262,7 +262,7 @@ fn checked(path: &str) -> Result<String, String> {
     if RelativePath::parse("path", path).is_ok() && !path.starts_with("..") && !Path::new(path).starts_with(".") {
         return Ok(path.to_owned());
     }
-    Err(format!("path \"{path}\" must be relative, without \"..\""))
+    Err(format!("path \"{path}\" must be relative and must not contain \"..\""))
 }
 
 /// Names of the ConfigMaps and Secrets that a pod refers to, in its own namespace.

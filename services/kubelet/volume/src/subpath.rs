@@ -154,7 +154,7 @@ mod tests {
         symlink("..1", volume.join("..data")).unwrap();
         symlink("..data/deep", volume.join("deep")).unwrap();
         assert_eq!(inode(&find(volume, "deep").unwrap()), fs::metadata(volume.join("..1/deep")).unwrap().ino());
-        assert!(find(volume, "../up").unwrap_err().to_string().contains("without \"..\""));
+        assert!(find(volume, "../up").unwrap_err().to_string().contains("must not contain \"..\""));
         symlink("/etc", volume.join("absolute")).unwrap();
         symlink("../..", volume.join("relative")).unwrap();
         symlink("/etc/nothing", volume.join("dangling")).unwrap();

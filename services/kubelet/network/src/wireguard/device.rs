@@ -68,7 +68,7 @@ impl Device {
         }
         self.set(Attribute::ListenPort(ports_and_paths::WIREGUARD)).await?;
         let (own, peers) = self.keys().await?;
-        Ok((own.ok_or_else(|| io::Error::other("the kernel did not retain the key"))?, peers))
+        Ok((own.ok_or_else(|| io::Error::other("the kernel did not retain the WireGuard key"))?, peers))
     }
 
     /// Adds or changes a peer. Its session goes on.

@@ -92,7 +92,7 @@ impl WireguardController {
         let Some(kernel) = &network.kernel else { return Ok(None) };
         if let Some(address) = local.addresses.iter().find(|address| local.cluster_cidr.contains(**address)) {
             return Err(Error::Refused(format!(
-                "this node's address {address} is in --pod-cidr {}, which --wireguard routes through the tunnel: give the node another address",
+                "this node's address {address} is in --pod-cidr {}, which --wireguard routes through the tunnel: give the node a different address",
                 local.cluster_cidr
             )));
         }
@@ -106,7 +106,9 @@ impl WireguardController {
             // Applied together with the host ports of the running pods.
             firewall.rules.is_encrypted = true;
             if !matches!(firewall.filter, PacketFilter::Nftables) {
-                warn!("without nftables, another program's route can make pod traffic bypass WireGuard: install nft");
+                warn!(
+                    "without nftables, a route added by another program can cause pod traffic to bypass WireGuard: install nft"
+                );
             }
         }
         if config.mtu.is_none() {
@@ -204,7 +206,7 @@ impl Installed {
         for (key, peer) in &wanted {
             if self.peers.get(key) != Some(peer) {
                 self.device.set_peer(*key, peer).await?;
-                info!(public_key = BASE64_STANDARD.encode(key), pods = ?peer.allowed_ips, endpoint = ?peer.endpoint, "WireGuard peer set");
+                info!(public_key = BASE64_STANDARD.encode(key), pods = ?peer.allowed_ips, endpoint = ?peer.endpoint, "WireGuard peer configured");
             }
         }
         self.peers = wanted;

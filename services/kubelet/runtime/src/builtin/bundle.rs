@@ -51,8 +51,9 @@ impl Bundle {
         }
         let owner = first_host_id.unwrap_or(0);
         let mut root = rootfs::mount(dir, &layers, owner).map_err(file_error(dir))?;
-        let read =
-            |path| rootfs::read(dir, path).map_err(|error| Error::Refused(format!("the image's {path}: {error}")));
+        let read = |path| {
+            rootfs::read(dir, path).map_err(|error| Error::Refused(format!("cannot read the image's {path}: {error}")))
+        };
         let passwd = read("/etc/passwd")?;
         let user = user(&config.security, &image.user, &passwd, &read("/etc/group")?).map_err(Error::Refused)?;
         fs::write(dir.join(HOME), accounts::home(user.uid, &passwd)).map_err(file_error(dir))?;
@@ -116,7 +117,7 @@ fn with_cdi_devices(config: ContainerConfig, hooks: &mut Vec<cdi::Hook>) -> Resu
     cdi::inject(config, &cdi::FOLDERS.map(|folder| cdi::read(Path::new(folder))), Some(hooks)).map_err(|error| {
         match error {
             cdi::Error::Unsupported { device, edit } => {
-                Error::Refused(format!("CDI device {device}: {edit} needs --runtime cri"))
+                Error::Refused(format!("CDI device {device}: {edit} requires --runtime cri"))
             }
             other => Error::Refused(other.to_string()),
         }
@@ -153,7 +154,9 @@ fn user(security: &Security, of_image: &str, passwd: &str, groups: &str) -> Resu
         let user = accounts::resolve(name, added, passwd, groups);
         // The highest id stands for "unchanged", which would be root.
         let user = user.filter(|user| user.groups.iter().chain([&user.uid]).all(|id| *id <= i64::from(i32::MAX)));
-        user.ok_or_else(|| format!("user {name:?} is not in the image's /etc/passwd and /etc/group: set runAsUser"))
+        user.ok_or_else(|| {
+            format!("user {name:?} cannot be resolved from the image's /etc/passwd and /etc/group: set runAsUser")
+        })
     };
     let User { uid, gid, .. } = resolve(name, &[])?;
     let mut added = security.groups.clone();

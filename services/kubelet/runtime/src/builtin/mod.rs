@@ -313,7 +313,7 @@ impl Runtime for Builtin {
         let (is_saved, archive) = archive::detect_saved_image(archive).await;
         if !is_saved {
             return Err(Error::Refused(
-                "creating an image from a root file system needs Docker: send an archive created by `docker save`"
+                "creating an image from a root file system requires Docker: send an archive created by `docker save`"
                     .into(),
             ));
         }

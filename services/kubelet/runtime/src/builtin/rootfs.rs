@@ -56,7 +56,7 @@ pub fn mount(dir: &Path, layers: &[PathBuf], owner: u32) -> io::Result<PathBuf> 
     let mounted = mount(&format!("{options},volatile")).or_else(|_| mount(&options));
     mounted.map(|()| root).map_err(|error| {
         io::Error::other(format!(
-            "cannot mount an overlay: {error}: the kubelet's directory must be on ext4, XFS or btrfs"
+            "cannot mount an overlay: {error}; the kubelet's directory must be on ext4, XFS or btrfs"
         ))
     })
 }

@@ -189,7 +189,7 @@ impl Shared {
     pub(super) async fn start_sandbox(self: &Arc<Self>, config: &SandboxConfig) -> Result<Sandbox, Error> {
         if config.first_host_id.is_some() && !self.host.has_user_namespaces {
             return Err(Error::Refused(
-                "hostUsers: false: the node needs Linux 5.19 or newer, and unshare and nsenter from util-linux".into(),
+                "hostUsers: false requires Linux 5.19 or newer on the node, as well as unshare and nsenter from util-linux".into(),
             ));
         }
         self.handler(&config.runtime_handler)?;

@@ -145,7 +145,7 @@ impl Staging {
             let mapping = libc::mount_attr { attr_set: libc::MOUNT_ATTR_IDMAP, userns_fd, ..UNCHANGED };
             set_attributes(&copy, true, &mapping).map_err(|error| {
                 io::Error::other(format!(
-                    "cannot map user and group IDs: {error}: the file system must support id-mapped mounts (tmpfs \
+                    "cannot map user and group IDs: {error}; the file system must support id-mapped mounts (tmpfs \
                      requires Linux 6.3; NFS is not supported)"
                 ))
             })?;
@@ -157,7 +157,7 @@ impl Staging {
         self.count += 1;
         if self.count > MOUNTS_MAX {
             return Err(io::Error::other(format!(
-                "the container has more than {MOUNTS_MAX} mounts and layers: use fewer"
+                "the container has more than {MOUNTS_MAX} mounts and layers combined: use fewer mounts or layers"
             )));
         }
         let target = self.dir.join(name.map_or_else(|| self.count.to_string(), str::to_owned));

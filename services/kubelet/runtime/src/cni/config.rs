@@ -34,7 +34,8 @@ impl NetworkConfig {
             more.chain(file.get("cniVersion")).filter_map(Value::as_str).filter(|it| !it.is_empty()).collect();
         let version =
             if named.is_empty() { Some(VERSIONS[0]) } else { VERSIONS.into_iter().rfind(|it| named.contains(it)) };
-        let version = version.ok_or_else(|| format!("cniVersion {named:?}: use one of {}", VERSIONS.join(", ")))?;
+        let version = version
+            .ok_or_else(|| format!("cniVersion {named:?} is not supported: use one of {}", VERSIONS.join(", ")))?;
         let plugins = match file.get("plugins") {
             Some(plugins) => Vec::deserialize(plugins).map_err(|error| format!("\"plugins\": {error}"))?,
             None => vec![file.clone()],
@@ -43,7 +44,7 @@ impl NetworkConfig {
             return Err("\"plugins\" is empty".to_owned());
         }
         if let Some(name) = plugins.iter().map(program).find(|name| name.is_empty() || name.contains('/')) {
-            return Err(format!("\"type\" is {name:?}: specify a plugin's file name"));
+            return Err(format!("invalid \"type\" {name:?}: specify a plugin's file name"));
         }
         Ok(Self { name, cni_version: version.to_owned(), plugins })
     }
@@ -106,8 +107,9 @@ pub(crate) fn capability_arguments(
         let key = format!("kubernetes.io/{direction}-bandwidth");
         let Some(text) = config.annotations.get(&key) else { continue };
         let rate = Amount::parse(text).map(|rate| rate.value()).filter(|rate| (1000..=10_i64.pow(15)).contains(rate));
-        let rate = rate
-            .ok_or_else(|| format!("annotation {key}: {text:?}: specify a rate in bits per second, from 1k to 1P"))?;
+        let rate = rate.ok_or_else(|| {
+            format!("annotation {key}: invalid value {text:?}: specify a rate in bits per second, from 1k to 1P")
+        })?;
         bandwidth.insert(format!("{direction}Rate"), json!(rate));
         bandwidth.insert(format!("{direction}Burst"), json!(u32::MAX));
     }

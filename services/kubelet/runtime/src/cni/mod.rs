@@ -121,7 +121,7 @@ impl Cni {
         for name in network.plugins.iter().map(program) {
             let answer = self.call(name, "VERSION", &[], &json!({"cniVersion": version}), CHECK_TIMEOUT).await?;
             if !answer["supportedVersions"].as_array().is_some_and(|versions| versions.contains(&version)) {
-                return Err(format!("plugin {name:?} does not support cniVersion {version}: upgrade it"));
+                return Err(format!("plugin {name:?} does not support cniVersion {version}: upgrade the plugin"));
             }
         }
         *self.checked.lock() = now;

@@ -16,7 +16,7 @@ impl Cri {
     fn need_containerd(&self, what: &str) -> Result<(), Error> {
         match self.name.as_str() {
             "containerd" => Ok(()),
-            other => Err(Error::Refused(format!("{what} needs containerd, but this node's runtime is {other}"))),
+            other => Err(Error::Refused(format!("{what} requires containerd, but this node's runtime is {other}"))),
         }
     }
 

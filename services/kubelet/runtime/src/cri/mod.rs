@@ -273,7 +273,7 @@ impl Runtime for Cri {
         if config.first_host_id.is_some()
             && !settings::features(&self.status(false).await?, &runtime_handler).user_namespaces
         {
-            return Err(self.lacks("hostUsers: false", "use containerd 2.0 and runc 1.2, or newer"));
+            return Err(self.lacks("hostUsers: false", "use containerd 2.0 or newer and runc 1.2 or newer"));
         }
         let request = api::RunPodSandboxRequest { config: Some(config::sandbox(&self.node, config)), runtime_handler };
         let sandbox = match self.client.call::<api::Id>(RUNTIME, "RunPodSandbox", request, 2 * CALL_TIMEOUT).await {
@@ -420,7 +420,7 @@ impl Runtime for Cri {
             }
             Ok::<(), Error>(())
         };
-        let late = |_| Error::Timeout { what: "the runtime's listing of a loaded image", limit: CALL_TIMEOUT };
+        let late = |_| Error::Timeout { what: "waiting for the runtime to list a loaded image", limit: CALL_TIMEOUT };
         tokio::time::timeout(CALL_TIMEOUT, known).await.map_err(late)??;
         Ok(names)
     }

@@ -60,7 +60,7 @@ pub async fn open(url: &str, streams: &Streams) -> Result<Session, Error> {
 async fn connect(url: &str, streams: &Streams) -> Result<(Sender, Receiver), client::Error> {
     let url: Uri = url.parse().map_err(io::Error::other)?;
     let (Some("http"), Some(authority)) = (url.scheme_str(), url.authority()) else {
-        return Err(io::Error::other("only plain HTTP is supported: disable enable_tls_streaming").into());
+        return Err(io::Error::other("only plain HTTP is supported: set enable_tls_streaming to false").into());
     };
     let stream = TcpStream::connect(authority.as_str()).await?;
     stream.set_nodelay(true)?;

@@ -36,7 +36,7 @@ pub async fn layers(info: &SystemInfo, image: ImageInspect) -> Result<Vec<PathBu
         return containerd(info)?.layers(top).await;
     }
     let other =
-        || Error::Refused(format!("Docker's storage driver must be {STORAGE_DRIVER}, or containerd's overlayfs"));
+        || Error::Refused(format!("Docker's storage driver must be {STORAGE_DRIVER} or containerd's overlayfs"));
     let driver = image.graph_driver.filter(|driver| driver.name == STORAGE_DRIVER).ok_or_else(other)?;
     let folders = ["UpperDir", "LowerDir"].into_iter().filter_map(|name| driver.data.get(name));
     Ok(folders.flat_map(|folders| folders.split(':')).map(PathBuf::from).collect())

@@ -429,8 +429,7 @@ impl Runtime for Docker {
 
     async fn start_sandbox(&self, config: &SandboxConfig) -> Result<Sandbox, Error> {
         if config.first_host_id.is_some() {
-            let message =
-                "hostUsers: false: Docker does not support per-pod user namespaces: use a node with --runtime cri";
+            let message = "hostUsers: false requires per-pod user namespaces, which Docker does not support: use a node with --runtime cri";
             return Err(Error::Refused(message.to_owned()));
         }
         let cni = self.cni.as_ref().filter(|_| !config.host_network);
@@ -454,7 +453,7 @@ impl Runtime for Docker {
         })?;
         if !config.host_network && sandbox.network_namespace == NetworkNamespace::Unknown {
             self.remove_container(&id).await?;
-            let message = "the sandbox's process is not visible: run forestay on the Docker host, in the PID namespace of dockerd";
+            let message = "the sandbox's process is not visible: run forestay on the Docker host, in the same PID namespace as dockerd";
             return Err(Error::Refused(message.to_owned()));
         }
         let Some(cni) = cni else { return Ok(sandbox) };
@@ -496,7 +495,7 @@ impl Runtime for Docker {
         if !config.annotations.is_empty() && version < ANNOTATIONS_SINCE {
             tracing::warn!(
                 container = config.name, annotations = ?config.annotations,
-                "device plugin annotations have no effect: they need Docker 24 or newer"
+                "device plugin annotations have no effect: they require Docker 24 or newer"
             );
         }
         let is_recursive = |mount: &Mount| mount.recursive_read_only == RecursiveReadOnly::Enabled;
@@ -704,7 +703,7 @@ impl Runtime for Docker {
         let start = exec::exec(&engine, id, command, &streams);
         let started = tokio::time::timeout(exec::DELAY_MAX, start).await;
         let (mut session, exec) = started
-            .map_err(|_| Error::Unavailable(format!("no command was started within {:?}", exec::DELAY_MAX)))??;
+            .map_err(|_| Error::Unavailable(format!("the command did not start within {:?}", exec::DELAY_MAX)))??;
         let result = exec::collect(&engine, &mut session, &exec, limit).await;
         if matches!(result, Err(Error::Timeout { .. })) {
             // Do not wait for an engine that hangs.

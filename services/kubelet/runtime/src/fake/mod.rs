@@ -602,7 +602,7 @@ impl Runtime for Fake {
     async fn exec_wait(&self, _id: &str, command: &[String], limit: Duration) -> Result<ExecResult, Error> {
         let is_hanging = self.0.fake.lock().is_hanging;
         if is_hanging {
-            return Err(Error::Unavailable(format!("no command was started within {limit:?}")));
+            return Err(Error::Unavailable(format!("the command did not start within {limit:?}")));
         }
         let exit_code = i32::from(command.first().is_some_and(|program| program == "false"));
         Ok(ExecResult { exit_code, output: Vec::new() })

@@ -28,7 +28,7 @@ pub struct ProviderConfig {
 pub fn read(text: &str, file: &str, providers: &mut Vec<ProviderConfig>) -> Result<(), Error> {
     let documents = user_files::documents::parse_within(text, file, VALUES_MAX)?;
     let [document] = documents.as_slice() else {
-        let message = format!("the file has {} documents: expected a single {KIND}", documents.len());
+        let message = format!("the file contains {} documents: expected a single {KIND}", documents.len());
         return Err(Error { file: file.to_owned(), line: 1, column: 1, message });
     };
     let root = Field { document, path: String::new(), value: &document.value };
@@ -116,7 +116,7 @@ fn duration(field: &Field<'_>) -> Result<Duration, Error> {
 
 fn variable(item: &Field<'_>) -> Result<(String, String), Error> {
     item.has_only(&["name", "value"])?;
-    Ok((item.get("name").required("specify the variable's name")?, item.get("value").text()?))
+    Ok((item.get("name").required("specify the environment variable's name")?, item.get("value").text()?))
 }
 
 /// A value and where it stands. One that is missing is null, and null is empty.

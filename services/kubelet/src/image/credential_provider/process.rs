@@ -35,12 +35,16 @@ async fn converse(child: &mut Child, request: &str) -> io::Result<Vec<u8>> {
         stdout.take(OUTPUT_BYTES_MAX + 1).read_to_end(&mut output).await?;
     }
     if output.len() as u64 > OUTPUT_BYTES_MAX {
-        return Err(io::Error::other(format!("killed: more than {OUTPUT_BYTES_MAX} bytes of output")));
+        return Err(io::Error::other(format!(
+            "killed: the plugin produced more than {OUTPUT_BYTES_MAX} bytes of output"
+        )));
     }
     let status = child.wait().await?;
     if !status.success() {
         let request = request.trim_end();
-        return Err(io::Error::other(format!("{status}; to see its messages, run it with the input {request}")));
+        return Err(io::Error::other(format!(
+            "{status}; to see the plugin's error output, run it with the input {request}"
+        )));
     }
     Ok(output)
 }

@@ -60,7 +60,7 @@ impl SystemLogs {
     pub async fn answer(&self, uri: &Uri, shutdown: Shutdown) -> Response {
         if uri.query().unwrap_or_default().split('&').any(|pair| pair.split('=').next() == Some("query")) {
             let message =
-                "query: the journal is not served: specify a file in the path, or use journalctl on the node\n";
+                "journal queries are not supported: specify a file in the path, or use journalctl on the node\n";
             return (StatusCode::BAD_REQUEST, message).into_response();
         }
         let Ok(reader) = self.readers.clone().try_acquire_owned() else {
@@ -147,7 +147,7 @@ fn list(opened: &Path, path: &Path, base: &str) -> io::Result<String> {
         writeln!(html, "<a href=\"{base}{link}{slash}\">{shown}{slash}</a>").expect("memory takes all that is written");
     }
     if entries.next().is_some() {
-        html += &format!("The directory has more than {ENTRIES_MAX} entries. The others are not listed.\n");
+        html += &format!("The directory has more than {ENTRIES_MAX} entries. The remaining entries are not listed.\n");
     }
     Ok(html + "</pre>\n")
 }

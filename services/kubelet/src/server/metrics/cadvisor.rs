@@ -17,56 +17,58 @@ use crate::{
 };
 
 const COUNTERS: &[Definition<Stats>] = &[
-    ("container_cpu_system_seconds_total", "System CPU time consumed.", |stats| seconds(stats.cpu_system_ns)),
-    ("container_cpu_user_seconds_total", "User CPU time consumed.", |stats| seconds(stats.cpu_user_ns)),
+    ("container_cpu_system_seconds_total", "Cumulative system CPU time consumed, in seconds.", |stats| {
+        seconds(stats.cpu_system_ns)
+    }),
+    ("container_cpu_user_seconds_total", "Cumulative user CPU time consumed, in seconds.", |stats| {
+        seconds(stats.cpu_user_ns)
+    }),
 ];
 
 const GAUGES: &[Definition<Stats>] = &[
-    ("container_memory_cache", "Page cache in bytes.", |stats| stats.memory.cache as f64),
-    ("container_memory_mapped_file", "Bytes of mapped files.", |stats| stats.memory.mapped_files as f64),
+    ("container_memory_cache", "Page cache size in bytes.", |stats| stats.memory.cache as f64),
+    ("container_memory_mapped_file", "Size of memory-mapped files in bytes.", |stats| stats.memory.mapped_files as f64),
     ("container_memory_rss", "Memory usage excluding page cache, in bytes.", |stats| stats.memory.rss as f64),
     ("container_memory_swap", "Swap usage in bytes.", |stats| stats.memory.swap as f64),
-    ("container_memory_usage_bytes", "Memory usage, including page cache.", |stats| stats.memory.usage as f64),
-    ("container_memory_working_set_bytes", "Working set in bytes.", |stats| stats.memory_bytes as f64),
+    ("container_memory_usage_bytes", "Memory usage including page cache, in bytes.", |stats| stats.memory.usage as f64),
+    ("container_memory_working_set_bytes", "Working set size in bytes.", |stats| stats.memory_bytes as f64),
     ("container_threads", "Number of threads in the container.", |stats| stats.threads as f64),
 ];
 
 /// Counters of containers with a CPU limit.
 const OF_LIMITED_CONTAINERS: &[Definition<Throttling>] = &[
-    ("container_cpu_cfs_periods_total", "Elapsed CPU enforcement periods.", |cpu| cpu.periods as f64),
-    ("container_cpu_cfs_throttled_periods_total", "Periods in which the container was throttled.", |cpu| {
+    ("container_cpu_cfs_periods_total", "Number of elapsed CPU enforcement periods.", |cpu| cpu.periods as f64),
+    ("container_cpu_cfs_throttled_periods_total", "Number of periods in which the container was throttled.", |cpu| {
         cpu.throttled_periods as f64
     }),
-    ("container_cpu_cfs_throttled_seconds_total", "Total time the container was throttled.", |cpu| {
+    ("container_cpu_cfs_throttled_seconds_total", "Total time the container was throttled, in seconds.", |cpu| {
         seconds(cpu.throttled_ns)
     }),
 ];
 
 const OF_DISKS: &[Definition<DiskStats>] = &[
-    ("container_fs_reads_bytes_total", "Bytes read from the device.", |disk| disk.read_bytes as f64),
-    ("container_fs_reads_total", "Reads from the device.", |disk| disk.reads as f64),
-    ("container_fs_writes_bytes_total", "Bytes written to the device.", |disk| disk.written_bytes as f64),
-    ("container_fs_writes_total", "Writes to the device.", |disk| disk.writes as f64),
+    ("container_fs_reads_bytes_total", "Number of bytes read from the device.", |disk| disk.read_bytes as f64),
+    ("container_fs_reads_total", "Number of reads from the device.", |disk| disk.reads as f64),
+    ("container_fs_writes_bytes_total", "Number of bytes written to the device.", |disk| disk.written_bytes as f64),
+    ("container_fs_writes_total", "Number of writes to the device.", |disk| disk.writes as f64),
 ];
 
 const OF_RECEIVED: &[Definition<Traffic>] = &[
-    ("container_network_receive_bytes_total", "Bytes received.", |traffic| traffic.bytes as f64),
-    ("container_network_receive_errors_total", "Number of errors while receiving.", |traffic| traffic.errors as f64),
-    ("container_network_receive_packets_dropped_total", "Received packets that were dropped.", |traffic| {
+    ("container_network_receive_bytes_total", "Number of bytes received.", |traffic| traffic.bytes as f64),
+    ("container_network_receive_errors_total", "Number of receive errors.", |traffic| traffic.errors as f64),
+    ("container_network_receive_packets_dropped_total", "Number of inbound packets dropped.", |traffic| {
         traffic.dropped as f64
     }),
-    ("container_network_receive_packets_total", "Packets received.", |traffic| traffic.packets as f64),
+    ("container_network_receive_packets_total", "Number of packets received.", |traffic| traffic.packets as f64),
 ];
 
 const OF_SENT: &[Definition<Traffic>] = &[
-    ("container_network_transmit_bytes_total", "Bytes sent.", |traffic| traffic.bytes as f64),
-    ("container_network_transmit_errors_total", "Number of errors while sending.", |traffic| traffic.errors as f64),
-    (
-        "container_network_transmit_packets_dropped_total",
-        "Packets that were dropped before they were sent.",
-        |traffic| traffic.dropped as f64,
-    ),
-    ("container_network_transmit_packets_total", "Packets sent.", |traffic| traffic.packets as f64),
+    ("container_network_transmit_bytes_total", "Number of bytes transmitted.", |traffic| traffic.bytes as f64),
+    ("container_network_transmit_errors_total", "Number of transmit errors.", |traffic| traffic.errors as f64),
+    ("container_network_transmit_packets_dropped_total", "Number of outbound packets dropped.", |traffic| {
+        traffic.dropped as f64
+    }),
+    ("container_network_transmit_packets_total", "Number of packets transmitted.", |traffic| traffic.packets as f64),
 ];
 
 /// A running container with its labels.
@@ -217,7 +219,7 @@ fn add_spec(metrics: &mut Metrics, rows: &[Row]) {
     let limited = || specs.iter().filter(|(_, resources)| resources.cpu_quota_us > 0);
     metrics.gauge(
         "container_spec_cpu_period",
-        "Period of the CPU limit, in microseconds.",
+        "CPU limit enforcement period, in microseconds.",
         limited().map(|(row, _)| Sample::now(row.labels(), QUOTA_PERIOD_US as f64)),
     );
     metrics.gauge(
@@ -225,7 +227,7 @@ fn add_spec(metrics: &mut Metrics, rows: &[Row]) {
         "CPU limit in microseconds per period.",
         limited().map(|(row, resources)| Sample::now(row.labels(), resources.cpu_quota_us as f64)),
     );
-    let help = "Memory limit; 0 if unlimited.";
+    let help = "Memory limit in bytes, or 0 if unlimited.";
     metrics.gauge("container_spec_memory_limit_bytes", help, of_all(|spec| spec.memory_bytes));
     metrics.gauge(
         "container_start_time_seconds",

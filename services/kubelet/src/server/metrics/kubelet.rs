@@ -22,12 +22,14 @@ pub struct RunningContainers {
 }
 
 const OF_VOLUMES: &[Definition<DiskSpace>] = &[
-    ("kubelet_volume_stats_available_bytes", "Free bytes in the volume.", |space| space.available_bytes as f64),
-    ("kubelet_volume_stats_capacity_bytes", "Size of the claim's volume.", |space| space.capacity_bytes as f64),
-    ("kubelet_volume_stats_inodes", "Total inodes in the volume.", |space| space.inodes as f64),
-    ("kubelet_volume_stats_inodes_free", "Free inodes in the volume.", |space| space.inodes_free as f64),
-    ("kubelet_volume_stats_inodes_used", "Used inodes in the volume.", |space| space.inodes_used() as f64),
-    ("kubelet_volume_stats_used_bytes", "Used bytes in the volume.", |space| space.used_bytes as f64),
+    ("kubelet_volume_stats_available_bytes", "Number of available bytes in the volume.", |space| {
+        space.available_bytes as f64
+    }),
+    ("kubelet_volume_stats_capacity_bytes", "Capacity of the volume in bytes.", |space| space.capacity_bytes as f64),
+    ("kubelet_volume_stats_inodes", "Total number of inodes in the volume.", |space| space.inodes as f64),
+    ("kubelet_volume_stats_inodes_free", "Number of free inodes in the volume.", |space| space.inodes_free as f64),
+    ("kubelet_volume_stats_inodes_used", "Number of used inodes in the volume.", |space| space.inodes_used() as f64),
+    ("kubelet_volume_stats_used_bytes", "Number of used bytes in the volume.", |space| space.used_bytes as f64),
 ];
 
 pub fn kubelet(
@@ -39,7 +41,11 @@ pub fn kubelet(
     work: &WorkMetrics,
 ) -> String {
     let mut metrics = Metrics::default();
-    metrics.gauge("kubelet_node_name", "The node's name. Always 1.", [Sample::now(vec![("node", node)], 1.0)]);
+    metrics.gauge(
+        "kubelet_node_name",
+        "The node's name. The value is always 1.",
+        [Sample::now(vec![("node", node)], 1.0)],
+    );
     let by_state = [("exited", containers.exited), ("running", containers.running)];
     let by_state = by_state.map(|(state, count)| Sample::now(vec![("container_state", state)], count as f64));
     metrics.gauge("kubelet_running_containers", "Number of containers by state.", by_state);
@@ -68,7 +74,11 @@ pub fn kubelet(
     });
     metrics.counter("kubelet_terminated_containers_total", "Number of containers that have terminated.", ends);
     let panics = crate::panics::counts().map(|(work, count)| Sample::now(vec![("work", work)], count as f64));
-    metrics.counter("kubelet_pod_panics_total", "Number of panics in pod workers; the work is retried.", panics);
+    metrics.counter(
+        "kubelet_pod_panics_total",
+        "Number of panics in pod workers. The interrupted work is retried.",
+        panics,
+    );
     // Several pods may use a claim.
     let claims: BTreeMap<(&str, &str), &DiskSpace> =
         claims.iter().map(|usage| ((usage.namespace.as_str(), usage.claim.as_str()), &usage.space)).collect();
@@ -91,7 +101,7 @@ pub fn certificate(remaining: SignedDuration, renewal_errors: u64) -> String {
     let mut metrics = Metrics::default();
     for name in ["kubelet_certificate_manager_client_ttl_seconds", "kubelet_certificate_manager_server_ttl_seconds"] {
         let seconds = Sample::now(Vec::new(), remaining.as_secs() as f64);
-        metrics.gauge(name, "Time until the node's certificate expires.", [seconds]);
+        metrics.gauge(name, "Number of seconds until the node's certificate expires.", [seconds]);
     }
     for name in ["kubelet_certificate_manager_client_expiration_renew_errors", "kubelet_server_expiration_renew_errors"]
     {

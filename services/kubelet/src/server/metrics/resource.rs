@@ -52,7 +52,7 @@ pub fn resource(measured: &Measurement) -> String {
     );
     let errors = f64::from(u8::from(measured.is_incomplete));
     for name in ["resource_scrape_error", "scrape_error"] {
-        let help = "1 if the container runtime did not respond and container metrics are missing.";
+        let help = "1 if the container runtime did not respond and container metrics are missing, 0 otherwise.";
         metrics.gauge(name, help, [Sample::now(Vec::new(), errors)]);
     }
     metrics.text()

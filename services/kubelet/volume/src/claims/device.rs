@@ -37,10 +37,10 @@ pub enum Error {
     Failed { program: String, said: String },
     #[error("fsType {0:?} is not a valid file system type")]
     Type(String),
-    #[error("the device has partitions: specify one of them")]
+    #[error("the device has partitions: specify a partition instead of the whole device")]
     Partitions,
     #[error(
-        "the device has no known file system, but is not empty. If its data is not needed, format it on the node: mkfs.{0}"
+        "the device has no known file system, but is not empty. If its data is not needed, format it on the node with mkfs.{0}"
     )]
     UnknownData(String),
     #[error("the device has no file system and cannot be formatted for a read-only mount")]

@@ -65,7 +65,7 @@ fn reset_linked(root_dir: &Path, volumes: OnReset) -> io::Result<Vec<PathBuf>> {
     if volumes == OnReset::Keep {
         return Ok(list(&root)?.iter().map(|directory| directory.path(&root)).collect());
     }
-    warn!(?target, "removed only the symbolic link to the volumes: delete their files manually");
+    warn!(?target, "removed only the symbolic link to the volumes: delete the volume data manually");
     file_tree::remove(root_dir).map(|()| Vec::new())
 }
 

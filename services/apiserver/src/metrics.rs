@@ -170,7 +170,7 @@ impl Metrics {
                 Histogram::with_opts(
                     HistogramOpts::new(
                         "apiserver_client_certificate_expiration_seconds",
-                        "Remaining validity of each request's client certificate.",
+                        "Remaining lifetime of each request's client certificate.",
                     )
                     .buckets(CERTIFICATE_HOURS.map(|hours| hours * 3600.0).to_vec()),
                 ),

@@ -57,7 +57,7 @@ impl Query {
     /// 400 unless `resourceVersion` is a revision.
     pub fn revision(&self) -> Result<Option<u64>> {
         let name = "resourceVersion";
-        let parse = |text: &str| text.parse().map_err(|_| unparsable(name, text, "a revision of this cluster"));
+        let parse = |text: &str| text.parse().map_err(|_| unparsable(name, text, "a revision issued by this cluster"));
         self.get(name).map(parse).transpose()
     }
 
@@ -297,7 +297,7 @@ mod tests {
         check(
             "resourceVersion=x",
             expect![[
-                r#"400 invalid value "x" for query parameter resourceVersion: must be a revision of this cluster"#
+                r#"400 invalid value "x" for query parameter resourceVersion: must be a revision issued by this cluster"#
             ]],
         );
     }

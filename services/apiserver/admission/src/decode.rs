@@ -43,8 +43,9 @@ fn check_footprint(Footprint { bytes, json_depth }: Footprint) -> Result<()> {
         return Err(StatusError::new(413, "RequestEntityTooLarge", message));
     }
     if json_depth > JSON_DEPTH_MAX {
-        let message =
-            format!("the object has JSON nested {json_depth} levels deep, but at most {JSON_DEPTH_MAX} are allowed");
+        let message = format!(
+            "the object contains JSON nested {json_depth} levels deep, but at most {JSON_DEPTH_MAX} are allowed"
+        );
         return Err(StatusError::bad_request(message));
     }
     Ok(())

@@ -156,7 +156,9 @@ impl DynamicAdmission {
             return Ok(());
         }
         let admitted = self.admitted(caller, K::ARM, Box::new(object.clone())).await?;
-        object.clone_from(admitted.as_kind().ok_or_else(|| StatusError::internal("admission changed the kind"))?);
+        object.clone_from(
+            admitted.as_kind().ok_or_else(|| StatusError::internal("admission control changed the object's kind"))?,
+        );
         Ok(())
     }
 
@@ -190,7 +192,7 @@ impl DynamicAdmission {
             let requested = target.resource;
             let unchangeable = |by: String| {
                 let why = format!(
-                    "{by} tried to change this connection's options, which is not supported: it may only reject the connection"
+                    "{by} tried to change this connection's options, but it may only allow or reject the connection"
                 );
                 Err(StatusError::forbidden(requested, target.name, &why))
             };

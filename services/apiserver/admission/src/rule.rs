@@ -62,9 +62,9 @@ impl Attempt<'_> {
                 Action::Mutate(mutate) => mutate(self, object),
                 Action::Validate(validate) => validate(self, object),
             };
-            verdict
-                .await
-                .inspect_err(|error| debug!(rule = rule.name, code = error.code(), "admission rejected a write"))?;
+            verdict.await.inspect_err(|error| {
+                debug!(rule = rule.name, code = error.code(), "admission control rejected a write")
+            })?;
         }
         Ok(())
     }

@@ -41,7 +41,7 @@ pub fn set_namespace_and_name(meta: &mut ObjectMeta, target: &Target<'_>) -> Res
         } else if meta.namespace != target.namespace {
             return Err(StatusError::bad_request(format!(
                 "the namespace of the provided object does not match the namespace sent on the request: \
-                 metadata.namespace is {:?}, the request says {:?}",
+                 metadata.namespace is {:?}, but the request specifies {:?}",
                 meta.namespace, target.namespace
             )));
         }

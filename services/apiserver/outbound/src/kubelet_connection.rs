@@ -23,7 +23,7 @@ pub(crate) fn verified<S: Stream + 'static>(
     let peer = certificate.and_then(|certificate| peer_subject(certificate)).unwrap_or_default().common_name;
     let user = format!("{NODE_USER}{node}");
     if peer != user && !(peer == node && is_named_by_k3s(node, &certificate.and_then(issuer).unwrap_or_default())) {
-        return Err(io::Error::other(format!("the server at {address} is {peer:?}, not {user:?}")));
+        return Err(io::Error::other(format!("the server at {address} identifies itself as {peer:?}, not {user:?}")));
     }
     Ok(TokioIo::new(Box::new(stream)))
 }

@@ -135,7 +135,7 @@ impl Sender {
             warn!(
                 error = error.message,
                 events = events.len(),
-                "the audit webhook did not accept some events: they were lost"
+                "the audit webhook did not accept some events, so they were lost"
             );
         }
     }

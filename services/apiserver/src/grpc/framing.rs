@@ -40,7 +40,9 @@ pub(super) async fn first_message(body: Body, limit: usize, messages: Messages) 
     }
     // The service would decode further messages, which nobody has checked.
     if read.len() > end || next(&mut frames).await?.is_some() {
-        return Err(StatusError::bad_request("this method takes one message, but the request contains several"));
+        return Err(StatusError::bad_request(
+            "this method expects exactly one message, but the request contains several",
+        ));
     }
     Ok((message, Body::from(read)))
 }

@@ -29,7 +29,7 @@ impl NetworkService {
             request.pod = Some(found.target);
             request.node = found.node;
         } else if request.node.is_empty() {
-            return Err(StatusError::bad_request("node or pod is required as the source of the probe"));
+            return Err(StatusError::bad_request("a node or pod is required as the source of the probe"));
         } else {
             let resource = self.api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
             let target = Target { resource, namespace: "", name: &request.node, subresource: "proxy" };

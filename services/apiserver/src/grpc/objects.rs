@@ -208,7 +208,7 @@ impl ObjectsService {
 pub(super) fn sent(object: Option<Object>) -> Result<Object> {
     let object = object.filter(|object| object.arm != 0);
     let mut object =
-        object.ok_or_else(|| StatusError::bad_request("object is required, with one of its fields set"))?;
+        object.ok_or_else(|| StatusError::bad_request("object is required and must have one of its fields set"))?;
     let arm = proto::ARMS.iter().find(|arm| arm.0 == object.arm);
     let is_custom = object.arm == CUSTOM_ARM;
     let message = if is_custom { Some(codec::schema().custom_object()) } else { None };

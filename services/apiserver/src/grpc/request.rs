@@ -163,7 +163,7 @@ fn decode<M: Message + Default>(sent: Bytes) -> Result<M> {
         COUNTED.iter().map(|path| protobuf_field::count(&sent, path)).find(|count| *count > ENTRIES_MAX)
     {
         return Err(StatusError::bad_request(format!(
-            "a call accepts at most {ENTRIES_MAX} bindings, sets or other entries, not {count}: send them in several calls"
+            "a call accepts at most {ENTRIES_MAX} bindings, sets or other entries, but this one has {count}: split them across several calls"
         )));
     }
     M::decode(sent).map_err(|error| StatusError::bad_request(format!("cannot decode the request: {error}")))

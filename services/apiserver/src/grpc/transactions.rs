@@ -41,7 +41,7 @@ enum Decoded {
 impl Decoded {
     fn of(api: &Api, write: wire::Write, user_agent: &str, dry_run: bool) -> Result<(OwnedTarget, Self)> {
         let by_itself =
-            || StatusError::bad_request("only a whole transaction can be a dry run: set dry_run on the request");
+            || StatusError::bad_request("a dry run must apply to the whole transaction: set dry_run on the request");
         let options = |options: Option<wire::WriteOptions>| match write_options(options, user_agent.to_owned()) {
             WriteOptions { dry_run: true, .. } => Err(by_itself()),
             options => Ok(WriteOptions { dry_run, ..options }),

@@ -150,7 +150,7 @@ pub fn options(content_type: Option<&str>, body: &Bytes, message_name: &str) -> 
         return check_kind(&named.kind).map(|()| raw);
     }
     let id = codec::schema().message(&format!("k8s.api.meta.v1.{message_name}"));
-    let id = id.ok_or_else(|| StatusError::internal(format!("the schema has no {message_name}")))?;
+    let id = id.ok_or_else(|| StatusError::internal(format!("the schema does not define {message_name}")))?;
     let (json, _) = as_json(encoding, body)?;
     check_kind(&codec::type_meta(&json).map_err(|error| unreadable(&error))?.kind)?;
     Ok(codec::json_to_proto(id, &json).map_err(|error| unreadable(&error))?.bytes.into())

@@ -64,7 +64,7 @@ pub async fn serve(api: &Api, state: &RequestState, info: &RequestInfo, parts: &
             return Err(StatusError::new(
                 405,
                 "MethodNotAllowed",
-                "the history supports only GET and DELETE; a DELETE cannot specify a dry run or a time",
+                "the history endpoint supports only GET and DELETE; a DELETE cannot specify a dry run or a time",
             ));
         }
     };

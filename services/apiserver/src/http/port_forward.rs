@@ -106,7 +106,7 @@ fn ports(query: &Query) -> Result<Vec<u16>> {
     let ports: Vec<u16> = query.all("ports").flat_map(|ports| ports.split(',')).map(parse).collect::<Result<_>>()?;
     if ports.is_empty() || ports.len() > PORTS_MAX {
         let message =
-            format!("query parameter ports is required, with 1 to {PORTS_MAX} pod ports, such as ports=80,443");
+            format!("query parameter ports is required and must list 1 to {PORTS_MAX} pod ports, such as ports=80,443");
         return Err(StatusError::bad_request(message));
     }
     Ok(ports)

@@ -224,7 +224,7 @@ async fn invalid_tokens_are_unauthorized_and_say_why() {
         issuer: 401 Unauthorized: the token's issuer is not trusted by this cluster: request a new token
         audience: 401 Unauthorized: the token is not valid for this API: request one for the audience https://kubernetes.default.svc.cluster.local
         claims: 401 Unauthorized: the token's signature or claims are invalid: request a new one
-        bootstrap: 401 Unauthorized: there is no such bootstrap token: create a new one
+        bootstrap: 401 Unauthorized: the bootstrap token does not exist: create a new one
     "#]]
     .assert_eq(&answers);
     // A certificate counts first, as in Kubernetes.

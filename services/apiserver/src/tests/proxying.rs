@@ -304,7 +304,7 @@ async fn a_node_is_reached_only_at_its_own_kubelet_and_not_at_grpc_methods() {
         ["forestay.node.v1.Images/Remove", "stats/../forestay%2Enode%2Ev1%2ENode/Exec", "/grpc.health.v1.Health/Check"]
     {
         let answer = send(&cluster, "GET", &format!("/nodes/n1/proxy/{path}"), "").await;
-        assert!(answer.starts_with("403") && answer.contains("is not proxied"), "{path}: {answer}");
+        assert!(answer.starts_with("403") && answer.contains("cannot be proxied"), "{path}: {answer}");
     }
 }
 

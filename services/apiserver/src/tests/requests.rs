@@ -183,7 +183,7 @@ async fn a_log_line_names_its_request() {
     let log = std::fs::read_to_string(log.path()).unwrap();
     let lines = log.split_inclusive('\n').filter(|line| line.contains("jane"));
     expect![[r#"
-        DEBUG request{verb="create" path="/api/v1/namespaces/by-rest/configmaps" user="jane\ndoe"}: admission rejected a write rule="NamespaceLifecycle" code=404
-        DEBUG request{verb="create" path="/api/v1/namespaces/by-grpc/configmaps" user="jane\ndoe"}: admission rejected a write rule="NamespaceLifecycle" code=404
+        DEBUG request{verb="create" path="/api/v1/namespaces/by-rest/configmaps" user="jane\ndoe"}: admission control rejected a write rule="NamespaceLifecycle" code=404
+        DEBUG request{verb="create" path="/api/v1/namespaces/by-grpc/configmaps" user="jane\ndoe"}: admission control rejected a write rule="NamespaceLifecycle" code=404
     "#]].assert_eq(&lines.collect::<String>());
 }

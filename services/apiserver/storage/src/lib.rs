@@ -48,7 +48,9 @@ pub enum EncryptionError {
     NoProvider,
     #[error("--encryption-provider-config lacks the key that the value was encrypted with")]
     MissingKey,
-    #[error("the value is not encrypted, but --encryption-provider-config has no `identity: {{}}` for its resource")]
+    #[error(
+        "the value is not encrypted, but --encryption-provider-config has no `identity: {{}}` provider for its resource"
+    )]
     NotEncrypted,
     #[error("the value is corrupt, or was encrypted for another object or with a different key of the same name")]
     Corrupt,

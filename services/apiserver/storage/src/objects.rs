@@ -245,7 +245,7 @@ impl Objects {
             && let Some(term) = found.next().flatten().filter(|term| term.mod_revision > token.revision)
         {
             let message = format!(
-                "the fencing token {token} belongs to an earlier leader: the Lease was acquired again at revision {}",
+                "the fencing token {token} belongs to an earlier leader: the Lease was reacquired at revision {}",
                 term.mod_revision
             );
             return Err(StatusError::new(409, "Conflict", message));

@@ -99,7 +99,7 @@ impl Objects {
         if let Err(error) = self.store().txn(seen_by_caches([])).await {
             warn!(
                 error = error.message(),
-                "cannot advance the revision after a transaction: watches over REST may repeat its events"
+                "cannot advance the revision after a transaction: REST watches may receive its events again"
             );
         }
         Ok(Some(answer.header.map_or(0, |header| header.revision)))
@@ -148,8 +148,8 @@ pub fn merged(writes: &[Write]) -> Result<TxnRequest> {
     let all = TxnRequest { compare, success, failure: Vec::new() };
     if all.encoded_len() > BYTES_MAX || operations > OPERATIONS_MAX {
         let message = format!(
-            "including its history, this transaction has {} bytes and {operations} keys, but the limits are \
-             {BYTES_MAX} bytes and {OPERATIONS_MAX} keys: split it",
+            "this transaction is too large: it has {} bytes and {operations} keys including its \
+             history (the limits are {BYTES_MAX} bytes and {OPERATIONS_MAX} keys); split it",
             all.encoded_len()
         );
         return Err(StatusError::new(413, "RequestEntityTooLarge", message));

@@ -130,7 +130,9 @@ impl WatchCache {
                 ended = self.follow_once(after, &observe) => ended,
             };
             match ended {
-                Ok(FollowEnd::Stopped) => info!(revision = after, "the store closed the watch, restarting it"),
+                Ok(FollowEnd::Stopped) => {
+                    info!(revision = after, "the watch was closed by the store, restarting the watch")
+                }
                 Ok(FollowEnd::Compacted) => return FollowEnd::Compacted,
                 Err(error) => warn!(revision = after, %error, "the store watch failed, restarting it"),
             }

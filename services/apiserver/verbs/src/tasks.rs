@@ -22,7 +22,7 @@ pub fn start<'a>(api: &'a Arc<Api>, tasks: &'a Tasks, observers: Vec<Arc<dyn Cac
     Box::pin(async move {
         caches::fill(api, &observers).await;
         if let Err(error) = prune::begin(api).await {
-            warn!(%error, "cannot record the start of the history, retrying at the next pruning");
+            warn!(%error, "cannot record the start of the history, retrying when it is next pruned");
         }
         let own = api.clone();
         tasks.spawn("history", async move { prune::run(&own).await });

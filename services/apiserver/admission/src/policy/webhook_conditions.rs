@@ -26,7 +26,7 @@ pub(crate) async fn allow_call(
     match conditions.hold(prepared.inputs(None)?) {
         Ok(is_called) => Ok(is_called),
         Err(why) if fails_open => {
-            warn!(why = why.to_string(), "cannot evaluate a webhook's match conditions, continuing without it");
+            warn!(why = why.to_string(), "cannot evaluate a webhook's match conditions, skipping the webhook");
             Ok(false)
         }
         Err(why) => {

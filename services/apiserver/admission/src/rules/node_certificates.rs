@@ -53,7 +53,7 @@ async fn read<K: Resource>(objects: &Objects, namespace: &str, name: &str, uid: 
     let object = objects.read::<K>(namespace, name).await?;
     object.filter(|object| object.meta().uid == uid).ok_or_else(|| {
         let message =
-            format!("the PodCertificateRequest names the {} {name:?} with UID {uid:?}, which does not exist", K::KIND);
+            format!("the PodCertificateRequest refers to a nonexistent {} {name:?} with UID {uid:?}", K::KIND);
         StatusError::new(500, "", message)
     })
 }

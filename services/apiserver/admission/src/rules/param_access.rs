@@ -82,7 +82,7 @@ pub(super) async fn validate(attempt: &Attempt<'_>, new: &dyn AnyObject) -> Resu
         _ => {
             let what = match info {
                 Some(_) => "on the object referenced by paramRef",
-                None => "for all groups, versions and resources, which is required while the paramKind is not known",
+                None => "for all groups, versions and resources, which is required while the paramKind is unknown",
             };
             causes.forbidden("spec.paramRef", format!("user {user} does not have {verb:?} permission {what}"));
         }

@@ -117,7 +117,7 @@ pub(super) fn verdict(answer: &[u8], phase: Phase, version: &str, uid: &str) -> 
     Ok(Verdict {
         allowed: response.allowed,
         status: response.status.as_ref().map(status).transpose()?,
-        patch: patch.map_err(|error| format!("response.patch is not base64: {error}"))?.unwrap_or_default(),
+        patch: patch.map_err(|error| format!("response.patch is not valid base64: {error}"))?.unwrap_or_default(),
         annotations: response.audit_annotations.unwrap_or_default(),
         warnings: response.warnings.unwrap_or_default(),
     })
@@ -198,7 +198,7 @@ mod tests {
             (
                 Phase::Mutating,
                 json!({ "uid": "7", "patch": "?", "patchType": "JSONPatch" }),
-                "response.patch is not base64",
+                "response.patch is not valid base64",
             ),
         ] {
             let error = read(phase, response).unwrap_err();

@@ -37,7 +37,7 @@ fn take_protocol(headers: &mut HeaderMap) -> Result<Option<String>> {
         [token] => {
             URL_SAFE_NO_PAD.decode(&token[PROTOCOL.len()..]).ok().and_then(|token| String::from_utf8(token).ok())
         }
-        _ => return Err(unauthorized("several subprotocols contain tokens: send only one")),
+        _ => return Err(unauthorized("multiple subprotocols contain tokens: send only one")),
     };
     let token = token.ok_or_else(|| unauthorized("the token in the subprotocol is not unpadded base64url"))?;
     // The server has to choose a subprotocol, and must not send the token back.

@@ -57,7 +57,7 @@ impl Authentication {
                 return Ok(VerifiedToken { depends_on, ..of(Arc::new(user)) });
             }
             if options.webhook.is_none() {
-                return Err(unauthorized("there is no such bootstrap token: create a new one"));
+                return Err(unauthorized("the bootstrap token does not exist: create a new one"));
             }
         }
         if let Some(issuer) = &self.oidc

@@ -223,7 +223,7 @@ impl Relations {
         let pod = match Pod::decode(raw) {
             Ok(pod) => pod,
             Err(error) => {
-                return warn!(namespace, name, %error, "cannot decode a pod: its node cannot read the objects that it references");
+                return warn!(namespace, name, %error, "cannot decode a pod: its node will be denied access to the objects that the pod references");
             }
         };
         let node = objects::pod::spec(&pod).node_name.as_str();
@@ -271,7 +271,9 @@ impl Relations {
         let Some(raw) = raw else { return };
         let volume = match PersistentVolume::decode(raw) {
             Ok(volume) => volume,
-            Err(error) => return warn!(name, %error, "cannot decode a PersistentVolume: no node may read it"),
+            Err(error) => {
+                return warn!(name, %error, "cannot decode a PersistentVolume: nodes will be denied access to it");
+            }
         };
         let claim = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
         let claim = claim.map(|claim| (claim.namespace.clone(), claim.name.clone()));

@@ -89,7 +89,7 @@ impl Revocation {
 
     /// A value that cannot be read revokes everything of its name.
     pub(super) fn read(value: &[u8]) -> Self {
-        serde_json::from_slice(value).unwrap_or_else(|_| Self::new(i64::MAX, "the revocation cannot be read"))
+        serde_json::from_slice(value).unwrap_or_else(|_| Self::new(i64::MAX, "the revocation record cannot be read"))
     }
 
     pub(super) fn to_value(&self) -> Vec<u8> {
@@ -119,7 +119,7 @@ impl Revocation {
         };
         match node {
             Some(node) => format!(
-                "node {node} was deleted or its certificates were revoked{at}: to join again, run `forestay \
+                "node {node} was deleted or its certificates were revoked{at}: to rejoin the cluster, run `forestay \
                  token create --print-join-command` on a master, then run the printed command on the node"
             ),
             None => format!("the client certificate was revoked{at}: ask an administrator for a new one"),

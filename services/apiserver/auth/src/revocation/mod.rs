@@ -112,7 +112,7 @@ impl Revocations {
         Err(StatusError::new(
             404,
             "NotFound",
-            format!("{name} is not revoked: run `forestay revocations list` to see the revocations"),
+            format!("{name} has not been revoked: run `forestay revocations list` to see the revocations"),
         ))
     }
 

@@ -63,7 +63,11 @@ impl OidcOptions {
     pub fn check(&self) -> AnyResult<()> {
         let uri: Option<Uri> = self.issuer_url.parse().ok();
         let is_https = uri.is_some_and(|uri| uri.scheme_str() == Some("https") && uri.query().is_none());
-        ensure!(is_https, "--oidc-issuer-url {:?} is not a URL of the form https://host/path", self.issuer_url);
+        ensure!(
+            is_https,
+            "invalid --oidc-issuer-url {:?}: expected a URL of the form https://host/path",
+            self.issuer_url
+        );
         ensure!(
             !self.client_id.is_empty(),
             "--oidc-issuer-url requires --oidc-client-id, which sets the expected token audience"
@@ -190,7 +194,9 @@ impl OidcIssuer {
         };
         let allowed = self.options.algorithms().map_err(StatusError::internal)?;
         if !allowed.contains(&unverified.algorithm) {
-            return Err(unauthorized("the token is signed with an algorithm that --oidc-signing-algs does not list"));
+            return Err(unauthorized(
+                "the token is signed with an algorithm that is not listed in --oidc-signing-algs",
+            ));
         }
         let key = self.key(&unverified, now).await?;
         let claims: Map<String, Value> = jose::verify(token, &key, unverified.algorithm)
@@ -216,7 +222,7 @@ impl OidcIssuer {
                 Ok(keys) => *self.keys.write() = keys,
                 Err(error) => {
                     let issuer = &self.options.issuer_url;
-                    warn!(issuer, error = format!("{error:#}"), "cannot read the issuer's keys");
+                    warn!(issuer, error = format!("{error:#}"), "cannot fetch the issuer's signing keys");
                 }
             }
         }
@@ -277,7 +283,7 @@ async fn get(url: &str, client: Client) -> AnyResult<Bytes> {
             return Ok(body?);
         }
         if !http_client::is_transient(status) || !backoff.wait(delay).await {
-            bail!("the issuer responded with {status}");
+            bail!("the issuer responded with status {status}");
         }
     }
 }

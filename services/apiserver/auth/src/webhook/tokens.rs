@@ -81,7 +81,7 @@ impl TokenWebhook {
                 Err(StatusError::new(
                     401,
                     "Unauthorized",
-                    "Unauthorized: the token webhook is not responding: try again later",
+                    "Unauthorized: the token webhook is not responding; try again later",
                 ))
             }
         }

@@ -28,7 +28,7 @@ pub(crate) fn without_gated_fields(message: &str, new: &dyn AnyObject, old: Opti
         pruned = walk.pruned(root, &raw, &Path::Root)?;
     }
     let warning =
-        |(gate, field)| format!("{field}: is ignored: it belongs to the feature gate {gate}, which is disabled");
+        |(gate, field)| format!("{field}: is ignored because it requires the feature gate {gate}, which is disabled");
     Some(Pruned { raw: pruned, warnings: walk.dropped.into_iter().map(warning).collect() })
 }
 

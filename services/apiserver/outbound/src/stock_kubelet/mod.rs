@@ -87,7 +87,7 @@ fn with_remedy(error: io::Error) -> io::Error {
         return error;
     }
     io::Error::other(format!(
-        "{error}: Kubernetes' kubelet needs `serverTLSBootstrap: true`, and its serving certificate request must be approved (`kubectl get csr`)"
+        "{error}: Kubernetes' kubelet requires `serverTLSBootstrap: true`, and its serving certificate request must be approved (`kubectl get csr`)"
     ))
 }
 

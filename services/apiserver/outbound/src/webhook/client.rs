@@ -41,7 +41,7 @@ impl WebhookClient {
     /// The URL, a certificate or the key is invalid.
     pub fn new(server: &WebhookServer) -> anyhow::Result<Self> {
         let WebhookServer { url, ca_pem, identity } = server;
-        let uri = url.parse().with_context(|| format!("the server {url:?} is not a valid URL"))?;
+        let uri = url.parse().with_context(|| format!("the server address {url:?} is not a valid URL"))?;
         let location = Location::of_http_url(&uri)?;
         let ca_bundle = Bytes::copy_from_slice(ca_pem.trim().as_bytes());
         let address = ServerAddress { location, ca_bundle, skips_verification: false };

@@ -44,7 +44,7 @@ impl WebhookMetrics {
             rejections: counters(
                 registry,
                 &name("rejection_count"),
-                "Number of requests rejected by an admission webhook or because a webhook failed.",
+                "Number of requests rejected because an admission webhook denied them or failed.",
                 &["name", "type", "operation", "error_type", "rejection_code"],
             ),
             failed_open: counters(

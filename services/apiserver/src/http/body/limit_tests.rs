@@ -128,7 +128,7 @@ async fn a_patch_cannot_build_100_000_levels() {
 async fn the_deepest_object_that_is_accepted_can_be_listed_and_changed() {
     let api = api().await;
     let refused = error_text(api.json("POST", WIDGETS, widget("b", nested(119))).await);
-    assert_eq!(refused, "400 BadRequest: the object has JSON nested 120 levels deep, but at most 110 are allowed");
+    assert_eq!(refused, "400 BadRequest: the object contains JSON nested 120 levels deep, but at most 110 are allowed");
     let (code, stored) = api.json("POST", WIDGETS, widget("b", nested(109))).await;
     assert_eq!(code, 201, "{stored}");
     assert_eq!(api.get(WIDGETS).await.1["items"].as_array().map(Vec::len), Some(2));

@@ -46,8 +46,10 @@ pub fn serve<'a>(
         }
         authorize(api, context, info, &parts).await?;
         if !aggregated.is_available() {
-            let message =
-                format!("the server behind APIService {} is unavailable: see its conditions", aggregated.name);
+            let message = format!(
+                "the server behind APIService {} is unavailable: check the APIService's conditions",
+                aggregated.name
+            );
             return Err(StatusError::unavailable(message));
         }
         let client = aggregated.client(&api.aggregation)?;

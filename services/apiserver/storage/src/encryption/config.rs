@@ -89,7 +89,7 @@ pub(super) fn parse(text: &str, source: &str, before: &[Arc<KmsPlugin>]) -> Resu
     for (at, rule) in configuration.resources.into_iter().enumerate() {
         let place = format!("resources[{at}]");
         if rule.resources.is_empty() || rule.providers.is_empty() {
-            return Err(wrong(&place, format!("{place} needs both resources and providers")).into());
+            return Err(wrong(&place, format!("{place} must specify both resources and providers")).into());
         }
         for (index, name) in rule.resources.iter().enumerate() {
             let resource = resource(name, &all, &rule.resources[..index]);
@@ -170,12 +170,12 @@ fn resource(name: &str, earlier: &Providers, beside: &[String]) -> Result<(Strin
 /// What is wrong with the configuration of a KMS plugin.
 fn kms_options(value: &Value) -> Result<KmsOptions, String> {
     let Kms { api_version, name, endpoint, timeout } = Kms::deserialize(value)
-        .map_err(|error| format!("kms accepts apiVersion, name, endpoint and timeout: {error}"))?;
+        .map_err(|error| format!("the kms provider accepts only apiVersion, name, endpoint and timeout: {error}"))?;
     if api_version != "v2" {
         return Err("only version 2 of the KMS API is supported: set `apiVersion: v2`".to_owned());
     }
     if name.is_empty() || name.contains(':') {
-        return Err("kms needs a name that does not contain ':'".to_owned());
+        return Err("the kms provider requires a name that does not contain ':'".to_owned());
     }
     let Some(path) = endpoint.strip_prefix("unix://").filter(|path| path.starts_with('/')) else {
         return Err(format!("the endpoint {endpoint:?} is not a Unix socket: use unix:///PATH"));
@@ -214,17 +214,17 @@ fn providers(element: &Map<String, Value>, place: &str, plugins: &mut Plugins<'_
     let keys =
         Keys::deserialize(value).map_err(|_| format!("{name} requires keys, each with a name and a secret"))?.keys;
     if keys.is_empty() {
-        return Err(format!("{name} needs at least one key"));
+        return Err(format!("{name} requires at least one key"));
     }
     let key = |Key { name: key, secret }| {
         if key.is_empty() || key.contains(':') {
-            return Err(format!("each {name} key needs a name that does not contain ':'"));
+            return Err(format!("each {name} key requires a name that does not contain ':'"));
         }
         let secret =
             BASE64_STANDARD.decode(secret).map_err(|_| format!("the secret of key {key:?} is not valid base64"))?;
         let length = secret.len();
         let cipher = open(&secret)
-            .ok_or_else(|| format!("the secret of key {key:?} has {length} bytes: {name} requires {lengths}"))?;
+            .ok_or_else(|| format!("the secret of key {key:?} has {length} bytes, but {name} requires {lengths}"))?;
         Ok(Provider::Cipher(format!("k8s:enc:{name}:v1:{key}:"), cipher.into()))
     };
     keys.into_iter().map(key).collect()
@@ -271,14 +271,14 @@ mod tests {
             f:5:16: resources[1].resources[0] "secrets": already covered by an earlier wildcard: put the wildcard last
             f:4:25: resources[0].resources[1] "secrets": overlaps another resource in this list: use a separate rule for each
             f:5:16: resources[1].resources[0] "*": use '*.' for all resources in the core group, or '*.*' for all resources
-            f:4:3: resources[0] needs both resources and providers
+            f:4:3: resources[0] must specify both resources and providers
             accepted
             f:4:38: resources[0].providers[0]: only version 2 of the KMS API is supported: set `apiVersion: v2`
             f:4:38: resources[0].providers[0]: the endpoint "tcp://a" is not a Unix socket: use unix:///PATH
-            f:4:38: resources[0].providers[0]: kms accepts apiVersion, name, endpoint and timeout: unknown field `cachesize`, expected one of `apiVersion`, `name`, `endpoint`, `timeout`
+            f:4:38: resources[0].providers[0]: the kms provider accepts only apiVersion, name, endpoint and timeout: unknown field `cachesize`, expected one of `apiVersion`, `name`, `endpoint`, `timeout`
             f:4:95: resources[0].providers[1]: resources[0].providers[0] is also named "a": give each KMS plugin a unique name
             f:4:38: resources[0].providers[0]: each list element must have exactly one provider: kms, aescbc, aesgcm, secretbox or identity
-            f:4:38: resources[0].providers[0]: the secret of key "a" has 3 bytes: aescbc requires 16, 24 or 32
+            f:4:38: resources[0].providers[0]: the secret of key "a" has 3 bytes, but aescbc requires 16, 24 or 32
             f:4:38: resources[0].providers[0]: the secret of key "a" is not valid base64
         "#]]
         .assert_eq(&(results.join("\n") + "\n"));

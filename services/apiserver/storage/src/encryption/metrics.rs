@@ -28,7 +28,7 @@ impl Default for EncryptionMetrics {
             durations: histograms(
                 &registry,
                 &name("kms_operations_latency_seconds"),
-                "Latency of KMS plugins.",
+                "Latency of calls to KMS plugins.",
                 &["provider_name", "method_name", "grpc_status_code"],
                 &durations,
             ),

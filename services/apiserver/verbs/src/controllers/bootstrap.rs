@@ -46,7 +46,7 @@ pub(crate) async fn run(api: Arc<Api>) {
     let (mut has_older_masters, mut advertised) = (None, api.advertised.subscribe());
     if api.options.advertise.is_some_and(|(address, _)| address.is_loopback()) {
         warn!(
-            "the advertised address is a loopback address: this API server is not an endpoint of the kubernetes Service"
+            "the advertised address is a loopback address, so this API server is not an endpoint of the kubernetes Service"
         );
     }
     loop {
@@ -89,7 +89,7 @@ async fn reconcile(
         match create_default_roles(api).await {
             Ok(()) => *has_default_roles = true,
             // The rest does not depend on them.
-            Err(error) => warn!(%error, "cannot create all default roles, retrying"),
+            Err(error) => warn!(%error, "cannot create some default roles, retrying"),
         }
     }
     for (name, value, description) in SYSTEM_CLASSES {

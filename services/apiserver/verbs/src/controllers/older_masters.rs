@@ -37,7 +37,7 @@ pub(crate) async fn follow(api: &Api, known: &mut Option<bool>) -> Result<()> {
     set_controller_manager_rights(api, exist).await?;
     if exist {
         info!(
-            "a master older than version 0.3 is running; the controller manager keeps the permissions of all controllers"
+            "a master older than version 0.3 is running; the controller manager will keep the permissions of all controllers"
         );
     } else if was_known {
         info!("no master older than version 0.3 is running; the controller manager has only its own permissions");

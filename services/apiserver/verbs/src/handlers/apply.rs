@@ -141,7 +141,7 @@ pub(super) fn configuration(patch: &Patch<'_>, validation: FieldValidation, note
         (Some(document), true) if document.value.is_object() => {
             Ok(Configuration { config: document.value, is_forced: patch.force })
         }
-        (Some(_), true) => Err(malformed(&"the configuration is not an object")),
+        (Some(_), true) => Err(malformed(&"the applied configuration is not an object")),
         _ => Err(malformed(&"expected exactly one document")),
     }
 }

@@ -318,7 +318,7 @@ impl Api {
         }
         Err(StatusError::too_many_requests(
             format!(
-                "cannot create {} {:?}: too many concurrent writes, try again",
+                "cannot create {} {:?}: too many concurrent writes; try again",
                 info.resource.plural,
                 object.meta().name
             ),

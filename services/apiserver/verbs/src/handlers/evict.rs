@@ -117,7 +117,7 @@ impl Api {
             }
         }
         let why = format!(
-            "cannot evict pod {:?}: too many concurrent updates to its disruption budget, try again",
+            "cannot evict pod {:?}: too many concurrent updates to its disruption budget; try again",
             target.name
         );
         Err(StatusError::too_many_requests(why, 1))

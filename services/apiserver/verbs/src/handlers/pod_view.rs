@@ -50,7 +50,8 @@ impl PodView {
         match fields.terms().iter().find(|term| !NETWORK_SELECTORS.contains(&term.path.as_str())) {
             None => Ok(Self::Network),
             Some(term) => {
-                let why = format!("{PROXY} may select pods by {}, not by {}", NETWORK_SELECTORS.join(", "), term.path);
+                let why =
+                    format!("{PROXY} may select pods only by {}, not by {}", NETWORK_SELECTORS.join(", "), term.path);
                 Err(StatusError::forbidden(resource, "", &why))
             }
         }

@@ -162,7 +162,7 @@ impl Api {
             let address = self.connections.backends.kubelets.address(requested.name, &node)?;
             if is_grpc_method(location) {
                 let why =
-                    format!("{location} is not proxied: call a kubelet's gRPC methods directly on the API server");
+                    format!("{location} cannot be proxied: call a kubelet's gRPC methods directly on the API server");
                 return Err(StatusError::new(403, "Forbidden", why));
             }
             let route = Route::Kubelet(self.connections.backends.kubelets.channel(requested.name, &node)?);

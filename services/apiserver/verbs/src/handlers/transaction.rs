@@ -141,7 +141,7 @@ impl Api {
         let is_node_lease = keys::object(target.resource, target.namespace, target.name).starts_with(keys::NODE_LEASES);
         if !target.subresource.is_empty() || self.catalog.of(target.resource).is_none() || is_node_lease {
             return Err(StatusError::bad_request(
-                "a transaction supports only whole, stored objects other than node Leases: send this write separately",
+                "a transaction can write only whole, stored objects and cannot include node Leases: send this write separately",
             ));
         }
         match operation {

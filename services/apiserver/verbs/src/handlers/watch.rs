@@ -299,7 +299,7 @@ impl Watcher {
         // Another apiserver may be ahead of this one's cache. But a revision that the store has not reached means that the
         // store was restored from a backup.
         if position > self.watch_cache.head() && position > self.objects.revision().await?.unsigned_abs() {
-            let message = format!("too large resource version: {position} is newer than the store");
+            let message = format!("too large resource version: {position} is newer than the store's current revision");
             return Err(StatusError::expired(message).into());
         }
         let interests = self.selectors.iter().map(Selector::interest).collect();

@@ -45,7 +45,7 @@ impl Past {
             _ if change.terminating && self.object.is_none() => return,
             (Operation::Update, Some(_), Some(_)) => self.gap = Some("it has since been deleted"),
             (Operation::Erase, ..) => self.gap = Some("its history was erased"),
-            _ if change.too_large => self.gap = Some("a change was too large to keep"),
+            _ if change.too_large => self.gap = Some("a change was too large to record"),
             _ => self.gap = Some("a change cannot be decrypted or read"),
         }
         self.has_lost_annotations |= change.withheld_annotations;

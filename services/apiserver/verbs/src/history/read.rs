@@ -260,7 +260,7 @@ impl Api {
                     && change.operation() != Operation::Create
                     && change.api_version != info.api_version()
                 {
-                    past.gap.get_or_insert("it was changed in another API version: request that version");
+                    past.gap.get_or_insert("it was changed through another API version: request that version");
                 }
             }
             if past.object.is_some() && (is_cut_after(&rows, time, false) || is_cut_after(&rows, time, true)) {

@@ -102,7 +102,7 @@ impl Rollback {
             .conflicts
             .iter()
             .filter(|path| !path.ends_with(LAST_APPLIED) && !has_path(&self.state_fields, path));
-        self.conflicts.extend(paths.map(|path| format!("{path} was changed since{by}")));
+        self.conflicts.extend(paths.map(|path| format!("{path} was changed since then{by}")));
         self
     }
 }

@@ -90,11 +90,11 @@ impl Api {
             step.change.as_ref().and_then(|change| change.target.as_ref()).map(|of| rank(&of.group, &of.resource))
         });
         if is_forced {
-            plan.conflicts.iter_mut().for_each(|conflict| conflict.push_str(", and is overwritten"));
+            plan.conflicts.iter_mut().for_each(|conflict| conflict.push_str(", and will be overwritten"));
         }
         plan.conflicts.extend(reused_names.iter().map(|name| {
             format!(
-                "these changes belong to an earlier namespace named {name}, which had a different UID. Undoing them gives its objects to the users of the current namespace, and its RoleBindings apply there. Delete the current namespace first, unless both have the same users"
+                "these changes belong to an earlier namespace named {name}, which had a different UID. Undoing them would expose the earlier namespace's objects to users of the current one and apply the earlier RoleBindings there. Delete the current namespace first, unless both namespaces have the same users"
             )
         }));
         if !is_forced && !plan.conflicts.is_empty() {
@@ -185,7 +185,7 @@ impl Planner<'_> {
             }
             (true, false) => "was replaced by a claim with a different volume: stop its workload, delete the new claim",
             (false, true) => {
-                "is still being deleted, and its files will be lost: set the reclaim policy of its volume to Retain first, stop its workload"
+                "is still being deleted, and its files will be lost: set the reclaim policy of its volume to Retain, stop its workload"
             }
             (false, false) => {
                 "is still being deleted, and a replacement pod would not get its files: stop its workload, wait until the claim is gone"
@@ -251,7 +251,7 @@ impl Planner<'_> {
                 self.block_claim(key, &earlier, deletion, true).await?
             }
             (Some(_), Some(_), _) if past.is_earlier_object && recreate::is_immutable(key) => {
-                self.skip(key, "exists again and is left unchanged")
+                self.skip(key, "has been recreated and is left unchanged")
             }
             (Some(present), Some(earlier), _) if is_storage(key) && present["spec"] != earlier["spec"] => {
                 self.skip(key, "is left unchanged: an undo does not unbind or shrink storage, or change its policy")

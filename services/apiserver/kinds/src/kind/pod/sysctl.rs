@@ -30,8 +30,9 @@ pub(super) fn validate(spec: &PodSpec, field: &str, causes: &mut Causes) {
         if name.is_empty() {
             causes.required(&field, "");
         } else if !is_name(name) {
-            let detail = "must have at most 253 characters: parts of lower case letters, digits, '-' and '_', each \
-                          beginning and ending with a letter or digit, with '.' or '/' between them";
+            let detail = "must have at most 253 characters and consist of segments separated by '.' or '/'; each \
+                          segment must contain only lowercase letters, digits, '-' and '_', and must begin and end \
+                          with a letter or digit";
             causes.invalid(&field, name, detail);
         } else if !names.insert(name) {
             causes.duplicate(&field, name);

@@ -28,7 +28,7 @@ impl KeySource {
             SourceType::AesGcmKey if matches!(secret.len(), 16 | 24 | 32) => {
                 cipher::aes_gcm(secret).map(Self::Key).ok_or_else(|| "the key has the wrong length".to_owned())
             }
-            _ => Err(format!("the plugin returned {} bytes, which are not a valid key", secret.len())),
+            _ => Err(format!("the plugin returned an invalid key of {} bytes", secret.len())),
         }
     }
 

@@ -113,13 +113,13 @@ impl Source {
         check_key_id(key_id)?;
         if encrypted.is_empty() || encrypted.len() > ENCRYPTED_SEED_BYTES_MAX {
             return Err(format!(
-                "an encrypted key of {} bytes: 1 to {ENCRYPTED_SEED_BYTES_MAX} are allowed",
+                "an encrypted key of {} bytes (expected 1 to {ENCRYPTED_SEED_BYTES_MAX} bytes)",
                 encrypted.len()
             ));
         }
         let size: usize = annotations.iter().map(|(key, value)| key.len() + value.len()).sum();
         if size > ANNOTATIONS_BYTES_MAX {
-            return Err(format!("annotations of {size} bytes: at most {ANNOTATIONS_BYTES_MAX} are allowed"));
+            return Err(format!("annotations totaling {size} bytes (the limit is {ANNOTATIONS_BYTES_MAX} bytes)"));
         }
         let is_domain = |key: &&String| key.contains('.') && objects::validate::dns_subdomain(key).is_empty();
         match annotations.keys().find(|key| !is_domain(key)) {
@@ -142,7 +142,7 @@ impl Source {
 
 fn check_key_id(id: &str) -> Result<(), String> {
     if id.is_empty() || id.len() > KEY_ID_BYTES_MAX {
-        return Err(format!("a key_id of {} bytes: 1 to {KEY_ID_BYTES_MAX} are allowed", id.len()));
+        return Err(format!("a key_id of {} bytes (expected 1 to {KEY_ID_BYTES_MAX} bytes)", id.len()));
     }
     Ok(())
 }
@@ -219,8 +219,10 @@ impl KmsPlugin {
     }
 
     fn connection(&self) -> Result<&Connection, String> {
-        let running =
-            self.running.get().ok_or_else(|| format!("the KMS plugin {:?} is not in use yet", self.options.name))?;
+        let running = self
+            .running
+            .get()
+            .ok_or_else(|| format!("the KMS plugin {:?} has not been initialized yet", self.options.name))?;
         Ok(&running.connection)
     }
 }
@@ -297,8 +299,8 @@ impl Connection {
         let request = DecryptRequest { ciphertext: encrypted, uid: Uuid::new_v4().to_string(), key_id, annotations };
         let mut client = self.client.clone();
         let decrypted = self.answer("Decrypt", client.decrypt(request)).await;
-        let decrypted =
-            decrypted.map_err(|why| format!("the KMS plugin {:?} cannot decrypt its key: {why}", self.options.name))?;
+        let decrypted = decrypted
+            .map_err(|why| format!("the KMS plugin {:?} cannot decrypt the value's key: {why}", self.options.name))?;
         self.metrics.kept_sources(&self.options.name, self.sources.len());
         Ok((Arc::new(KeySource::new(source_type, &decrypted.plaintext)?), KEPT_TIME))
     }

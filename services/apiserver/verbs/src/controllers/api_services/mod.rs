@@ -43,7 +43,7 @@ pub(crate) async fn run(api: Arc<Api>) {
                 PUBLISHING_INTERVAL
             }
             Err(error) => {
-                debug!(%error, "cannot write all APIServices yet, retrying");
+                debug!(%error, "cannot write some APIServices yet, retrying");
                 RETRY
             }
         };

@@ -177,7 +177,7 @@ impl NodeRenewals {
             Outcome::Written { revision } => Some(revision),
             // Another server has stored it, or a later write has replaced it.
             Outcome::Conflict(entry) => entry.map(|entry| entry.revision),
-            other => return Err(StatusError::internal(format!("a renewal was rejected: {other:?}"))),
+            other => return Err(StatusError::internal(format!("a lease renewal was rejected: {other:?}"))),
         };
         self.table.lock().set_stored(node, stored);
         Ok(())

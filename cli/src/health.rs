@@ -507,7 +507,7 @@ pub mod tests {
             warning: the apiserver certificate on m2 expires in 5 days
             warning: w1: its certificate ends
             warning: the disk on m2 is slow: one in ten recent syncs took 250 ms or more
-            warning: m2 is 8000 entries behind
+            warning: m2 is 8000 log entries behind
             warning: the store on m2 is using 90 of 100 bytes
             warning: node w1 lacks Vxlan
             warning: the masters are running different builds: 0.1.0, 0.2.0

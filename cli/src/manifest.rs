@@ -304,8 +304,7 @@ fn checked(
     let name = meta["name"].as_str().unwrap_or_default().to_owned();
     let is_generated = !meta["generateName"].as_str().unwrap_or_default().is_empty();
     if name.is_empty() && is_generated && names == Names::Given {
-        let message =
-            "metadata.generateName works only with `create`, which creates a new object each time: set metadata.name";
+        let message = "metadata.generateName works only with `create`, which creates a new object each time; set metadata.name instead";
         return Err(at(document.position_of("metadata.generateName"), message.to_owned()));
     }
     if name.is_empty() && !is_generated {
@@ -479,7 +478,7 @@ mod tests {
         check(
             "apiVersion: v1\nkind: Pod\nmetadata:\n  generateName: a-\n",
             expect![
-                "web.yaml:4:3: metadata.generateName works only with `create`, which creates a new object each time: set metadata.name"
+                "web.yaml:4:3: metadata.generateName works only with `create`, which creates a new object each time; set metadata.name instead"
             ],
         )
         .await;

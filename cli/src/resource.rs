@@ -203,7 +203,7 @@ fn names(info: &ResourceInfo) -> impl Iterator<Item = String> {
 /// # Errors
 /// If the value does not match the schema.
 pub fn decode_part<T: prost::Message + Default>(message: &str, value: &Value) -> anyhow::Result<T> {
-    let id = schema().message(message).with_context(|| format!("cannot find the schema of {message}"))?;
+    let id = schema().message(message).with_context(|| format!("cannot find the schema for {message}"))?;
     Ok(T::decode(value_to_proto(id, value)?.bytes.as_slice())?)
 }
 

@@ -109,7 +109,7 @@ fn check_volumes(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         problems.push(warning(
             format!("the files of {names} are not in any backup"),
             format!(
-                "on {master}, run `forestay backup --backup-claims --to /var/lib/forestay-backup-{}`; for scheduled backups, start a master with --backup-claims",
+                "on {master}, run `forestay backup --backup-claims --to /var/lib/forestay-backup-{}`; to include the files in scheduled backups, start a master with --backup-claims",
                 now.strftime("%Y%m%d-%H%M%S")
             ),
         ));

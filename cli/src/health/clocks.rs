@@ -10,7 +10,7 @@ use super::{Cluster, Problem, error, warning};
 const WARNING_MILLIS: u64 = 2_000;
 /// From here on, one machine refuses the new tokens of another, and soon its new certificates.
 const ERROR_MILLIS: u64 = 60_000;
-const REMEDY: &str = "synchronize all clocks: `timedatectl set-ntp true`";
+const REMEDY: &str = "synchronize all clocks with `timedatectl set-ntp true`";
 
 type Ahead = RangeInclusive<i64>;
 

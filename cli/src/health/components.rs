@@ -17,7 +17,7 @@ const ELECTED: [(&str, &str); 2] = [
 /// Work that waits longer is stuck, or behind a long queue: a warning, as the two look alike.
 const WAIT_SECONDS_MAX: i64 = 60;
 const REMEDY: &str =
-    "check the masters' logs, and start any stopped component; `stay support-bundle` collects the logs";
+    "check the masters' logs, and start any stopped component; to collect the logs, run `stay support-bundle`";
 
 pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let found = &cluster.examined;

@@ -55,7 +55,9 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         let what = format!("{machine} is not running with the cluster's settings: {reason}");
         problems.push(match refused {
             true => error(what, "fix the problem on that machine, or change the value with `forestay settings set`"),
-            false => warning(what, "masters restart one at a time: `forestay settings list` shows the progress"),
+            false => {
+                warning(what, "masters restart one at a time: run `forestay settings list` to check their progress")
+            }
         });
     }
     for ManifestFolder { master, problems: found, .. } in folders {

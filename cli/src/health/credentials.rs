@@ -8,7 +8,7 @@ use tokio::{net::TcpStream, time::timeout};
 
 use super::{ANSWER_WITHIN, Cluster, Problem, error, warning};
 
-const COPY: &str = "copy admin.kubeconfig from a master again: copies are not renewed";
+const COPY: &str = "copy admin.kubeconfig from a master again: copies are not renewed automatically";
 
 /// Whether a master has dropped the CA of the kubeconfig's client certificate. Its TLS alert is often lost when it closes the
 /// connection, so this reads its certificate chain: that has a cross-signed successor of the CA, but no longer the CA itself.
@@ -45,7 +45,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let problem = match (reason.split_once("invalid peer certificate: "), ended) {
         (Some((_, why)), _) if why.contains("not valid yet") => error(
             "this machine's clock is behind the master's, so the master's certificate is not valid yet",
-            "synchronize all clocks: `timedatectl set-ntp true`",
+            "synchronize all clocks with `timedatectl set-ntp true`",
         ),
         (Some((_, why)), _) if why.contains("expired") => error(
             format!("the API server's certificate has expired, assuming the current time is {now:.0}"),
@@ -57,12 +57,12 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         ),
         (None, Some(own)) => error(format!("this kubeconfig's certificate expired at {}", own.ends), COPY),
         (None, None) if cluster.examined.is_ca_dropped || reason.contains("UnknownCA") => error(
-            "the API server does not trust the CA that signed this kubeconfig's certificate, for example after a CA rotation",
+            "the API server does not trust the CA that signed this kubeconfig's certificate; this can happen after a CA rotation",
             COPY,
         ),
         (None, None) if cluster.is_refused => error(
             format!("the cluster rejected this kubeconfig's credentials: {reason}"),
-            "doctor needs administrator credentials: use admin.kubeconfig from a master",
+            "`stay doctor` requires administrator credentials: use admin.kubeconfig from a master",
         ),
         (None, None) => return Vec::new(),
     };

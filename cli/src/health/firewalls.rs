@@ -39,7 +39,7 @@ fn lost_at(cluster: &Cluster, machine: &str) -> Option<&'static str> {
         (between_stores, "the connections between the masters' stores"),
         (nodes::unreachable(cluster).any(|(node, ..)| node == machine), "its kubelet port"),
         (cluster.examined.lost_probes.iter().any(|lost| lost.node == machine), "its pods' connections"),
-        (cluster.paths.iter().any(|path| path.is_lost_at(machine)), "the network between the nodes"),
+        (cluster.paths.iter().any(|path| path.is_lost_at(machine)), "traffic between the nodes"),
     ];
     losses.into_iter().find_map(|(is_lost, what)| is_lost.then_some(what))
 }

@@ -70,9 +70,11 @@ fn unregistered(cluster: &Cluster) -> Vec<Problem> {
     let valid = cluster.examined.keys.joined_nodes.iter().filter(|node| !node.has_untrusted_ca);
     let problem = |JoinedNode { name, address, .. }: &JoinedNode| {
         warning(
-            format!("the machine at {address} holds the certificates for node {name}, but there is no such Node"),
             format!(
-                "this is expected while the machine is starting or if it uses --runtime none; if you do not recognize it, run `forestay revocations create user:system:node:{name}` on a master"
+                "the machine at {address} holds the certificates for node {name}, but there is no such Node object"
+            ),
+            format!(
+                "this is expected while the machine is starting or if it uses --runtime none; if you do not recognize the machine, run `forestay revocations create user:system:node:{name}` on a master"
             ),
         )
     };
@@ -85,13 +87,13 @@ fn unfinished(cluster: &Cluster) -> Option<Problem> {
     let remedy = match command.ends_with("authorities") {
         // The name of a paused rotation has a suffix.
         _ if cluster.operation().is_some_and(|running| running.name.ends_with("rotation")) => {
-            "it is still running; `stay status` shows what it is waiting for"
+            "the rotation is still running; run `stay status` to see what it is waiting for"
         }
         true => {
-            "run `forestay keys rotate-authorities` on a master; `forestay keys status` shows what it is waiting for"
+            "run `forestay keys rotate-authorities` on a master; `forestay keys status` shows what the rotation is waiting for"
         }
         false => {
-            "run `forestay keys rotate-encryption` on a master; `forestay keys status` shows what it is waiting for"
+            "run `forestay keys rotate-encryption` on a master; `forestay keys status` shows what the rotation is waiting for"
         }
     };
     Some(warning(format!("a key rotation is unfinished, at stage {}", stage.escape_debug()), remedy))

@@ -14,7 +14,7 @@ pub const RECOVER: &str = "if half or more of the masters are permanently lost, 
 /// `--master-only` always saves the data; it is needed because the master's former peers may be gone.
 fn rejoin(old: &str, successor: &str) -> String {
     format!(
-        "on {old}, stop the master and run `forestay reset --master-only --force`, which saves its data as a backup and keeps pods and volumes; then on {successor} run `forestay token create --for master --print-join-command`, and run the printed command on {old}"
+        "on {old}, stop the master and run `forestay reset --master-only --force`, which backs up the master's data and keeps pods and volumes. Then, on {successor}, run `forestay token create --for master --print-join-command`, and run the printed command on {old}"
     )
 }
 
@@ -51,7 +51,7 @@ impl Cluster {
         });
         match has_majority {
             true => format!(
-                "start the master; if it is permanently lost, run `forestay members --remove {name}` on another master, then join a new one"
+                "start the master; if it is permanently lost, run `forestay members --remove {name}` on another master, then add a new master"
             ),
             false => format!("start the master; {RECOVER}"),
         }
@@ -78,7 +78,7 @@ impl Cluster {
         let problem = |((old, successor), serves)| {
             let state = if serves { "it is still running and may accept writes" } else { "it has stopped serving" };
             let what = format!(
-                "old master {old} belongs to a different cluster from {successor}, where this cluster was recovered or restored: {state}; it may have writes that are missing from {successor}'s cluster"
+                "old master {old} belongs to a different cluster from {successor}, where this cluster was recovered or restored: {state}. It may have writes that are missing from {successor}'s cluster"
             );
             error(what, rejoin(old, successor))
         };

@@ -17,7 +17,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         let is_stock = cluster.nodes.iter().any(|node| node.meta().name == name && has_stock_kubelet(node));
         let remedy = match why.to_lowercase().contains("certificate") {
             true if is_stock => {
-                "set `serverTLSBootstrap: true` on the kubelet, and approve its certificate signing request, which `kubectl get csr` lists"
+                "set `serverTLSBootstrap: true` on the kubelet, and approve its certificate signing request; to find the request, run `kubectl get csr`"
                     .to_owned()
             }
             true => "compare the node's clock with the masters' clocks, and check its log to see why its certificate was not renewed"
@@ -73,7 +73,7 @@ fn of_node(node: &Node) -> Vec<Problem> {
     if !is_ready(node) {
         let program = if has_stock_kubelet(node) { "its kubelet" } else { "`forestay node`" };
         let remedy = format!(
-            "start {program} and its container runtime on the node; `stay why node {name}` shows details; if the node is permanently lost, run `stay delete node {name}`"
+            "start {program} and its container runtime on the node, or run `stay why node {name}` for details; if the node is permanently lost, run `stay delete node {name}`"
         );
         problems.push(error(format!("node {name} is not ready"), remedy));
         return problems;

@@ -22,15 +22,16 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         problems.push(error("the masters have no leader, so the cluster cannot accept writes", remedy));
     }
     if let Some(reason) = &cluster.api {
-        let remedy =
-            format!("start more than half of the masters: each master's log shows why it is not running; {RECOVER}");
+        let remedy = format!(
+            "start more than half of the masters (check each master's log to see why it is not running); {RECOVER}"
+        );
         problems.push(error(format!("the API is not responding: {reason}"), remedy));
     }
     if cluster.masters.len() > 1 && cluster.masters.len().is_multiple_of(2) && cluster.witness().is_none() {
         let (count, less) = (cluster.masters.len(), cluster.masters.len() - 1);
         problems.push(warning(
             format!("{count} masters tolerate no more failures than {less}"),
-            "add another master: `forestay token create --for master --print-join-command` on a master prints the join command; with `--for witness`, a small machine that stores no data is sufficient",
+            "add another master: run `forestay token create --for master --print-join-command` on a master to get the join command; alternatively, use `--for witness` to add a witness, which stores no data and can run on a small machine",
         ));
     }
     problems

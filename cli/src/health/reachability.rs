@@ -185,7 +185,7 @@ pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
                 ),
                 format!(
                     "allow larger packets between the nodes, or lower the MTU of the nodes' interfaces by \
-                     {less}: `ip link set dev INTERFACE mtu SIZE`"
+                     {less} with `ip link set dev INTERFACE mtu SIZE`"
                 ),
             )
         } else if small.is_answered {
@@ -208,7 +208,7 @@ pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
             (
                 format!("{name} is unreachable at {address}: {}", node.error),
                 "check connectivity between the nodes: a firewall may be dropping packets, or a route may be \
-                 missing; `ip route get ADDRESS` on a node shows the route"
+                 missing; run `ip route get ADDRESS` on a node to check the route"
                     .to_owned(),
             )
         };

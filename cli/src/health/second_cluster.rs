@@ -13,7 +13,7 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
                 "master {name} at {url} belongs to a second cluster with different CAs, and both clusters may accept writes: a backup that predates a CA rotation was restored"
             ),
             format!(
-                "to keep this cluster, stop the master on {name}, run `forestay reset --master-only --force` there, and join it again; to keep the other cluster, follow these steps on this cluster's masters instead"
+                "to keep this cluster, stop the master on {name}, run `forestay reset --master-only --force` there, and rejoin it to this cluster; to keep the other cluster, follow these steps on this cluster's masters instead"
             ),
         )
     };

@@ -33,14 +33,14 @@ fn of_store(cluster: &Cluster, name: &str, store: &Store) -> Vec<Problem> {
     for alarm in store.errors.iter().filter(|alarm| has_leader || !alarm.contains("no leader")) {
         let remedy = match alarm.contains("NOSPACE") || alarm.contains("disk is full") {
             true => "delete unused objects, or free up disk space; writes will resume automatically",
-            false => "docs/store/run.md explains what each alarm means and how it clears",
+            false => "see docs/store/run.md for what each alarm means and how it is cleared",
         };
         problems.push(error(format!("the store on {name} reports: {}", alarm.trim()), remedy));
     }
     let lag = cluster.lag_of(store);
     if lag > LAG_MAX {
         let remedy = "the master should catch up automatically; if it does not, its disk or network is too slow";
-        problems.push(warning(format!("{name} is {lag} entries behind"), remedy));
+        problems.push(warning(format!("{name} is {lag} log entries behind"), remedy));
     }
     if store.quota_bytes > 0 && store.size_bytes > store.quota_bytes / 5 * 4 {
         let what = format!("the store on {name} is using {} of {} bytes", store.size_bytes, store.quota_bytes);

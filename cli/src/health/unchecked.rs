@@ -44,8 +44,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
             let more = names.split_off(NAMES_MAX).len();
             names.push(format!("and {more} more"));
         }
-        let remedy =
-            "some problems may have been missed; for a full check, run doctor on a master with its admin.kubeconfig";
+        let remedy = "some problems may have been missed; for a full check, run `stay doctor` on a master with its admin.kubeconfig";
         warning(format!("could not check {}: {why}", names.join(", ")), remedy)
     };
     by_reason.into_iter().map(problem).collect()

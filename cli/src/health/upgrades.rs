@@ -26,5 +26,5 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
             format!("an upgrade is in progress: {} of {} machines are done", upgrade.accepted, upgrade.machines.len())
         }
     };
-    vec![warning(what, "run `stay upgrade --resume` to follow its progress")]
+    vec![warning(what, "run `stay upgrade --resume` to monitor its progress")]
 }

@@ -55,7 +55,9 @@ fn over_size(claim: &PersistentVolumeClaim, volume: &PersistentVolume, found: &V
     let expand = format!("stay patch pvc {} -n {} -p '{patch}'", meta.name, meta.namespace);
     Some(warning(
         what,
-        format!("sizes are not enforced, so the volume can fill the disk; delete files in it, or run `{expand}`"),
+        format!(
+            "claim sizes are not enforced, so the volume can fill the disk; delete files from the volume, or run `{expand}`"
+        ),
     ))
 }
 
@@ -99,7 +101,7 @@ fn unavailable(
             let state = if home.is_some() { "is not ready" } else { "has left the cluster" };
             let otherwise = match spare_node(cluster) {
                 Some(spare) => format!("run `{restore} --to-node {spare}` on a master"),
-                None => "join another node so that the claim can be restored to it from a backup".to_owned(),
+                None => "add another node so that the claim can be restored to it from a backup".to_owned(),
             };
             (
                 format!("the files for claim {name} are on node {node}, which {state}"),
@@ -130,7 +132,7 @@ fn deleted_copy(inventory: &Inventory, claim: &PersistentVolumeClaim, home: &str
     };
     let copy = inventory.directories().filter(is_candidate).max_by_key(|(_, found)| found.deleted_seconds)?;
     Some(format!(
-        ". Node {} is keeping the files from a deleted claim with the same name until their retention period ends; if they belong to this claim and are newer than the backup, run `{}`",
+        ". Node {} is keeping the files from a deleted claim with the same name until their retention period ends. If they belong to this claim and are newer than the backup, run `{}`",
         copy.0,
         adopt(copy, namespace, name)
     ))
@@ -176,7 +178,7 @@ pub fn add_largest(inventory: &Inventory, node: &str, problem: &mut Problem) {
     };
     let names: Vec<String> = largest.iter().take(LARGEST_MAX).map(describe).collect();
     if !names.is_empty() {
-        problem.what += &format!("; its largest volumes: {}", names.join(", "));
+        problem.what += &format!("; its largest volumes are {}", names.join(", "));
     }
     if let Some(deleted) = largest.iter().find(|(_, directory)| directory.deleted_seconds.is_some()) {
         problem.remedy += &format!(
@@ -307,10 +309,10 @@ mod tests {
         let inspection = Inspection { machine: Machine { disks, ..Machine::default() }, ahead_millis: 0..=0 };
         cluster.examined.nodes.insert("w1".into(), Ok(inspection));
         expect![[r#"
-            error: the disk on w1 is full: / has 0 of 100 MiB free; its largest volumes: claim shop/db (60Mi), directory shop_deleted_pv (30Mi)
+            error: the disk on w1 is full: / has 0 of 100 MiB free; its largest volumes are claim shop/db (60Mi), directory shop_deleted_pv (30Mi)
               delete files or unused images on that machine, or expand the disk; running processes will recover without a restart. `stay volume list` shows deleted volumes that are kept for undo; to free 30Mi now, run `stay volume purge shop_deleted_pv --node w1 --delete-files`
             warning: claim shop/db uses 60Mi on node w1, more than its size of 10Mi
-              sizes are not enforced, so the volume can fill the disk; delete files in it, or run `stay patch pvc db -n shop -p '{"spec":{"resources":{"requests":{"storage":"120Mi"}}}}'`
+              claim sizes are not enforced, so the volume can fill the disk; delete files from the volume, or run `stay patch pvc db -n shop -p '{"spec":{"resources":{"requests":{"storage":"120Mi"}}}}'`
         "#]].assert_eq(&report(&cluster));
     }
 }

@@ -30,7 +30,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let remove = format!("`forestay members --remove {name}` on a master");
     if !silence.is_empty() {
         let remedy = format!(
-            "start the witness, and open that port to the masters; if they have moved, run `forestay reconnect` on it; if it is permanently lost, run {remove}, then join a new one"
+            "start the witness, and open its port to the masters. If the masters have moved, run `forestay reconnect` on the witness. If it is permanently lost, run {remove}, then add a new witness"
         );
         return vec![error(format!("witness {name} is not responding at {url}: {silence}"), remedy)];
     }
@@ -38,7 +38,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     problems.extend(of_itself(cluster, witness, now));
     if !count.is_multiple_of(2) {
         let what = format!("witness {name} adds no fault tolerance with an odd number of masters ({count})");
-        problems.push(warning(what, format!("join another master, or run {remove}")));
+        problems.push(warning(what, format!("add another master, or run {remove}")));
     }
     problems
 }
@@ -49,7 +49,7 @@ fn of_masters(cluster: &Cluster) -> Vec<Problem> {
     for (master, WitnessStatus { name, url, silence, is_ahead, .. }) in cluster.witness_reports() {
         if !silence.is_empty() {
             let what = format!("{master} cannot reach witness {name} at {url}: {silence}");
-            problems.push(error(what, "open that port to all masters"));
+            problems.push(error(what, "open the witness's port to all masters"));
         } else if *is_ahead {
             let what = format!(
                 "{master} lacks writes that another master has committed with the witness, so it cannot become the leader"
@@ -58,7 +58,7 @@ fn of_masters(cluster: &Cluster) -> Vec<Problem> {
                 Some(leader) => warning(what, format!("keep {leader} running until the other master has caught up")),
                 None => error(
                     what,
-                    "start that master; if it is permanently lost, `forestay recover --force` continues without those writes",
+                    "start the master that has those writes; if it is permanently lost, run `forestay recover --force` to recover the cluster without them",
                 ),
             });
         }

@@ -222,7 +222,7 @@ impl State {
             return Vec::new();
         }
         let title =
-            format!("{} of {}", if is_previous { "Log before the last restart" } else { "Log" }, subject.title());
+            format!("{} of {}", if is_previous { "Log from before the last restart" } else { "Log" }, subject.title());
         let document = self.open(DocumentKind::Logs { is_previous }, title, Some(subject));
         vec![Command::ReadLogs { document: document.id, containers, is_previous }]
     }
@@ -238,7 +238,7 @@ impl State {
             _ => {
                 let name = |one: &Container| format!("{}/{}", one.pod, one.container);
                 let options = running.into_iter().map(|one| (name(&one), Choice::Container(one))).collect();
-                self.chooser = Some(Chooser::new("Shell in", options, Typed::Nothing));
+                self.chooser = Some(Chooser::new("Open a shell in", options, Typed::Nothing));
             }
         }
         Vec::new()
@@ -282,7 +282,7 @@ impl State {
         let Some(subject) = self.subject() else { return };
         match self.row(&subject.key).map(|row| &row.item) {
             Some(Item::Deployment(_) | Item::StatefulSet(_) | Item::ReplicaSet(_) | Item::ReplicationController(_)) => {
-                let title = format!("Replicas of {}", subject.title());
+                let title = format!("Replica count for {}", subject.title());
                 self.chooser = Some(Chooser::new(title, Vec::new(), Typed::Replicas(Box::new(subject))));
             }
             _ => self.message = format!("{} cannot be scaled", subject.title()),

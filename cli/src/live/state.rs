@@ -177,7 +177,7 @@ impl State {
                 }
                 self.watched = namespace;
                 if !unreadable.is_empty() {
-                    self.message = format!("No permission to watch: {}", unreadable.join(", "));
+                    self.message = format!("You do not have permission to watch {}", unreadable.join(", "));
                 }
             }
             Input::Changes(changes) => changes.into_iter().for_each(|change| self.change(change)),

@@ -314,7 +314,7 @@ fn logs_are_those_of_all_pods_of_a_workload() {
 fn a_shell_runs_in_the_chosen_container() {
     let mut person = Person::new(80, 8);
     person.type_text("s");
-    person.sees(&["Shell in dns/dns dns/metrics"]);
+    person.sees(&["Open a shell in dns/dns dns/metrics"]);
     person.type_text("met");
     person.press(KeyCode::Enter);
     let [Command::RunShell(container)] = &person.commands[..] else { panic!("{:?}", person.commands) };
@@ -345,7 +345,7 @@ fn a_namespace_is_chosen_by_typing() {
     assert!(screen.contains("namespace shop") && !screen.contains("dns") && !screen.contains("NAMESPACE"), "{screen}");
     // Who may watch only one namespace names the other one.
     person.tell(Input::Watching { namespace: "shop".into(), unreadable: vec!["nodes"] });
-    assert!(person.screen().contains("No permission to watch: nodes"));
+    assert!(person.screen().contains("You do not have permission to watch nodes"));
     person.type_text("nteam-a");
     person.press(KeyCode::Enter);
     assert_eq!(person.commands, [Command::Watch("team-a".into())]);

@@ -55,7 +55,7 @@ pub fn content(file: &Path) -> anyhow::Result<Vec<u8>> {
 fn parse(text: &str, source: &str, warnings: &mut dyn Write) -> anyhow::Result<Vec<Document>> {
     let (documents, duplicates) = user_files::documents::parse_lenient(text, source, usize::MAX)?;
     for duplicate in duplicates {
-        writeln!(warnings, "Warning: {duplicate}: the last value is used")?;
+        writeln!(warnings, "Warning: {duplicate}: using the last value")?;
     }
     Ok(documents)
 }
@@ -128,11 +128,8 @@ mod tests {
     #[test]
     fn input_is_read_as_kubectl_reads_it() {
         for (text, warned) in [
-            ("port: 1\nport: 80\n", "Warning: x:2:1: key \"port\" already set in map: the last value is used\n"),
-            (
-                r#"{"port": 1, "port": 80}"#,
-                "Warning: x:1:13: key \"port\" already set in map: the last value is used\n",
-            ),
+            ("port: 1\nport: 80\n", "Warning: x:2:1: key \"port\" already set in map: using the last value\n"),
+            (r#"{"port": 1, "port": 80}"#, "Warning: x:1:13: key \"port\" already set in map: using the last value\n"),
             (r#"{"port": 80.0}"#, ""),
             ("# é\n{\"port\": 80}#comment\n", ""),
         ] {

@@ -73,7 +73,7 @@ impl GoTemplate {
 impl<'a> Run<'a> {
     fn spend(&mut self, cost: usize) -> anyhow::Result<()> {
         self.cost_left =
-            self.cost_left.checked_sub(cost).context("the template exceeds the limit on output or iterations")?;
+            self.cost_left.checked_sub(cost).context("the template exceeds the output size or iteration limit")?;
         Ok(())
     }
 
@@ -263,9 +263,9 @@ mod tests {
             (format!("{{{{{}", "(".repeat(100_000) + "}}"), "deep"),
             (format!("{{{{if 0}}}}{}", "{{else if 0}}".repeat(100_000)), "deep"),
             (r#"{{define "a"}}{{template "a"}}{{end}}{{template "a"}}"#.to_owned(), "depth"),
-            ("{{range 1000000000000}}{{end}}".to_owned(), "exceeds the limit"),
-            (r#"{{$a := "x"}}{{range 99}}{{$a = print $a $a}}{{end}}"#.to_owned(), "exceeds the limit"),
-            (r#"{{printf "%999999v" .list}}"#.to_owned(), "exceeds the limit"),
+            ("{{range 1000000000000}}{{end}}".to_owned(), "iteration limit"),
+            (r#"{{$a := "x"}}{{range 99}}{{$a = print $a $a}}{{end}}"#.to_owned(), "iteration limit"),
+            (r#"{{printf "%999999v" .list}}"#.to_owned(), "iteration limit"),
         ] {
             let error = format!("{:#}", render(&text).unwrap_err());
             assert!(error.contains(problem), "{error}");

@@ -94,7 +94,7 @@ impl Call {
     pub async fn json(self, session: &Session) -> anyhow::Result<Value> {
         let path = self.path.clone();
         let body = self.bytes(session).await?;
-        serde_json::from_slice(&body).with_context(|| format!("cannot read the response to {path}"))
+        serde_json::from_slice(&body).with_context(|| format!("cannot read the response from {path}"))
     }
 }
 

@@ -98,7 +98,8 @@ impl Decision {
         let approval = Target { subresource: "approval".to_owned(), ..target.clone() };
         for _ in 0..ATTEMPTS {
             let stored = session.get(target.clone()).await?;
-            let mut request: CertificateSigningRequest = stored.decode_as().context("cannot read the request")?;
+            let mut request: CertificateSigningRequest =
+                stored.decode_as().context("cannot read the certificate signing request")?;
             if !self.apply(&mut request) && !force {
                 return Ok(stored);
             }
@@ -108,7 +109,7 @@ impl Decision {
                 written => return written,
             }
         }
-        bail!("the certificate request is being modified concurrently: try again")
+        bail!("the certificate signing request is being modified concurrently: try again")
     }
 
     /// Adds the condition; false if the request has it. The server dates it.

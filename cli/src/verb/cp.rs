@@ -54,7 +54,7 @@ impl<'a> Location<'a> {
             _ if Path::new(text).is_absolute() => Self::Local(text),
             // `./a:b` and `/a:b` are local.
             Some((pod, path)) if !pod.starts_with(['.', '/']) && !pod.is_empty() => match pod.split_once('/') {
-                Some((_, pod)) if pod.contains('/') => bail!("the pod must be specified as [NAMESPACE/]POD: {text}"),
+                Some((_, pod)) if pod.contains('/') => bail!("invalid pod reference {text}: expected [NAMESPACE/]POD"),
                 Some((namespace, pod)) => Self::Remote { namespace: Some(namespace), pod, path },
                 None => Self::Remote { namespace: None, pod, path },
             },

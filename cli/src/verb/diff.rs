@@ -120,7 +120,7 @@ impl Diff {
                 .find(|info| info.resource.group == target.group && info.resource.plural == target.resource)
             else {
                 session.warn(format!(
-                    "{}.{} is no longer served: `stay history` shows its changes",
+                    "{}.{} is no longer served: run `stay history` to see its changes",
                     target.resource, target.group
                 ));
                 continue;

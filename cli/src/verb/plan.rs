@@ -41,7 +41,7 @@ impl Plan {
         if let Some(disruption) = self.disruption {
             ensure!(
                 self.files.is_empty(),
-                "-f and -k plan an apply and cannot precede a subcommand: plan one operation at a time"
+                "-f and -k plan an apply operation and cannot precede a subcommand: plan one operation at a time"
             );
             return Box::pin(disruption.run(self.output.as_ref(), session, streams)).await;
         }

@@ -90,7 +90,7 @@ fn print(cluster: &Cluster, now: Timestamp, streams: &mut Streams<'_>) -> anyhow
     writeln!(streams.out, "\nLast backup: {backup}")?;
     let problems = cluster.problems(now).len();
     if problems > 0 {
-        writeln!(streams.out, "Problems: {problems}; `stay doctor` lists them with suggested fixes")?;
+        writeln!(streams.out, "Problems: {problems}; run `stay doctor` to list them with suggested fixes")?;
     }
     Ok(())
 }
@@ -134,7 +134,7 @@ mod tests {
             w1     Ready    worker
 
             Last backup: 1970-04-10T21:00:00Z
-            Problems: 1; `stay doctor` lists them with suggested fixes
+            Problems: 1; run `stay doctor` to list them with suggested fixes
         "#]]
         .assert_eq(&String::from_utf8(out).unwrap());
         assert_eq!((exit_code(&cluster, now()), exit_code(&sound(), now())), (1, 0));

@@ -159,7 +159,8 @@ fn is_partial(list: &Value) -> bool {
 async fn masters(session: &Session, cluster: &Cluster) -> Vec<Process> {
     let asked = cluster.masters.keys().map(|name| async move {
         let channel = || {
-            let server = cluster.servers.get(name).context("unreachable: read its log on that machine")?;
+            let server =
+                cluster.servers.get(name).context("the master is unreachable: read its log on that machine")?;
             anyhow::Ok(channel_to(&session.config()?, server)?)
         };
         let log = async {

@@ -86,7 +86,7 @@ impl Ui {
         proxy.check().await?;
         let address = format!("http://{}/ui/#login={}", listener.local_addr()?, proxy.login.code);
         writeln!(streams.out, "{address}")?;
-        writeln!(streams.out, "This link works once and expires in 10 minutes. Press Ctrl+C to log out.")?;
+        writeln!(streams.out, "This link can be used only once and expires in 10 minutes. Press Ctrl+C to log out.")?;
         streams.out.flush()?;
         if !self.no_browser {
             open_browser(&address);
@@ -364,7 +364,7 @@ mod tests {
         let fixture = Fixture::new().await;
         let (output, mut running) = fixture.follow("ui --no-browser").await;
         let browser = async {
-            output.wait_for("works once").await;
+            output.wait_for("only once").await;
             let text = output.text();
             let (mut requests, code) = connect_to_printed_address(&text).await;
             let mut ask = async |method: Method, path: &str, token: &str| {
@@ -406,7 +406,7 @@ spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
         fixture.create(objects).await;
         let (output, mut running) = fixture.follow("ui --no-browser").await;
         let browser = async {
-            output.wait_for("works once").await;
+            output.wait_for("only once").await;
             let text = output.text();
             let (mut requests, code) = connect_to_printed_address(&text).await;
             let mut ask = async |path: &str, token: &str, body: &str| {

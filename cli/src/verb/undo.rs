@@ -64,7 +64,9 @@ impl Undo {
                 if !rest.steps.is_empty() && rest.conflicts.is_empty() {
                     let stored = self.confirm_and_store(session, &request, &rest, streams).await;
                     revisions.extend(
-                        stored.context("the definition was restored, but its objects were not")?.unwrap_or_default(),
+                        stored
+                            .context("the CustomResourceDefinition was restored, but its objects were not")?
+                            .unwrap_or_default(),
                     );
                     plan = rest;
                     break;

@@ -104,7 +104,7 @@ impl Upgrade {
             self.min_ready,
             self.timeout
         );
-        ensure!(!self.builds.is_empty(), "specify a build: a release .tar.gz archive or a forestay binary");
+        ensure!(!self.builds.is_empty(), "specify a build: either a .tar.gz release archive or a forestay binary");
         let mut spec = wire::UpgradeSpec {
             timeout_seconds: self.timeout,
             min_ready_seconds: self.min_ready,
@@ -214,7 +214,7 @@ async fn follow(
             }
             Err(status) => ensure!(
                 answered.elapsed() < patience,
-                "{}: the upgrade is continuing in the background; follow it with `stay upgrade --resume`",
+                "{}: the upgrade is continuing in the background; run `stay upgrade --resume` to monitor it",
                 status.message()
             ),
         }

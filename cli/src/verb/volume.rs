@@ -103,7 +103,7 @@ async fn list(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()
 
 impl Purge {
     async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        ensure!(self.delete_files, "this command deletes files permanently: confirm with --delete-files");
+        ensure!(self.delete_files, "this command deletes files permanently: pass --delete-files to confirm");
         let Location { directory: name, node } = &self.location;
         let inventory = Inventory::read(session, &[&session.client()?.get::<Node>("", node).await?]).await?;
         let (_, first) = self.location.find(&inventory)?;

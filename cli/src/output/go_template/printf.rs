@@ -48,7 +48,7 @@ pub fn printf(format: &str, arguments: &[Value<'_>], bytes_max: usize) -> anyhow
         let padding = (directive.width + directive.precision.unwrap_or(0)).saturating_mul(count(value));
         ensure!(
             printed.len().saturating_add(padding) <= bytes_max,
-            "the template exceeds the limit on output or iterations"
+            "the template exceeds the output size or iteration limit"
         );
         printed.extend(directive.format(value));
     }

@@ -106,8 +106,8 @@ impl Apply {
             return self.commit(session, &planned, streams).await.map(drop);
         }
         let keeps_secrets = keeps_secret_values(&session.client()?, &scope.namespace).await;
-        let keeps_secrets =
-            keeps_secrets.context("--wait needs the history to roll back a release, so nothing was applied")?;
+        let keeps_secrets = keeps_secrets
+            .context("nothing was applied because --wait requires the change history to roll back a release")?;
         let is_irreversible = |one: &Planned| one.holds_data() || (one.is_secret() && !keeps_secrets);
         let (deferred, planned): (Vec<_>, Vec<_>) =
             planned.into_iter().partition(|one| one.done == "pruned" && is_irreversible(one));
@@ -239,7 +239,7 @@ impl Apply {
             writeln!(streams.err, "{}", found.cause)?;
         }
         if revision == 0 {
-            bail!("{why}, and this apply changed nothing that could be undone");
+            bail!("{why}, and this command changed nothing that could be undone");
         }
         let (client, request) = (
             session.client()?,

@@ -109,7 +109,7 @@ fn explained(error: anyhow::Error) -> anyhow::Error {
     }
     anyhow::anyhow!(
         "{message}\nTo take ownership of these fields, add --force-conflicts. To leave them to their managers, \
-         remove them from the file. To share them, declare their current values."
+         remove them from the file. To share ownership, set them to their current values in the file."
     )
 }
 

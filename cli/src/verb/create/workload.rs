@@ -124,7 +124,7 @@ impl Job {
             }));
         }
         let from = self.from.as_deref().unwrap_or_default();
-        let (kind, name) = from.split_once('/').context("--from must be cronjob/NAME")?;
+        let (kind, name) = from.split_once('/').context("--from must be in the form cronjob/NAME")?;
         let info = resource::lookup(kind)?;
         if qualified_kind(info) != "CronJob.batch" {
             bail!("unknown object type {}: a Job can only be created from a CronJob", info.resource.kind);

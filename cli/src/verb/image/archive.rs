@@ -150,7 +150,7 @@ impl Source {
             images.iter().flat_map(|image| image.layers.iter().chain([&image.config])).collect();
         for blob in blobs {
             let mut file =
-                File::open(folder.join(blob)).with_context(|| format!("{blob} is missing from the layout"))?;
+                File::open(folder.join(blob)).with_context(|| format!("{blob} is missing from the OCI layout"))?;
             archive.append_file(blob, &mut file)?;
         }
         archive.finish()?;
@@ -161,8 +161,11 @@ impl Source {
 fn images(folder: &Path, architecture: &str, given: Option<&str>) -> anyhow::Result<Vec<OciImage>> {
     let index = read_json(&folder.join("index.json"))?;
     let entries = index["manifests"].as_array().map(Vec::as_slice).unwrap_or_default();
-    ensure!(!entries.is_empty(), "the layout contains no image");
-    ensure!(entries.len() <= IMAGES_MAX, "the layout has more than {IMAGES_MAX} images: split it");
+    ensure!(!entries.is_empty(), "the OCI layout contains no images");
+    ensure!(
+        entries.len() <= IMAGES_MAX,
+        "the OCI layout has more than {IMAGES_MAX} images: split it into smaller layouts"
+    );
     ensure!(
         given.is_none() || entries.len() == 1,
         "--name requires a layout with exactly one image; this one has {}",
@@ -192,7 +195,7 @@ fn name(entry: &Value) -> Option<String> {
 
 /// The manifest that a descriptor leads to. Of an index, the one for this processor.
 fn manifest(folder: &Path, descriptor: &Value, architecture: &str, depth: usize) -> anyhow::Result<Option<Value>> {
-    ensure!(depth > 0, "the layout's indexes are nested too deeply");
+    ensure!(depth > 0, "the OCI layout's indexes are nested too deeply");
     let content = read_json(&folder.join(blob(descriptor)?))?;
     let Some(entries) = content["manifests"].as_array() else { return Ok(Some(content)) };
     let ranked = entries.iter().filter_map(|entry| {
@@ -214,7 +217,7 @@ fn blob(descriptor: &Value) -> anyhow::Result<String> {
     let digest = descriptor["digest"].as_str().unwrap_or_default();
     match digest.split_once(':') {
         Some((algorithm, hex)) if is_word(algorithm) && is_word(hex) => Ok(format!("blobs/{algorithm}/{hex}")),
-        _ => bail!("the layout has an invalid digest: {digest:?}"),
+        _ => bail!("the OCI layout has an invalid digest: {digest:?}"),
     }
 }
 
@@ -336,7 +339,7 @@ pub mod tests {
         builder.append_link(&mut header, "blobs/sha256/c", secret.path()).unwrap();
         let rest = tar_entries::tests::archive(&[("index.json", INDEX), ("blobs/sha256/b", MANIFEST)]);
         let refused = sent(&[builder.get_ref().as_slice(), &rest].concat()).unwrap_err();
-        assert_eq!(refused.to_string(), "blobs/sha256/c is missing from the layout");
+        assert_eq!(refused.to_string(), "blobs/sha256/c is missing from the OCI layout");
     }
 
     #[test]

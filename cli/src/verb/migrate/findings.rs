@@ -139,7 +139,7 @@ impl Findings {
                 let volumes = || list(&spec["volumes"]).chain([spec]);
                 for source in ATTACHED.iter().filter(|source| volumes().any(|volume| volume[**source].is_object())) {
                     let what = format!("Forestay does not attach volumes of type {source}");
-                    self.add(error(what, "move them to PersistentVolumes backed by a CSI driver"), name);
+                    self.add(error(what, "migrate these volumes to PersistentVolumes backed by a CSI driver"), name);
                 }
             }
             _ => {}
@@ -151,7 +151,7 @@ impl Findings {
         if node["status"]["nodeInfo"]["operatingSystem"] == "windows" {
             self.add(
                 warning(
-                    "Windows nodes are untested with Forestay",
+                    "Windows nodes have not been tested with Forestay",
                     "test the migration on a copy of the cluster first",
                 ),
                 name,
@@ -177,8 +177,7 @@ impl Findings {
             let name = whole.split('=').next().unwrap_or_default();
             if !TAKEN_FLAGS.split(' ').any(|taken| taken == name || taken == whole) {
                 let what = format!("`forestay import` does not carry over these {component} flags");
-                let remedy =
-                    "set the flags listed in `forestay master --help` on every master; the others have no equivalent";
+                let remedy = "on every master, set the flags that also appear in `forestay master --help`; the other flags have no equivalent";
                 self.add_all(warning(what, remedy), &format!("--{name}"), usize::MAX);
             }
         }
@@ -201,9 +200,9 @@ impl Findings {
     /// Errors first.
     pub fn problems(&mut self) -> Vec<Problem> {
         if self.has_k3s {
-            let what = "stopping k3s also stops its built-in controllers: HelmCharts, its manifests directory and its load balancer";
+            let what = "stopping k3s also stops its built-in controllers for HelmCharts, its manifests directory and its load balancer";
             self.add(
-                warning(what, "the objects they created remain: manage them with Helm and kubectl from then on"),
+                warning(what, "the objects that these controllers created will remain: manage them with Helm and kubectl from then on"),
                 "",
             );
         } else if !self.has_kubeadm {

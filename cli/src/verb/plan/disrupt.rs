@@ -85,7 +85,7 @@ async fn names_in(zones: &[String], session: &Session) -> anyhow::Result<Vec<Str
             .extend(nodes.iter().filter(|node| objects::zone::name(node) == zone).map(|node| node.meta().name.clone()));
         ensure!(
             names.len() > before,
-            "--zone: no nodes found in {zone:?}: see `stay get nodes -L {}`",
+            "--zone: no nodes found in {zone:?}; see `stay get nodes -L {}`",
             objects::label::ZONE
         );
     }

@@ -159,7 +159,8 @@ async fn import(
     keys: &[String],
     streams: &mut Streams<'_>,
 ) -> anyhow::Result<Vec<Value>> {
-    let (kind, name) = source.split_once('/').with_context(|| format!("--from={source} must be TYPE/NAME"))?;
+    let (kind, name) =
+        source.split_once('/').with_context(|| format!("invalid --from value {source}: expected TYPE/NAME"))?;
     let info = resource::lookup(kind)?;
     let object = session.get(session.target(info, name)).await?;
     let (field, found) = match info.resource.kind.as_str() {

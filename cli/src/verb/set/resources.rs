@@ -63,7 +63,7 @@ pub fn quantities(text: &str) -> anyhow::Result<BTreeMap<String, String>> {
             pair.with_context(|| format!("Invalid argument syntax {part}, expected <resource>=<value>"))?;
         let canonical = proto::quantity::canonical(quantity);
         let canonical = canonical
-            .map_err(|_| anyhow::anyhow!("{quantity:?} is not a valid quantity: use a value such as 500m or 2Gi"))?;
+            .map_err(|_| anyhow::anyhow!("invalid quantity {quantity:?}: expected a value such as 500m or 2Gi"))?;
         Ok((name.to_owned(), canonical))
     };
     text.split(',').filter(|part| !part.is_empty()).map(parse).collect()

@@ -20,7 +20,7 @@ pub struct Archive {
 
 impl Archive {
     pub fn create(path: &Path) -> Result<Self> {
-        ensure!(!path.exists(), "{} already exists: choose a new file with --to", path.display());
+        ensure!(!path.exists(), "{} already exists: specify a different file with --to", path.display());
         let file = NamedTempFile::new_in(path.parent().unwrap_or(path))
             .with_context(|| format!("cannot create {}", path.display()))?;
         let tar = tar::Builder::new(GzEncoder::new(file, Compression::default()));

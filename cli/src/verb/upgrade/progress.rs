@@ -22,7 +22,7 @@ pub fn lines(upgrade: &Upgrade) -> Vec<String> {
             Phase::Rolling | Phase::Succeeded if report.up_to_date => "already runs this build".to_owned(),
             Phase::Succeeded if is_dry_run => format!("would be upgraded from {}", report.version),
             Phase::Rolling | Phase::Succeeded if turn <= upgrade.accepted => {
-                format!("is healthy with {}", report.version)
+                format!("is healthy and running {}", report.version)
             }
             Phase::Rolling if turn == upgrade.switched => "is restarting".to_owned(),
             Phase::RollingBack if turn == upgrade.switched => "is rolling back".to_owned(),

@@ -60,7 +60,7 @@ impl Adopt {
         local::set_existing_location(&mut volume, node, format!("{root}/{name}"));
         volume.meta_mut().annotations.remove(RESTORING_TO_NODE);
         let written = if current.is_some() { client.update(&volume).await } else { client.create(&volume).await };
-        written.with_context(|| format!("cannot write volume {}", volume.meta().name))?;
+        written.with_context(|| format!("cannot save PersistentVolume {}", volume.meta().name))?;
         writeln!(streams.out, "persistentvolumeclaim/{} now uses {name} on node {node_name}", self.claim)?;
         if current.is_some() {
             restart_pods(&client, &claim, &ready, streams).await?;
@@ -97,7 +97,7 @@ impl Adopt {
         });
         ensure!(
             self.replace || !may_have_files,
-            "claim {name} already has a directory: choose another --claim, or pass --replace to orphan its current directory"
+            "claim {name} already has a directory: choose another claim with --claim, or pass --replace to orphan its current directory"
         );
         Ok(())
     }
@@ -171,7 +171,8 @@ async fn restart_pods(
             Err(error) if error.is_not_found() || error.is_conflict() => continue,
             deleted => deleted.with_context(|| format!("cannot delete pod {}", meta.name))?,
         };
-        let next = if controller_of(meta).is_some() { "its controller will replace it" } else { "create it again" };
+        let next =
+            if controller_of(meta).is_some() { "its controller will replace it" } else { "recreate it manually" };
         writeln!(streams.out, "pod/{} deleted: {next}", meta.name)?;
     }
     Ok(())

@@ -25,7 +25,7 @@ pub struct Settings {
 pub fn read(text: &str, is_flag: impl Fn(&str) -> bool) -> anyhow::Result<Settings> {
     let (documents, duplicates) = documents::parse_lenient(text, "YAML", usize::MAX)?;
     ensure!(documents.len() <= 1, "the file contains {} YAML documents, but only one is allowed", documents.len());
-    let ignored = duplicates.iter().map(|key| format!("(the value that line {} replaces)", key.line)).collect();
+    let ignored = duplicates.iter().map(|key| format!("(the value overridden by line {})", key.line)).collect();
     let mut settings = Settings { ignored, ..Settings::default() };
     let Some(document) = documents.first() else { return Ok(settings) };
     let fields = document.value.as_object().context("the file is not a YAML mapping: use lines such as `name: n1`")?;
@@ -171,6 +171,6 @@ mod tests {
     fn keys_may_have_any_case_and_be_repeated() {
         let settings = read("name: a\nname: b\nName: c\nData-Dir: d\nPeer-Transport-Security: {Cert-File: e}").unwrap();
         assert_eq!(settings.flags, ["--data-dir=d", "--name=c", "--peer-cert-file=e", "--name=b"]);
-        assert_eq!(settings.ignored, ["(the value that line 2 replaces)"]);
+        assert_eq!(settings.ignored, ["(the value overridden by line 2)"]);
     }
 }

@@ -13,14 +13,15 @@ struct Refused {
 const OFF: &[&str] = &["false", "False", "FALSE", "f", "F", "0"];
 const NAME_MEMBERS: &str = "list the members in --initial-cluster";
 const ADMITS: &str =
-    "every certificate signed by the CA in --trusted-ca-file is accepted: use a dedicated CA for this store";
-const ADMITS_PEERS: &str = "every certificate signed by the CA in --peer-trusted-ca-file is accepted if it is valid for a member's host: use a dedicated CA for this store";
+    "every certificate signed by the CA in --trusted-ca-file is accepted, so use a dedicated CA for this store";
+const ADMITS_PEERS: &str = "every certificate signed by the CA in --peer-trusted-ca-file is accepted if it is valid for a member's host, so use a dedicated CA for this store";
 const ISSUE: &str = "create certificates and set --cert-file, --key-file and --trusted-ca-file";
 const ISSUE_FOR_PEERS: &str =
     "create certificates and set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file";
-const BOTH_USAGES: &str = "--peer-cert-file is also used as the client certificate: it needs both key usages";
+const BOTH_USAGES: &str =
+    "--peer-cert-file is also used as the client certificate, so it must allow both server and client authentication";
 const TLS: &str = "TLS 1.2 and 1.3 are supported, with cipher suites that provide forward secrecy";
-const V3_ONLY: &str = "only etcd's v3 API is supported: migrate the clients first";
+const V3_ONLY: &str = "only etcd's v3 API is supported, so migrate the clients first";
 
 const fn refused(variable: &'static str, harmless: &'static [&'static str], remedy: &'static str) -> Refused {
     Refused { variable, harmless, remedy }
@@ -37,7 +38,7 @@ const REFUSED: &[Refused] = &[
     refused(
         "ETCD_WAL_DIR",
         &[],
-        "the raft log is always stored in --data-dir: put the data directory on the disk intended for the log",
+        "the raft log is always stored in --data-dir, so put the data directory on the disk intended for the log",
     ),
     refused("ETCD_CLIENT_CRL_FILE", &[], ADMITS),
     refused("ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", &[], ADMITS),
@@ -60,10 +61,14 @@ const REFUSED: &[Refused] = &[
     refused(
         "ETCD_HOST_WHITELIST",
         &["*"],
-        "requests with any Host header are accepted: listen on a loopback address or use HTTPS",
+        "requests with any Host header are accepted, so listen on a loopback address or use HTTPS",
     ),
     refused("ETCD_LISTEN_CLIENT_HTTP_URLS", &[], "HTTP is served on --listen-client-urls, together with gRPC"),
-    refused("ETCD_PROXY", &["off"], "there is no proxy mode: start a member, or connect the clients to the members"),
+    refused(
+        "ETCD_PROXY",
+        &["off"],
+        "there is no proxy mode; start a member, or connect the clients directly to the members",
+    ),
     refused("ETCD_ENABLE_V2", OFF, V3_ONLY),
     refused("ETCD_EXPERIMENTAL_ENABLE_V2V3", &[], V3_ONLY),
 ];

@@ -329,7 +329,7 @@ impl Flags {
             let has_store = |directory: &Path| directory.join(raft_store::engine::IDENTITY).exists();
             ensure!(
                 !has_store(Path::new(&former)) || has_store(&flags.data_dir()),
-                "an earlier version ignored the keys with uppercase letters and stored its data in {former}, not in {}: set `data-dir`, in lowercase, to the directory you want to use",
+                "an earlier version ignored configuration keys containing uppercase letters and stored its data in {former}, not in {}: set `data-dir`, in lowercase, to the directory you want to use",
                 flags.data_dir().display()
             );
         }
@@ -463,7 +463,7 @@ impl Flags {
         let Some(members) = &self.initial_cluster else {
             ensure!(
                 self.initial_cluster_state == State::New,
-                "--initial-cluster-state is existing, but --initial-cluster is missing: list the members to join"
+                "--initial-cluster-state is existing, but --initial-cluster is missing: list the members of the cluster to join"
             );
             return Ok(Bootstrap::SingleMember);
         };
@@ -501,8 +501,9 @@ impl Flags {
         let mut found = None;
         for gate in self.feature_gates.split(',').map(str::trim).filter(|gate| !gate.is_empty()) {
             let set = gate.split_once('=').and_then(|(name, is_on)| Some((name, parse_bool(is_on).ok()?)));
-            let (name, is_on) =
-                set.with_context(|| format!("--feature-gates contains {gate:?}: use <name>=true or <name>=false"))?;
+            let (name, is_on) = set.with_context(|| {
+                format!("--feature-gates contains an invalid entry {gate:?}: use <name>=true or <name>=false")
+            })?;
             ensure!(
                 GATES.contains(&name),
                 "--feature-gates contains an unknown gate {name:?}; valid gates are {}",
@@ -527,7 +528,7 @@ impl Flags {
             tracing::info!("without --trusted-ca-file, HTTPS clients are served only while authentication is enabled");
             tls::server_config_without_client_auth(&identity, &protocols)
         };
-        config.context("cannot read the certificates")
+        config.context("cannot read the TLS certificates")
     }
 }
 

@@ -85,7 +85,7 @@ async fn run() -> anyhow::Result<()> {
         () = shutdown.triggered() => None,
         failure = member.stopped() => failure,
         () = member.until_removed() => {
-            tracing::warn!("this member was removed from the cluster; stopping. Its data directory can be deleted");
+            tracing::warn!("this member was removed from the cluster and is stopping; its data directory can be deleted");
             None
         }
     };

@@ -160,7 +160,7 @@ impl Member {
         Box::pin(async move {
             ensure!(
                 options.peering.is_some() || options.bootstrap == Bootstrap::SingleMember,
-                "the cluster has several members, but this one has no peer listener: set --listen-peer-urls"
+                "the cluster has multiple members, but this one has no peer listener: set --listen-peer-urls"
             );
             let listeners = options.peering.as_ref().map(Peering::listen).transpose()?.unwrap_or_default();
             let identity = identity::identify(&*data_dir, &options, &listeners).await?;
@@ -442,7 +442,7 @@ fn open(dir: &Path, state: &Tuning, has_other_members: bool) -> io::Result<Rocks
         let dropped = consensus::last_purged(&*data_dir.log())?;
         if applied < dropped {
             return Err(damaged(format!(
-                "the state ends with log entry {applied}, but the raft log begins after entry {dropped}: they are from different copies, or the state was lost"
+                "the state ends at log entry {applied}, but the raft log begins after entry {dropped}: either they come from different copies of the data directory, or the state was lost"
             )));
         }
         Ok(())

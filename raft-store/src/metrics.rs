@@ -96,12 +96,18 @@ impl Metrics {
             leader_changes: counter("etcd_server_leader_changes_seen_total", "Number of leader changes"),
             proposals_failed: counter("etcd_server_proposals_failed_total", "Number of failed proposals"),
             clients: Traffic {
-                received: counter("etcd_network_client_grpc_received_bytes_total", "Bytes received from clients"),
-                sent: counter("etcd_network_client_grpc_sent_bytes_total", "Bytes sent to clients"),
+                received: counter(
+                    "etcd_network_client_grpc_received_bytes_total",
+                    "Number of bytes received from clients",
+                ),
+                sent: counter("etcd_network_client_grpc_sent_bytes_total", "Number of bytes sent to clients"),
             },
             peers: Traffic {
-                received: counter("etcd_network_peer_received_bytes_total", "Bytes received from other members"),
-                sent: counter("etcd_network_peer_sent_bytes_total", "Bytes sent to other members"),
+                received: counter(
+                    "etcd_network_peer_received_bytes_total",
+                    "Number of bytes received from other members",
+                ),
+                sent: counter("etcd_network_peer_sent_bytes_total", "Number of bytes sent to other members"),
             },
             registry,
         };

@@ -90,7 +90,7 @@ impl Member {
                 .accept_http1(true)
                 .add_routes(routes);
             let serving = until_stopped(server, listener, tls, Share::Clients, &self.metrics().clients, shutdown);
-            serving.await.context("cannot serve the store")
+            serving.await.context("cannot serve client requests")
         })
     }
 
@@ -107,7 +107,7 @@ impl Member {
             let server = Server::builder().accept_http1(true).add_routes(Routes::from(http::routes(self.clone())));
             let shutdown = self.until_shutdown();
             let serving = until_stopped(server, listener, tls, Share::Clients, &self.metrics().clients, shutdown);
-            serving.await.context("cannot serve the metrics")
+            serving.await.context("cannot serve metrics")
         })
     }
 

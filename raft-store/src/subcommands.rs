@@ -103,7 +103,7 @@ impl RestoreFlags {
     fn run(&self, out: &mut impl Write) -> anyhow::Result<()> {
         ensure!(
             (self.bump_revision > 0) == self.mark_compacted,
-            "--mark-compacted and --bump-revision must be used together: without a higher revision there is nothing to compact, and without the compaction watches would miss the gap"
+            "--mark-compacted and --bump-revision must be used together: without a higher revision, there is nothing to compact; without compaction, watches would not detect the revision gap"
         );
         let data_dir = self.data_dir.clone().unwrap_or_else(|| PathBuf::from(format!("{}.etcd", self.name)));
         let restore = Restore {

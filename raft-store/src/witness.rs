@@ -111,7 +111,7 @@ fn check_admission(name: &str, members: &[(u64, Peer, bool)], present: Option<&W
     let voters = members.iter().filter(|(.., is_learner)| !is_learner).count();
     if !voters.is_multiple_of(2) {
         return Err(Status::failed_precondition(format!(
-            "a witness requires an even number of voting members, but the cluster has {voters}: add or remove one first"
+            "a witness requires an even number of voting members, but the cluster has {voters}: add or remove a voting member first"
         )));
     }
     Ok(())

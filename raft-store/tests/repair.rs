@@ -143,7 +143,11 @@ async fn one_of_several_members_is_not_repaired() {
     spoil(&cluster, 2);
     let (refused, _) = repair(&cluster, 2, &["--yes"]);
     assert!(!refused.status.success());
-    assert!(refused.log.contains("this member is one of 3") && refused.log.contains("remove it"), "{}", refused.log);
+    assert!(
+        refused.log.contains("this member is one of 3") && refused.log.contains("remove this member"),
+        "{}",
+        refused.log
+    );
     let (nowhere, _) = repair(&cluster, 9, &[]);
     assert!(nowhere.log.contains("is not a member's data directory"), "{}", nowhere.log);
 }

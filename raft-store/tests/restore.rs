@@ -183,7 +183,7 @@ async fn a_damaged_file_and_a_directory_in_use_are_refused_and_left_alone() {
     fs::write(&damaged, &spoiled).unwrap();
     assert!(refused(&damaged, &[]).contains("SHA-256 mismatch"));
     fs::write(&damaged, &spoiled[..middle]).unwrap();
-    assert!(refused(&damaged, &[]).contains("it is truncated"));
+    assert!(refused(&damaged, &[]).contains("is truncated"));
     assert!(refused(Path::new("/nowhere"), &[]).contains("read the snapshot /nowhere"));
     assert!(fs::read_dir(other.dir.path()).unwrap().all(|entry| !entry.unwrap().path().is_dir()), "something stayed");
     fs::create_dir(other.data(1)).unwrap();
@@ -194,7 +194,7 @@ async fn a_damaged_file_and_a_directory_in_use_are_refused_and_left_alone() {
     // Without the checksum, as after some copies, it needs --skip-hash-check.
     let whole = fs::read(&file).unwrap();
     fs::write(&damaged, &whole[..whole.len() - 32]).unwrap();
-    assert!(refused(&damaged, &[]).contains("it is truncated"));
+    assert!(refused(&damaged, &[]).contains("is truncated"));
     let ended = restore(&other, 1, &damaged, &["--skip-hash-check"]);
     assert!(ended.status.success(), "{}", ended.log);
 }

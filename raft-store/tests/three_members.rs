@@ -419,7 +419,7 @@ async fn a_member_without_its_data_takes_no_part_until_somebody_can_tell_who_it_
     eventually("nobody leads", async || cluster.status(others[1]).await.is_ok_and(|status| status.leader == 0)).await;
     cluster.start(leader);
     let ended = cluster.ended(others[0]).await;
-    assert!(ended.log.contains("knows this member"), "{}", ended.log);
+    assert!(ended.log.contains("has a record of this member"), "{}", ended.log);
     assert_eq!(once_answered(&cluster, leader, "k").await, Some("1".to_owned()));
 }
 
@@ -532,7 +532,7 @@ async fn flags_that_contradict_the_data_directory_are_refused() {
     // A member with an emptied disk has forgotten its votes.
     std::fs::rename(cluster.data(1), cluster.dir.path().join("kept")).unwrap();
     let log = refused(&|_| {});
-    assert!(log.contains("knows this member") && log.contains("is empty"), "{log}");
+    assert!(log.contains("has a record of this member") && log.contains("is empty"), "{log}");
     std::fs::remove_dir_all(cluster.data(1)).unwrap();
     std::fs::rename(cluster.dir.path().join("kept"), cluster.data(1)).unwrap();
     cluster.start(1);
@@ -553,7 +553,7 @@ fn is_refused_without_its_data(cluster: &TestCluster, number: usize) {
     let mut command = cluster.command(number);
     command.args(joining(cluster, &[1, 2, 3]));
     let forgot = cluster.run(command);
-    assert!(!forgot.status.success() && forgot.log.contains("knows this member"), "{}", forgot.log);
+    assert!(!forgot.status.success() && forgot.log.contains("has a record of this member"), "{}", forgot.log);
     std::fs::remove_dir_all(cluster.data(number)).unwrap();
     std::fs::rename(&kept, cluster.data(number)).unwrap();
 }
@@ -571,7 +571,7 @@ async fn a_store_of_one_grows_to_three_while_it_serves_and_shrinks_back() {
         command.args(joining(&cluster, &[1, 2]));
         command
     });
-    assert!(!unknown.status.success() && unknown.log.contains("add it first"), "{}", unknown.log);
+    assert!(!unknown.status.success() && unknown.log.contains("add this member first"), "{}", unknown.log);
 
     // As a learner, promoted manually.
     let added = etcdctl(&cluster, 1, &["member", "add", "n2", "--learner", "--peer-urls", &cluster.peer_url(2)]);
@@ -796,7 +796,7 @@ async fn a_certificate_speaks_for_the_member_at_its_host_and_for_no_other() {
     says(&first, 1, "answered").await;
     says(&first, 2, "PermissionDenied the certificate is valid for https://127.0.0.1").await;
     let (_, client) = certified(&cluster, &ca, &Subject::client("client", &[]));
-    says(&client, 1, "PermissionDenied the certificate is a client certificate").await;
+    says(&client, 1, "PermissionDenied a client certificate was presented").await;
     let stranger = Subject { usage: Usage::Both, ..Subject::server("elsewhere", ["127.0.0.9"]) };
     let (_, stranger) = certified(&cluster, &ca, &stranger);
     says(&stranger, 1, "PermissionDenied the certificate is not valid for any member").await;

@@ -47,8 +47,9 @@ async fn a_state_of_a_newer_machine_refuses_to_start() {
     let data_dir = with_row(|data_dir| data_dir.state(), layout::POSITION, newer.encode_to_vec()).await;
     let message = error(&data_dir).await;
     let (newest, next) = (state_machine::MACHINE_VERSION, state_machine::MACHINE_VERSION + 1);
-    let expected =
-        format!("format 1 and machine version {next}; this build supports format 1 and versions up to {newest}");
+    let expected = format!(
+        "format 1 and machine version {next}, but this build supports only format 1 and machine versions up to {newest}"
+    );
     assert!(message.contains(&expected), "{message}");
     assert_eq!(data_dir.state().get(layout::POSITION).unwrap().unwrap(), newer.encode_to_vec());
 }
@@ -125,7 +126,7 @@ async fn a_newer_build_s_directory_is_refused_before_anything_is_written_to_it()
     drop(rows);
     let before = contents(dir.path());
     let message = format!("{:#}", Member::start(options).await.err().expect("it was opened"));
-    assert!(message.contains("machine version 9; this build supports"), "{message}");
+    assert!(message.contains("machine version 9, but this build supports"), "{message}");
     assert_eq!(contents(dir.path()), before);
 }
 
@@ -168,7 +169,7 @@ async fn a_copy_without_a_whole_state_is_refused_and_left_as_it_is() {
     fs::remove_file(files.iter().find(|path| is_of_rows(path)).unwrap()).unwrap();
     let before = contents(dir.path());
     let message = format!("{:#}", Member::start(options).await.err().expect("it was opened"));
-    assert!(message.contains("the link CURRENT-STATE is missing") && message.contains("cp -a"), "{message}");
+    assert!(message.contains("the CURRENT-STATE link is missing") && message.contains("cp -a"), "{message}");
     assert_eq!(contents(dir.path()), before);
 }
 
@@ -200,7 +201,7 @@ async fn a_log_whose_identity_is_lost_is_not_founded_anew() {
     fs::remove_dir_all(dir.path().join(fs::read_link(&link).unwrap())).unwrap();
     fs::remove_file(link).unwrap();
     let message = format!("{:#}", Member::start(options).await.err().expect("a second store was founded"));
-    assert!(message.contains("has a raft log but no IDENTITY file: restore the file from a backup"), "{message}");
+    assert!(message.contains("contains a raft log but no IDENTITY file: restore the file from a backup"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -284,7 +285,7 @@ async fn members_of_two_builds_hold_the_same_until_the_upgrade_is_finalized_and_
     cluster.stop(3).await;
     cluster.program = older;
     let ended = cluster.run(cluster.command(3));
-    let message = "machine version 4; this build supports format 1 and versions up to 3: start the build that wrote it";
+    let message = "machine version 4, but this build supports only format 1 and machine versions up to 3: start the build that wrote it";
     assert!(!ended.status.success() && ended.log.contains(message), "{}", ended.log);
 }
 

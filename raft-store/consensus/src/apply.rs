@@ -476,7 +476,7 @@ fn unsupported_version(position: &Position, machine_version_max: u32) -> io::Err
     io::Error::new(
         io::ErrorKind::Unsupported,
         format!(
-            "the state has format {} and machine version {}; this build supports format {} and versions up to {machine_version_max}: start the build that wrote it, or a newer one",
+            "the state has format {} and machine version {}, but this build supports only format {} and machine versions up to {machine_version_max}: start the build that wrote it, or a newer one",
             position.format,
             position.machine_version,
             state_machine::FORMAT,

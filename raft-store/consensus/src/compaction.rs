@@ -41,7 +41,7 @@ impl CompactionWorker {
                             reclaimed = self.reclaim() => reclaimed,
                         };
                         if let Err(error) = reclaimed {
-                            tracing::warn!(%error, "cannot reclaim disk space from deleted rows; the next compaction will retry")
+                            tracing::warn!(%error, "cannot reclaim the disk space used by deleted rows; the next compaction will retry")
                         }
                     }
                     Err(error) => {

@@ -212,7 +212,7 @@ pub fn snapshot_to_proto(meta: &SnapshotMetaOf<TypeConfig>, files: Vec<wire::Sna
 pub fn snapshot_from_proto(meta: &wire::SnapshotMeta) -> io::Result<SnapshotMetaOf<TypeConfig>> {
     if meta.format != SNAPSHOT_FORMAT {
         return Err(invalid(format!(
-            "the snapshot has format {}, but this build supports format {SNAPSHOT_FORMAT}: start a build that supports both",
+            "the snapshot has format {}, but this build supports format {SNAPSHOT_FORMAT}: start a build that supports both formats",
             meta.format
         )));
     }

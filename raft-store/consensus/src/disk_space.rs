@@ -89,10 +89,10 @@ impl DiskMonitor {
         let found = self.data_dir.check_free_space(PUTS_MIN_BYTES);
         match (space, found) {
             (DiskSpace::Low, Err(error)) => {
-                tracing::warn!(%error, "low disk space: until space is freed, puts are rejected while this member is the leader")
+                tracing::warn!(%error, "low disk space: while this member is the leader, put requests will be rejected until space is freed")
             }
             (DiskSpace::Exhausted, Err(error)) => {
-                tracing::error!(%error, "out of disk space: writes are rejected until space is freed")
+                tracing::error!(%error, "out of disk space: writes will be rejected until space is freed")
             }
             _ => tracing::info!("disk space is available again"),
         }

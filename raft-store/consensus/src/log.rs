@@ -90,7 +90,7 @@ impl Log {
                 {
                     return Err(io::Error::new(
                         io::ErrorKind::NotFound,
-                        "the data directory contains state but no raft log: restore the log directory from a backup or, if there are other members, remove this member and add it again with an empty data directory",
+                        "the data directory contains state but no raft log: restore the log directory from a backup. Alternatively, if the cluster has other members, remove this member and add it again with an empty data directory",
                     ));
                 }
                 let ops = vec![Op::Put(Bytes::from_static(LOG_FORMAT), Bytes::from_static(&[FORMAT]))];

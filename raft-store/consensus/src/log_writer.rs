@@ -169,7 +169,7 @@ impl<F: Fn(u64)> Writer<F> {
 
     fn write(&mut self, mut ops: Vec<Op>, durability: Durability) -> Result<(), String> {
         if let Some(failed) = &self.failed {
-            return Err(format!("the raft log failed earlier: {failed}"));
+            return Err(format!("an earlier write to the raft log failed: {failed}"));
         }
         ops.extend(self.committed.lock().take());
         self.disk.check().and_then(|()| self.engine.write(Batch { ops }, durability)).map_err(|error| {

@@ -240,7 +240,9 @@ pub enum PeerError {
     NoUrl,
     #[error("cannot parse the peer URL {0:?}: {1}")]
     InvalidUrl(String, tonic::transport::Error),
-    #[error("the peer URL {0:?} needs certificates: set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")]
+    #[error(
+        "the peer URL {0:?} requires certificates: set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"
+    )]
     NoCertificates(String),
     #[error("{0}")]
     Tls(String),

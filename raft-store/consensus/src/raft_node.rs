@@ -245,7 +245,7 @@ impl RaftNode {
         // Read from raft's own state, since its published metrics lag behind.
         let alone =
             self.inner.raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([id]));
-        alone.await.context("cannot read the membership")
+        alone.await.context("cannot read the cluster membership")
     }
 
     /// Spawns `task` on the consensus threads, where client requests cannot delay it.
@@ -302,7 +302,7 @@ impl RaftNode {
             data_dir.close();
             flushed
         };
-        let closed = threads::run_blocking(close).await.context("cannot flush the state");
+        let closed = threads::run_blocking(close).await.context("cannot flush the state to disk");
         self.inner.threads.stop().await;
         closed
     }

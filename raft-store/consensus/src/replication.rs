@@ -235,7 +235,7 @@ pub(super) fn chunks(
         // After a read error the stream ends early, and the receiver rejects the incomplete snapshot.
         if let Err(error) = engine::send_chunks(&copy, &files, from, CHUNK_BYTES, &mut |chunk| send(Part::Bytes(chunk)))
         {
-            tracing::error!(%error, "cannot read a snapshot for another member");
+            tracing::error!(%error, "cannot read the snapshot being sent to another member");
         }
     });
     queue

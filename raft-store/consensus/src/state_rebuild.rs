@@ -95,7 +95,7 @@ impl RaftNode {
     /// The rows are corrupt, or an I/O error.
     pub async fn send_state(&self) -> io::Result<mpsc::Receiver<SnapshotChunk>> {
         if self.applied_state().is_corrupt(self.id()) {
-            return Err(io::Error::other("this member's state is corrupt as well"));
+            return Err(io::Error::other("this member's state is also corrupt"));
         }
         let data_dir = self.data_dir().clone();
         let (copy, meta, files) = tokio::task::spawn_blocking(move || {

@@ -195,7 +195,7 @@ impl RocksDataDir {
         if data_dir_check::linked_state(dir).is_none() && !is_new {
             tracing::warn!(
                 state = name,
-                "the link {CURRENT} is missing, possibly because the directory was copied without symbolic links; using the newest intact state"
+                "the {CURRENT} link is missing, possibly because the directory was copied without symbolic links; using the newest intact state"
             );
         }
         set_current_state(dir, &name)?;

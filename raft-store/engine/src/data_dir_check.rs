@@ -103,7 +103,7 @@ pub fn current_state(dir: &Path) -> io::Result<Option<PathBuf>> {
         return Ok(empty);
     }
     let reason = format!(
-        "the link {CURRENT} is missing, and no state can be read ({}): copy the data directory again from a stopped member, preserving symbolic links, for example with cp -a or rsync -a",
+        "the {CURRENT} link is missing, and no state can be read ({}): copy the data directory again from a stopped member, preserving symbolic links, for example with cp -a or rsync -a",
         failures.join("; ")
     );
     Err(io::Error::new(io::ErrorKind::InvalidData, StateError { dir: dir.to_owned(), reason }))

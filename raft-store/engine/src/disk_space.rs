@@ -16,7 +16,7 @@ pub fn check(dir: &Path, needed: u64) -> io::Result<()> {
     Err(io::Error::new(
         io::ErrorKind::StorageFull,
         format!(
-            "No space left on device: {} has {} MiB free, but {} MiB are needed: free up some space",
+            "No space left on device: {} has {} MiB free, but {} MiB are needed: free up disk space",
             dir.display(),
             available >> 20,
             needed.div_ceil(1 << 20)

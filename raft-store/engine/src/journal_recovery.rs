@@ -18,8 +18,7 @@ use super::{
 /// Corruption of the log that a power failure cannot explain.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the raft log {} is corrupt at byte {offset} and has {after} readable batches after that: opening it would lose acknowledged writes. \
-     Restore the file from a backup or, if there are other members, remove this one and add it again. In a single-member cluster, you can also run raft-store repair", file.display()
+    "the raft log {} is corrupt at byte {offset} and has {after} readable batches after that point, so opening it would lose acknowledged writes. Restore the file from a backup or, if the cluster has other members, remove this member and add it again. In a single-member cluster, you can also run raft-store repair", file.display()
 )]
 pub struct LogCorruption {
     pub file: PathBuf,

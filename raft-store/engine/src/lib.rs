@@ -126,7 +126,7 @@ pub fn read<T>(engine: &dyn Engine, read: impl FnOnce(&dyn View) -> io::Result<T
         }
         Ok(())
     })?;
-    found.ok_or_else(|| io::Error::other("the engine did not provide a view"))
+    found.ok_or_else(|| io::Error::other("the storage engine did not provide a view"))
 }
 
 /// The first key after all keys with this `prefix`.

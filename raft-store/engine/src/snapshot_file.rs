@@ -88,7 +88,9 @@ impl SnapshotFileWriter {
                 Content::File(file) => io::copy(&mut file.take(size), &mut chunks)?,
             };
             if copied != size {
-                return Err(invalid(format!("snapshot file {name} is {copied} bytes long, expected {size}")));
+                return Err(invalid(format!(
+                    "snapshot file {name} is {copied} bytes long, but {size} bytes were expected"
+                )));
             }
             chunks.write_all(&[0; BLOCK][..padding(size)])?;
         }
@@ -211,7 +213,7 @@ pub fn open_snapshot_file(path: &Path, dir: &Path, checksum: Checksum) -> io::Re
     let has_checksum = len % BLOCK as u64 == CHECKSUM_BYTES as u64;
     if !has_checksum && checksum == Checksum::Required {
         return Err(invalid(format!(
-            "the file has {len} bytes instead of a multiple of {BLOCK} plus a checksum of {CHECKSUM_BYTES}: it is truncated or not a snapshot"
+            "the file is truncated or not a snapshot: its size ({len} bytes) is not a multiple of {BLOCK} bytes plus a {CHECKSUM_BYTES}-byte checksum"
         )));
     }
     let body = len - if has_checksum { CHECKSUM_BYTES as u64 } else { 0 };
@@ -239,7 +241,7 @@ pub fn open_snapshot_file(path: &Path, dir: &Path, checksum: Checksum) -> io::Re
             header = Some(decode_header(&bytes)?);
         } else if header.is_none() || !is_plain(&name) {
             return Err(invalid(format!(
-                "the archive contains an unexpected file {name:?}: it is not a raft-store snapshot"
+                "the archive is not a raft-store snapshot: it contains an unexpected file {name:?}"
             )));
         } else {
             has_rows |= name == ROWS;
@@ -354,7 +356,7 @@ mod tests {
         let mut flipped = whole.clone();
         flipped[2_000] ^= 1;
         assert!(refused(&flipped, Checksum::Required).contains("SHA-256 mismatch"));
-        assert!(refused(&whole[..whole.len() - 100], Checksum::Required).contains("it is truncated"));
+        assert!(refused(&whole[..whole.len() - 100], Checksum::Required).contains("is truncated"));
         assert!(refused(&whole[..2_048], Checksum::Skipped).contains("before the end of 1.sst"));
         assert!(refused(&[7; 2_048], Checksum::Skipped).contains("not a raft-store snapshot"));
         assert!(refused(&[0; 2_048], Checksum::Skipped).contains("empty"));

@@ -203,7 +203,7 @@ impl PartialSnapshot {
     pub fn write(&mut self, mut bytes: Bytes) -> io::Result<()> {
         while !bytes.is_empty() {
             let Some((_, missing, hasher)) = &mut self.open else {
-                return Err(invalid(format!("the snapshot has {} bytes after its last file", bytes.len())));
+                return Err(invalid(format!("the snapshot has {} extra bytes after its last file", bytes.len())));
             };
             let part = bytes.split_to(bytes.len().min(usize::try_from(*missing).unwrap_or(usize::MAX)));
             *missing -= part.len() as u64;

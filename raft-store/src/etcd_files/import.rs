@@ -75,7 +75,7 @@ pub fn import(source: &Path, checksum: Checksum, state: &dyn Engine) -> anyhow::
             let applied = loader.write(|rows, position| replay::apply(rows, position, entry));
             applied.with_context(|| format!("cannot apply entry {} of {LOG}", entry.index))?;
         }
-        tracing::info!(entries = entries.len(), "applied entries that were only in etcd's WAL");
+        tracing::info!(entries = entries.len(), "applied entries that existed only in etcd's WAL");
     }
     let corrupt = loader.position.alarms.iter().find(|alarm| alarm.alarm() == AlarmType::Corrupt);
     if let Some(AlarmMember { member_id, .. }) = corrupt.filter(|_| checksum == Checksum::Required) {
@@ -106,7 +106,7 @@ fn hash(file: &File, checksum: Checksum) -> anyhow::Result<(u64, Sha256)> {
     if checksum == Checksum::Required {
         ensure!(
             has_checksum,
-            "the file has no trailing SHA-256: it is truncated or is a copy of {DATABASE}. Restore the whole data directory, which also contains the latest writes, or add --skip-hash-check"
+            "the file has no trailing SHA-256 checksum: it is truncated or is a copy of {DATABASE}. Restore the whole data directory, which also contains the latest writes, or add --skip-hash-check"
         );
         let mut announced = [0; CHECKSUM_BYTES as usize];
         file.read_exact_at(&mut announced, len)?;
@@ -118,7 +118,7 @@ fn hash(file: &File, checksum: Checksum) -> anyhow::Result<(u64, Sha256)> {
 fn check_version(bolt: &mut Bolt<&File>, meta: &Rows) -> anyhow::Result<()> {
     let (cluster, (major, minor)) = (Rows(bolt.rows(schema::CLUSTER)?), VERSION_MAX);
     let remedy = format!(
-        "this build can only read data written by etcd versions up to {major}.{minor}: downgrade etcd first, or use a newer build"
+        "this build can read only data written by etcd versions up to {major}.{minor}: downgrade etcd first, or use a newer build"
     );
     let versions = [meta.get(schema::STORAGE_VERSION), cluster.get(schema::CLUSTER_VERSION)];
     for version in versions.into_iter().flatten().filter(|version| !version.is_empty()) {
@@ -134,7 +134,7 @@ fn check_version(bolt: &mut Bolt<&File>, meta: &Rows) -> anyhow::Result<()> {
         bail!("the database contains an unknown bucket \"{}\", and {remedy}", unknown.escape_ascii());
     }
     let has_keys = bolt.bucket_names().any(|name| name == schema::KEYS.as_bytes());
-    ensure!(has_keys, "the file does not contain the bucket \"{}\": it is not an etcd database", schema::KEYS);
+    ensure!(has_keys, "the file is not an etcd database: it does not contain the bucket \"{}\"", schema::KEYS);
     Ok(())
 }
 

@@ -107,7 +107,7 @@ impl Member {
             (true, None) if needs_token => return Err(EtcdError::UserEmpty.into()),
             (false, _) if needs_token => {
                 return Err(Status::permission_denied(
-                    "etcdserver: clients without a certificate are served only while authentication is enabled: enable it through a loopback client URL",
+                    "etcdserver: clients without a certificate are served only while authentication is enabled: enable authentication through a loopback client URL",
                 ));
             }
             _ => {}

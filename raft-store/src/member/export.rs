@@ -41,8 +41,11 @@ fn with_log_applied<T>(
     let Checkpoint::Files(copy) = data_dir.checkpoint().context("cannot copy the state")? else {
         bail!("an in-memory store cannot be exported");
     };
-    let state = Rocks::open(&copy.path, &Tuning::state()).map_err(io::Error::other).context("cannot open the copy")?;
-    let replayed = consensus::replay_log(&*data_dir.log(), &state).context("cannot apply the raft log to the copy");
+    let state = Rocks::open(&copy.path, &Tuning::state())
+        .map_err(io::Error::other)
+        .context("cannot open the copy of the state")?;
+    let replayed =
+        consensus::replay_log(&*data_dir.log(), &state).context("cannot apply the raft log to the copy of the state");
     let found = replayed.and_then(|position| Ok(read(&state, &copy.path, position)?));
     // Also after an error: RocksDB crashes if the process exits while it works.
     state.close();

@@ -24,7 +24,7 @@ pub fn export_to_etcd(source: &Path, to: &Path) -> anyhow::Result<i64> {
         "the --to file {} already exists: choose another name, or move the existing file",
         to.display()
     );
-    let name = to.file_name().with_context(|| format!("--to {} is not a file name", to.display()))?;
+    let name = to.file_name().with_context(|| format!("the --to path {} does not end in a file name", to.display()))?;
     let path = to.with_file_name(format!(".{}.exporting-{}", name.to_string_lossy(), std::process::id()));
     DirBuilder::new()
         .mode(0o700)

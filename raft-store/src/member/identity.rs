@@ -49,7 +49,7 @@ pub async fn identify(data_dir: &dyn DataDir, options: &Options, listeners: &[Li
     // Acknowledged entries may only be in the log.
     ensure!(
         !has_rows(&*data_dir.log())?,
-        "the data directory has a raft log but no IDENTITY file: restore the file from a backup, or empty the directory"
+        "the data directory contains a raft log but no IDENTITY file: restore the file from a backup, or empty the directory"
     );
     let identity = match &options.bootstrap {
         Bootstrap::SingleMember => {
@@ -58,7 +58,7 @@ pub async fn identify(data_dir: &dyn DataDir, options: &Options, listeners: &[Li
         Bootstrap::NewCluster(cluster) => {
             let identity = initial_identity(cluster, &options.name, &[])?;
             let settled = Shutdown::new();
-            bootstrap_listener::open(listeners, &settled).context("cannot listen for the other members")?;
+            bootstrap_listener::open(listeners, &settled).context("cannot listen for peer connections")?;
             let is_new = ensure_new_member(&identity, cluster, options).await;
             settled.trigger();
             is_new?;
@@ -149,14 +149,14 @@ fn check_flags(identity: &Identity, members: &BTreeMap<u64, Peer>, options: &Opt
         // Created as a single member; others may have joined since.
         ensure!(
             cluster.members.len() == 1 || members.len() > 1 || matches!(options.bootstrap, Bootstrap::JoinExisting(_)),
-            "the data directory {dir} belongs to a single-member cluster, but --initial-cluster has {} members: start without --initial-cluster, or with an empty --data-dir",
+            "the data directory {dir} belongs to a single-member cluster, but --initial-cluster lists {} members: start without --initial-cluster, or with an empty --data-dir",
             cluster.members.len()
         );
         return Ok(());
     }
     if identity.name != options.name {
         bail!(
-            "the data directory {dir} belongs to member {:?}, but --name is {:?}: correct one of them",
+            "the data directory {dir} belongs to member {:?}, but --name is {:?}: correct --name or --data-dir",
             identity.name,
             options.name
         );
@@ -171,7 +171,7 @@ fn check_flags(identity: &Identity, members: &BTreeMap<u64, Peer>, options: &Opt
     }
     let flags = initial_identity(cluster, &options.name, &identity.restored_from)?;
     bail!(
-        "the data directory {dir} belongs to member {:x} of cluster {:x}, but --initial-cluster and --initial-cluster-token describe member {:x} of cluster {:x}: use the flags the cluster was created with, or an empty --data-dir. If all members have moved, use --initial-cluster-state=existing",
+        "the data directory {dir} belongs to member {:x} of cluster {:x}, but --initial-cluster and --initial-cluster-token describe member {:x} of cluster {:x}: use the flags the cluster was created with, or an empty --data-dir. If all members have moved to new addresses, use --initial-cluster-state=existing",
         identity.member_id,
         identity.cluster_id,
         flags.member_id,
@@ -217,7 +217,7 @@ async fn ensure_new_member(identity: &Identity, cluster: &Cluster, options: &Opt
                 && is_awaited_by(&peers, *id, peer, &options.advertise_peer_urls).await
             {
                 bail!(
-                    "{} lists this member ({}) as added but not started, and --initial-cluster-state is new: use --initial-cluster-state=existing",
+                    "{} lists this member ({}) as added but not started, but --initial-cluster-state is new: use --initial-cluster-state=existing",
                     peer.name,
                     options.name
                 );
@@ -227,7 +227,7 @@ async fn ensure_new_member(identity: &Identity, cluster: &Cluster, options: &Opt
             Ok(true) => return Ok(()),
             Ok(false) => {}
             Err(other) => bail!(
-                "{} already knows this member ({}, {:x}), but the data directory {} is empty: restore the directory, or remove the member from the cluster and add it again",
+                "{} already has a record of this member ({}, {:x}), but the data directory {} is empty: restore the directory, or remove the member from the cluster and add it again",
                 other,
                 options.name,
                 identity.member_id,
@@ -263,7 +263,7 @@ async fn joining_identity(cluster: &Cluster, options: &Options) -> anyhow::Resul
         let members = store.membership.unwrap_or_default().peers;
         let Some(member_id) = members.iter().find(|(_, known)| known.peer_urls == own).map(|(id, _)| *id) else {
             bail!(
-                "{} does not list a member with the peer URLs {}: add it first with etcdctl member add {} --peer-urls={}",
+                "{} does not list a member with the peer URLs {}: add this member first with etcdctl member add {} --peer-urls={}",
                 peer.name,
                 own.join(", "),
                 options.name,
@@ -272,7 +272,7 @@ async fn joining_identity(cluster: &Cluster, options: &Options) -> anyhow::Resul
         };
         ensure!(
             !store.published.contains(&member_id),
-            "{} already knows this member ({}, {member_id:x}), but the data directory {} is empty: restore the directory, or remove the member from the cluster and add it again",
+            "{} already has a record of this member ({}, {member_id:x}), but the data directory {} is empty: restore the directory, or remove the member from the cluster and add it again",
             peer.name,
             options.name,
             options.data_dir.display()
@@ -281,7 +281,7 @@ async fn joining_identity(cluster: &Cluster, options: &Options) -> anyhow::Resul
         let founders = members.into_keys().collect();
         return Ok(Identity { format: FORMAT, cluster_id, member_id, name, founders, ..Identity::default() });
     }
-    bail!("cannot reach any member in --initial-cluster to join the cluster: {}", failures.join("; "))
+    bail!("cannot join the cluster because no member in --initial-cluster is reachable: {}", failures.join("; "))
 }
 
 /// Asks a member for the membership, by a linearizable read: a member that lags may not know that this one was there

@@ -85,7 +85,10 @@ impl Cluster {
     pub fn check_member(&self, name: &str, advertised: &[String]) -> anyhow::Result<()> {
         let Some(urls) = self.members.get(name) else {
             let names: Vec<&str> = self.members.keys().map(String::as_str).collect();
-            bail!("--name is {name:?}, but --initial-cluster lists only {}: add this member", names.join(", "));
+            bail!(
+                "--name is {name:?}, but --initial-cluster lists only {}: add this member to the list",
+                names.join(", ")
+            );
         };
         let mut advertised: Vec<&str> = advertised.iter().map(|url| url.trim_end_matches('/')).collect();
         advertised.sort_unstable();

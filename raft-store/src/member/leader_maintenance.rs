@@ -117,7 +117,7 @@ impl Member {
     pub(super) async fn upgrade_now(&self, version: u32) -> Result<(), Status> {
         if self.version_supported()? < version {
             return Err(Status::failed_precondition(format!(
-                "etcdserver: this request requires state machine version {version}: start every member once with a build that supports it and without a lower --machine-version-max"
+                "etcdserver: this request requires state machine version {version}: start every member once with a build that supports that version, and do not set --machine-version-max to a lower value"
             )));
         }
         self.propose_action(Action::RaiseMachineVersion(RaiseMachineVersion { version })).await?;

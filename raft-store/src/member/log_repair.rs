@@ -56,9 +56,9 @@ impl Repair {
         match voters {
             Some(1) => {}
             Some(voters) => bail!(
-                "this member is one of {voters} voting members, and the others have the lost log entries: remove it from the cluster and add it again with an empty data directory"
+                "this member is one of {voters} voting members, and the others have the lost log entries: remove this member from the cluster and add it again with an empty data directory"
             ),
-            None => bail!("neither the state nor the intact part of the log contains the membership"),
+            None => bail!("neither the state nor the intact part of the log contains the cluster membership"),
         }
         let mut readable_after: Vec<u64> = lost.keys.iter().filter_map(|key| consensus::entry_index(key)).collect();
         readable_after.sort_unstable();
@@ -85,11 +85,11 @@ impl Repair {
     pub fn run(self) -> anyhow::Result<PathBuf> {
         let log = self.dir.join("log");
         let free = (1..).map(|number| self.dir.join(format!("damaged-log-{number}"))).find(|path| !path.exists());
-        let kept = free.context("cannot find a name for the copy of the damaged log")?;
+        let kept = free.context("cannot find an unused name for the copy of the damaged log")?;
         engine::copy_dir(&log, &kept).context("cannot copy the damaged log")?;
         let whole = engine::truncate_log(&log)?;
         consensus::continue_log_after(&whole, self.member_id, self.applied.as_ref())
-            .context("cannot write to the log")?;
+            .context("cannot write to the raft log")?;
         drop(whole);
         ensure!(
             engine::inspect_log(&log)?.is_none(),
@@ -129,7 +129,7 @@ impl fmt::Display for Repair {
         match self.readable_after {
             Some((_, last)) if last >= first_lost => write!(
                 f,
-                "Entries {first_lost} to {last} will be lost: {} entries that clients consider committed.",
+                "Entries {first_lost} to {last} will be lost, a total of {} entries that clients consider committed.",
                 last - first_lost + 1
             ),
             _ => write!(f, "No readable entry after the corruption will be lost."),

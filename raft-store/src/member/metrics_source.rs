@@ -73,12 +73,12 @@ impl Member {
             label("etcd_server_id", "The ID of this member", "server_id", format!("{:x}", self.member_id())),
             label(
                 "etcd_server_version",
-                "The etcd version whose API is served",
+                "The etcd API version that this member serves",
                 "server_version",
                 ETCD_VERSION.to_owned(),
             ),
             label("etcd_cluster_version", "The etcd version of the cluster", "cluster_version", cluster_version),
-            flag("etcd_server_has_leader", "Whether there is a leader", leader.is_some()),
+            flag("etcd_server_has_leader", "Whether the cluster has a leader", leader.is_some()),
             flag("etcd_server_is_leader", "Whether this member is the leader", raft_node.is_leader()),
             flag("etcd_server_is_learner", "Whether this member is a learner", is_learner),
             number(

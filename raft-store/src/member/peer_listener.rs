@@ -56,7 +56,7 @@ impl Peering {
             );
         }
         let listener = TcpListener::bind(&addresses[..])
-            .with_context(|| format!("cannot listen for other members on {url} (--listen-peer-urls)"))?;
+            .with_context(|| format!("cannot listen for peer connections on {url} (--listen-peer-urls)"))?;
         listener.set_nonblocking(true)?;
         Ok((listener, tls))
     }

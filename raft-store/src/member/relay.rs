@@ -66,7 +66,7 @@ impl Member {
     /// # Errors
     /// That member is unknown or unreachable, or its program does not answer.
     pub async fn ask(&self, to: u64, body: Bytes) -> Result<Bytes, Status> {
-        let unknown = || Status::failed_precondition(format!("{to:x} is not a peer of this member"));
+        let unknown = || Status::failed_precondition(format!("member {to:x} is not one of this member's peers"));
         let peers = &self.inner.relay.as_ref().ok_or_else(unknown)?.peers;
         let (_, peer, _) = self.raft_node().members().into_iter().find(|(id, ..)| *id == to).ok_or_else(unknown)?;
         let mut client =

@@ -70,7 +70,9 @@ impl Restore {
             Some(parent) if parent != Path::new("") => parent.to_owned(),
             _ => PathBuf::from("."),
         };
-        let Some(name) = target.file_name() else { bail!("--data-dir {} is not a directory name", target.display()) };
+        let Some(name) = target.file_name() else {
+            bail!("the --data-dir path {} does not end in a directory name", target.display())
+        };
         fs::create_dir_all(&parent).with_context(|| format!("create {}", parent.display()))?;
         let path = parent.join(format!(".{}.restoring-{}", name.to_string_lossy(), std::process::id()));
         // Removed unless it is renamed below.
@@ -92,7 +94,7 @@ impl Restore {
         let data_dir = RocksDataDir::open(dir, &Tuning::state()).context("cannot create the data directory")?;
         let filled = match own {
             Some(opened) => {
-                let installed = data_dir.install(opened.copy).context("cannot open the snapshot's state");
+                let installed = data_dir.install(opened.copy).context("cannot open the state stored in the snapshot");
                 installed.map(|_| opened.checksum)
             }
             None => etcd_files::import(&self.snapshot, checksum, &*data_dir.state())
@@ -122,7 +124,7 @@ impl Restore {
         let bump_revision = self.revision_bump.bump_revision.max(revision_min.saturating_sub(position.revision));
         let bump = RevisionBump { bump_revision, ..self.revision_bump };
         let (batch, position) = state_machine::restored_state(state as &dyn View, position, beginning, bump)?;
-        state.write(batch, Durability::Synced).context("cannot write the membership to the state")?;
+        state.write(batch, Durability::Synced).context("cannot write the cluster membership to the state")?;
         data_dir.set_identity(identity.encode_to_vec().into()).context("cannot write the IDENTITY file")?;
         Ok(Restored {
             cluster_id: identity.cluster_id,

@@ -31,7 +31,7 @@ pub(super) fn is_state_corruption(error: &io::Error) -> bool {
 pub(super) async fn rebuilt_from_leader(options: &Options, damage: io::Error) -> anyhow::Result<RocksDataDir> {
     let other_peer_urls = other_peer_urls(options);
     if other_peer_urls.is_empty() {
-        let remedy = "the state is corrupt, and there is no known member to rebuild it from: list a running member in --initial-cluster and restart. If there is none, restore the data directory from a backup, or create a new one from a snapshot with raft-store restore";
+        let remedy = "the state is corrupt, and there is no known member to rebuild it from: list a running member in --initial-cluster and restart. If no member is running, restore the data directory from a backup, or create a new one from a snapshot with raft-store restore";
         return Err(damage).context(remedy);
     }
     tracing::error!(error = %damage, "this member's state is corrupt; rebuilding it from the leader");

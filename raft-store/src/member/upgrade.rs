@@ -75,7 +75,7 @@ impl UpgradeTracker {
                     version,
                     from = current,
                     hours = finalize_after.as_secs() / 3600,
-                    "state machine upgrade pending: all members support the new version, and the cluster will be upgraded after this delay; until then, a downgrade is possible"
+                    "state machine upgrade pending: all members support the new version, so the cluster will be upgraded after this delay. Until then, you can still downgrade"
                 );
             }
             *known = pending;

@@ -64,7 +64,7 @@ pub fn open(listeners: &[Listener], shutdown: &Shutdown) -> std::io::Result<()> 
             if let Err(error) =
                 super::until_stopped(server, listener, tls, Share::Peers, &Traffic::default(), shutdown).await
             {
-                tracing::warn!(%error, "the bootstrap listener has failed; other new members may wait for this one");
+                tracing::warn!(%error, "the bootstrap listener has failed; other new members may be left waiting for this member");
             }
         });
     }

@@ -84,7 +84,7 @@ impl PeerService {
         tls: Option<Arc<ServerConfig>>,
         shutdown: Shutdown,
     ) -> anyhow::Result<()> {
-        let listener = TcpListener::from_std(listener).context("cannot listen for the other members")?;
+        let listener = TcpListener::from_std(listener).context("cannot listen for peer connections")?;
         let traffic = self.traffic.clone();
         let discovery = DiscoveryServer::new(self.clone());
         let service = RaftServer::new(self)
@@ -276,7 +276,9 @@ impl Raft for PeerService {
     ) -> Result<Response<ChangeMembersResponse>, Status> {
         let (caller, request) = (PeerIdentity::of(&request), request.into_inner());
         self.check_member(&caller, request.route.as_ref()).await?;
-        let change = request.change.ok_or_else(|| Status::invalid_argument("the request does not specify a change"))?;
+        let change = request
+            .change
+            .ok_or_else(|| Status::invalid_argument("the request does not specify a membership change"))?;
         let index = self.raft_node.change_members_as_leader(change).await?.ok_or(EtcdError::NotLeader)?;
         Ok(Response::new(ChangeMembersResponse { index }))
     }
@@ -295,7 +297,7 @@ impl Raft for PeerService {
         let requested = request
             .into_inner()
             .change
-            .ok_or_else(|| Status::invalid_argument("the request does not specify a change"))?;
+            .ok_or_else(|| Status::invalid_argument("the request does not specify a membership change"))?;
         if let RequestedChange::Admit(peer) = &requested {
             caller.check_urls(&peer.peer_urls)?;
         }
@@ -314,7 +316,7 @@ impl Raft for PeerService {
         // Unlike appends, only from a known member, and from no witness.
         caller.check(from, || self.relocation.members(&self.raft_node), true)?;
         if !self.raft_node.members().iter().any(|(id, ..)| *id == from) {
-            return Err(Status::permission_denied(format!("{from:x} is not a data member")));
+            return Err(Status::permission_denied(format!("member {from:x} is not a data member")));
         }
         Ok(Response::new(RelayResponse { body: self.relay.answer(from, body).await? }))
     }

@@ -39,7 +39,7 @@ impl PeerIdentity {
     pub fn check_kind(&self) -> Result<(), Status> {
         match &self.certificate {
             Some(certificate) if !certificate.allows_server_auth() => Err(Status::permission_denied(
-                "the certificate is a client certificate: members need one that also allows server authentication",
+                "a client certificate was presented, but a member's certificate must also allow server authentication",
             )),
             _ => Ok(()),
         }
@@ -107,7 +107,7 @@ fn refused(claimed: u64, members: &[(u64, Peer, bool)], shown: &str) -> Status {
     let known = members.iter().find(|(id, ..)| *id == claimed);
     let at = known.map_or_else(|| "an unknown address".to_owned(), |(_, peer, _)| peer.peer_urls.join(", "));
     Status::permission_denied(format!(
-        "the certificate is {shown}, but it is used by member {claimed:x}, which is at {at}: use a --peer-cert-file that is valid for each member's host"
+        "the certificate is {shown}, but it was presented by member {claimed:x} at {at}: give each member a --peer-cert-file that is valid for its host"
     ))
 }
 

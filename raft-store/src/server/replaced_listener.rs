@@ -59,7 +59,8 @@ pub async fn serve_as_replaced(
     successor: Successor,
     shutdown: Shutdown,
 ) -> anyhow::Result<()> {
-    let text = format!("this member has stopped: its cluster continues on {} ({})", successor.name, successor.peer_url);
+    let text =
+        format!("this member has stopped: its cluster is now running on {} ({})", successor.name, successor.peer_url);
     let answer = MembersResponse { cluster_id, successor: Some(successor), ..MembersResponse::default() };
     let service = ReplacedService(Status::with_details(Code::FailedPrecondition, text, answer.encode_to_vec().into()));
     let (traffic, mut serving) = (Traffic::default(), Vec::new());

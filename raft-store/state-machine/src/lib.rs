@@ -156,7 +156,7 @@ pub fn apply(
         #[cfg(feature = "next-machine")]
         4 => next_version::v4(rows, position, command, allow_bytes),
         unknown => Err(io::Error::other(format!(
-            "machine version {unknown} is not supported by this build, which supports versions up to {MACHINE_VERSION}: start a newer build"
+            "state machine version {unknown} is not supported by this build (the maximum is {MACHINE_VERSION}): start a newer build"
         ))),
     }?;
     position.digest = rows.digest();

@@ -213,7 +213,7 @@ async fn a_wiped_disk_is_refused_and_loses_nothing() {
     load.writing_again("a disk was wiped").await;
     let ended = cluster.run(cluster.command(victim));
     assert!(!ended.status.success(), "a member that forgot its votes was let in");
-    assert!(ended.log.contains("knows this member") && ended.log.contains("is empty"), "{}", ended.log);
+    assert!(ended.log.contains("has a record of this member") && ended.log.contains("is empty"), "{}", ended.log);
     load.more(50).await;
     // The disk is back.
     fs::remove_dir_all(cluster.data(victim)).unwrap();

@@ -52,7 +52,7 @@ impl Routes {
             warn!("{conflict}");
         }
         let mut addresses = self.0.address().get().execute();
-        while let Some(address) = addresses.try_next().await.context("cannot list addresses")? {
+        while let Some(address) = addresses.try_next().await.context("cannot list this machine's IP addresses")? {
             for attribute in &address.attributes {
                 if let AddressAttribute::Address(ip) | AddressAttribute::Local(ip) = attribute
                     && services.contains(ip)
@@ -97,11 +97,13 @@ impl Routes {
         let route = match node {
             Some(node) => route
                 .pref_source(node)
-                .with_context(|| format!("cannot add a local route for {services} with source {node}"))?,
+                .with_context(|| format!("cannot add a local route for {services} with source address {node}"))?,
             None => route,
         };
         let add = self.0.route().add(route.build()).replace();
-        add.execute().await.with_context(|| format!("cannot add a local route for {services} with source {node:?}"))?;
+        add.execute()
+            .await
+            .with_context(|| format!("cannot add a local route for {services} with source address {node:?}"))?;
         info!(%services, source = ?node, "installed the route for the service range");
         Ok(())
     }
@@ -147,7 +149,7 @@ impl Routes {
     /// addresses.
     pub async fn own_addresses(&self, services: IpNet) -> anyhow::Result<BTreeSet<IpAddr>> {
         let addresses: Vec<_> =
-            self.0.address().get().execute().try_collect().await.context("cannot list addresses")?;
+            self.0.address().get().execute().try_collect().await.context("cannot list this machine's IP addresses")?;
         let all = addresses.iter().flat_map(|address| &address.attributes).filter_map(|attribute| match attribute {
             AddressAttribute::Local(ip @ IpAddr::V4(_)) => Some(*ip),
             // An interface has an IPv6 address as its only one.

@@ -107,7 +107,7 @@ pub fn set(state_dir: &Path, settings: &[(&str, &str)]) -> anyhow::Result<()> {
         }
         save_original(state_dir, name, &present)?;
         fs::write(path(name), wanted)
-            .with_context(|| format!("cannot set {} to {wanted} (requires root)", dotted(name)))?;
+            .with_context(|| format!("cannot set the kernel parameter {} to {wanted} (requires root)", dotted(name)))?;
         info!(setting = dotted(name), before = present, now = wanted, "kernel setting changed");
     }
     Ok(())
@@ -131,7 +131,8 @@ pub fn restore(state_dir: &Path) -> anyhow::Result<()> {
             [CONNTRACK_MAX, ESTABLISHED, CLOSE_WAIT, LIBERAL].contains(&name) || known.any(|(known, _)| *known == name);
         // Those of IPVS disappear with its module.
         if is_known && path(name).exists() {
-            fs::write(path(name), before).with_context(|| format!("cannot restore {} to {before}", dotted(name)))?;
+            fs::write(path(name), before)
+                .with_context(|| format!("cannot restore the kernel parameter {} to {before}", dotted(name)))?;
         }
     }
     fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))

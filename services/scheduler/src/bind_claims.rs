@@ -117,7 +117,9 @@ impl ClaimBinder {
             Some(selected) if **selected == **node => return Ok(revision(claim.meta())),
             Some(selected) => {
                 let name = &claim.meta().name;
-                return Err(Failure::Taken(format!("claim {name:?} is being provisioned on node {selected:?}")));
+                return Err(Failure::Taken(format!(
+                    "the volume for claim {name:?} is being provisioned on node {selected:?}"
+                )));
             }
             None => {}
         }

@@ -103,7 +103,7 @@ fn confirmed(vote: VoteOf<TypeConfig>, answer: Option<Answer>) -> Result<VoteOf<
     match received(answer)? {
         answer if answer.granted => Ok(vote),
         answer if vote_in(&answer) > vote => Ok(vote_in(&answer)),
-        _ => Err(Unreachable::from_string("the witness rejected the leader without reporting a later term")),
+        _ => Err(Unreachable::from_string("the witness rejected the leader without reporting a higher term")),
     }
 }
 

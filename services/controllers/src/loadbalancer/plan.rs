@@ -138,19 +138,18 @@ impl<'a> Allocation<'a> {
         if !pool.iter().any(|range| range.contains(address)) {
             let pool = pool.iter().map(AddressRange::to_string).collect::<Vec<_>>().join(", ");
             return Err(format!(
-                "{address} is not in --load-balancer-addresses: choose one of {pool}, or add the address to that flag"
+                "{address} is not in --load-balancer-addresses: choose an address from {pool}, or add this address to the flag"
             ));
         }
         if let Some(machine) = self.snapshot.machines.get(&address) {
-            return Err(format!("{address} is the address of {machine}: choose another one"));
+            return Err(format!("{address} is the address of {machine}: choose a different address"));
         }
         let is_obstacle = |holder: &&&Service| !std::ptr::eq(**holder, service) && !may_share(holder, service);
         match self.holders.get(&address).into_iter().flatten().find(is_obstacle) {
             Some(holder) => {
                 let holder = holder.meta();
                 Err(format!(
-                    "{address} belongs to the Service {}/{}: choose another address, or share it using the \
-                     annotation {}",
+                    "{address} belongs to the Service {}/{}: choose another address, or share this one by using the annotation {}",
                     holder.namespace, holder.name, SHARING_KEY[0]
                 ))
             }

@@ -136,10 +136,10 @@ fn a_wished_address_is_given_if_it_is_free() {
             status service/a Assigned IP 10.0.0.3
             status service/b Assigned IP 10.0.0.2
             status service/c Assigned IP 10.0.0.1
-            status service/d 10.0.0.2 belongs to the Service default/b: choose another address, or share it using the annotation metallb.io/allow-shared-ip
-            status service/e 10.0.9.1 is not in --load-balancer-addresses: choose one of 10.0.0.1-10.0.0.9, or add the address to that flag
+            status service/d 10.0.0.2 belongs to the Service default/b: choose another address, or share this one by using the annotation metallb.io/allow-shared-ip
+            status service/e 10.0.9.1 is not in --load-balancer-addresses: choose an address from 10.0.0.1-10.0.0.9, or add this address to the flag
             status service/f spec.loadBalancerIP: "web.example" is not an IP address
-            status service/g 10.0.0.5 is the address of node n1: choose another one
+            status service/g 10.0.0.5 is the address of node n1: choose a different address
         "#]],
     );
 }

@@ -110,7 +110,8 @@ pub fn plan(Snapshot { network, prefix, nodes, refusals }: &Snapshot) -> Vec<Act
                 break;
             }
             Err(all) => {
-                let message = format!("Node {} cannot be assigned a pod CIDR: {all} is exhausted", node.meta().name);
+                let message =
+                    format!("Node {} cannot be assigned a pod CIDR: the range {all} is exhausted", node.meta().name);
                 actions.push(Action::event(node.as_ref(), WARNING, "CIDRNotAvailable", message));
             }
         }
@@ -217,7 +218,7 @@ mod tests {
         check(
             plan(&snapshot("10.244.0.0/24", nodes)),
             expect![[r#"
-            event node/b Warning CIDRNotAvailable: Node b cannot be assigned a pod CIDR: 10.244.0.0/24 is exhausted
+            event node/b Warning CIDRNotAvailable: Node b cannot be assigned a pod CIDR: the range 10.244.0.0/24 is exhausted
         "#]],
         );
     }

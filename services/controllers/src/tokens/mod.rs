@@ -72,7 +72,7 @@ impl Controller for TokenSecrets {
             Ok(secret) => Some(Arc::new(secret)),
             Err(Error::NotFound(_)) => return,
             Err(error) => {
-                warn!(%error, "cannot read a token");
+                warn!(%error, "cannot read a service account token Secret");
                 None
             }
         };

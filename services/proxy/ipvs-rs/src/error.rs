@@ -39,7 +39,7 @@ pub enum Reason {
     NoService,
     #[error("the service has no such destination")]
     NoDestination,
-    #[error("the kernel has no module ip_vs_* for this scheduler or persistence engine")]
+    #[error("the kernel has no ip_vs_* module for this scheduler or persistence engine")]
     NoScheduler,
     #[error("there is no such network interface")]
     NoInterface,

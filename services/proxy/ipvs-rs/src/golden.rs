@@ -264,7 +264,7 @@ fn refusals_say_what_is_wrong() {
     }
     expect![[r#"
         cannot add the service 10.96.0.1:80 TCP (rr): it already exists
-        cannot add the service 10.96.0.9:80 TCP (nosuch): the kernel has no module ip_vs_* for this scheduler or persistence engine
+        cannot add the service 10.96.0.9:80 TCP (nosuch): the kernel has no ip_vs_* module for this scheduler or persistence engine
         cannot delete the service 10.96.0.1:80 TCP: there is no such service
     "#]]
     .assert_eq(&text);

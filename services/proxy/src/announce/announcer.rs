@@ -262,7 +262,7 @@ impl Announcing<'_> {
             let was_held = known.claim.is_held();
             known.claim.set_rank(rank, is_current, now);
             if was_held && !known.claim.is_held() {
-                info!(%address, "no longer announcing an address: another node was elected, or none can serve it");
+                info!(%address, "no longer announcing an address: another node was elected, or no node can serve it");
             } else if !was_held && known.claim.is_held() {
                 self.report_takeover(address);
             }
@@ -317,7 +317,7 @@ impl Announcing<'_> {
         let (Some(segment), Some(known)) = (&self.segment, self.addresses.get(&address)) else { return };
         let interface = &segment.interface().name;
         info!(%address, interface, "announcing an address");
-        let message = format!("Node {} is answering for {address} on {interface}", self.node_name);
+        let message = format!("Node {} is announcing {address} on {interface}", self.node_name);
         for service in &known.services {
             self.recorder.event(service.as_ref(), NORMAL, "AddressAnnounced", &message);
         }

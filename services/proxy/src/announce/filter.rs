@@ -44,10 +44,10 @@ impl Filter {
             let reason = format!("{error:#}");
             match self.rules {
                 Rules::DropArpReplies => {
-                    warn!(reason, "this node is also answering for other nodes' load balancer addresses")
+                    warn!(reason, "this node is also answering ARP requests for other nodes' load balancer addresses")
                 }
                 Rules::RefuseOtherPorts => {
-                    warn!(reason, "cannot reject connections to unused ports of load balancer addresses")
+                    warn!(reason, "cannot reject connections to unused ports on load balancer addresses")
                 }
             }
         }

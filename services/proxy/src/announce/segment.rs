@@ -54,7 +54,7 @@ impl Interface {
     /// # Errors
     /// Where no interface has the address, or its network has no address resolution.
     pub fn with_address(address: IpAddr) -> anyhow::Result<Self> {
-        let interfaces: Vec<_> = getifaddrs().context("cannot list interfaces")?.collect();
+        let interfaces: Vec<_> = getifaddrs().context("cannot list network interfaces")?.collect();
         let has_address = |found: &&nix::ifaddrs::InterfaceAddress| {
             let Some(found) = &found.address else { return false };
             let ipv4 = found.as_sockaddr_in().map(|found| IpAddr::V4(found.ip()));

@@ -159,7 +159,7 @@ fn hear(segment: &Segment, claim: &mut Claim, address: IpAddr, message: Message)
         Message::Claim(claimed, machine) if claimed == address && machine != mac => {
             let reaction = claim.hear_claim(machine, true, now);
             if reaction == Reaction::Yielded {
-                info!(%address, %machine, "another machine is answering for the virtual address");
+                info!(%address, %machine, "another machine is announcing the virtual address");
             }
         }
         _ => {}

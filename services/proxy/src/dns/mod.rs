@@ -135,8 +135,8 @@ fn bind<S>(
         io::ErrorKind::AddrInUse => bind(any),
         _ => Err(error),
     });
-    let socket = socket.with_context(|| format!("cannot listen on {wanted} for DNS"))?;
-    let port = local_address(&socket).context("cannot read the DNS server's port")?.port();
+    let socket = socket.with_context(|| format!("cannot listen on {wanted} for DNS queries"))?;
+    let port = local_address(&socket).context("cannot determine the DNS server's port")?.port();
     Ok((socket, SocketAddr::new(wanted.ip(), port)))
 }
 

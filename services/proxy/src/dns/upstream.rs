@@ -174,8 +174,8 @@ impl Upstream {
                 name_servers(&text).into_iter().filter(|server| !self.own.contains(server)).collect();
             let file = self.resolv_conf.display();
             match servers.is_empty() {
-                true => warn!(%file, "this node has no DNS resolver: pods can only resolve cluster names"),
-                false => info!(%file, ?servers, "forwarding external DNS names to the node's resolvers"),
+                true => warn!(%file, "this node has no DNS resolver: pods can resolve only cluster names"),
+                false => info!(%file, ?servers, "forwarding external DNS queries to the node's resolvers"),
             }
             configured.resolvers = Resolvers::of(&servers);
             configured.text = Some(text.clone());
@@ -204,7 +204,7 @@ impl Upstream {
         warn!(
             ?loops,
             file = %self.resolv_conf.display(),
-            "DNS forwarding loop: these resolvers forward to the cluster's DNS and are no longer used; configure different upstream servers for them"
+            "DNS forwarding loop: these resolvers forward queries back to the cluster's DNS server and will no longer be used; configure different upstream servers for them"
         );
         let mut configured = self.configured.lock();
         if configured.text.as_deref() == Some(text) {
@@ -341,7 +341,7 @@ fn name_servers(text: &str) -> Vec<SocketAddr> {
         let (key, server) = line.trim().split_once(char::is_whitespace)?;
         let server = server.split_whitespace().next().filter(|_| key == "nameserver")?;
         let found = server.parse().map(|ip: IpAddr| SocketAddr::new(ip, PORT)).or_else(|_| server.parse());
-        found.inspect_err(|_| warn!(server, "ignoring a name server that is not an IP address")).ok()
+        found.inspect_err(|_| warn!(server, "ignoring a nameserver entry that is not an IP address")).ok()
     };
     text.lines().filter_map(server).collect()
 }

@@ -67,7 +67,7 @@ impl AffinityEntries {
             let listing: Value = serde_json::from_slice(json).context("cannot parse nft's session affinity entries")?;
             let objects = listing["nftables"]
                 .as_array()
-                .context("cannot parse nft's session affinity entries: the key `nftables` is missing")?;
+                .context("cannot parse nft's session affinity entries: the `nftables` key is missing")?;
             for map in objects.iter().map(|object| &object["map"]).filter(|map| map["table"] == TABLE) {
                 let (name, elements) = (map["name"].as_str().unwrap_or_default(), map["elem"].as_array());
                 let of = |prefix| name.strip_prefix(prefix).and_then(client_maps::frontend);

@@ -18,7 +18,7 @@ use crate::{
 pub fn parse(json: &[u8]) -> anyhow::Result<ConnectionCounts> {
     let listing: Value = serde_json::from_slice(json).context("cannot parse nft's list of services")?;
     let objects =
-        listing["nftables"].as_array().context("cannot parse nft's list of services: the key `nftables` is missing")?;
+        listing["nftables"].as_array().context("cannot parse nft's list of services: the `nftables` key is missing")?;
     let elements = objects.iter().filter_map(|object| object["map"]["elem"].as_array()).flatten();
     elements
         .map(|element| entry(element).with_context(|| format!("cannot parse the service entry {element}")))

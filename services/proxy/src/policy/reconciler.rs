@@ -152,7 +152,7 @@ impl Enforcer {
                     "All pod traffic on this node is allowed: network policies require nftables (Debian: apt-get install nftables): {reason}"
                 ),
             ),
-            Err(error) => debug!(%error, "cannot get the Node to record an event"),
+            Err(error) => debug!(%error, "cannot get the Node object to record an event"),
         }
     }
 }

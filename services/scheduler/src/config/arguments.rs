@@ -210,8 +210,7 @@ impl Arguments<'_> {
         let min = args.min_candidate_nodes_absolute;
         let min = self.number("minCandidateNodesAbsolute", min, 100, 0, i64::from(i32::MAX))?;
         if share == 0 && min == 0 {
-            let why =
-                "this field and minCandidateNodesPercentage are both 0, so no node could be chosen: raise one of them";
+            let why = "this field and minCandidateNodesPercentage are both 0, so no node can be selected: increase one of the values";
             return Err(self.wrong("minCandidateNodesAbsolute", why));
         }
         (profile.preemption_nodes_percentage, profile.preemption_nodes_min) = (share as usize, min as usize);
@@ -248,11 +247,13 @@ impl Arguments<'_> {
         let chosen = match (strategy.r#type.as_deref(), shape) {
             (Some("RequestedToCapacityRatio"), Some(shape)) => self.shape(&format!("{field}.shape"), &shape)?,
             (Some("RequestedToCapacityRatio"), None) => return Err(self.wrong(field, "a shape is required")),
-            (_, Some(_)) => return Err(self.wrong(field, "is only valid for type RequestedToCapacityRatio")),
+            (_, Some(_)) => return Err(self.wrong(field, "this field is valid only for type RequestedToCapacityRatio")),
             (None | Some("LeastAllocated"), None) => ScoringStrategy::LeastAllocated,
             (Some("MostAllocated"), None) => ScoringStrategy::MostAllocated,
             (Some(other), None) => {
-                let why = format!("{other:?} must be LeastAllocated, MostAllocated or RequestedToCapacityRatio");
+                let why = format!(
+                    "invalid value {other:?}; must be LeastAllocated, MostAllocated or RequestedToCapacityRatio"
+                );
                 return Err(self.wrong("scoringStrategy.type", why));
             }
         };
@@ -285,7 +286,9 @@ impl Arguments<'_> {
         let is_list = match args.defaulting_type.as_deref() {
             None | Some("System") => false,
             Some("List") => true,
-            Some(other) => return Err(self.wrong("defaultingType", format!("{other:?} must be System or List"))),
+            Some(other) => {
+                return Err(self.wrong("defaultingType", format!("invalid value {other:?}; must be System or List")));
+            }
         };
         if !is_list && !args.default_constraints.is_empty() {
             return Err(self.wrong("defaultConstraints", "requires `defaultingType: List`"));
@@ -334,7 +337,7 @@ impl Arguments<'_> {
     /// Reads fields of the core API as those of a pod, which has them too.
     fn pod(&self, field: &str, spec: &Value) -> Result<Pod> {
         let message = schema().resource("", "pods").map(|resource| resource.message);
-        let message = message.ok_or_else(|| self.wrong(field, "the schema does not define pods"))?;
+        let message = message.ok_or_else(|| self.wrong(field, "the schema does not define the Pod type"))?;
         let decoded = value_to_proto(message, &json!({ "spec": spec })).map_err(|error| self.wrong(field, error))?;
         if let Some(issue) = decoded.issues.first() {
             return Err(self.wrong(field, format!("unknown field {:?}", issue.name)));

@@ -120,10 +120,10 @@ impl Configuration {
         let initial = seconds(fields.pod_initial_backoff_seconds, default.initial);
         let max = seconds(fields.pod_max_backoff_seconds, default.max);
         if initial <= 0 {
-            return Err(file.wrong("podInitialBackoffSeconds", format!("{initial} must be greater than 0")));
+            return Err(file.wrong("podInitialBackoffSeconds", format!("must be greater than 0, but is {initial}")));
         }
         if max < initial {
-            let why = format!("{max} must not be less than podInitialBackoffSeconds ({initial})");
+            let why = format!("must not be less than podInitialBackoffSeconds ({initial}), but is {max}");
             return Err(file.wrong("podMaxBackoffSeconds", why));
         }
         let duration = |seconds: i64| Duration::from_secs(seconds.unsigned_abs());

@@ -95,7 +95,7 @@ pub fn apply(file: &ConfigurationFile, path: &str, value: &Value, profile: &mut 
         };
         let is_part = |plugin: &Plugin| has_point(*plugin) && is_used(*plugin) && !has.contains_key(plugin);
         if let Some(part) = Plugin::ALL.into_iter().find(is_part).filter(|part| set.disables(*part)) {
-            let why = format!("{} cannot be partly disabled: also disable it in {whole}", part.name());
+            let why = format!("{} cannot be partially disabled: also disable it in {whole}", part.name());
             return Err(file.wrong(&format!("{path}.{name}"), why));
         }
     }
@@ -128,7 +128,11 @@ fn check(file: &ConfigurationFile, path: &str, point: &str, set: &PluginSet, has
             let is_enabled = list == "enabled";
             match Plugin::named(&entry.name) {
                 Some(plugin) if !is_enabled || has_point(plugin) => {}
-                Some(_) => return Err(file.wrong(&path, format!("{} does not implement {point}", entry.name))),
+                Some(_) => {
+                    return Err(
+                        file.wrong(&path, format!("{} does not implement the {point} extension point", entry.name))
+                    );
+                }
                 None if !is_enabled && (entry.name == ALL || MISSING.contains(&entry.name.as_str())) => {}
                 None => {
                     let names: Vec<&str> = Plugin::ALL.iter().map(|plugin| plugin.name()).collect();
@@ -137,7 +141,7 @@ fn check(file: &ConfigurationFile, path: &str, point: &str, set: &PluginSet, has
                 }
             }
             if entry.weight.is_some_and(|weight| !(0..=i64::from(i32::MAX)).contains(&weight)) {
-                return Err(file.wrong(&path, "the weight is negative or too high"));
+                return Err(file.wrong(&path, "the weight is negative or too large"));
             }
             if entries[..at].iter().any(|other| other.name == entry.name) {
                 return Err(file.wrong(&path, format!("{} is listed twice", entry.name)));

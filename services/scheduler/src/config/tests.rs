@@ -142,7 +142,9 @@ fn what_is_wrong_is_named_with_its_position() {
     );
     refused(
         "profiles:\n- plugins: {score: {enabled: [{name: NodeName}]}}",
-        expect!["s.yaml:4:31: profiles[0].plugins.score.enabled[0]: NodeName does not implement score"],
+        expect![
+            "s.yaml:4:31: profiles[0].plugins.score.enabled[0]: NodeName does not implement the score extension point"
+        ],
     );
     refused(
         "profiles:\n- plugins: {bind: {disabled: [{name: '*'}]}}",
@@ -153,7 +155,7 @@ fn what_is_wrong_is_named_with_its_position() {
     refused(
         "profiles:\n- plugins: {preFilter: {disabled: [{name: NodePorts}]}}",
         expect![
-            "s.yaml:4:13: profiles[0].plugins.preFilter: NodePorts cannot be partly disabled: also disable it in filter"
+            "s.yaml:4:13: profiles[0].plugins.preFilter: NodePorts cannot be partially disabled: also disable it in filter"
         ],
     );
     refused(
@@ -170,7 +172,7 @@ fn what_is_wrong_is_named_with_its_position() {
     );
     refused(
         "podInitialBackoffSeconds: 20",
-        expect!["s.yaml:1:1: podMaxBackoffSeconds: 10 must not be less than podInitialBackoffSeconds (20)"],
+        expect!["s.yaml:1:1: podMaxBackoffSeconds: must not be less than podInitialBackoffSeconds (20), but is 10"],
     );
     refused(
         "extenders: [{urlPrefix: 'http://a'}]",
@@ -184,7 +186,7 @@ fn what_is_wrong_is_named_with_its_position() {
     refused(
         &args("NodeResourcesFit", "{scoringStrategy: {type: Best}}"),
         expect![[
-            r#"s.yaml:6:30: profiles[0].pluginConfig[0].args.scoringStrategy.type: "Best" must be LeastAllocated, MostAllocated or RequestedToCapacityRatio"#
+            r#"s.yaml:6:30: profiles[0].pluginConfig[0].args.scoringStrategy.type: invalid value "Best"; must be LeastAllocated, MostAllocated or RequestedToCapacityRatio"#
         ]],
     );
     refused(

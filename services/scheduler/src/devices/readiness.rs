@@ -24,7 +24,7 @@ impl Readiness {
             };
             if let Some(failure) = result.binding_failure_conditions.iter().find(|name| is_true(name)) {
                 return Self::Failed(format!(
-                    "device {} of {} has the condition {failure}",
+                    "device {} managed by driver {} has the condition {failure}",
                     result.device, result.driver
                 ));
             }

@@ -139,7 +139,7 @@ mod tests {
         assert!(refused("n1=http://a:1,n2=http://a:1").contains("twice"));
         assert!(refused("").contains("does not list any member"));
         let three = Cluster::parse(THREE, "t").unwrap();
-        assert!(three.check_member("n4", &[]).unwrap_err().to_string().contains("has n1, n2, n3"));
+        assert!(three.check_member("n4", &[]).unwrap_err().to_string().contains("lists only n1, n2, n3"));
         let moved = three.check_member("n1", &["http://127.0.0.1:9".to_owned()]).unwrap_err().to_string();
         assert!(moved.contains("they must match"), "{moved}");
         three.check_member("n1", &["http://127.0.0.1:1/".to_owned()]).unwrap();

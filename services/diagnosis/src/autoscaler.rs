@@ -90,13 +90,16 @@ fn without_metrics(
 ) -> Cause {
     if reason == reason::SCALING_DISABLED {
         return Cause::new(format!("{object} is inactive because {target} is scaled to 0."))
-            .run("Scale it up to one replica", format!("stay scale {} --replicas=1", argument(target)));
+            .run("Scale the workload up to one replica", format!("stay scale {} --replicas=1", argument(target)));
     }
     if reason == reason::AMBIGUOUS_SELECTOR {
         return Cause::new(format!(
             "{object} is inactive because another HorizontalPodAutoscaler scales the same pods."
         ))
-        .run("List the autoscalers and delete one of the two", format!("stay get hpa -n {}", object.namespace));
+        .run(
+            "List the autoscalers and delete one of the two that conflict",
+            format!("stay get hpa -n {}", object.namespace),
+        );
     }
     let pods = pods_of(snapshot, target);
     if let Some((container, resource)) =
@@ -124,8 +127,8 @@ fn without_metrics(
     }
     if needs_adapter {
         return Cause::new(format!("{object} uses a metric that no adapter serves: {}.", quoted(message)))
-            .advise("Install an adapter for it, such as prometheus-adapter or KEDA")
-            .advise("Or scale on CPU or memory, which need no adapter");
+            .advise("Install an adapter for the metric, such as prometheus-adapter or KEDA")
+            .advise("Or scale on CPU or memory usage, which does not require an adapter");
     }
     Cause::new(format!("{object} cannot compute the replica count: {}.", quoted(message)))
         .run("Check that metrics are available", format!("stay top pods -n {}", object.namespace))

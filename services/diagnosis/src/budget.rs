@@ -35,8 +35,9 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
             .run("Correct spec.selector", format!("stay edit {}", argument(&object))),
         );
     }
-    let finding =
-        format!("does not allow evictions: {healthy} of {expected} pods are healthy, and the minimum is {desired}");
+    let finding = format!(
+        "does not allow evictions: {healthy} of {expected} pods are healthy, and the required minimum is {desired}"
+    );
     steps.problem(object.clone(), finding);
     let pods = snapshot.list::<Pod>(&budget.meta().namespace).unwrap_or_default();
     let covered: Vec<&Arc<Pod>> = pods.into_iter().filter(|pod| covers(budget, pod)).collect();

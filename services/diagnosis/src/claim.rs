@@ -114,7 +114,7 @@ fn named_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, volume: &str
 fn release(volume: &PersistentVolume, text: String) -> Cause {
     let patch = r#"'{"spec":{"claimRef":null}}'"#;
     Cause::new(text).run(
-        "If that claim no longer exists and others are allowed to access its data, release the volume",
+        "If that claim no longer exists and its data can safely be shared, release the volume",
         format!("stay patch pv/{} --type=merge -p {patch}", volume.meta().name),
     )
 }
@@ -144,7 +144,7 @@ fn no_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Ste
         let (reference, volume) = (ObjectRef::of(&***volume), &volume.meta().name);
         steps.problem(reference, format!("is available but does not match: {why}"));
         return Cause::new(format!(
-            "The claim {name:?} has no volume: {volume:?} is available but does not match: {why}."
+            "The claim {name:?} has no volume. The volume {volume:?} is available but does not match: {why}."
         ))
         .advise("Create a matching PersistentVolume, or recreate the claim with a smaller request");
     }
@@ -217,7 +217,7 @@ fn by_event(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Step
         "The claim {name:?} is waiting for the provisioner {provisioner}, which has not created its volume."
     ))
     .advise("Check that the provisioner's pods are running, and read their logs")
-    .advise("If it is not installed, recreate the claim with another StorageClass")
+    .advise("If the provisioner is not installed, recreate the claim with another StorageClass")
 }
 
 /// Why a volume is not in use.
@@ -228,7 +228,7 @@ pub fn explain_volume(_: &Snapshot, volume: &PersistentVolume, steps: &mut Steps
     match phase(volume) {
         phase::volume::RELEASED => {
             steps.problem(object, format!("its claim {owner} was deleted, and its data was kept"));
-            let text = "and the volume's reclaim policy keeps the data, so no other claim can use the volume";
+            let text = "but the reclaim policy retained its data, so no other claim can use the volume";
             Some(release(volume, format!("The claim {owner} that used the volume {name:?} was deleted, {text}.")))
         }
         phase::volume::FAILED => {

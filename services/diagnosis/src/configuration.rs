@@ -64,7 +64,8 @@ fn check<K: Stored>(
     let Reference { name, keys, field, user, .. } = reference;
     let (namespace, kind) = (&pod.meta().namespace, K::KIND);
     let word = if reference.is_secret { "secret generic" } else { "configmap" };
-    let optional = format!("Or start without it: set {} to true", remedies::field(pod, &format!("{field}.optional")));
+    let optional =
+        format!("Or start the pod without it: set {} to true", remedies::field(pod, &format!("{field}.optional")));
     match snapshot.get::<K>(namespace, name) {
         Found::Unknown => None,
         Found::Absent => {

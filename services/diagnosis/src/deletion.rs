@@ -56,7 +56,7 @@ pub fn of_pod(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
             let why = warning.map_or_else(String::new, |event| format!(": {}", quoted(&event.message)));
             Cause::new(format!("{name} has not stopped the containers of {object}{why}."))
                 .run("On the node, read the kubelet's log", "journalctl -u 'forestay-*' -n 50")
-                .run("If you are sure that they have stopped, force-delete the pod", force)
+                .run("If you are sure that the containers have stopped, force-delete the pod", force)
         }
     }
 }

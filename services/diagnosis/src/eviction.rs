@@ -46,7 +46,7 @@ fn shortage(pod: &Pod, resource: &str) -> Option<Cause> {
     let (object, node) = (ObjectRef::of(pod), &spec(pod).node_name);
     let request = remedies::set(
         pod,
-        "Set resource requests that match its usage",
+        "Set resource requests that match the pod's usage",
         "resources",
         &format!("--requests={resource}=AMOUNT"),
     );

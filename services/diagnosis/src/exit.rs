@@ -102,7 +102,7 @@ fn out_of_memory(pod: &Pod, container: &Container) -> Cause {
         ))
         .with([remedies::set(
             pod,
-            "Set a memory request that matches its usage",
+            "Set a memory request that matches the container's usage",
             "resources",
             &format!("-c {name} --requests=memory=AMOUNT"),
         )])

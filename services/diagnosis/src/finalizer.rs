@@ -166,7 +166,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
         .map(str::to_lowercase)
         .filter(|word| word.len() > 2 && !COMMON_WORDS.contains(&word.as_str()))
         .collect();
-    let by = if manager.is_empty() { String::new() } else { format!(", set by {manager:?}") };
+    let by = if manager.is_empty() { String::new() } else { format!(" (set by {manager:?})") };
     let remove = "If the controller was uninstalled and has left nothing behind, remove the finalizers";
     let Some(pods) = snapshot.list::<Pod>("") else {
         return Cause::new(format!(
@@ -191,7 +191,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
                 "{object} will remain until its finalizer {finalizer:?} is removed, probably by {program}."
             ))
             .run("See what it is waiting for", format!("stay logs {}", argument(&program)))
-            .run("If it can no longer clean up, remove the finalizers", without_finalizers(object))
+            .run("If the controller can no longer clean up, remove the finalizers", without_finalizers(object))
         }
         (None, Some(program)) => {
             let program = ObjectRef::of(&***program);
@@ -199,7 +199,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
             Cause::new(format!(
                 "{object} still exists because {program}, which probably removes its finalizer {finalizer:?}, is not ready."
             ))
-            .run("Find out why it is not ready", format!("stay why {}", argument(&program)))
+            .run("Find out why the controller is not ready", format!("stay why {}", argument(&program)))
         }
         (None, None) => Cause::new(format!(
             "{object} still exists because the controller responsible for its finalizer {finalizer:?}{by} seems to \

@@ -56,7 +56,7 @@ impl ShownChange {
             Operation::Unknown => "this record cannot be decrypted",
             _ if change.too_large => "the change was too large to store",
             _ if is_withheld => "the values of Secrets are not kept",
-            _ if change.terminating => "the object was already deleted but was still terminating",
+            _ if change.terminating => "the object had already been deleted but was still terminating",
             _ => "",
         };
         let kind = if change.kind.is_empty() { resource } else { change.kind.clone() };

@@ -23,14 +23,14 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
     let (image, name) = (&container.image, &container.name);
     let (registry, node) = (registry(image), &objects::pod::spec(pod).node_name);
     let cause = |why: String| Cause::new(format!("Container {name:?} of {} cannot start: {why}.", ObjectRef::of(pod)));
-    let not_pulled = |why: String| cause(format!("its image {image:?} cannot be pulled, because {why}"));
+    let not_pulled = |why: String| cause(format!("its image {image:?} cannot be pulled because {why}"));
     let other_image = |text: &str| remedies::set(pod, text, "image", &format!("{name}=IMAGE"));
 
     if reason == reason::ERR_IMAGE_NEVER_PULL {
         let field = remedies::field(pod, &format!("containers[{name}].imagePullPolicy"));
         return cause(format!("{node} does not have the image {image:?}, and imagePullPolicy is Never"))
             .run("Copy the image to the nodes", "stay image import ARCHIVE")
-            .advise(format!("Or allow pulling it: set {field} to IfNotPresent"));
+            .advise(format!("Or allow the image to be pulled: set {field} to IfNotPresent"));
     }
     let error =
         if reason == reason::INVALID_IMAGE_NAME { Some(PullError::InvalidName) } else { PullError::of(message) };
@@ -64,7 +64,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
              on the node"
         )),
         Some(PullError::DiskFull) => not_pulled(format!("the disk on {node} is full"))
-            .run("See how much space its images use", format!("stay image list --node={node}"))
+            .run("See how much space the node's images use", format!("stay image list --node={node}"))
             .advise("Free up disk space on the node, or give it a larger disk"),
         Some(PullError::UnknownHost) => not_pulled(format!("{node} cannot resolve the registry name {registry}"))
             .with([other_image("Correct the image name if it is wrong")])
@@ -87,13 +87,15 @@ fn refused(snapshot: &Snapshot, pod: &Pod, container: &Container, registry: &str
     );
     let secrets = &objects::pod::spec(pod).image_pull_secrets;
     if secrets.is_empty() {
-        return Cause::new(format!("{start}. It is private or does not exist, and the pod has no imagePullSecrets."))
-            .with(credentials(pod, registry, "If the image is private, store the registry credentials"));
+        return Cause::new(format!(
+            "{start}. The image is private or does not exist, and the pod has no imagePullSecrets."
+        ))
+        .with(credentials(pod, registry, "If the image is private, store the registry credentials"));
     }
     let missing = secrets.iter().find(|secret| snapshot.get::<Secret>(namespace, &secret.name).is_absent());
     if let Some(missing) = missing {
         let name = &missing.name;
-        return Cause::new(format!("{start}, because the Secret {name:?} with the credentials does not exist."))
+        return Cause::new(format!("{start} because the image pull Secret {name:?} does not exist."))
             .run("Create it", create_secret(name, namespace, registry));
     }
     let names: Vec<&str> = secrets.iter().map(|secret| secret.name.as_str()).collect();

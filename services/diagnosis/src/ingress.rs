@@ -52,7 +52,7 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
     };
     if let Some(class) = class {
         let controller = class.spec.as_ref().map_or("", |spec| &spec.controller);
-        steps.problem(object.clone(), "its Services are working, but it has no address");
+        steps.problem(object.clone(), "has no address, although its Services are working");
         steps.problem(ObjectRef::of(&***class), format!("belongs to the controller {controller}"));
         return Some(
             Cause::new(format!("{object} has no address: the Ingress controller {controller} has not reported one."))

@@ -57,7 +57,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps)
     let cause = Cause::new(format!("{node} cannot mount a volume for {object}: {why}."));
     match lacks_driver(snapshot, pod) {
         true => cause.run(
-            "Check that the driver is running on this node",
+            "Check that the volume driver is running on this node",
             format!("stay get pods -A -o wide --field-selector=spec.nodeName={node}"),
         ),
         false => cause.advise(format!(

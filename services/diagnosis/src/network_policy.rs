@@ -59,7 +59,7 @@ pub fn explain(
     steps.problem(first, format!("allows only these sources on port {port}, but none of them exists: {shown}"));
     Some(
         Cause::new(format!(
-            "The NetworkPolicy {names} lets only {shown} connect to port {port} on the pods behind {service}, but none exist."
+            "The NetworkPolicy {names} allows only {shown} to connect to port {port} on the pods behind {service}, but no such pods exist."
         ))
         .run("Correct the labels in spec.ingress[].from", edit)
         .advise("Or add these labels to the client pods"),

@@ -142,7 +142,7 @@ pub fn restore_elsewhere(snapshot: &Snapshot, claims: &str) -> Remedy {
     nodes.sort_by_key(|node| node.spec.as_ref().is_some_and(|spec| spec.unschedulable || !spec.taints.is_empty()));
     let spare = nodes.first().map_or("NODE", |node| &node.meta().name);
     Remedy {
-        text: "If the machine is permanently lost, run this on a master to restore the last backup on another node"
+        text: "If the machine is permanently lost, run this on a master to restore the latest backup on another node"
             .into(),
         command: format!("forestay restore --to-time now --claims {claims} --to-node {spare}"),
     }
@@ -164,7 +164,7 @@ fn pressure(name: &str, conditions: &[NodeCondition], object: &ObjectRef, steps:
     steps.evidence(find(conditions, kind).map_or("", |condition| &condition.message));
     Some(
         Cause::new(format!("{name} is low on {what}: it is rejecting new pods and evicting existing ones."))
-            .run("See what is using it", see)
+            .run("See what is using this resource", see)
             .advise("Set accurate resource requests, or add capacity to the node"),
     )
 }
@@ -189,12 +189,12 @@ fn cordoned(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Cause
     let Some((pod, budget)) = blocked else {
         return Some(
             Cause::new(format!("{name} is cordoned: its pods keep running, but no new pods are scheduled on it."))
-                .run("Allow new pods again", format!("stay uncordon {name}"))
+                .run("Make the node schedulable again", format!("stay uncordon {name}"))
                 .run("Or move its pods to other nodes", format!("stay drain {name} --ignore-daemonsets")),
         );
     };
     let pod = ObjectRef::of(&**pod);
     steps.problem(pod.clone(), "cannot be evicted right now");
     let cause = budget::explain(snapshot, budget, steps)?;
-    Some(cause.after(format!("{name} cannot be drained, because {pod} cannot be evicted.")))
+    Some(cause.after(format!("{name} cannot be drained because {pod} cannot be evicted.")))
 }

@@ -46,7 +46,7 @@ pub fn explain(snapshot: &Snapshot, found: &DynamicObject, steps: &mut Steps) ->
     }
     let events = snapshot.events(&found.kind, &meta.namespace, &meta.name, &meta.uid);
     if let Some(warning) = events.first().filter(|event| event.r#type == WARNING) {
-        steps.problem(object.clone(), format!("its last event is a warning: {}", warning.reason));
+        steps.problem(object.clone(), format!("its latest event is a warning: {}", warning.reason));
         steps.evidence(&warning.message);
         return Some(Cause::new(format!("{object} has a problem: {}.", quoted(&warning.message))));
     }

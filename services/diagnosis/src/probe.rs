@@ -91,9 +91,11 @@ pub fn not_alive(snapshot: &Snapshot, pod: &Pod, container: &Container, kind: Pr
     let why = why.map_or_else(String::new, |why| format!(": {why}"));
     let field = remedies::field(pod, &format!("containers[{name}].{kind}Probe"));
     let advice = match is_startup {
-        true => format!("If it needs longer to start, raise failureThreshold in {field}"),
+        true => format!("If the application needs more time to start, raise failureThreshold in {field}"),
         false => {
-            format!("If it starts slowly, add a startupProbe; if it responds slowly, raise timeoutSeconds in {field}")
+            format!(
+                "If the application starts slowly, add a startupProbe; if it responds slowly, raise timeoutSeconds in {field}"
+            )
         }
     };
     Cause::new(format!(

@@ -116,7 +116,7 @@ fn by_event(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) ->
     let event = snapshot.warning(pod, &[reason::FAILED_SCHEDULING]).filter(|event| event.message == message);
     let (unfit, nodes) = event.and_then(EventCause::of).and_then(recorded).unwrap_or_default();
     if unfit.is_empty() {
-        steps.problem(object.clone(), "is not scheduled yet");
+        steps.problem(object.clone(), "has not been scheduled yet");
         steps.evidence(message);
         let why = if message.is_empty() { "the scheduler has not processed it yet".into() } else { quoted(message) };
         return Cause::new(format!("{object} is not scheduled: {why}."));
@@ -158,13 +158,13 @@ fn fits(snapshot: &Snapshot, pod: &Pod, node: &str, steps: &mut Steps) -> Cause 
     let object = ObjectRef::of(pod);
     let created = pod.meta().creation_timestamp.as_ref().map_or(snapshot.now, |time| time.seconds);
     let waited = snapshot.now - created;
-    steps.problem(object.clone(), format!("is not scheduled yet, but fits on {node}"));
+    steps.problem(object.clone(), format!("has not been scheduled yet, but fits on {node}"));
     if waited < BIND_SECONDS_MAX {
         return Cause::normal(format!("{object} is about to be scheduled."));
     }
     let waited = span(waited);
     Cause::new(format!(
-        "{object} has been unscheduled for {waited}, although it fits on {node}: the scheduler is not running, or \
+        "{object} has been unscheduled for {waited}, although it fits on {node}. Either the scheduler is not running, or \
          {node} has only just gained capacity."
     ))
     .run("Check the masters", "stay doctor")
@@ -181,7 +181,7 @@ pub fn of_claims(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Ca
                 if claim::waits_for_consumer(snapshot, found) {
                     continue;
                 }
-                steps.problem(ObjectRef::of(pod), format!("is waiting for the volume for its claim {:?}", used.claim));
+                steps.problem(ObjectRef::of(pod), format!("is waiting for a volume for its claim {:?}", used.claim));
                 return claim::explain(snapshot, found, steps);
             }
             _ => {}

@@ -119,7 +119,7 @@ fn is_api(object: &ObjectRef) -> bool {
 
 fn external_name(object: &ObjectRef, name: &str, steps: &mut Steps) -> Option<Cause> {
     if name.parse::<std::net::IpAddr>().is_ok() {
-        steps.problem(object.clone(), format!("its externalName is the address {name}"));
+        steps.problem(object.clone(), format!("its externalName is the IP address {name}"));
         return Some(
             Cause::new(format!(
                 "{object} does not resolve: externalName must be a DNS name, but {name} is an IP address."
@@ -187,8 +187,8 @@ fn endpoints(
     };
     let unready = match selected.len() - ready.len() {
         0 => String::new(),
-        1 => "; 1 more pod is not ready and does not receive traffic".to_owned(),
-        unready => format!("; {unready} more pods are not ready and do not receive traffic"),
+        1 => "; 1 more pod is not ready and is not receiving traffic".to_owned(),
+        unready => format!("; {unready} more pods are not ready and are not receiving traffic"),
     };
     steps.ok(ObjectRef::of(&***slice), format!("nodes forward to {}{unready}", listed(&addresses)));
     None

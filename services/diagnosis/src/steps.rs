@@ -122,7 +122,7 @@ impl Cause {
     /// The cause lies in something that the user may not read.
     pub fn unreadable(object: &ObjectRef, what: &str) -> Self {
         Self::new(format!("Cannot diagnose {object}: you do not have permission to read its {what}."))
-            .advise(format!("Request permission to read {what}, or ask someone who has it"))
+            .advise(format!("Request permission to read {what}, or ask someone who has that permission"))
     }
 
     /// Puts a sentence before the cause.

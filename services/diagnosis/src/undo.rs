@@ -107,8 +107,10 @@ pub async fn carry_out(
             Err(error) if revisions.is_empty() => return Err(error),
             Err(error) => {
                 let mut status = error.status().clone();
-                status.message =
-                    format!("the undo was only partly applied (recorded as changes {revisions:?}): {}", status.message);
+                status.message = format!(
+                    "the undo was only partially applied (recorded as changes {revisions:?}): {}",
+                    status.message
+                );
                 return Err(Error::from_status(status));
             }
         }

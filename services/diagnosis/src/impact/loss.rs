@@ -113,11 +113,11 @@ fn note_control_plane(trial: &mut Trial<'_>, lost: &[String]) {
     let then = match has_majority {
         true => "",
         false => {
-            ". Unless masters that are not nodes form a majority, the API would stop and no pods would be replaced"
+            ". Unless masters that are not nodes form a majority, the API would become unavailable and no pods would be replaced"
         }
     };
     for one in masters.into_iter().filter(|one| is_lost(one)) {
-        let finding = format!("is part of the control plane, which would keep {left} of {all} nodes{then}");
+        let finding = format!("is part of the control plane, which would be left with {left} of {all} nodes{then}");
         trial.add(ObjectRef::of(&**one), !has_majority, finding);
     }
 }

@@ -102,7 +102,7 @@ impl fmt::Display for Impact {
             write!(out, "{} would be deleted. ", counted(self.deleted.len(), "object"))?;
         }
         match (self.replacements.len(), self.unplaced()) {
-            (0, _) if self.unreadable.is_empty() => write!(out, "No pod would be replaced. ")?,
+            (0, _) if self.unreadable.is_empty() => write!(out, "No pods would be replaced. ")?,
             (0, _) => {}
             (all, 0) => write!(out, "{} would be replaced. ", counted(all, "pod"))?,
             (all, unplaced) => write!(out, "{unplaced} of {all} replacements would not run. ")?,

@@ -76,9 +76,10 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
             format!("{nodes} {have} reached the pod limit"),
             vec![advice("Add a node, or raise the kubelet's --max-pods")],
         ),
-        Reason::Unschedulable => {
-            (format!("{nodes} {are} cordoned"), vec![command("Allow new pods again", format!("stay uncordon {node}"))])
-        }
+        Reason::Unschedulable => (
+            format!("{nodes} {are} cordoned"),
+            vec![command("Make the node schedulable again", format!("stay uncordon {node}"))],
+        ),
         Reason::NodeAffinity => affinity(snapshot, pod, &nodes, is_one),
         Reason::HostPorts => ports(snapshot, pod, unfit, &nodes),
         Reason::PodAffinity => {
@@ -129,12 +130,13 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
                 "Make room for the pod on a node that can use the devices, or delete the other pods that use the claim",
             )],
         ),
-        Reason::DiskConflict => {
-            (format!("another pod on {nodes} uses its disk"), vec![advice("Delete the other pod, or use another disk")])
-        }
+        Reason::DiskConflict => (
+            format!("another pod on {nodes} is using its disk"),
+            vec![advice("Delete the other pod, or use another disk")],
+        ),
         Reason::TopologySpread | Reason::MissingTopologyLabel => spread(pod, &nodes, &reason),
         Reason::ClaimInUse => (
-            "another pod uses its claim, and the access mode ReadWriteOncePod allows only one".to_owned(),
+            "another pod is using its claim, and the access mode ReadWriteOncePod allows only one pod".to_owned(),
             vec![advice("Delete the other pod, or use the access mode ReadWriteOnce")],
         ),
         _ => as_said(),
@@ -205,7 +207,7 @@ fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str,
         taint::DISK_PRESSURE => return (format!("{nodes} {is} low on disk space"), see()),
         taint::PID_PRESSURE => return (format!("{nodes} {is} low on process IDs"), see()),
         taint::UNSCHEDULABLE => {
-            let uncordon = command("Allow new pods again", format!("stay uncordon {node}"));
+            let uncordon = command("Make the node schedulable again", format!("stay uncordon {node}"));
             return (format!("{nodes} {is} cordoned"), vec![uncordon]);
         }
         _ => {}
@@ -240,7 +242,7 @@ fn affinity(snapshot: &Snapshot, pod: &Pod, nodes: &str, is_one: bool) -> Judgem
             _ => {
                 let wanted: Vec<String> = selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
                 let lack = if is_one { "lacks" } else { "lack" };
-                format!("{nodes} {lack} the labels required by its nodeSelector, {}", wanted.join(","))
+                format!("{nodes} {lack} the labels required by its nodeSelector ({})", wanted.join(","))
             }
         };
         let label = command("Label the intended node", format!("stay label node NODE {key}={value}"));
@@ -302,7 +304,7 @@ fn spread(pod: &Pod, nodes: &str, reason: &Reason<'_>) -> Judgement {
     }
     let skew = required.iter().map(|one| one.max_skew).min().unwrap_or(1);
     (
-        format!("on {nodes} its pods would be spread too unevenly over {keys}: maxSkew is {skew}"),
+        format!("placing it on {nodes} would spread the pods too unevenly across {keys} (maxSkew is {skew})"),
         vec![
             advice(format!("Add nodes to the topology domain with the fewest pods, or raise maxSkew in {field}")),
             prefer,

@@ -60,7 +60,7 @@ pub fn explain(
         steps.evidence(why);
         steps.problem(policy.clone(), "does not allow the connection");
         return Some(
-            Cause::new(format!("The NetworkPolicy {} does not let {from} connect to {object}.", policy.name))
+            Cause::new(format!("The NetworkPolicy {} does not allow {from} to connect to {object}.", policy.name))
                 .run("Allow the connection", format!("stay edit {}", argument(&policy))),
         );
     }
@@ -90,7 +90,7 @@ fn broken(
         steps.evidence(why);
         return Some(
             Cause::new(format!(
-                "{node} is not forwarding connections to {object}: {from} can reach its pods, but not its address."
+                "{node} is not forwarding connections to {object}: {from} can reach the Service's pods, but not its address."
             ))
             .run(format!("On {node}, see why its Service rules are not being applied"), LOG)
             .run("Check the masters and nodes", "stay doctor"),
@@ -106,7 +106,7 @@ fn broken(
         .run(format!("On {node}, look for rules that drop forwarded packets"), "nft list ruleset")
     } else {
         Cause::new(format!(
-            "{from} on {node} cannot reach {to}, which accepts connections on {there}: packets between these nodes are \
+            "{from} on {node} cannot reach {to}, which accepts connections on {there}. Packets between these nodes are \
              being lost."
         ))
         .run("Check the network between the nodes", "stay doctor")

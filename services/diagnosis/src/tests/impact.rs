@@ -74,7 +74,7 @@ fn a_drain_moves_what_has_a_controller_and_leaves_daemons() {
         &cluster(&pods, WEB),
         &drain("n2"),
         expect![[r#"
-        No pod would be replaced. Nothing was changed.
+        No pods would be replaced. Nothing was changed.
     "#]],
     );
 }
@@ -110,7 +110,7 @@ fn a_budget_lets_the_next_pod_go_once_a_replacement_runs() {
         ! poddisruptionbudget/one in shop: blocks the eviction of web-1, web-2, so the drain would not finish: a pod covered by multiple budgets cannot be evicted
         ! poddisruptionbudget/two in shop: blocks the eviction of web-1, web-2, so the drain would not finish: a pod covered by multiple budgets cannot be evicted
 
-        No pod would be replaced. Nothing was changed.
+        No pods would be replaced. Nothing was changed.
     "#]],
     );
 }
@@ -162,7 +162,7 @@ PersistentVolume/one:
         &loss(&["n1"]),
         expect![[r#"
           replicaset/web in shop: 1 pod would start on n2
-        ! node/n1: is part of the control plane, which would keep 0 of 1 nodes. Unless masters that are not nodes form a majority, the API would stop and no pods would be replaced
+        ! node/n1: is part of the control plane, which would be left with 0 of 1 nodes. Unless masters that are not nodes form a majority, the API would become unavailable and no pods would be replaced
         ! persistentvolumeclaim/data in shop: its files are accessible only from n1
         ! statefulset/db in shop: db-0 would not be replaced until n1 is deleted or has the taint node.kubernetes.io/out-of-service
         ! replicaset/loyal in shop: tolerates node.kubernetes.io/unreachable indefinitely, so it stays on n1
@@ -190,7 +190,7 @@ Pod/web-1:
         &cluster,
         &loss(&["n1"]),
         expect![[r#"
-        ! replicaset/web in shop: 1 pod would not run. No node fits a pod of replicaset/web: on n2 and n3 its pods would be spread too unevenly over topology.kubernetes.io/zone: maxSkew is 1; n1 is not ready.
+        ! replicaset/web in shop: 1 pod would not run. No node fits a pod of replicaset/web: placing it on n2 and n3 would spread the pods too unevenly across topology.kubernetes.io/zone (maxSkew is 1); n1 is not ready.
 
         1 of 1 replacements would not run. Nothing was changed.
     "#]],
@@ -217,7 +217,7 @@ fn nothing_is_evicted_where_most_of_a_small_zone_is_lost() {
         ! node/n2: its pods would be neither evicted nor replaced: 3 of the 4 nodes in its zone would not be ready
         ! node/n3: its pods would be neither evicted nor replaced: 3 of the 4 nodes in its zone would not be ready
 
-        No pod would be replaced. Nothing was changed.
+        No pods would be replaced. Nothing was changed.
     "#]],
     );
 }
@@ -248,7 +248,7 @@ fn a_deletion_takes_dependents_along_unless_a_controller_stays() {
         ! service/web in shop: would have no ready pod
         ! validatingwebhookconfiguration/guard: requests reviewed by "guard.example.com" would fail without service/web in shop
 
-        3 objects would be deleted. No pod would be replaced. Nothing was changed.
+        3 objects would be deleted. No pods would be replaced. Nothing was changed.
     "#]],
     );
     check(
@@ -293,7 +293,7 @@ fn a_deletion_takes_dependents_along_unless_a_controller_stays() {
         ! persistentvolumeclaim/data in shop: its volume disk and its files would be permanently deleted
         ! validatingwebhookconfiguration/guard: requests reviewed by "guard.example.com" would fail without service/web in shop
 
-        8 objects would be deleted. No pod would be replaced. Nothing was changed.
+        8 objects would be deleted. No pods would be replaced. Nothing was changed.
     "#]],
     );
 }
@@ -308,7 +308,7 @@ fn a_deletion_names_what_needs_the_object() {
         - configmap: settings
         ! replicaset/web in shop: new pods cannot start without configmap/settings
 
-        1 object would be deleted. No pod would be replaced. Nothing was changed.
+        1 object would be deleted. No pods would be replaced. Nothing was changed.
     "#]],
     );
     check(
@@ -319,7 +319,7 @@ fn a_deletion_names_what_needs_the_object() {
         ! ingress/door in shop: needs service/web
         ! validatingwebhookconfiguration/guard: requests reviewed by "guard.example.com" would fail without service/web in shop
 
-        1 object would be deleted. No pod would be replaced. Nothing was changed.
+        1 object would be deleted. No pods would be replaced. Nothing was changed.
     "#]],
     );
     check(
@@ -330,7 +330,7 @@ fn a_deletion_names_what_needs_the_object() {
           persistentvolumeclaim/data in shop: would remain as long as replicaset/web uses it
         ! persistentvolumeclaim/data in shop: its volume disk and its files would be permanently deleted
 
-        1 object would be deleted. No pod would be replaced. Nothing was changed.
+        1 object would be deleted. No pods would be replaced. Nothing was changed.
     "#]],
     );
 }
@@ -344,7 +344,7 @@ fn owners_in_a_circle_go_together() {
         expect![[r#"
         - configmap: a, b
 
-        2 objects would be deleted. No pod would be replaced. Nothing was changed.
+        2 objects would be deleted. No pods would be replaced. Nothing was changed.
     "#]],
     );
 }
@@ -361,7 +361,7 @@ PersistentVolume/disk: {spec: {persistentVolumeReclaimPolicy: Delete}}";
           persistentvolumeclaim/data in shop: its controller, statefulset/db, may recreate it
         ! persistentvolumeclaim/data in shop: its volume disk and its files would be permanently deleted
 
-        1 object would be deleted. No pod would be replaced. Nothing was changed.
+        1 object would be deleted. No pods would be replaced. Nothing was changed.
     "#]],
     );
 }
@@ -387,7 +387,7 @@ fn jobs_fail_at_their_limit_and_a_cron_job_does_not_make_one_again() {
         - job: patient
         - pod: patient-1
 
-        2 objects would be deleted. No pod would be replaced. Nothing was changed.
+        2 objects would be deleted. No pods would be replaced. Nothing was changed.
     "#]],
     );
 }

@@ -61,7 +61,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
     match jobs.first() {
         Some(last) => {
             let mut found = steps.clone();
-            found.problem(object.clone(), format!("runs next {next}; its last Job is {}", last.meta().name));
+            found.problem(object.clone(), format!("will next run {next}; its latest Job is {}", last.meta().name));
             if let Some(cause) = job::explain(snapshot, last, &mut found).filter(|cause| !cause.is_normal) {
                 *steps = found;
                 return Some(cause);
@@ -69,7 +69,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
         }
         None => {
             if let Some(warning) = events.iter().find(|event| event.r#type == WARNING) {
-                steps.problem(object.clone(), format!("has not started a Job; it runs next {next}"));
+                steps.problem(object.clone(), format!("has not started a Job; it will next run {next}"));
                 steps.evidence(&warning.message);
                 return Some(
                     Cause::new(format!("{object} has not started a Job: {}.", quoted(&warning.message)))
@@ -78,7 +78,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
             }
         }
     }
-    steps.ok(object, format!("runs next {next}"));
+    steps.ok(object, format!("will next run {next}"));
     None
 }
 

@@ -42,7 +42,7 @@ pub fn explain(snapshot: &Snapshot, set: &DaemonSet, steps: &mut Steps) -> Optio
         return Some(refusal::explain(snapshot, &object, &failed, steps));
     }
     let cause = unready(snapshot, &pods, steps);
-    Some(cause.unwrap_or_else(|| Cause::normal(format!("The pods of {object} are being replaced, node by node."))))
+    Some(cause.unwrap_or_else(|| Cause::normal(format!("The pods of {object} are being replaced node by node."))))
 }
 
 fn no_node(snapshot: &Snapshot, set: &DaemonSet, object: &ObjectRef) -> Cause {

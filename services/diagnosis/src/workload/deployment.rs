@@ -29,7 +29,7 @@ pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) 
     let (spec, status) = (deployment.spec.clone().unwrap_or_default(), deployment.status.clone().unwrap_or_default());
     let wanted = spec.replicas.unwrap_or(1);
     if status.observed_generation < deployment.meta().generation {
-        steps.problem(object.clone(), "its last change has not been processed yet");
+        steps.problem(object.clone(), "its latest change has not been processed yet");
         return Some(
             Cause::new(format!("The controllers have not processed {object} yet: they are stopped or busy."))
                 .run("Check the masters", "stay doctor"),

@@ -53,7 +53,7 @@ pub fn explain(snapshot: &Snapshot, set: &StatefulSet, steps: &mut Steps) -> Opt
     Some(match &absent[..] {
         [next] if is_ordered => cause.followed_by(format!("{next} will be created once {name} is ready.")),
         [next, .., last] if is_ordered => {
-            cause.followed_by(format!("{next} to {last} will be created once {name} is ready."))
+            cause.followed_by(format!("{next} through {last} will be created once {name} is ready."))
         }
         _ => cause,
     })

@@ -62,7 +62,10 @@ pub fn copy(from: &mut dyn Read, to: &mut dyn Write) -> Result<Digest> {
 pub fn unpack(build: &mut dyn Read, to: &mut dyn Write) -> Result<Program> {
     let mut build = BufReader::new(build);
     let start = build.fill_buf()?;
-    ensure!(!start.starts_with(b"!<arch>"), "the file is a Debian package: pass the .tar.gz of the same version");
+    ensure!(
+        !start.starts_with(b"!<arch>"),
+        "the file is a Debian package: pass the .tar.gz archive for the same version instead"
+    );
     if !start.starts_with(b"\x1f\x8b") {
         return copy_program(&mut build, to);
     }
@@ -76,17 +79,17 @@ pub fn unpack(build: &mut dyn Read, to: &mut dyn Write) -> Result<Program> {
             return Ok(program);
         }
     }
-    bail!("the archive has no DIRECTORY/bin/forestay")
+    bail!("the archive does not contain DIRECTORY/bin/forestay")
 }
 
 fn copy_program(from: &mut dyn Read, to: &mut dyn Write) -> Result<Program> {
     let mut header = [0; 20];
     let is_elf = from.read_exact(&mut header).is_ok() && header.starts_with(b"\x7fELF");
-    ensure!(is_elf, "the file is neither a Linux binary nor a .tar.gz that contains one");
+    ensure!(is_elf, "the file is neither a Linux binary nor a .tar.gz archive that contains one");
     let architecture = match u16::from_le_bytes([header[18], header[19]]) {
         62 => "x86_64",
         183 => "aarch64",
-        other => bail!("the binary is for ELF machine {other}; only x86_64 and aarch64 are supported"),
+        other => bail!("the binary was built for ELF machine type {other}; only x86_64 and aarch64 are supported"),
     };
     Ok(Program { digest: copy(&mut header.as_slice().chain(from), to)?, architecture })
 }
@@ -114,7 +117,7 @@ impl PublicKeys {
         };
         let keys: Option<Vec<_>> = pem::parse_many(text).unwrap_or_default().iter().map(key).collect();
         let keys = keys.filter(|keys| !keys.is_empty());
-        keys.map(Self).context("expected Ed25519 public keys in PEM, as `openssl pkey -pubout` writes them")
+        keys.map(Self).context("expected Ed25519 public keys in PEM format, as written by `openssl pkey -pubout`")
     }
 
     pub fn have_signed(&self, checksums: &[u8], signature: &[u8]) -> bool {
@@ -153,7 +156,7 @@ mod tests {
     #[test]
     fn other_files_are_refused_for_what_they_are() {
         let refusal = |mut bytes: &[u8]| unpack(&mut bytes, &mut io::sink()).unwrap_err().to_string();
-        assert!(refusal(&archive("forestay-1/bin/stay")).contains("has no DIRECTORY/bin/forestay"));
+        assert!(refusal(&archive("forestay-1/bin/stay")).contains("does not contain DIRECTORY/bin/forestay"));
         assert!(refusal(b"!<arch>\ndebian-binary").contains("Debian package"));
         assert!(refusal(b"").contains("neither a Linux binary"));
         refusal(&archive("forestay-1/bin/forestay")[..552]);

@@ -40,7 +40,7 @@ impl Sandbox {
         let (mut command, name) = (Command::new(program.as_ref()), program.as_ref().display());
         command.args(["sandbox", &format!("--nodes={nodes}"), "--"]).args(COMMAND);
         let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(|error| {
-            io::Error::new(error.kind(), format!("run {name}: {error}; install it, or set FORESTAY_PROGRAM"))
+            io::Error::new(error.kind(), format!("cannot run {name}: {error}; install it, or set FORESTAY_PROGRAM"))
         })?;
         let (mut sandbox, mut line) =
             (Self { process, kubeconfig: PathBuf::new(), program: program.as_ref().to_owned() }, Vec::new());

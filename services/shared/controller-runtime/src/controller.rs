@@ -46,7 +46,7 @@ pub trait Controller: Send + Sync + 'static {
     const NAME: &'static str;
 
     /// Has no effect.
-    #[deprecated(note = "controllers are paused while the caches are lagging behind their own writes")]
+    #[deprecated(note = "controllers are paused while the caches are lagging behind the controllers' writes")]
     const GIVES_OUT: bool = false;
 
     /// Which kinds are watched, and which keys their changes enqueue.

@@ -82,7 +82,7 @@ impl Metrics {
             longest: registered(
                 &registry,
                 GaugeVec::new(
-                    of_queue("longest_running_processor_seconds", "Time spent on the longest-running key."),
+                    of_queue("longest_running_processor_seconds", "Time spent processing the longest-running key."),
                     &["name"],
                 ),
             ),
@@ -110,7 +110,7 @@ impl Metrics {
                 IntCounterVec::new(
                     Opts::new(
                         "controller_runtime_reconcile_panics_total",
-                        "The number of panics while reconciling an object.",
+                        "The number of panics that occurred while reconciling an object.",
                     ),
                     &["controller"],
                 ),

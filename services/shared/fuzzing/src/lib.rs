@@ -32,7 +32,7 @@ const BYTES_PER_BYTE_MAX: u64 = 512;
 pub fn fuzz<S: AsRef<[u8]>>(samples: &[S], words: &[&str], target: impl Fn(&[u8]) -> bool) {
     let samples: Vec<&[u8]> = samples.iter().map(AsRef::as_ref).collect();
     for sample in &samples {
-        assert!(measured(sample, &target), "the sample is refused: {}", sample.escape_ascii());
+        assert!(measured(sample, &target), "the sample was rejected: {}", sample.escape_ascii());
     }
     let mut mutator = Mutator { random: StdRng::seed_from_u64(setting("PROPTEST_RNG_SEED", 1)), samples, words };
     for _ in 0..setting("PROPTEST_CASES", CASES) {
@@ -108,7 +108,7 @@ mod tests {
     fn panics_time_memory_and_refused_samples_are_reported() {
         assert_eq!(
             problem(|input| std::str::from_utf8(input).expect("").len() > 1_000),
-            "the sample is refused: {\\\"a\\\": [1, 23], \\\"b\\\": \\\"text\\\"}"
+            "the sample was rejected: {\\\"a\\\": [1, 23], \\\"b\\\": \\\"text\\\"}"
         );
         assert!(problem(|input| vec![0_u8; input.len() * 4000 * 1024].len() > 1).starts_with("uses "));
         let slow = |_: &[u8]| {

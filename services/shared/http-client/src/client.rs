@@ -130,6 +130,6 @@ impl Client {
                 None => return Ok((url, response)),
             }
         }
-        Err(Error::invalid(format!("more than {REDIRECTS_MAX} redirects")))
+        Err(Error::invalid(format!("the request exceeded the limit of {REDIRECTS_MAX} redirects")))
     }
 }

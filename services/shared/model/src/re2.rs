@@ -39,13 +39,13 @@ pub const TOO_LARGE: &str = "error parsing regexp: expression too large";
 /// Why Go refuses it, or that its text is too long.
 pub fn compile_within(pattern: &str, bytes_max: usize) -> Result<Option<Regex>, String> {
     if pattern.len() > TEXT_BYTES_MAX {
-        return Err(format!("{TOO_LARGE}: {} bytes, at most {TEXT_BYTES_MAX} are allowed", pattern.len()));
+        return Err(format!("{TOO_LARGE}: {} bytes, but at most {TEXT_BYTES_MAX} are allowed", pattern.len()));
     }
     let translated = translate(pattern).map_err(|why| format!("error parsing regexp: {why}"))?;
     let categories = translated.matches(r"\p{").count() + translated.matches(r"\P{").count();
     if categories > CATEGORIES_MAX {
         return Err(format!(
-            "error parsing regexp: {categories} Unicode classes, at most {CATEGORIES_MAX} are allowed"
+            "error parsing regexp: {categories} Unicode classes, but at most {CATEGORIES_MAX} are allowed"
         ));
     }
     match RegexBuilder::new(&translated).size_limit(bytes_max).nest_limit(DEPTH_MAX).build() {
@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn too_many_unicode_classes_are_refused_before_they_are_expanded() {
         let error = compile(&r"\pL[\PN]".repeat(501)).unwrap_err();
-        assert_eq!(error, "error parsing regexp: 1002 Unicode classes, at most 1000 are allowed");
+        assert_eq!(error, "error parsing regexp: 1002 Unicode classes, but at most 1000 are allowed");
     }
 
     #[test]

@@ -289,7 +289,7 @@ fn paths_are_bounded_in_depth_and_in_what_they_visit() {
 
 #[test]
 fn a_pattern_has_a_longest_text() {
-    assert!(re2::compile(&"{".repeat(40_000)).unwrap_err().ends_with("40000 bytes, at most 32768 are allowed"));
+    assert!(re2::compile(&"{".repeat(40_000)).unwrap_err().ends_with("40000 bytes, but at most 32768 are allowed"));
 }
 
 #[test]

@@ -50,7 +50,7 @@ pub async fn remove_table(table: &str) -> anyhow::Result<()> {
     {
         nft(&["delete", "table", family, table], "")
             .await
-            .with_context(|| format!("cannot remove the table {table}"))?;
+            .with_context(|| format!("cannot remove the nftables table {table}"))?;
     }
     Ok(())
 }

@@ -43,7 +43,10 @@ impl Capacity {
             )
         });
         let disk = self.free_disk_mib.filter(|mib| *mib < DISK_MIB_MIN).map(|mib| {
-            Finding::warning(format!("only {mib} MiB are free in {dir}"), "free up 2 GiB, or choose another --data-dir")
+            Finding::warning(
+                format!("only {mib} MiB of disk space is free in {dir}"),
+                "free up 2 GiB, or choose another --data-dir",
+            )
         });
         let file_system = (has_builtin_runtime && self.is_overlay_or_nfs).then(|| {
             let problem = format!("{dir} is on overlayfs or NFS, where the built-in runtime cannot store containers");

@@ -49,7 +49,7 @@ pub fn check(facts: &Facts, needs: Needs) -> Vec<Finding> {
         let path = path.display();
         let problem =
             format!("the SELinux policy confines {path} to container_engine_t, so it cannot start containers");
-        let fix = format!("to run it unconfined, run `semanage fcontext -a -t bin_t {path} && restorecon {path}`");
+        let fix = format!("to make it unconfined, run `semanage fcontext -a -t bin_t {path} && restorecon {path}`");
         findings.push(Finding::error(problem, fix).reported_as("SELinuxPermissions"));
     }
     if needs.builtin_runtime && facts.lacks_ca_certificates {
@@ -65,7 +65,7 @@ pub fn check(facts: &Facts, needs: Needs) -> Vec<Finding> {
 
 /// Only meaningful on a running node: the kubelet enables forwarding when it sets up the pod network.
 pub fn check_forwarding(facts: &Facts) -> Option<Finding> {
-    let fix = "find the setting that disabled it (/etc/sysctl.conf, /etc/sysctl.d), then run `sysctl -w net.ipv4.ip_forward=1`";
+    let fix = "find the setting that disabled it in /etc/sysctl.conf or /etc/sysctl.d, then run `sysctl -w net.ipv4.ip_forward=1`";
     let problem = "IP forwarding is disabled, so the pod network does not work";
     facts.lacks_forwarding.then(|| Finding::error(problem, fix).reported_as(FORWARDING))
 }
@@ -140,19 +140,19 @@ fn isolation(facts: &Facts) -> Vec<Finding> {
             facts.cgroups.lacks_cpu_quota,
             "CpuLimits",
             "the cpu cgroup controller is disabled or does not support quotas, so CPU limits are not enforced",
-            "boot a kernel with CONFIG_CFS_BANDWIDTH, without cgroup_disable=cpu",
+            "boot a kernel built with CONFIG_CFS_BANDWIDTH, and do not set cgroup_disable=cpu",
         ),
         (
             facts.cgroups.lacks_pids,
             "PidLimits",
             "the pids cgroup controller is disabled, so process limits are not enforced",
-            "boot a kernel with CONFIG_CGROUP_PIDS, without cgroup_disable=pids",
+            "boot a kernel built with CONFIG_CGROUP_PIDS, and do not set cgroup_disable=pids",
         ),
         (
             facts.lacks_seccomp,
             "Seccomp",
             "the kernel does not support seccomp, so containers with a seccomp profile cannot start",
-            "install a kernel with CONFIG_SECCOMP_FILTER",
+            "install a kernel built with CONFIG_SECCOMP_FILTER",
         ),
     ];
     let namespaces = (!facts.missing_namespaces.is_empty()).then(|| {

@@ -60,7 +60,7 @@ pub fn admits(share: Share, connection: &impl AsRawFd) -> bool {
         *last_warning = Some(Instant::now());
         warn!(
             limit,
-            "too many open files: refusing new client connections; raise the limit (LimitNOFILE= in a unit, ulimit -n in a shell)"
+            "too many open files: refusing new client connections; raise the limit (LimitNOFILE= in a systemd unit, or ulimit -n in a shell)"
         );
     }
     false

@@ -26,7 +26,7 @@ pub fn parse_within(text: &str, source: &str, values_max: usize) -> Result<Vec<D
 pub fn parse_single(text: &str, source: &str) -> Result<Option<Document>, Error> {
     let mut documents = parse(text, source)?;
     if let Some(second) = documents.get(1) {
-        return Err(second.error(second.start(), "expected one document, but a second one starts here"));
+        return Err(second.error(second.start(), "expected exactly one document, but a second one starts here"));
     }
     Ok(documents.pop())
 }

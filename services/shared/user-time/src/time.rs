@@ -16,7 +16,7 @@ pub enum Error {
     Syntax,
     #[error("unknown time zone {0:?}: use UTC, an offset such as +01:00, or a name such as Europe/Paris")]
     UnknownZone(String),
-    #[error("the environment variable TZ is not a valid time zone: correct it, or add an offset such as +01:00")]
+    #[error("the environment variable TZ is not set to a valid time zone: correct it, or add an offset such as +01:00")]
     UnknownLocalZone,
     #[error("{0} is repeated or skipped by a clock change: add an offset such as +01:00")]
     ClockChange(DateTime),

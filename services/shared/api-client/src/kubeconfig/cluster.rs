@@ -44,7 +44,7 @@ pub(super) fn transport(
 
 /// Errors do not repeat the URL: it may hold a password.
 fn proxy(url: &str) -> Result<Proxy, String> {
-    let wrong = || "proxy-url is not of the form http://host:port or socks5://host:port".to_owned();
+    let wrong = || "invalid proxy-url: expected http://host:port or socks5://host:port".to_owned();
     let uri: Uri = url.parse().map_err(|_| wrong())?;
     let authority = uri.authority().ok_or_else(wrong)?;
     let login = authority.as_str().rsplit_once('@').map(|(login, _)| {

@@ -102,7 +102,7 @@ impl Stream {
                         warn!(%error, "the server keeps rejecting the watch; retrying with backoff");
                     }
                     // As after the deletion of a CustomResourceDefinition.
-                    debug!(%error, "the server rejected the watch; retrying without the resources that it does not serve");
+                    debug!(%error, "the server rejected the watch; retrying without the resources that the server does not serve");
                     tokio::select! {
                         () = shutdown.triggered() => break,
                         () = self.leave_out_missing() => {}

@@ -27,7 +27,7 @@ pub(super) fn patched(object: &Object, kind: PatchKind, patch: &[u8]) -> Result<
         PatchKind::Strategic => patch::strategic(message, &document, patch),
         // The fake knows no owners of fields: nothing conflicts, and nothing is removed.
         PatchKind::Apply => patch::merge(&document, declared(patch)?.to_string().as_bytes()),
-        PatchKind::Unknown => return Err(errors::bad_request("a patch needs a type")),
+        PatchKind::Unknown => return Err(errors::bad_request("the patch must specify a type")),
     };
     let decoded = codec::value_to_proto(message, &document.map_err(unreadable)?).map_err(unreadable)?;
     Ok(Object { raw: decoded.bytes.into(), ..object.clone() })
@@ -38,7 +38,7 @@ pub(super) fn created(patch: &[u8]) -> Result<Object, Status> {
     let config = declared(patch)?;
     let (api_version, kind) = (&config["apiVersion"], &config["kind"]);
     let (Some(api_version), Some(kind)) = (api_version.as_str(), kind.as_str()) else {
-        return Err(errors::bad_request("a configuration needs apiVersion and kind"));
+        return Err(errors::bad_request("the configuration must specify apiVersion and kind"));
     };
     let arm = proto::ARMS.iter().find(|arm| (arm.2, arm.3) == (api_version, kind));
     let (arm, message) = match (arm, codec::schema().kind(api_version, kind)) {

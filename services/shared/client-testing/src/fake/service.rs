@@ -31,11 +31,11 @@ const SCALE: &str = "scale";
 pub(super) struct ObjectsService(pub(super) Arc<Inner>);
 
 fn target_of(target: Option<Target>) -> Result<Target, tonic::Status> {
-    target.ok_or_else(|| to_grpc(&errors::bad_request("the request names no target")))
+    target.ok_or_else(|| to_grpc(&errors::bad_request("the request does not specify a target")))
 }
 
 fn object_of(object: Option<Object>) -> Result<Object, tonic::Status> {
-    object.ok_or_else(|| to_grpc(&errors::bad_request("the request carries no object")))
+    object.ok_or_else(|| to_grpc(&errors::bad_request("the request does not contain an object")))
 }
 
 impl ObjectsService {
@@ -124,7 +124,7 @@ impl Objects for ObjectsService {
 
     async fn watch(&self, request: Request<api::WatchRequest>) -> Answer<Self::WatchStream> {
         if self.0.held.load(std::sync::atomic::Ordering::SeqCst) {
-            return Err(tonic::Status::unavailable("the fake holds watches back"));
+            return Err(tonic::Status::unavailable("the fake server is holding back watches"));
         }
         let sets: Arc<[api::WatchSet]> = request.into_inner().sets.into();
         if sets.is_empty() || sets.len() > WATCH_SETS_MAX {

@@ -307,7 +307,7 @@ mod tests {
             (entry(EntryType::Symlink, "data/link"), "\"data/link\": the link target is missing"),
             (entry(EntryType::Fifo, "data/pipe"), "not a directory, file or link"),
             (with_entry(EntryType::Regular, "data/rows", b"", |header| header.set_uid(1 << 32)), "out of range"),
-            (large(EntryType::GNULongName), "over 8 MiB of headers"),
+            (large(EntryType::GNULongName), "more than 8 MiB of headers"),
         ] {
             let refused = verify(&mut archive.as_slice()).unwrap_err().to_string();
             assert!(refused.contains(fault), "{fault}: {refused}");

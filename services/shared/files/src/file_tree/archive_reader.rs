@@ -30,7 +30,8 @@ pub(super) struct Bounded<'archive> {
 
 impl Read for Bounded<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let too_long = || io::Error::other(format!("an entry has over {} MiB of headers", HEADERS_BYTES_MAX >> 20));
+        let too_long =
+            || io::Error::other(format!("an archive entry has more than {} MiB of headers", HEADERS_BYTES_MAX >> 20));
         let count = self.archive.read(buffer)?;
         self.bytes_left.set(self.bytes_left.get().checked_sub(count as u64).ok_or_else(too_long)?);
         Ok(count)

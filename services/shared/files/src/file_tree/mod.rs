@@ -55,7 +55,7 @@ fn remove_within(path: &Path, memory_bytes_max: usize) -> io::Result<()> {
             removed => return removed,
         }
     }
-    Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, "a process keeps writing to the directory: stop it"))
+    Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, "a process keeps writing to the directory: stop that process"))
 }
 
 fn remove_entry(root: BorrowedFd, found: Found, folder: BorrowedFd, name: &CStr) -> io::Result<()> {

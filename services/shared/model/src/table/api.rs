@@ -128,7 +128,10 @@ pub static FLOW_SCHEMAS: Printer = printer!(
     &[
         NAME,
         Column::text("PriorityLevel", "The priority level assigned to matching requests."),
-        Column::text("MatchingPrecedence", "The precedence: the matching schema with the lowest number applies."),
+        Column::text(
+            "MatchingPrecedence",
+            "The matching precedence. The matching schema with the lowest value is used."
+        ),
         Column::text("DistinguisherMethod", "The method used to divide requests into flows."),
         AGE,
         Column::text("MissingPL", "Whether the priority level is missing."),
@@ -152,8 +155,8 @@ pub static FLOW_SCHEMAS: Printer = printer!(
 pub static PRIORITY_LEVELS: Printer = printer!(
     &[
         NAME,
-        Column::text("Type", "The type: Limited, or Exempt from all limits."),
-        Column::text("NominalConcurrencyShares", "The level's share of concurrent requests."),
+        Column::text("Type", "The priority level type: Limited or Exempt (no limits)."),
+        Column::text("NominalConcurrencyShares", "The priority level's share of concurrent requests."),
         Column::text("Queues", "The number of queues for waiting requests."),
         Column::text("HandSize", "The number of queues that one flow of requests may use."),
         Column::text("QueueLengthLimit", "The maximum length of a queue."),
@@ -181,7 +184,7 @@ pub static PRIORITY_LEVELS: Printer = printer!(
 pub static STORAGE_MIGRATIONS: Printer = printer!(
     &[
         Column::text("Name", NAME.description),
-        Column::text("Resource", "The resource whose objects are migrated."),
+        Column::text("Resource", "The resource whose objects are being migrated."),
         Column::text("Status", "The migration status: Running, Succeeded or Failed."),
     ],
     StorageVersionMigration,

@@ -39,7 +39,7 @@ pub static POD_METRICS: Printer = printer!(METRICS_COLUMNS, PodMetrics, |pod: &P
 const AUTOSCALER_COLUMNS: &[Column] = &[
     NAME,
     Column::text("Reference", "The kind and name of the scale target."),
-    Column::text("Targets", "The current and target value of each metric."),
+    Column::text("Targets", "The current and target values of each metric."),
     Column::text("MinPods", "The minimum number of replicas."),
     Column::text("MaxPods", "The maximum number of replicas."),
     Column::text("Replicas", "The last observed number of replicas."),

@@ -24,7 +24,7 @@ pub static CRON_JOBS: Printer = printer!(CRON_JOB_COLUMNS, CronJob, cron_job);
 const JOB_COLUMNS: &[Column] = &[
     NAME,
     Column::text("Status", "The status of the Job."),
-    Column::text("Completions", "The number of succeeded pods out of the total required."),
+    Column::text("Completions", "The number of successful pods out of the total required."),
     Column::text("Duration", "How long the Job ran or has been running."),
     AGE,
     Column::text("Containers", "The names of the template's containers.").wide(),
@@ -36,7 +36,7 @@ const CRON_JOB_COLUMNS: &[Column] = &[
     NAME,
     Column::text("Schedule", "The schedule, as a cron expression."),
     Column::text("Timezone", "The time zone of the schedule."),
-    Column::text("Suspend", "Whether new Jobs are suspended."),
+    Column::text("Suspend", "Whether the creation of new Jobs is suspended."),
     Column::integer("Active", "The number of active Jobs."),
     Column::text("Last Schedule", "Time since the last Job was scheduled."),
     AGE,

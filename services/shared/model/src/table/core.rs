@@ -17,7 +17,11 @@ use proto::{
 use super::{AGE, Column, NAME, Printer, Row, age, selector, text, workloads::containers};
 
 pub static NAMESPACES: Printer = printer!(
-    &[NAME, Column::text("Status", "Active, or Terminating while the namespace's contents are being deleted."), AGE],
+    &[
+        NAME,
+        Column::text("Status", "The namespace status: Active, or Terminating while its contents are being deleted."),
+        AGE
+    ],
     Namespace,
     |namespace: &Namespace, now| {
         let phase = namespace.status.as_ref().map_or("", |status| &status.phase);

@@ -29,7 +29,7 @@ pub static RESOURCE_CLAIMS: Printer = printer!(
 pub static RESOURCE_SLICES: Printer = printer!(
     &[
         NAME,
-        Column::text("Node", "The node that has the devices."),
+        Column::text("Node", "The node that provides the devices."),
         Column::text("Driver", "The driver that offers the devices."),
         Column::text("Pool", "The pool that the devices belong to."),
         AGE,

@@ -15,7 +15,7 @@ pub static INGRESSES: Printer = printer!(
     &[
         NAME,
         Column::text("Class", "The IngressClass of this Ingress."),
-        Column::text("Hosts", "The host names that this Ingress routes; * for all."),
+        Column::text("Hosts", "The host names that this Ingress routes, or * for all hosts."),
         Column::text("Address", "The address assigned by the ingress controller."),
         Column::text("Ports", "The ports: 80, and 443 if TLS is configured."),
         AGE,
@@ -79,7 +79,7 @@ pub static INGRESS_CLASSES: Printer = printer!(
 );
 
 pub static NETWORK_POLICIES: Printer = printer!(
-    &[NAME, Column::text("Pod-Selector", "The pods that this policy applies to; <none> for all."), AGE],
+    &[NAME, Column::text("Pod-Selector", "The pods that this policy applies to; <none> means all pods."), AGE],
     NetworkPolicy,
     |policy: &NetworkPolicy, now| {
         let selector = policy.spec.as_ref().and_then(|spec| spec.pod_selector.as_ref());

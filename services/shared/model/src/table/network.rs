@@ -17,7 +17,7 @@ pub static SERVICES: Printer = printer!(
         Column::text("Type", "The Service type: ClusterIP, NodePort, LoadBalancer or ExternalName."),
         Column::text("Cluster-IP", "The internal IP address."),
         Column::text("External-IP", "The external IP addresses."),
-        Column::text("Port(s)", "The ports, with the node port after a colon."),
+        Column::text("Port(s)", "The Service ports. A node port is shown after a colon."),
         AGE,
         Column::text("Selector", "The label selector for backing pods.").wide(),
     ],
@@ -26,7 +26,7 @@ pub static SERVICES: Printer = printer!(
 );
 
 pub static ENDPOINTS: Printer = printer!(
-    &[NAME, Column::text("Endpoints", "Addresses and ports that are ready."), AGE],
+    &[NAME, Column::text("Endpoints", "The addresses and ports of the ready endpoints."), AGE],
     Endpoints,
     |endpoints: &Endpoints, now| {
         let age = age(endpoints.meta().creation_timestamp.as_ref(), now);
@@ -39,7 +39,7 @@ pub static ENDPOINT_SLICES: Printer = printer!(
     &[
         NAME,
         Column::text("AddressType", "IPv4, IPv6 or FQDN."),
-        Column::text("Ports", "The ports of every endpoint."),
+        Column::text("Ports", "The ports exposed by each endpoint."),
         Column::text("Endpoints", "The endpoint addresses."),
         AGE,
     ],

@@ -14,7 +14,7 @@ pub static PRINTER: Printer = printer!(COLUMNS, Node, row);
 const COLUMNS: &[Column] = &[
     NAME,
     Column::text("Status", "Whether the node is ready and schedulable."),
-    Column::text("Roles", "The node's roles, from its labels."),
+    Column::text("Roles", "The node's roles, derived from its labels."),
     AGE,
     Column::text("Version", "The kubelet version."),
     Column::text("Internal-IP", "The internal IP address.").wide(),

@@ -14,7 +14,7 @@ pub static PRINTER: Printer = printer!(COLUMNS, Pod, row);
 const COLUMNS: &[Column] = &[
     NAME,
     Column::text("Ready", "The number of ready containers out of the total."),
-    Column::text("Status", "The pod's phase, or the reason why it is not running."),
+    Column::text("Status", "The pod's phase, or the reason it is not running."),
     Column::text("Restarts", "The number of container restarts, and the time since the last one."),
     AGE,
     Column::text("IP", "The pod's IP address.").wide(),

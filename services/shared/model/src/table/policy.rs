@@ -13,7 +13,7 @@ pub static POD_DISRUPTION_BUDGETS: Printer = printer!(
         NAME,
         Column::text("Min Available", "The minimum number of available pods."),
         Column::text("Max Unavailable", "The maximum number of unavailable pods."),
-        Column::integer("Allowed Disruptions", "The number of pods that can be evicted now."),
+        Column::integer("Allowed Disruptions", "The number of pods that can currently be evicted."),
         AGE,
     ],
     PodDisruptionBudget,

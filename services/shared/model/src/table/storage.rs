@@ -149,7 +149,7 @@ pub static CSI_DRIVERS: Printer = printer!(
 );
 
 pub static CSI_NODES: Printer = printer!(
-    &[NAME, Column::integer("Drivers", "The number of drivers running on the node."), AGE],
+    &[NAME, Column::integer("Drivers", "The number of CSI drivers running on the node."), AGE],
     CsiNode,
     |node: &CsiNode, now| {
         let drivers = node.spec.as_ref().map_or(0, |spec| spec.drivers.len()) as i64;

@@ -68,7 +68,7 @@ impl Iptables {
                 Err(error) => debug!(error = format!("{error:#}"), "legacy iptables does not work either"),
             }
         }
-        Err(failure.context("cannot run iptables (Debian: apt-get install iptables; it needs root or CAP_NET_ADMIN)"))
+        Err(failure.context("cannot run iptables (it requires root or CAP_NET_ADMIN; on Debian, install it with apt-get install iptables)"))
     }
 
     /// Reads the kernel's chains with these prefixes.

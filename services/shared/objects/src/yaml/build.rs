@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
             Event::Alias { anchor_id: id, .. } => {
                 let known = self.anchors.get(&id).map(|node| (node.size, node.height));
                 let (size, height) =
-                    known.ok_or_else(|| self.error(at, "an alias may not appear inside its own anchor"))?;
+                    known.ok_or_else(|| self.error(at, "an alias must not appear inside its own anchor"))?;
                 self.check_depth(at, depth + height)?;
                 self.repeat(at, size)?;
                 return Ok(Node { position: at, ..self.anchors[&id].clone() });

@@ -118,7 +118,7 @@ fn errors_have_a_position() {
         ("a: 1\nb: 2\na: 3\n", "x.yaml:3:1: key \"a\" already set in map"),
         ("a: .inf\n", "x.yaml:1:4: .inf cannot be represented in JSON: quote it if it is a string"),
         ("a:\n  <<: 3\n", "x.yaml:2:7: map merge requires map or sequence of maps as the value"),
-        ("a: &x [*x]\n", "x.yaml:1:8: an alias may not appear inside its own anchor"),
+        ("a: &x [*x]\n", "x.yaml:1:8: an alias must not appear inside its own anchor"),
         ("x: {[a]: 1}\n", "x.yaml:1:5: a key must be a string, a number or a boolean"),
     ] {
         assert_eq!(problem(text), message, "{text}");

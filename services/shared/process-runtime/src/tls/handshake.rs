@@ -30,7 +30,7 @@ impl Problem {
     pub fn of(error: &io::Error) -> Option<Self> {
         let (reason, remedy) = match error.get_ref()?.downcast_ref::<Error>()? {
             Error::NoCertificatesPresented => (
-                "the client sent no certificate",
+                "the client did not send a certificate",
                 "give the client a certificate that is signed by this server's client CA",
             ),
             Error::InvalidCertificate(error) => of_client(error),
@@ -44,27 +44,28 @@ impl Problem {
 fn of_client(error: &CertificateError) -> (&'static str, &'static str) {
     match error {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            ("the client's certificate has expired", "issue a new one, and check the clocks on both machines")
+            ("the client's certificate has expired", "issue a new certificate, and check the clocks on both machines")
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             ("the client's certificate is not valid yet", "check the clocks on both machines")
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => (
             "the client's certificate is signed by an unknown CA",
-            "issue one that is signed by this server's client CA, or add the client's CA to those the server trusts",
+            "issue a certificate signed by this server's client CA, or add the client's CA to those the server trusts",
         ),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => (
             "the client's certificate does not allow client authentication",
-            "issue one with the extended key usage clientAuth",
+            "issue a certificate with the extended key usage clientAuth",
         ),
         // The error of webpki, which rustls has no variant for.
         CertificateError::Other(other) if other.to_string().contains("UnsupportedCertVersion") => (
             "the client's certificate uses X.509 version 1",
-            "issue a version 3 certificate: with openssl x509 -req, pass extensions with -extfile",
+            "issue a version 3 certificate; if you use openssl x509 -req, pass extensions with -extfile",
         ),
-        _ => {
-            ("the client's certificate cannot be verified", "issue a new one that is signed by this server's client CA")
-        }
+        _ => (
+            "the client's certificate cannot be verified",
+            "issue a new certificate that is signed by this server's client CA",
+        ),
     }
 }
 
@@ -163,7 +164,7 @@ mod tests {
         let issued = |usage| ca.issue(&Subject { usage, ..Subject::client("c", &[]) }, DAY).unwrap();
         let good = issued(Usage::Client);
         assert_eq!(problem(ca.cert_pem(), Some(&good)).await, None);
-        assert_eq!(problem(ca.cert_pem(), None).await, Some("the client sent no certificate"));
+        assert_eq!(problem(ca.cert_pem(), None).await, Some("the client did not send a certificate"));
         let of_server = issued(Usage::Server);
         let wrong_usage = Some("the client's certificate does not allow client authentication");
         assert_eq!(problem(ca.cert_pem(), Some(&of_server)).await, wrong_usage);

@@ -55,7 +55,7 @@ pub enum Error {
     AuthorityEnded { ended: String },
     #[error("cannot set up TLS: {0}")]
     Rustls(#[from] rustls::Error),
-    #[error("the server address {address:?} is not of the form https://host:port")]
+    #[error("invalid server address {address:?}: expected https://host:port")]
     Address { address: String },
 }
 

@@ -153,7 +153,8 @@ pub(super) fn alternative_name(name: &GeneralName<'_>) -> Result<Option<Alternat
         GeneralName::IPAddress(bytes) => {
             let address = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
             let address = address.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
-            let malformed = |_| RequestError::Malformed(format!("an IP address of {} bytes", bytes.len()));
+            let malformed =
+                |_| RequestError::Malformed(format!("an IP address has an invalid length of {} bytes", bytes.len()));
             Some(AlternativeName::Ip(address.map_err(malformed)?))
         }
         _ => None,

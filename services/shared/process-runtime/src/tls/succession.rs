@@ -21,7 +21,7 @@ const CHAIN_MAX: usize = 5;
 pub enum Unfit {
     #[error("the certificate cannot be read ({0}): provide it in PEM format, followed by its issuers' certificates")]
     Unreadable(String),
-    #[error("the certificate is not a CA certificate: it needs basicConstraints with CA:TRUE")]
+    #[error("the certificate is not a CA certificate: it must have basicConstraints with CA:TRUE")]
     NoAuthority,
     #[error("the certificate's keyUsage lacks keyCertSign: reissue it with that usage")]
     KeyUsage,
@@ -42,7 +42,7 @@ pub enum Unfit {
     #[error("the key is encrypted or is not in PEM format: convert it with `openssl pkey`")]
     UnreadableKey,
     #[error(
-        "the key does not match the certificate, or is neither RSA with 2048 to 4096 bits nor ECDSA on P-256 or P-384"
+        "the key does not match the certificate, or is neither an RSA key (2048 to 4096 bits) nor an ECDSA key (P-256 or P-384)"
     )]
     KeyType,
     #[error("the key does not belong to the certificate: put the CA's own certificate first")]

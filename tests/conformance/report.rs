@@ -103,8 +103,11 @@ impl Results {
         let mut counts = LeftOut::new();
         self.0.retain(|name, _| {
             let Some(known) = known::find(excluded, name) else { return true };
-            let cause =
-                if let Kind::Needs(need) = known.kind { format!("need `{need}`") } else { "cannot run".to_owned() };
+            let cause = if let Kind::Needs(need) = known.kind {
+                format!("needed `{need}`")
+            } else {
+                "could not run".to_owned()
+            };
             *counts.entry(cause).or_default() += 1;
             false
         });
@@ -180,7 +183,7 @@ impl Results {
     /// The numbers by group, and the names of the specs that failed.
     fn summary(&self, known: &[Known], left_out: &LeftOut) -> String {
         let mut text =
-            "| Specs in `test/e2e/` | passed | failed | skipped themselves |\n|---|---|---|---|\n".to_owned();
+            "| Specs in `test/e2e/` | Passed | Failed | Skipped at run time |\n|---|---|---|---|\n".to_owned();
         for group in self.0.values().map(Outcome::group).collect::<BTreeSet<_>>() {
             let [passed, failed, skipped] = self.counts(|_, outcome| outcome.group() == group);
             writeln!(text, "| `{group}` | {passed} | {failed} | {skipped} |").unwrap();
@@ -188,11 +191,11 @@ impl Results {
         let [passed, failed, skipped] = self.counts(|_, _| true);
         writeln!(text, "| **all** | **{passed}** | **{failed}** | **{skipped}** |").unwrap();
         let [passed, failed, skipped] = self.counts(|name, _| name.contains("[Conformance]"));
-        writeln!(text, "| of them conformance specs | {passed} | {failed} | {skipped} |\n").unwrap();
+        writeln!(text, "| conformance specs only | {passed} | {failed} | {skipped} |\n").unwrap();
         text.push_str(&self.incompleteness());
         if !left_out.is_empty() {
             let counts: Vec<_> = left_out.iter().map(|(cause, count)| format!("{count} that {cause}")).collect();
-            writeln!(text, "[Left out](../dev/conformance.md#excluded-specs): {}.\n", counts.join(", ")).unwrap();
+            writeln!(text, "[Excluded specs](../dev/conformance.md#excluded-specs): {}.\n", counts.join(", ")).unwrap();
         }
         let failed: Vec<_> = self.0.iter().filter(|(_, outcome)| outcome.result == FAILED).collect();
         if !failed.is_empty() {
@@ -254,7 +257,7 @@ mod tests {
         let left_out = planned.leave_out(&[Known { kind: Kind::Needs("ssh"), text: "reboots", reason: "" }]);
         let page = planned.summary(&[], &left_out);
         assert!(page.contains("| **0** | **0** | **0** |") && page.contains("2 more specs were not reached"));
-        assert!(page.contains(": 1 that need `ssh`."));
+        assert!(page.contains(": 1 that needed `ssh`."));
         let cut_off = REPORT.replace(r"timed\n out", "A suite timeout occurred");
         assert_eq!(Results::of_report(&cut_off.parse().unwrap()).not_reached(), 1);
         assert!(!results().summary(&[], &left_out).contains("incomplete"));
@@ -308,7 +311,7 @@ mod tests {
         let page = results().in_page(&format!("Before\n{BEGIN}old\n{END}After\n"), "One run.", &known, &LeftOut::new());
         assert!(page.starts_with("Before\n") && page.ends_with("After\n") && !page.contains("old"));
         assert!(page.contains("\nOne run.\n") && page.contains("| `apps` | 1 | 0 | 0 |\n| `common` | 0 | 1 | 0 |\n"));
-        assert!(page.contains("| **all** | **1** | **1** | **1** |\n| of them conformance specs | 1 | 1 | 0 |"));
+        assert!(page.contains("| **all** | **1** | **1** | **1** |\n| conformance specs only | 1 | 1 | 0 |"));
         assert!(page.contains("- `[sig-node] Pods ends [Conformance]`: too slow\n"));
     }
 }

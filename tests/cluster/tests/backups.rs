@@ -231,7 +231,7 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     master.until_run("made").await;
 
     fs::rename(&folder, node.path("lost")).unwrap();
-    master.until_state("m1", |state| state.contains("lacks 1 of 1 claims; default/db")).await;
+    master.until_state("m1", |state| state.contains("missing 1 of 1 claims; default/db")).await;
     master.until_run("failed").await;
     let (_, complete) = master.backups("").remove(0);
     let kept = master.path("kept").display().to_string();
@@ -257,7 +257,7 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     fs::write(folder.join("rows"), "newer").unwrap();
     master.refuses(&format!("{restore}=default/db"), "--overwrite");
     let overwrite = format!("{restore}=default/db --overwrite");
-    master.refuses(&overwrite, "pod default/db uses it");
+    master.refuses(&overwrite, "pod default/db is using the volume");
     assert_eq!(rows(), "newer");
     master.stay("delete pod db");
     eventually("the node sees no pod", || async { master.run(&overwrite).ok() }).await;

@@ -174,7 +174,7 @@ async fn a_deleted_node_stays_out_until_it_joins_with_a_token() {
     // It runs, and the token in its flags is still valid.
     admin.delete::<Node>("", "w1", DeleteOptions::default()).await.unwrap();
     for identity in &stolen {
-        assert!(until_refused(&master.settings, identity).await.contains("the node w1 was deleted"));
+        assert!(until_refused(&master.settings, identity).await.contains("node w1 was deleted"));
     }
     eventually("the node misses its Node, and logs why it is refused", || async {
         let is_refusal = |line: &str| line.contains("kubelet::node::status") && line.contains("node w1 was deleted");

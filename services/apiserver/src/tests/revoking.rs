@@ -82,7 +82,7 @@ async fn a_node_loses_its_certificates_when_its_object_goes() {
     for name in ["w2", "w1"] {
         cluster.delete::<Node>("", name, DeleteOptions::default()).await.unwrap();
     }
-    assert!(until_revoked(&cluster, &kubelets[0]).await.contains("the node w1 was deleted"));
+    assert!(until_revoked(&cluster, &kubelets[0]).await.contains("node w1 was deleted"));
     assert_eq!(cluster.api().revocations().refusal(&facts(&kubelets[1])), None, "its Node is still there");
     let mut held = cluster.get::<Node>("", "w2").await.unwrap();
     held.meta_mut().finalizers.clear();

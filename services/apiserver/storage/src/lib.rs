@@ -46,7 +46,7 @@ pub use self::{
 pub enum EncryptionError {
     #[error("the value is encrypted, but --encryption-provider-config has no provider for its resource")]
     NoProvider,
-    #[error("--encryption-provider-config lacks the key that the value was encrypted with")]
+    #[error("the value was encrypted with a key that is not in --encryption-provider-config")]
     MissingKey,
     #[error(
         "the value is not encrypted, but --encryption-provider-config has no `identity: {{}}` provider for its resource"

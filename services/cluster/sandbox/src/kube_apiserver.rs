@@ -229,7 +229,7 @@ mod tests {
     fn what_would_not_be_as_in_kubernetes_is_refused_by_name() {
         for (flag, named) in [
             ("--disable-admission-plugins=MutatingAdmissionWebhook", "MutatingAdmissionWebhook cannot be turned off"),
-            ("--enable-admission-plugins=AlwaysPullImages", "no plugin AlwaysPullImages"),
+            ("--enable-admission-plugins=AlwaysPullImages", "no plugin named AlwaysPullImages"),
             ("--enable-admission-plugins=ServiceAccount", "ServiceAccount is in both --enable-admission-plugins and"),
             ("--authorization-mode=ABAC", "ABAC is not supported"),
             ("--encryption-provider-config=/x", "--encryption-provider-config is not supported"),

@@ -68,7 +68,7 @@ async fn claim_of_a_lost_node_is_restored_elsewhere_from_the_newest_backup_that_
 
     lost.stop();
     master.stay("delete node w1");
-    master.refuses(&backup("incomplete"), "lacks 1 of 1 claims");
+    master.refuses(&backup("incomplete"), "missing 1 of 1 claims");
     master.change("later").await;
     master.refuses("restore --to-time=now --claims=all", "add --to-node");
     eventually("the other node accepts the claim", || async {

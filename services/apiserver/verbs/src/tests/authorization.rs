@@ -178,7 +178,7 @@ async fn a_role_with_too_many_combinations_to_compare_is_refused() {
             422,
             "Role.rbac.authorization.k8s.io \"wide\" is invalid: rules: Invalid value: the role has 125000 combinations \
              of verbs, apiGroups, resources and resourceNames, too many to compare with your permissions: split it into \
-             roles with at most 100000"
+             roles with at most 100000 combinations each"
         )
     );
 }

@@ -212,7 +212,7 @@ impl Agent {
             _ => staging::admit(&self.options.flags, &spec)?,
         };
         if matches!(task.action(), Action::Check | Action::Switch) {
-            (self.options.check_restart)().context("it could not restart")?;
+            (self.options.check_restart)().context("a restart would fail")?;
         }
         *is_up_to_date = self.runs(build).await;
         // Masters have the files of all architectures, for their nodes.

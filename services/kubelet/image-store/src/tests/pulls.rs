@@ -343,7 +343,7 @@ async fn nothing_is_kept_of_what_a_registry_has_changed() {
         .extend([&[0x50, 0x2a, 0x4d, 0x18], &u32::try_from(zeros.len()).unwrap().to_le_bytes(), &zeros[..]].concat());
     let cases = [
         (index.clone(), b"{}".to_vec(), "one of the image's manifests is invalid"),
-        (index.clone(), vec![b' '; 5 << 20], "more than 4 MiB"),
+        (index.clone(), vec![b' '; 5 << 20], "exceeds 4 MiB"),
         (Digest::of(&config(&layers)), config(&[file("wrong")]), "one of the image's blobs is invalid"),
         (Digest::of(&gzip(&layers[0])), other_layer, "digest mismatch"),
         (Digest::of(&gzip(&layers[0])), Vec::new(), "smaller than the size listed in the manifest"),

@@ -107,7 +107,7 @@ fn mistakes_are_named_with_file_and_field_but_without_passwords() {
         ("1m", "", "defaultCacheDuration: Required value"),
         ("[get]", "s3cret", "providers[0].args: must be a list"),
         ("value: s3cret", "value: [s3cret]", "providers[0].env[0].value: must be a string"),
-        ("providers:", "---\nproviders:", "the file has 2 documents"),
+        ("providers:", "---\nproviders:", "the file contains 2 documents"),
     ] {
         let error = read(&CONFIG.replace(from, to)).err().unwrap_or_default();
         assert!(error.starts_with("c.yaml:") && error.contains(expected), "{to}: {error}");

@@ -191,7 +191,7 @@ mod tests {
             counts.add(ProbeOutcome { pod, container, kind: ProbeKind::Readiness, result });
         }
         expect![[r#"
-            # HELP prober_probe_total Probes by result.
+            # HELP prober_probe_total Number of probes by result.
             # TYPE prober_probe_total counter
             prober_probe_total{container="c",namespace="shop",pod="web",pod_uid="u1",probe_type="Readiness",result="failed"} 1
             prober_probe_total{container="c",namespace="shop",pod="web",pod_uid="u1",probe_type="Readiness",result="successful"} 2

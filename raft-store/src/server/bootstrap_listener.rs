@@ -23,7 +23,8 @@ use tonic::{
 use super::peer::PeerService;
 use crate::{member::Listener, metrics::Traffic};
 
-const NEW: &str = "this member is also new";
+/// Part of the peer protocol: members of all versions compare this text.
+const NEW: &str = "this member is new, too";
 
 /// Answers every request with the status "new".
 #[derive(Clone)]
@@ -69,4 +70,14 @@ pub fn open(listeners: &[Listener], shutdown: &Shutdown) -> std::io::Result<()> 
         });
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_member_of_a_released_version_is_recognized() {
+        assert!(is_new(&Status::aborted("this member is new, too")));
+    }
 }

@@ -32,12 +32,13 @@ pub struct Bundle {
     pub sandbox_dir: PathBuf,
     pub namespaces: Namespaces,
     pub has_recursive_read_only: bool,
+    pub is_crun: bool,
 }
 
 impl Bundle {
     /// Returns the container's user. Blocks the thread.
     pub fn make(self, host: &Host) -> Result<User, Error> {
-        let Self { dir, id, image, layers, sandbox_dir, namespaces, has_recursive_read_only, .. } = &self;
+        let Self { dir, id, image, layers, sandbox_dir, namespaces, has_recursive_read_only, is_crun, .. } = &self;
         let mut hooks = Vec::new();
         let mut config = with_cdi_devices(self.config.clone(), &mut hooks)?;
         check_propagation(&config.mounts)?;
@@ -92,6 +93,7 @@ impl Bundle {
             devices: devices::of(&config)?,
             seccomp_profile,
             has_recursive_read_only: *has_recursive_read_only,
+            is_crun: *is_crun,
         });
         fs::write(dir.join(CONFIG), spec.map_err(Error::Refused)?.to_string()).map_err(file_error(dir))?;
         Ok(user)

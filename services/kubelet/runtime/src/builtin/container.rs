@@ -155,7 +155,7 @@ impl Shared {
         processes: Option<PathBuf>,
     ) -> Result<(), Error> {
         let handler = self.handler(&config.sandbox.runtime_handler)?;
-        let has_recursive_read_only = handler.has_recursive_read_only;
+        let (has_recursive_read_only, is_crun) = (handler.has_recursive_read_only, handler.is_crun);
         if !has_recursive_read_only
             && config.mounts.iter().any(|it| it.recursive_read_only == RecursiveReadOnly::Enabled)
         {
@@ -195,8 +195,17 @@ impl Shared {
         };
         let first_host_id = config.sandbox.first_host_id;
         let (id, config, shared) = (id.to_owned(), config.clone(), self.clone());
-        let bundle =
-            Bundle { dir: dir.clone(), id, config, image, layers, sandbox_dir, namespaces, has_recursive_read_only };
+        let bundle = Bundle {
+            dir: dir.clone(),
+            id,
+            config,
+            image,
+            layers,
+            sandbox_dir,
+            namespaces,
+            has_recursive_read_only,
+            is_crun,
+        };
         let record = blocking(move || {
             let dir = bundle.dir.clone();
             let make = || {

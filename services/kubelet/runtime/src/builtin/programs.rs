@@ -103,11 +103,9 @@ impl OciRuntime {
         self.call(&["delete", "--force", id]).await.map(drop)
     }
 
-    /// Older ones have no command `features`, and not this option of mounts.
-    async fn has_recursive_read_only(&self) -> bool {
-        let features = self.call(&["features"]).await.ok().and_then(|text| serde_json::from_slice(&text).ok());
-        let features: serde_json::Value = features.unwrap_or_default();
-        features["mountOptions"].as_array().is_some_and(|options| options.iter().any(|option| option == "rro"))
+    /// Null for older runtimes, which lack the command.
+    async fn features(&self) -> serde_json::Value {
+        self.call(&["features"]).await.ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
     }
 }
 
@@ -116,6 +114,7 @@ impl OciRuntime {
 pub struct Handler {
     pub runtime: OciRuntime,
     pub has_recursive_read_only: bool,
+    pub is_crun: bool,
 }
 
 /// By their names; the default one has an empty name. crun and runc are there if they are installed.
@@ -126,8 +125,11 @@ pub async fn handlers(host: &Host, given: &BTreeMap<String, PathBuf>) -> BTreeMa
     let programs: BTreeMap<String, PathBuf> = found.chain(given.clone()).collect();
     let handlers = programs.into_iter().map(async |(name, program)| {
         let runtime = OciRuntime { program, has_systemd_cgroups: host.cgroup_driver == CgroupDriver::Systemd };
-        let has_recursive_read_only = host.kernel >= (5, 12) && runtime.has_recursive_read_only().await;
-        (name, Handler { runtime, has_recursive_read_only })
+        let features = runtime.features().await;
+        let has_recursive_read_only = host.kernel >= (5, 12)
+            && features["mountOptions"].as_array().is_some_and(|options| options.iter().any(|option| option == "rro"));
+        let is_crun = runtime.name().starts_with("crun") || features["annotations"]["run.oci.crun.version"].is_string();
+        (name, Handler { runtime, has_recursive_read_only, is_crun })
     });
     futures::future::join_all(handlers).await.into_iter().collect()
 }

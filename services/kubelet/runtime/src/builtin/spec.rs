@@ -47,6 +47,7 @@ pub struct Inputs<'a> {
     /// The content of a profile that is a file of the node.
     pub seccomp_profile: Option<Value>,
     pub has_recursive_read_only: bool,
+    pub is_crun: bool,
 }
 
 /// # Errors
@@ -174,7 +175,7 @@ fn capabilities(security: &Security, of_node: &[String]) -> Vec<String> {
     of_node.iter().filter(|name| is_held(name)).cloned().collect()
 }
 
-fn mounts(Inputs { host, config, further_mounts, has_recursive_read_only, .. }: &Inputs) -> Vec<Value> {
+fn mounts(Inputs { host, config, further_mounts, has_recursive_read_only, is_crun, .. }: &Inputs) -> Vec<Value> {
     let is_taken = |path: &str| config.mounts.iter().any(|own| Path::new(&own.container_path) == Path::new(path));
     let is_hidden = |path: &str| is_taken(path) || (path.starts_with("/dev/") && is_taken("/dev"));
     let system = SYSTEM_MOUNTS.into_iter().filter(|(path, ..)| !is_hidden(path)).map(|(path, kind, options)| {
@@ -189,6 +190,8 @@ fn mounts(Inputs { host, config, further_mounts, has_recursive_read_only, .. }: 
     let bind = |mount: &Mount| {
         let is_recursive = *has_recursive_read_only && mount.recursive_read_only != RecursiveReadOnly::Disabled;
         let access = match mount.read_only {
+            // crun 1.21 remounts each bind mount with only these options, which makes a read-only source writable.
+            true if *is_crun && config.sandbox.first_host_id.is_some() => Some("ro"),
             // Its source is read-only or not as it should be, and runc 1.2 fails to change that.
             _ if config.sandbox.first_host_id.is_some() => None,
             true if is_recursive => Some("rro"),

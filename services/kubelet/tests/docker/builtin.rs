@@ -254,6 +254,17 @@ fn a_container_does_not_notice_the_kubelets_umask() {
     });
 }
 
+/// crun would make the command's user its owner.
+#[test]
+fn exec_never_passes_the_nodes_null_device() {
+    in_variant(Variant::BUILTIN, async |testbed| {
+        testbed.client.create(&pod("web", &[("a", "sleep 1000")])).await.unwrap();
+        testbed.until_ready("web").await;
+        let streams = "cat; busybox stat -L -c %F /proc/self/fd/0 /proc/self/fd/1 /proc/self/fd/2";
+        assert_eq!(testbed.shell("web", "a", streams).await, "fifo\n".repeat(3));
+    });
+}
+
 /// crun does not set it by itself.
 #[test]
 fn a_command_is_given_the_home_folder_of_its_user() {
@@ -407,6 +418,7 @@ fn a_pod_has_users_of_its_own_and_its_files_have_the_usual_owners() {
         share(&mut web, "same", host_path(&of_node), "/read-only");
         let spec = web.spec.as_mut().unwrap();
         spec.containers[1].volume_mounts.last_mut().unwrap().read_only = true;
+        spec.containers[1].tty = true;
         let sysctls = vec![Sysctl { name: "kernel.shm_rmid_forced".into(), value: "1".into() }];
         spec.security_context = Some(PodSecurityContext { sysctls, ..Default::default() });
         (spec.host_users, spec.share_process_namespace) = (Some(false), Some(true));
@@ -424,6 +436,7 @@ fn a_pod_has_users_of_its_own_and_its_files_have_the_usual_owners() {
         testbed.until_shell_prints("web", "b", seen, "one\npause\n1\nkept\nweb\n80\n").await;
         let node = testbed.api.get::<Node>("", "n1").unwrap().status.unwrap();
         assert!(node.runtime_handlers[0].features.unwrap().user_namespaces());
+        assert_ne!(fs::metadata("/dev/null").unwrap().uid(), owner);
 
         leaves_nothing(testbed).await;
         assert_eq!(sh(&format!("grep {id} /proc/mounts; ls -d /run/forestay-users/{id}")), "");

@@ -227,7 +227,9 @@ impl Shared {
             let log = log_path(&self.pod_logs, &record.summary());
             log.iter().try_for_each(|log| self.log_folders.add(&record.id, log).map_err(file_error(log)))?;
             let log = log.unwrap_or_else(|| dir.join("log"));
-            let pid = monitor::create(&self.host, &self.conmon, &dir, &record, &log).await?;
+            // crun makes the root of a user namespace the owner of its standard streams.
+            let chowns_streams = is_crun && first_host_id.is_some();
+            let pid = monitor::create(&self.host, &self.conmon, &dir, &record, &log, chowns_streams).await?;
             if let Some(first) = first_host_id {
                 let (id, dir) = (record.id.clone(), dir.clone());
                 let owner = first.saturating_add(record.user.uid.try_into().unwrap_or(0));

@@ -192,16 +192,13 @@ impl Shared {
             let pipes = ids.map(|(first, uid)| users::line_that_gives_pipes(first + uid)).unwrap_or_default();
             let line = format!(r#"{pipes}echo $$ >{RUNTIME_PID} && exec "$@""#);
             let mut run = programs::unrestricted(&self.host, &dir, &line, words);
-            let stdio = |is_wanted: bool| match &theirs {
+            // Never the node's /dev/null: crun makes the command's user the owner of these streams.
+            let stdio = || match &theirs {
                 Some(terminal) => terminal.try_clone().map(Stdio::from),
-                None => Ok(if is_wanted { Stdio::piped() } else { Stdio::null() }),
+                None => Ok(Stdio::piped()),
             };
-            let child = run
-                .stdin(stdio(streams.stdin)?)
-                .stdout(stdio(streams.stdout)?)
-                .stderr(stdio(streams.stderr)?)
-                .spawn()?;
-            Ok((connect(child, &control, streams.stdin)?, control))
+            let child = run.stdin(stdio()?).stdout(stdio()?).stderr(stdio()?).spawn()?;
+            Ok((connect(child, &control, streams)?, control))
         };
         start().map_err(file_error(&dir))
     }
@@ -249,21 +246,22 @@ impl Drop for Killer {
     }
 }
 
-fn connect(mut child: Child, control: &Arc<Control>, has_input: bool) -> io::Result<Session> {
+fn connect(mut child: Child, control: &Arc<Control>, streams: &Streams) -> io::Result<Session> {
     let (output, stdin): (_, Option<Pin<Box<dyn AsyncWrite + Send>>>) = match &control.terminal {
         Some(terminal) => (
             chunks(pipe::Receiver::from_owned_fd_unchecked(terminal.try_clone()?)?, Output::Stdout),
             Some(Box::pin(pipe::Sender::from_owned_fd_unchecked(terminal.try_clone()?)?)),
         ),
         None => {
-            let stdout = child.stdout.take().map(|pipe| chunks(pipe, Output::Stdout));
-            let stderr = child.stderr.take().map(|pipe| chunks(pipe, Output::Stderr));
+            let keep_if = |is_wanted: bool| move |_: &Output| std::future::ready(is_wanted);
+            let stdout = child.stdout.take().map(|pipe| chunks(pipe, Output::Stdout).filter(keep_if(streams.stdout)));
+            let stderr = child.stderr.take().map(|pipe| chunks(pipe, Output::Stderr).filter(keep_if(streams.stderr)));
             let both = futures::stream::select_all(stdout.into_iter().chain(stderr));
             (both.boxed(), child.stdin.take().map(|pipe| Box::pin(pipe) as _))
         }
     };
     // A pipe is closed only when it is dropped.
-    let input = stdin.filter(|_| has_input).map(|mut stdin| {
+    let input = stdin.filter(|_| streams.stdin).map(|mut stdin| {
         let (input, mut written) = tokio::io::duplex(CHUNK_BYTES);
         let control = control.clone();
         tasks::spawn(async move {

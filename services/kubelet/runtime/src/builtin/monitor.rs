@@ -36,11 +36,27 @@ struct Report {
     message: String,
 }
 
+/// Shell that replaces the streams for which conmon passes the node's /dev/null with pipes.
+fn replace_null_streams(record: &ContainerRecord) -> Option<&'static str> {
+    match (record.tty, record.stdin) {
+        (true, _) => Some(r#": | exec "$0" "$@" >&2"#),
+        (false, false) => Some(r#": | exec "$0" "$@""#),
+        (false, true) => None,
+    }
+}
+
 /// Pure.
-fn arguments(conmon: &Path, dir: &Path, record: &ContainerRecord, log: &Path) -> Vec<OsString> {
+fn arguments(conmon: &Path, dir: &Path, record: &ContainerRecord, log: &Path, chowns_streams: bool) -> Vec<OsString> {
     let (id, runtime) = (&record.id, &record.runtime);
+    let (program, mut flags) = match replace_null_streams(record).filter(|_| chowns_streams) {
+        Some(line) => {
+            (Path::new("/bin/sh"), vec!["-c".to_owned(), line.to_owned(), runtime.program.display().to_string()])
+        }
+        None => (runtime.program.as_path(), Vec::new()),
+    };
+    flags.extend(runtime.flags());
     let paths = [
-        ("--runtime=", runtime.program.as_path()),
+        ("--runtime=", program),
         ("--bundle=", dir),
         ("--persist-dir=", &programs::run_dir(id)),
         ("--exit-dir=", dir),
@@ -56,7 +72,7 @@ fn arguments(conmon: &Path, dir: &Path, record: &ContainerRecord, log: &Path) ->
     let words = ["--api-version=1", "--sync", "--full-attach", "--no-sync-log"].into_iter();
     let words = words.chain(switches.into_iter().filter_map(|(flag, is_on)| is_on.then_some(flag))).map(str::to_owned);
     let words = words.chain(["cid", "cuuid", "name"].map(|flag| format!("--{flag}={id}")));
-    let words = words.chain(runtime.flags().into_iter().map(|flag| format!("--runtime-arg={flag}")));
+    let words = words.chain(flags.into_iter().map(|flag| format!("--runtime-arg={flag}")));
     [conmon.into()].into_iter().chain(paths).chain(words.map(OsString::from)).collect()
 }
 
@@ -67,10 +83,11 @@ pub async fn create(
     dir: &Path,
     record: &ContainerRecord,
     log: &Path,
+    chowns_streams: bool,
 ) -> Result<i32, Error> {
     const REPORT_BYTES_MAX: u64 = 1 << 20;
     let line = format!(r#"echo $$ >{PID_FILE} && _OCI_SYNCPIPE=3 exec "$@" 3>&1"#);
-    let mut command = programs::unrestricted(host, dir, &line, arguments(conmon, dir, record, log));
+    let mut command = programs::unrestricted(host, dir, &line, arguments(conmon, dir, record, log, chowns_streams));
     // Systemd's client is no longer needed once the unit runs.
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(host.is_service);
     let mut child = command.spawn().map_err(file_error(conmon))?;

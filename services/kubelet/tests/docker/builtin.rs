@@ -218,9 +218,11 @@ fn a_volume_of_the_image_is_a_copy_that_no_link_of_the_pod_redirects() {
         let root = testbed.dir().join("root");
         fs::create_dir_all(root.join("data/kept")).unwrap();
         fs::write(root.join("data/kept/file"), "of the image\n").unwrap();
+        let of_node = testbed.dir().join("of-the-node");
+        // crun 1.21 does not mount on a dangling link.
+        fs::create_dir_all(root.join(of_node.strip_prefix("/").unwrap())).unwrap();
         let image = saved_image("volumes:1", &busybox(testbed.dir()), &json!({"Volumes": {"/data/kept": {}}}));
         testbed.runtime().await.load_images(futures::stream::iter([image.into()]).boxed()).await.unwrap();
-        let of_node = testbed.dir().join("of-the-node");
         fs::create_dir(&of_node).unwrap();
         fs::write(of_node.join("file"), "of the node\n").unwrap();
 

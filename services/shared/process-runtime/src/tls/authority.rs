@@ -9,6 +9,7 @@ use rcgen::{
     KeyUsagePurpose,
 };
 use time::OffsetDateTime;
+use x509_parser::extensions::ParsedExtension;
 
 use super::{
     AlternativeName, CertificateRequest, Error, Identity, certificates, reload,
@@ -196,9 +197,14 @@ impl Ca {
             let name = |name: &String| name.parse().map_or(AlternativeName::Dns(name.clone()), AlternativeName::Ip);
             let wanted: Vec<AlternativeName> = subject.names.iter().map(name).collect();
             let usage = leaf.extended_key_usage().ok()??.value;
+            let has_authority_key_id = leaf
+                .extensions()
+                .iter()
+                .any(|it| matches!(it.parsed_extension(), ParsedExtension::AuthorityKeyIdentifier(_)));
             Some(
                 leaf.subject().as_raw() == distinguished_name(subject)
                     && wanted.iter().all(|name| listed.contains(name))
+                    && (has_authority_key_id || !usage.server_auth)
                     && usage.server_auth == (subject.usage != Usage::Client)
                     && usage.client_auth == (subject.usage != Usage::Server)
                     && validity.ends.duration_since(validity.issued).unsigned_abs() == lifetime,
@@ -259,6 +265,8 @@ fn leaf(subject: &Subject, lifetime: Duration, now: Timestamp) -> Result<Certifi
     let failed = |source| Error::Issue { subject: subject.common_name.clone(), source };
     let mut params = CertificateParams::new(subject.names.clone()).map_err(failed)?;
     params.serial_number = Some(random_serial()?);
+    // RFC 5280 requires it, and Python 3.13 rejects servers without it.
+    params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     params.extended_key_usages = match subject.usage {
         Usage::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
@@ -302,6 +310,20 @@ mod tests {
         let der = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes()).unwrap();
         let peer = Peer { common_name: "jane".into(), organizations: subject.organizations };
         assert_eq!(peer_subject(&der), Some(peer));
+    }
+
+    #[test]
+    fn server_certificate_without_an_authority_key_id_is_outdated() {
+        let (ca, key) = (Ca::create("test").unwrap(), KeyPair::generate().unwrap());
+        let (subject, lifetime) = (Subject::server("m1", ["m1"]), Duration::from_secs(60));
+        let is_current = |params: &CertificateParams| {
+            let certificate = sign(params, &distinguished_name(&subject), &key, &ca).unwrap();
+            ca.has_issued(&Identity::new(certificate, key.serialize_pem()), &subject, lifetime)
+        };
+        let mut params = leaf(&subject, lifetime, Timestamp::now()).unwrap();
+        assert!(is_current(&params));
+        params.use_authority_key_identifier_extension = false;
+        assert!(!is_current(&params));
     }
 
     #[test]

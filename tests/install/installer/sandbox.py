@@ -10,6 +10,9 @@ from pathlib import Path
 SETUP = """
 mount -t tmpfs sandbox "$PWD"
 cd "$PWD"
+# rpm 4.20 needs the root to be a mount point.
+mkdir root
+mount --bind root root
 for name in usr etc; do
     mkdir -p upper/$name work/$name root/$name
     mount -t overlay -o lowerdir=/$name,upperdir=upper/$name,workdir=work/$name overlay root/$name
@@ -17,7 +20,7 @@ done
 cd root
 for name in bin sbin lib lib64; do ln -s usr/$name $name; done
 for name in usr/local etc/apt etc/systemd; do mkdir -p $name; mount -t tmpfs empty $name; done
-mkdir -p dev proc root tmp run/systemd/system etc/systemd/system/multi-user.target.wants \
+mkdir -p dev home proc root tmp run/systemd/system etc/systemd/system/multi-user.target.wants \
     etc/apt/apt.conf.d etc/apt/preferences.d etc/apt/sources.list.d \
     var/tmp var/log/apt var/cache/apt/archives/partial var/lib/apt/lists/partial var/lib/dpkg/info var/lib/dpkg/updates
 chmod 1777 tmp
@@ -91,4 +94,6 @@ class Sandbox:
     def snapshot(self) -> dict[Path, int]:
         """The change time of each file that was written, outside the home directory."""
         trees = [self.root / name for name in ("../upper", "usr/local", "etc/systemd", "var", "run", "tmp")]
-        return {path: path.lstat().st_ctime_ns for tree in trees for path in tree.rglob("*") if not path.is_dir()}
+        files = (path for tree in trees for path in tree.rglob("*") if not path.is_dir())
+        # Even a query touches the journal files of rpm's database.
+        return {path: path.lstat().st_ctime_ns for path in files if not path.name.startswith("rpmdb.sqlite-")}

@@ -48,6 +48,8 @@ def released(name: str) -> bytes:
 
 
 class Installer(unittest.TestCase):
+    maxDiff = None
+
     def setUp(self) -> None:
         replaced.clear()
         interrupted.clear()

@@ -468,7 +468,7 @@ test("a change that breaks a Deployment is shown with the problem, and undone fr
   await page.locator(".why .change").getByText("with kubectl patch").waitFor();
   await see("It was ready until");
   assert.match(await cluster.stay("why", "deployment/cart", "-n", "shop").catch(({ output }) => output), /It was ready until .*\nAt .* changed configmap\/theme/);
-  await page.locator(".why .cause").getByText('no key "color"').waitFor();
+  await page.locator(".why .cause").getByText('does not contain the key "color"').waitFor();
   // The README's picture.
   await picture("console");
   await page.setViewportSize({ width: 1360, height: 900 });

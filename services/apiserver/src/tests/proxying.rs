@@ -299,7 +299,7 @@ async fn a_node_is_reached_only_at_its_own_kubelet_and_not_at_grpc_methods() {
     let status = cluster.get::<Node>("", "n1").await.unwrap().status;
     cluster.create(&named("", "fake", Node { status, ..Node::default() })).await.unwrap();
     let answer = send(&cluster, "GET", "/nodes/fake/proxy/healthz", "").await;
-    assert!(answer.starts_with("503") && answer.contains(r#"is "system:node:n1", not "system:node:fake""#), "{answer}");
+    assert!(answer.starts_with("503") && answer.contains(r#"as "system:node:n1", not "system:node:fake""#), "{answer}");
     for path in
         ["forestay.node.v1.Images/Remove", "stats/../forestay%2Enode%2Ev1%2ENode/Exec", "/grpc.health.v1.Health/Check"]
     {

@@ -150,7 +150,10 @@ fn check_value(flag: &Arg, value: &str) -> Result<()> {
         ensure!(!is_special, "not a regular file or directory");
     }
     if let Some((_, least, most)) = RANGES.iter().find(|(name, ..)| flag.get_long() == Some(*name)) {
-        ensure!(value.parse::<u64>().is_ok_and(|number| (*least..=*most).contains(&number)), "write {least} to {most}");
+        ensure!(
+            value.parse::<u64>().is_ok_and(|number| (*least..=*most).contains(&number)),
+            "must be from {least} to {most}"
+        );
     }
     Ok(())
 }
@@ -198,11 +201,11 @@ mod tests {
         for (pairs, expected) in [
             ("evictionseconds=9", r#"did you mean "eviction-seconds""#),
             ("max-pods=9", "a per-machine setting"),
-            ("pod-cidr=10.1.0.0/16", "pod-cidr cannot change"),
-            ("service-cidr=", "service-cidr cannot change"),
+            ("pod-cidr=10.1.0.0/16", "pod-cidr cannot be changed"),
+            ("service-cidr=", "service-cidr cannot be changed"),
             ("eviction-seconds=soon", "eviction-seconds=soon: expected a duration"),
-            ("node-grace-seconds=0", "write 12 to"),
-            ("eviction-seconds=18446744073709551615", "write 0 to"),
+            ("node-grace-seconds=0", "from 12 to"),
+            ("eviction-seconds=18446744073709551615", "from 0 to"),
             ("api-audiences=a\n--pod-cidr=10.1.0.0/16", "one line"),
             ("token-auth-file=tokens", "absolute path"),
             ("token-auth-file=/none/tokens", "every master needs"),

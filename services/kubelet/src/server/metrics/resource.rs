@@ -100,10 +100,10 @@ mod tests {
             # HELP pod_memory_working_set_bytes Pod working set in bytes.
             # TYPE pod_memory_working_set_bytes gauge
             pod_memory_working_set_bytes{namespace="shop",pod="web"} 7 1700000060000
-            # HELP resource_scrape_error 1 if the container runtime did not respond and container metrics are missing.
+            # HELP resource_scrape_error 1 if the container runtime did not respond and container metrics are missing, 0 otherwise.
             # TYPE resource_scrape_error gauge
             resource_scrape_error 0
-            # HELP scrape_error 1 if the container runtime did not respond and container metrics are missing.
+            # HELP scrape_error 1 if the container runtime did not respond and container metrics are missing, 0 otherwise.
             # TYPE scrape_error gauge
             scrape_error 0
         "#]]

@@ -309,7 +309,9 @@ pub async fn import_image(machine: &Machine) -> anyhow::Result<()> {
 
 /// The arguments of `forestay` with which a machine joins as `role`, master or node.
 async fn join_arguments(first: &Machine, role: &str) -> anyhow::Result<String> {
-    let line = first.shell(&format!("forestay token create --print-join-command --for {role}")).await?;
+    // An emulated master that has just started can be too slow for the command's connection timeout.
+    let command = format!("forestay token create --print-join-command --for {role}");
+    let line = eventually::poll(TIMEOUT, async || first.shell(&command).await).await?;
     Ok(line.trim().trim_start_matches("forestay ").to_owned())
 }
 

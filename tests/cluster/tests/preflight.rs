@@ -32,7 +32,7 @@ fn every_problem_is_reported_with_its_fix() {
     let port = taken.local_addr().unwrap().port();
     let (passes, output) = check(&format!("--api-port {port} --runtime builtin --oci-runtime /missing"), FREE_PORTS);
     assert!(!passes, "{output}");
-    for expected in [&format!("error: port {port},"), "with --api-port", "error: /missing is not an executable file"] {
+    for expected in [&format!("error: port {port} "), "with --api-port", "error: /missing is not an executable file"] {
         assert!(output.contains(expected), "{output}");
     }
 }

@@ -106,7 +106,7 @@ async fn what_it_cannot_do_is_left_out_or_said(testbed: &Testbed) {
     let build = tests::builds::Build::sound("next");
     for (line, expected) in [
         ("stay doctor; echo exit $?", "exit 0"),
-        ("stay image list --node w1", "runs the upstream Kubernetes kubelet"),
+        ("stay image list --node w1", "runs Kubernetes' kubelet"),
         (&format!("stay upgrade --dry-run {}", build.archive), "can start"),
         ("forestay keys rotate-authorities --timeout=5s", "node w1 runs Kubernetes' kubelet"),
     ] {

@@ -68,7 +68,7 @@ pub struct Machine {
     restarts: u32,
 }
 
-pub struct World {
+pub struct ClusterState {
     pub machines: Vec<Machine>,
     pub cluster_id: u64,
     pub leader: usize,
@@ -81,7 +81,7 @@ pub struct World {
 }
 
 pub struct Simulation {
-    pub world: Arc<Mutex<World>>,
+    pub world: Arc<Mutex<ClusterState>>,
     pub store: MemoryStore,
     pub engines: Vec<Engine>,
     drivers: [Driver; MASTERS],
@@ -89,7 +89,7 @@ pub struct Simulation {
 
 struct Master {
     index: usize,
-    world: Arc<Mutex<World>>,
+    world: Arc<Mutex<ClusterState>>,
     store: MemoryStore,
 }
 
@@ -108,8 +108,16 @@ impl Simulation {
             restarts: 0,
         });
         let (machines, progress, elapsed) = (machines.into(), Progress::empty(), Duration::ZERO);
-        let world =
-            World { machines, cluster_id: 1, leader: 0, fault: None, writes: 0, progress, has_crashed: false, elapsed };
+        let world = ClusterState {
+            machines,
+            cluster_id: 1,
+            leader: 0,
+            fault: None,
+            writes: 0,
+            progress,
+            has_crashed: false,
+            elapsed,
+        };
         let (world, store) = (Arc::new(Mutex::new(world)), MemoryStore::new());
         let engine = |index| Engine {
             cluster: Arc::new(Master { index, world: world.clone(), store: store.clone() }),
@@ -305,7 +313,7 @@ impl Machine {
     }
 }
 
-impl World {
+impl ClusterState {
     /// Returns whether there was a crash, after which another master leads.
     fn begin_round(&mut self) -> bool {
         self.elapsed += ROUND;

@@ -13,13 +13,13 @@ find_emulated() {
     flock 8
     if [ ! -d "$folder" ]; then
         if [ -z "$file" ]; then
-            local package
-            package=$(apt-cache depends linux-image-cloud-amd64 | sed -n 's/.*Depends: \(linux-image-.*\)/\1/p' | sed -n 1p)
-            [ -n "$package" ] || fail "no package linux-image-cloud-amd64 is known here (apt-get update)"
-            (cd "$work" && apt-get -q -o APT::Sandbox::User=root download "$package" >/dev/null) || fail "cannot fetch $package"
+            download_kernel "$work" >&2 || fail "cannot download Debian's cloud kernel: check the network and install debian-archive-keyring, or set FORESTAY_VM_KERNEL to its package file"
             file=$(echo "$work"/linux-image-*.deb)
         fi
-        dpkg-deb --extract "$file" "$work/kernel"
+        # The initramfs has no module for ext4, which other kernel flavors need.
+        if ! dpkg-deb --extract "$file" "$work/kernel" || ! grep -qsx CONFIG_EXT4_FS=y "$work"/kernel/boot/config-*; then
+            fail "$file is not a Debian cloud kernel: use the package file of linux-image-VERSION-cloud-amd64"
+        fi
         # Debian 13 has the modules below /usr.
         [ -e "$work/kernel/lib" ] || ln -s usr/lib "$work/kernel/lib"
         # Newer kernels have their modules compressed.
@@ -31,3 +31,14 @@ find_emulated() {
     source=$folder/lib/modules/$release
     kernel=$folder/boot/vmlinuz-$release
 }
+
+# download_kernel DIRECTORY: uses the host's package lists if they have the kernel. Ubuntu's do not, and Debian's may be outdated.
+download_kernel() (
+    cd "$1" || exit
+    # shellcheck disable=SC2016 # expanded by the shell that runs it
+    local download='package=$(LC_ALL=C apt-cache depends linux-image-cloud-amd64 | grep -o -m 1 "linux-image-[0-9].*") &&
+        apt-get -qq -o APT::Sandbox::User=root download "$package"'
+    sh -c "$download" 2>/dev/null && return
+    mmdebstrap --quiet --variant=extract --include=debian-archive-keyring --format=directory \
+        --extract-hook="export APT_CONFIG=\$MMDEBSTRAP_APT_CONFIG; $download" bookworm lists
+)

@@ -5,7 +5,7 @@
 
 use std::{net::SocketAddr, path::Path};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http_body_util::{BodyExt, Empty, Full, combinators::BoxBody};
 use hyper::{
@@ -79,7 +79,7 @@ impl AgentClient {
         let (head, body) = response.into_parts();
         if head.status != StatusCode::OK {
             let reason = body.collect().await?.to_bytes();
-            bail!("start {words:?}: {}", String::from_utf8_lossy(&reason));
+            return Err(anyhow!("{}", String::from_utf8_lossy(&reason)).context(format!("start {words:?}")));
         }
         Ok(RunningCommand { response: body, received: BytesMut::new() })
     }
@@ -142,6 +142,10 @@ impl AgentClient {
         let response = self.forward(request).await?;
         ensure!(response.status() == StatusCode::OK, "the machine cannot connect to {address}");
         Ok(TokioIo::new(hyper::upgrade::on(response).await?))
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.requests.is_closed()
     }
 
     /// Sends a request as it is.

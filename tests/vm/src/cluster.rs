@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::{io::AsyncWriteExt, process::Command};
 
 pub use crate::deprecated::cluster::*;
-use crate::{File, Machine, MachineSpec, Testbed};
+use crate::{File, Machine, MachineSpec, Testbed, host, image::ImageSource, kernel::build_folder, scripts};
 
 /// For every condition that is waited for: an emulated machine takes minutes for what a real one does in seconds.
 pub const TIMEOUT: Duration = Duration::from_secs(600);
@@ -22,25 +22,13 @@ pub const TIMEOUT: Duration = Duration::from_secs(600);
 /// Folder on each machine with the files that an operator copies from the repository.
 pub const INSTALL_DIR: &str = "/opt/forestay";
 const API_PORT: u16 = 6443;
-const ADMIN: &str = "/var/lib/forestay/admin.kubeconfig";
+pub(crate) const ADMIN: &str = "/var/lib/forestay/admin.kubeconfig";
 /// File name in the testbed's folder.
 pub const KUBECONFIG: &str = "admin.kubeconfig";
 /// The image for pods, which needs no registry: busybox, with a web page that names the pod.
 pub const POD_IMAGE: &str = "vm/busybox:1";
 /// File name on each machine, below `/opt`.
-const IMAGE_FILE: &str = "busybox.tar";
-/// What [`INSTALL_DIR`] has.
-const COPIED: [&str; 9] = [
-    "bin/forestay",
-    "bin/stay",
-    "deploy/install",
-    "deploy/forestay-start",
-    "deploy/forestay-uninstall",
-    "deploy/lib/files.sh",
-    "deploy/systemd/forestay-master.service",
-    "deploy/systemd/forestay-node.service",
-    "deploy/systemd/forestay-witness.service",
-];
+pub(crate) const IMAGE_FILE: &str = "busybox.tar";
 
 #[derive(Clone, Debug)]
 pub struct ClusterSpec {
@@ -111,12 +99,24 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::up`].
-    #[expect(deprecated, reason = "code outside of this file uses `testbed()`")]
     pub async fn install(
+        testbed: Testbed,
+        masters: Vec<String>,
+        workers: Vec<String>,
+        flags: &[String],
+    ) -> anyhow::Result<Self> {
+        Self::install_with(testbed, masters, workers, flags, "", import_image).await
+    }
+
+    /// Runs `prepare_node` on each worker before it joins with `node_flags`.
+    #[expect(deprecated, reason = "code outside of this file uses `testbed()`")]
+    pub(crate) async fn install_with(
         mut testbed: Testbed,
         masters: Vec<String>,
         workers: Vec<String>,
         flags: &[String],
+        node_flags: &str,
+        prepare_node: impl AsyncFn(&Machine) -> anyhow::Result<()>,
     ) -> anyhow::Result<Self> {
         let servers = masters
             .iter()
@@ -130,10 +130,12 @@ impl Cluster {
             if !cluster.masters.contains(name) {
                 deploy(machine, "install", "").await?;
             }
-            import_image(machine).await
+            prepare_node(machine).await
         }));
         try_join(cluster.install_masters(api, flags), preparing).await?;
-        cluster.start_nodes("forestay-start", &workers.iter().map(String::as_str).collect::<Vec<_>>(), "").await?;
+        cluster
+            .start_nodes("forestay-start", &workers.iter().map(String::as_str).collect::<Vec<_>>(), node_flags)
+            .await?;
         cluster.until_healthy().await?;
         Ok(cluster)
     }
@@ -285,18 +287,27 @@ pub async fn new_testbed() -> anyhow::Result<Testbed> {
 /// # Errors
 /// Also if they take more than a gigabyte.
 pub async fn new_testbed_with(further: Vec<File>) -> anyhow::Result<Testbed> {
+    create_testbed(further, &ImageSource::default(), None).await
+}
+
+pub(crate) async fn create_testbed(
+    further: Vec<File>,
+    source: &ImageSource,
+    logs: Option<PathBuf>,
+) -> anyhow::Result<Testbed> {
     let packed = tempfile::tempdir()?;
     let image = packed.path().join(IMAGE_FILE);
     pack_image(packed.path(), &image).await?;
-    let copied = COPIED.iter().map(|path| {
-        let from = match path.strip_prefix("bin/") {
-            Some(name) => binary(name)?,
-            None => repository().join(path),
-        };
-        Ok(File { from, to: format!("forestay/{path}") })
-    });
-    let image = Ok(File { from: image, to: IMAGE_FILE.to_owned() });
-    Testbed::new(&copied.chain([image]).chain(further.into_iter().map(Ok)).collect::<anyhow::Result<Vec<_>>>()?).await
+    scripts::unpack(scripts::INSTALLER, packed.path())?;
+    let files = [
+        (binary("forestay")?, "forestay/bin/forestay"),
+        (binary("stay")?, "forestay/bin/stay"),
+        (packed.path().join("deploy"), "forestay/deploy"),
+        (image, IMAGE_FILE),
+    ];
+    let mut files = files.map(|(from, to)| File { from, to: to.to_owned() }).to_vec();
+    files.extend(further);
+    Testbed::create(&files, source, logs).await
 }
 
 /// Imports [`POD_IMAGE`] into a machine's Docker.
@@ -334,6 +345,8 @@ fn with_server(kubeconfig: &str, server: SocketAddr) -> String {
 /// Writes the image: busybox, and the web page `who` with the pod's name and the client's address.
 async fn pack_image(folder: &Path, archive: &Path) -> anyhow::Result<()> {
     let script = r#"
+        umask 022
+        PATH=$PATH:/usr/sbin:/sbin
         mkdir -p "$0/root/bin" "$0/root/www/cgi-bin" "$0/root/tmp"
         cp "$(command -v busybox)" "$0/root/bin/busybox"
         for name in sh httpd wget nslookup ping cat echo ip seq sleep hostname timeout; do ln -s busybox "$0/root/bin/$name"; done
@@ -347,18 +360,15 @@ async fn pack_image(folder: &Path, archive: &Path) -> anyhow::Result<()> {
         .map(drop)
 }
 
-fn repository() -> PathBuf {
-    crate::package().join("../..")
-}
-
-/// The path of a program in `bin/`, or in the folder that `FORESTAY_BIN` names.
+/// The path of a binary in `FORESTAY_BIN`. The default is `bin/` for a development build, and otherwise the directory of
+/// the running binary.
 ///
 /// # Errors
 /// If it was not built.
 pub fn binary(name: &str) -> anyhow::Result<PathBuf> {
-    let default = repository().join("bin");
+    let default = if build_folder().is_ok() { crate::package().join("../../bin") } else { host::own_directory()? };
     let path = env::var_os("FORESTAY_BIN").map_or(default, PathBuf::from).join(name);
-    ensure!(path.exists(), "{} is missing: run deploy/build", path.display());
+    ensure!(path.exists(), "{} is missing: set FORESTAY_BIN to its directory, or run deploy/build", path.display());
     Ok(path)
 }
 

@@ -1,10 +1,11 @@
 //! The control socket of a testbed: lets other processes of its user run commands on machines, and inject faults.
 //!
 //! It speaks the agent's protocol ([`crate::agent`]). A request for the host of a machine goes to that machine's agent. One
-//! for the host [`SOCKET`] is for the testbed itself: its command is a [`Fault`], or `down`.
+//! for the host [`SOCKET`] is for the testbed itself: its command is a fault, `status` or `down`.
 
 use std::{
     collections::BTreeMap,
+    net::Ipv4Addr,
     path::Path,
     sync::{
         Arc,
@@ -17,6 +18,7 @@ use clap::Parser;
 use http_body_util::BodyExt;
 use hyper::{Method, Request, Response, body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use serde_json::{Value, json};
 use tokio::{
     net::UnixListener,
     sync::{Mutex, Notify},
@@ -25,7 +27,7 @@ use tokio::{
 use crate::{
     Testbed,
     agent::{Body, CommandEvent, error_response, full_body, read_command},
-    fault::Fault,
+    fault::FaultCommand,
     machine::CurrentAgent,
 };
 
@@ -36,14 +38,16 @@ pub const SOCKET: &str = "owner";
 #[command(no_binary_name = true, disable_help_flag = true)]
 enum ControlCommand {
     #[command(flatten)]
-    Fault(Fault),
+    Fault(FaultCommand),
+    Status,
     Down,
 }
 
 struct ControlServer {
     /// Locked while a fault is injected: there is one at a time.
     testbed: Arc<Mutex<Testbed>>,
-    agents: BTreeMap<String, CurrentAgent>,
+    agents: BTreeMap<String, (Ipv4Addr, CurrentAgent)>,
+    accelerator: &'static str,
     is_down: AtomicBool,
     down: Notify,
 }
@@ -54,9 +58,14 @@ struct ControlServer {
 /// If the socket cannot be created.
 pub async fn serve(testbed: Testbed, socket: &Path) -> anyhow::Result<()> {
     let listener = UnixListener::bind(socket).with_context(|| format!("listen on {}", socket.display()))?;
-    let agents = testbed.machines().map(|machine| (machine.spec().name.clone(), machine.current_agent())).collect();
+    let agents = testbed
+        .machines()
+        .map(|machine| (machine.spec().name.clone(), (machine.address(), machine.current_agent())))
+        .collect();
+    let accelerator = if testbed.is_emulated() { "emulation" } else { "kvm" };
     let testbed = Arc::new(Mutex::new(testbed));
-    let server = Arc::new(ControlServer { testbed, agents, is_down: AtomicBool::new(false), down: Notify::new() });
+    let server =
+        Arc::new(ControlServer { testbed, agents, accelerator, is_down: AtomicBool::new(false), down: Notify::new() });
     loop {
         let stream = tokio::select! {
             accepted = listener.accept() => accepted?.0,
@@ -78,6 +87,15 @@ pub async fn serve(testbed: Testbed, socket: &Path) -> anyhow::Result<()> {
 }
 
 impl ControlServer {
+    /// Does not lock the testbed, so it answers during a reboot.
+    fn status(&self) -> Value {
+        let machines = self
+            .agents
+            .iter()
+            .map(|(name, (address, agent))| json!({"name": name, "address": address, "state": agent.state().name()}));
+        json!({"accelerator": self.accelerator, "machines": machines.collect::<Value>()})
+    }
+
     async fn handle(&self, request: Request<Incoming>) -> anyhow::Result<Response<Body>> {
         let host = request.uri().host().unwrap_or_default();
         if host == SOCKET {
@@ -85,14 +103,19 @@ impl ControlServer {
                 ControlCommand::Fault(fault) => {
                     let testbed = self.testbed.clone();
                     // In a task of its own: the client may disconnect, and half a reboot is a power cut.
-                    tokio::spawn(async move { testbed.lock().await.inject(&fault).await }).await??;
+                    tokio::spawn(async move { testbed.lock().await.execute(&fault).await }).await??;
+                }
+                ControlCommand::Status => {
+                    let events = [CommandEvent::Output(self.status().to_string().into()), CommandEvent::End(0)];
+                    return Ok(Response::new(full_body(events.map(|event| event.encode()).concat())));
                 }
                 ControlCommand::Down => self.is_down.store(true, Ordering::Relaxed),
             }
             return Ok(Response::new(full_body(CommandEvent::End(0).encode())));
         }
         let names = || self.agents.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-        let agent = self.agents.get(host).with_context(|| format!("there is no machine {host}, but {}", names()))?;
+        let (_, agent) =
+            self.agents.get(host).with_context(|| format!("there is no machine {host}, but {}", names()))?;
         let agent = agent.get().with_context(|| format!("{host} is off"))?;
         if request.method() == Method::CONNECT {
             bail!("the control socket does not connect to ports of {host}");

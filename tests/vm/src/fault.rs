@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use anyhow::ensure;
 use clap::Subcommand;
 use futures::future::try_join_all;
 
-use crate::{Link, Machine, Testbed};
-
-/// The file that fills a disk.
-const FILLER: &str = "/root/filler";
+use crate::{
+    Link, Machine, Testbed,
+    hardware::{Throttle, bytes, split_mount},
+    machine::State,
+};
 
 #[derive(Clone, Debug, PartialEq, Subcommand)]
 pub enum Fault {
@@ -51,7 +53,7 @@ pub enum Fault {
     },
     /// End all partitions, losses and delays
     Heal,
-    /// Fill a machine's disk
+    /// Fill a machine's root disk, or an extra disk given as MACHINE:/MOUNT
     FillDisk { machine: String },
     /// Free the space that fill-disk took
     FreeDisk { machine: String },
@@ -63,7 +65,38 @@ pub enum Fault {
     },
 }
 
+// Extends `Fault`, which cannot gain variants because callers match it exhaustively.
+#[derive(Debug, Subcommand)]
+pub(crate) enum FaultCommand {
+    #[command(flatten)]
+    Basic(Fault),
+    /// Limit the speed of each writable disk of a machine
+    SlowDisk {
+        machine: String,
+        /// Reads and writes per second
+        #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
+        iops: u32,
+        /// Bytes per second, such as 512K [default: unlimited]
+        #[arg(long, value_name = "SIZE", value_parser = bytes)]
+        bandwidth: Option<u64>,
+    },
+    /// Remove the limits that slow-disk set
+    RestoreDisk { machine: String },
+}
+
 impl Testbed {
+    pub(crate) async fn execute(&mut self, command: &FaultCommand) -> anyhow::Result<()> {
+        let (machine, throttle) = match command {
+            FaultCommand::Basic(fault) => return self.inject(fault).await,
+            FaultCommand::SlowDisk { machine, iops, bandwidth } => {
+                (machine, Throttle { iops: *iops, bytes_per_second: bandwidth.unwrap_or(0) })
+            }
+            FaultCommand::RestoreDisk { machine } => (machine, Throttle::default()),
+        };
+        self.require(&[machine], &[State::Running, State::Off])?;
+        self.machine_mut(machine)?.throttle_disks(throttle).await
+    }
+
     /// Injects a fault, and waits until it is in effect.
     ///
     /// # Errors
@@ -73,13 +106,21 @@ impl Testbed {
             Fault::Kill { machine } => self.shell(machine, "systemctl kill --signal=KILL 'forestay-*'").await,
             Fault::Pause { machine } => self.machine(machine)?.pause(),
             Fault::Resume { machine } => self.machine(machine)?.resume(),
-            Fault::Reboot { machines } => try_join_all(self.select(machines)?.map(Machine::reboot)).await.map(drop),
+            Fault::Reboot { machines } => {
+                self.require(machines, &[State::Running])?;
+                try_join_all(self.select(machines)?.map(Machine::reboot)).await.map(drop)
+            }
             Fault::PowerCut { machines } => {
+                self.require(machines, &[State::Running, State::Paused])?;
                 try_join_all(self.select(machines)?.map(Machine::cut_power)).await.map(drop)
             }
-            Fault::PowerOn { machines } => try_join_all(self.select(machines)?.map(Machine::power_on)).await.map(drop),
+            Fault::PowerOn { machines } => {
+                self.require(machines, &[State::Off])?;
+                try_join_all(self.select(machines)?.map(Machine::power_on)).await.map(drop)
+            }
             Fault::Partition { machines } => self.partition(machines),
             Fault::Link { from, to, loss, delay_ms } => {
+                ensure!((0.0..=1.0).contains(loss), "--loss must be between 0 and 1, not {loss}");
                 self.link(from, to, Link { loss: *loss, delay: Duration::from_millis(*delay_ms) })
             }
             Fault::Heal => {
@@ -87,19 +128,50 @@ impl Testbed {
                 Ok(())
             }
             Fault::FillDisk { machine } => {
-                let free_space = "\"$(df --output=avail -B1 / | tail -n 1)\"";
+                let (machine, directory) = self.filler_directory(machine)?;
+                let filler = format!("{directory}/filler");
+                let free_space = format!("\"$(df --output=avail -B1 {directory} | tail -n 1)\"");
                 // The metadata of so large a file takes space, too. So the rest is written until the disk is full.
-                let fill = format!("fallocate -l {free_space} {FILLER}; cat /dev/zero >>{FILLER}; test -s {FILLER}");
+                let fill = format!("fallocate -l {free_space} {filler}; cat /dev/zero >>{filler}; test -s {filler}");
                 self.shell(machine, &fill).await
             }
-            Fault::FreeDisk { machine } => self.shell(machine, &format!("rm {FILLER}")).await,
+            Fault::FreeDisk { machine } => {
+                let (machine, directory) = self.filler_directory(machine)?;
+                // A power cut may have lost the file, and must not bring it back.
+                self.shell(machine, &format!("rm -f {directory}/filler && sync {directory}")).await
+            }
             Fault::Clock { machine, seconds } => {
                 self.shell(machine, &format!("date -s \"@$(($(date +%s) + {seconds}))\"")).await
             }
         }
     }
 
+    /// Splits `MACHINE[:/MOUNT]` into the machine and a directory on that disk.
+    fn filler_directory<'a>(&self, disk: &'a str) -> anyhow::Result<(&'a str, &'a str)> {
+        let (machine, Some(mount)) = split_mount(disk)? else { return Ok((disk, "/root")) };
+        ensure!(
+            self.machine(machine)?.hardware.extra_disks.iter().any(|disk| disk.mount.as_deref() == Some(mount)),
+            "{machine} has no disk at {mount}: start the cluster with --extra-disk SIZE:{mount}"
+        );
+        Ok((machine, mount))
+    }
+
+    /// Keeps a fault from affecting only some of its machines, or from waiting forever for a paused one.
+    fn require(&self, machines: &[impl AsRef<str>], allowed: &[State]) -> anyhow::Result<()> {
+        for name in machines.iter().map(AsRef::as_ref) {
+            let state = self.machine(name)?.current_agent().state();
+            let remedy = match state {
+                State::Running => "power-cut",
+                State::Paused => "resume",
+                State::Off => "power-on",
+            };
+            ensure!(allowed.contains(&state), "{name} is {}: run `fault {remedy} {name}` first", state.name());
+        }
+        Ok(())
+    }
+
     async fn shell(&self, machine: &str, line: &str) -> anyhow::Result<()> {
+        self.require(&[machine], &[State::Running])?;
         self.machine(machine)?.shell(line).await.map(drop)
     }
 }

@@ -21,15 +21,22 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod agent;
+#[doc(hidden)]
+pub mod cli;
 pub mod cluster;
 pub mod control;
 mod deprecated;
 pub mod fault;
 mod forwarding;
 mod guest;
+mod hardware;
+mod host;
 mod image;
 mod kernel;
 pub mod machine;
+mod process;
+mod qmp;
+mod scripts;
 pub mod soak;
 mod switch;
 mod template;

@@ -7,22 +7,26 @@ use std::{
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::{Signal, kill};
+use serde_json::json;
 use tokio::process::{Child, Command};
 
 pub use crate::deprecated::machine::*;
 use crate::{
     agent::{AgentClient, VIRTIO_PORT},
     forwarding::MachineAddress,
+    hardware::{Hardware, ROOT_DRIVE, Throttle},
     image::{Accelerator, Image, create_sparse_file},
+    process::pid,
+    qmp,
     template::Template,
 };
 
@@ -54,6 +58,8 @@ pub struct Machine {
     #[deprecated(note = "use `spec()`")]
     pub design: MachineSpec,
     pub(crate) address: MachineAddress,
+    pub(crate) hardware: Hardware,
+    throttle: Throttle,
     folder: PathBuf,
     image: Image,
     process: Option<Child>,
@@ -62,16 +68,47 @@ pub struct Machine {
 
 /// The connection to a machine's agent while it is on. Clones stay valid when the machine is switched off and on.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CurrentAgent(Arc<Mutex<Option<AgentClient>>>);
+pub(crate) struct CurrentAgent {
+    client: Arc<Mutex<Option<AgentClient>>>,
+    is_paused: Arc<AtomicBool>,
+}
+
+/// Ordered from most to least responsive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    Running,
+    Paused,
+    Off,
+}
+
+impl State {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Off => "off",
+        }
+    }
+}
 
 impl CurrentAgent {
     /// `None` while the machine is off.
     pub(crate) fn get(&self) -> Option<AgentClient> {
-        self.0.lock().expect("nothing panics with this lock held").clone()
+        self.client.lock().expect("nothing panics with this lock held").clone()
+    }
+
+    pub(crate) fn state(&self) -> State {
+        // QEMU exits, and closes the connection, when the guest panics or shuts itself down.
+        match self.get().filter(|agent| !agent.is_closed()) {
+            None => State::Off,
+            Some(_) if self.is_paused.load(Ordering::Relaxed) => State::Paused,
+            Some(_) => State::Running,
+        }
     }
 
     fn set(&self, agent: Option<AgentClient>) {
-        *self.0.lock().expect("nothing panics with this lock held") = agent;
+        *self.client.lock().expect("nothing panics with this lock held") = agent;
+        self.is_paused.store(false, Ordering::Relaxed);
     }
 }
 
@@ -79,7 +116,16 @@ impl Machine {
     /// A machine that is off and has no disk yet. Its folder must exist before it is switched on.
     #[expect(deprecated, reason = "code outside of this file uses `spec()`")]
     pub(crate) fn new(spec: MachineSpec, address: MachineAddress, folder: PathBuf, image: Image) -> Self {
-        Self { design: spec, address, folder, image, process: None, agent: CurrentAgent::default() }
+        Self {
+            design: spec,
+            address,
+            hardware: Hardware::default(),
+            throttle: Throttle::default(),
+            folder,
+            image,
+            process: None,
+            agent: CurrentAgent::default(),
+        }
     }
 
     /// As [`Machine::new`], with a folder below that of its testbed.
@@ -140,19 +186,46 @@ impl Machine {
     /// # Errors
     /// If it does not start. The error has its console's last lines.
     pub async fn power_on(&mut self) -> anyhow::Result<()> {
-        ensure!(self.process.is_none(), "{} is on", self.spec().name);
+        ensure!(self.agent.state() == State::Off, "{} is on", self.spec().name);
+        if self.process.is_some() {
+            self.cut_power().await?;
+        }
         let (process, agent) = match self.resume_template().await {
             Some(started) => started,
             None => self.boot().await?,
         };
         self.process = Some(process);
         self.agent.set(Some(agent));
+        if self.throttle != Throttle::default() {
+            self.throttle_disks(self.throttle).await?;
+        }
         Ok(())
+    }
+
+    /// Limits its writable disks, now and after each boot. The machine must not be paused.
+    pub(crate) async fn throttle_disks(&mut self, throttle: Throttle) -> anyhow::Result<()> {
+        if self.agent.state() != State::Off {
+            let mut monitor = qmp::connect(&self.monitor_socket()).await?;
+            for drive in (ROOT_DRIVE..).take(1 + self.hardware.extra_disks.len()) {
+                let limits = json!({
+                    "device": format!("virtio{drive}"),
+                    "iops": throttle.iops, "iops_rd": 0, "iops_wr": 0,
+                    "bps": throttle.bytes_per_second, "bps_rd": 0, "bps_wr": 0,
+                });
+                qmp::execute(&mut monitor, json!({"execute": "block_set_io_throttle", "arguments": limits})).await?;
+            }
+        }
+        self.throttle = throttle;
+        Ok(())
+    }
+
+    fn monitor_socket(&self) -> PathBuf {
+        self.folder.join("qmp")
     }
 
     /// `None` if it must boot.
     async fn resume_template(&self) -> Option<(Child, AgentClient)> {
-        if self.disk().exists() {
+        if self.disk().exists() || self.hardware != Hardware::default() {
             return None;
         }
         let template = Template::find(self.spec(), &self.image)?;
@@ -174,6 +247,9 @@ impl Machine {
     }
 
     pub(crate) async fn create_disk(&self) -> anyhow::Result<()> {
+        for (device, disk) in self.hardware.devices() {
+            create_sparse_file(&self.folder.join(device), disk.size_mb)?;
+        }
         create_sparse_file(&self.disk(), self.spec().disk_mb)?;
         let mkfs = Command::new("/sbin/mkfs.ext4").args(MKFS_OPTIONS).arg(self.disk()).output().await?;
         ensure!(mkfs.status.success(), "format a disk: {}", String::from_utf8_lossy(&mkfs.stderr));
@@ -184,6 +260,7 @@ impl Machine {
     pub(crate) async fn start(&self, qemu: &mut Command, timeout: Duration) -> anyhow::Result<(Child, AgentClient)> {
         let socket = self.folder.join("agent");
         let _ = fs::remove_file(&socket);
+        qemu.args(["-qmp", &format!("unix:{},server=on,wait=off", self.monitor_socket().display())]);
         let mut process = qemu.spawn().context("start QEMU (Debian: apt-get install qemu-system-x86)")?;
         let connecting = async {
             let agent = loop {
@@ -225,7 +302,8 @@ impl Machine {
 
     pub(crate) fn command(&self) -> Command {
         let path = |name: &str| self.folder.join(name).display().to_string();
-        let disk = |file: &str, options: &str| format!("if=virtio,format=raw,file={file},{options}");
+        let disk =
+            |file: &str, options: &str| format!("if=virtio,format=raw,file={},{options}", file.replace(',', ",,"));
         let boot = format!(
             "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off norandmaps random.trust_cpu=on \
              rcupdate.rcu_cpu_stall_suppress=1 net.ifnames=0 selinux=0 \
@@ -251,7 +329,7 @@ impl Machine {
             Accelerator::Emulation => command.args(["-accel", "tcg,tb-size=768", "-cpu", "Westmere,-cx16"]),
         };
         command
-            .args(["-smp", "1", "-m", &self.spec().memory_mb.to_string()])
+            .args(["-smp", &self.hardware.cpus.to_string(), "-m", &self.spec().memory_mb.to_string()])
             .args(["-nodefaults", "-no-reboot", "-display", "none"])
             .arg("-kernel")
             .arg(&self.image.kernel)
@@ -262,6 +340,7 @@ impl Machine {
             .args(["-drive", &disk(&path("../programs"), "readonly=on")])
             // The host does not fail: all that the guest has written to its disk survives a power cut of the guest.
             .args(["-drive", &disk(&path("disk"), "cache=unsafe")])
+            .args(self.hardware.devices().flat_map(|(name, _)| ["-drive".into(), disk(&path(&name), "cache=unsafe")]))
             .args(["-netdev", &format!("stream,id=cable,server=off,addr.type=unix,addr.path={}", path("cable"))])
             .args(["-device", &format!("virtio-net-pci,netdev=cable,romfile=,mac={}", self.mac())])
             .args(["-chardev", &format!("socket,id=agent,server=on,wait=off,path={}", path("agent"))])
@@ -353,7 +432,8 @@ impl Machine {
 
     fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let process = self.process.as_ref().with_context(|| format!("{} is off", self.spec().name))?;
-        let id = process.id().context("QEMU has ended")?;
-        kill(Pid::from_raw(i32::try_from(id)?), signal).context("signal QEMU")
+        kill(pid(process).context("QEMU has ended")?, signal).context("signal QEMU")?;
+        self.agent.is_paused.store(signal == Signal::SIGSTOP, Ordering::Relaxed);
+        Ok(())
     }
 }

@@ -90,6 +90,15 @@ impl Switch {
         network.links.insert((from, to), (link, delayed));
     }
 
+    /// Returns a function that tells whether the link between two machines is currently cut in either direction.
+    pub(crate) fn watch_cuts(&self) -> impl Fn(MachineAddress, MachineAddress) -> bool + use<> {
+        let network = self.0.clone();
+        move |one, other| {
+            let links = &lock(&network).links;
+            [(one, other), (other, one)].iter().any(|ends| links.get(ends).is_some_and(|(link, _)| link.loss >= 1.0))
+        }
+    }
+
     /// Removes all losses and delays.
     pub fn heal(&self) {
         lock(&self.0).links.clear();

@@ -18,10 +18,8 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use futures::future::join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
-    net::UnixStream,
     process::{Child, Command},
     time::sleep,
 };
@@ -31,6 +29,7 @@ use crate::{
     forwarding::MachineAddress,
     image::{Image, PROGRAMS_MB, create_sparse_file},
     machine::{BOOT_TIMEOUT, CONSOLE_LOG, MKFS_OPTIONS, Machine, MachineSpec},
+    qmp::{self, execute},
     switch::Switch,
 };
 
@@ -122,14 +121,14 @@ fn is_enabled() -> bool {
     env::var_os("FORESTAY_VM_TEMPLATES").is_none_or(|value| value != "off")
 }
 
-/// Beside the image; the name has a hash of everything that the template depends on.
+/// The name has a hash of everything that the template depends on.
 fn folder(spec: &MachineSpec, image: &Image) -> PathBuf {
     let mut hasher = DefaultHasher::new();
     for word in template_machine(spec, image, PathBuf::new()).command().as_std().get_args() {
         word.hash(&mut hasher);
     }
     (MKFS_OPTIONS, spec.disk_mb, PROGRAMS_MB, &image.host).hash(&mut hasher);
-    image.disk.with_file_name(format!("template-{:016x}", hasher.finish()))
+    image.templates.join(format!("template-{:016x}", hasher.finish()))
 }
 
 /// The machine that is saved.
@@ -188,8 +187,7 @@ async fn create(folder: &Path, spec: &MachineSpec, image: &Image, testbed: &Path
 
 /// Has QEMU pause a machine and save its memory to a file, so that all of memory and disk are of one moment.
 async fn save_memory(qmp_socket: &Path, memory: &Path) -> anyhow::Result<()> {
-    let mut qmp = BufReader::new(UnixStream::connect(qmp_socket).await.context("connect to QEMU's monitor")?);
-    execute(&mut qmp, json!({"execute": "qmp_capabilities"})).await?;
+    let mut qmp = qmp::connect(qmp_socket).await?;
     execute(&mut qmp, json!({"execute": "stop"})).await?;
     // QEMU may report completion before the file is complete, so it is renamed then.
     let target = format!("exec:cat >'{0}.part' && mv '{0}.part' '{0}'", memory.display());
@@ -200,23 +198,6 @@ async fn save_memory(qmp_socket: &Path, memory: &Path) -> anyhow::Result<()> {
             Some("completed") if memory.exists() => return Ok(()),
             Some("failed" | "cancelled") => bail!("QEMU cannot save the machine: {state}"),
             _ => sleep(POLL_INTERVAL).await,
-        }
-    }
-}
-
-/// Executes a command of QEMU's monitor protocol (QMP); returns its result.
-async fn execute(qmp: &mut BufReader<UnixStream>, command: Value) -> anyhow::Result<Value> {
-    qmp.write_all(format!("{command}\n").as_bytes()).await?;
-    loop {
-        let mut line = String::new();
-        ensure!(qmp.read_line(&mut line).await? > 0, "QEMU closed its monitor");
-        let mut message: Value = serde_json::from_str(&line).context("parse a message of QEMU")?;
-        if let Some(error) = message.get("error") {
-            bail!("{command}: {error}");
-        }
-        // Other messages are the greeting and events.
-        if let Some(result) = message.get_mut("return") {
-            return Ok(result.take());
         }
     }
 }

@@ -1,18 +1,19 @@
 //! A testbed: machines with Debian, systemd and Docker, on a virtual network whose links can fail.
 
 use std::{
+    cmp::Reverse,
     collections::BTreeMap,
-    env, fs,
+    fs,
     net::{Ipv4Addr, SocketAddr},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread,
     time::Duration,
 };
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
-use nix::unistd::geteuid;
 use rand::seq::SliceRandom;
 use tempfile::TempDir;
 use tokio::{
@@ -23,9 +24,11 @@ use tokio::{
 
 use crate::{
     forwarding::MachineAddress,
-    image::{Accelerator, Image, pack_programs},
-    kernel::{File, build_folder},
-    machine::{CurrentAgent, Machine, MachineSpec},
+    hardware::Hardware,
+    host,
+    image::{Accelerator, Image, ImageSource, pack_programs},
+    kernel::File,
+    machine::{CurrentAgent, Machine, MachineSpec, State},
     switch::{Link, Switch},
     template,
 };
@@ -52,25 +55,8 @@ pub struct Testbed {
 /// # Errors
 /// What is missing, for the message of a skipped test.
 pub fn check_available() -> anyhow::Result<()> {
-    if env::consts::ARCH != "x86_64" {
-        bail!("cannot start virtual machines: they are supported on x86-64 only");
-    }
-    if !geteuid().is_root() {
-        bail!("cannot start virtual machines: only root can build their image");
-    }
-    let path = env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin";
-    let tools = [
-        ("qemu-system-x86_64", "qemu-system-x86"),
-        ("mmdebstrap", "mmdebstrap"),
-        ("mkfs.ext4", "e2fsprogs"),
-        ("busybox", "busybox-static"),
-    ];
-    for (tool, package) in tools {
-        if !path.split(':').any(|folder| Path::new(folder).join(tool).exists()) {
-            bail!("cannot start virtual machines: {tool} is missing (Debian: apt-get install {package})");
-        }
-    }
-    Ok(())
+    host::check_can_run()?;
+    host::check_can_build()
 }
 
 impl Testbed {
@@ -79,7 +65,18 @@ impl Testbed {
     /// # Errors
     /// If the image cannot be built, or a program is missing.
     pub async fn new(programs: &[File]) -> anyhow::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("testbed-").tempdir().context("create the testbed's folder")?;
+        Self::create(programs, &ImageSource::default(), None).await
+    }
+
+    /// Console logs go to the absolute path `logs`, or to the cache.
+    pub(crate) async fn create(programs: &[File], source: &ImageSource, logs: Option<PathBuf>) -> anyhow::Result<Self> {
+        let mut files = vec![File { from: host::agent()?, to: "vm-agent".to_owned() }];
+        // Private, because it holds the disks and the administrator's kubeconfig.
+        let folder = tempfile::Builder::new()
+            .prefix("testbed-")
+            .permissions(fs::Permissions::from_mode(0o700))
+            .tempdir()
+            .context("create the testbed's folder")?;
         let cleanup = Command::new("setsid")
             .args(["sh", "-c", CLEANUP])
             .arg(folder.path())
@@ -88,9 +85,8 @@ impl Testbed {
             .stderr(Stdio::null())
             .spawn()
             .context("start the cleanup process")?;
-        let logs = create_log_folder()?;
-        let image = Image::prepare().await?;
-        let mut files = vec![File { from: agent_program()?, to: "vm-agent".to_owned() }];
+        let logs = logs.map_or_else(create_log_folder, Ok)?;
+        let image = Image::prepare(source).await?;
         files.extend_from_slice(programs);
         pack_programs(&folder.path().join("programs"), &files).await?;
         Ok(Self {
@@ -123,13 +119,24 @@ impl Testbed {
     /// # Errors
     /// If one does not start. The error has its console's last lines.
     pub async fn add(&mut self, specs: Vec<MachineSpec>) -> anyhow::Result<()> {
-        template::prepare(&specs, &self.image, self.folder.path()).await;
+        self.add_with_hardware(specs.into_iter().map(|spec| (spec, Hardware::default())).collect()).await
+    }
+
+    /// Only machines with the default hardware use templates.
+    pub(crate) async fn add_with_hardware(&mut self, specs: Vec<(MachineSpec, Hardware)>) -> anyhow::Result<()> {
+        let resumable: Vec<MachineSpec> = specs
+            .iter()
+            .filter(|(_, hardware)| *hardware == Hardware::default())
+            .map(|(spec, _)| spec.clone())
+            .collect();
+        template::prepare(&resumable, &self.image, self.folder.path()).await;
         let mut added = Vec::new();
-        for spec in specs {
+        for (spec, hardware) in specs {
             ensure!(!self.machines.contains_key(&spec.name), "there is a machine {} already", spec.name);
             let host = u8::try_from(self.machines.len() + added.len() + 1).context("too many machines")?;
             let address = MachineAddress { segment: spec.segment, host };
-            let machine = Machine::create(spec, address, self.folder.path(), &self.logs, self.image.clone())?;
+            let mut machine = Machine::create(spec, address, self.folder.path(), &self.logs, self.image.clone())?;
+            machine.hardware = hardware;
             self.switch.attach(address, &machine.network_socket())?;
             added.push(machine);
         }
@@ -170,19 +177,26 @@ impl Testbed {
     }
 
     /// Port forwarding: connects a new port on this host's loopback to the first of `targets` that accepts a connection, in
-    /// random order. It does not use the machines' network, so network faults do not affect it.
+    /// random order, but with paused and isolated machines last. It does not use the machines' network,
+    /// so network faults do not affect it.
     ///
     /// # Errors
     /// If there is no such machine, or no port is free.
     pub async fn forward_port(&mut self, targets: &[(&str, SocketAddr)]) -> anyhow::Result<SocketAddr> {
-        let targets = targets.iter().map(|(name, port)| Ok((self.machine(name)?.current_agent(), *port)));
-        let targets: Vec<(CurrentAgent, SocketAddr)> = targets.collect::<anyhow::Result<_>>()?;
+        let targets = targets.iter().map(|&(name, port)| {
+            let machine = self.machine(name)?;
+            Ok(Target { machine: machine.address, agent: machine.current_agent(), port })
+        });
+        let targets: Vec<Target> = targets.collect::<anyhow::Result<_>>()?;
+        let is_cut = self.switch.watch_cuts();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("listen for forwarded connections")?;
         let address = listener.local_addr()?;
         let forwarding = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let mut targets = targets.clone();
                 targets.shuffle(&mut rand::rng());
+                let states: Vec<_> = targets.iter().map(|target| (target.machine, target.agent.state())).collect();
+                targets.sort_by_cached_key(|target| rank((target.machine, target.agent.state()), &states, &is_cut));
                 tokio::spawn(forward_connection(stream, targets));
             }
         });
@@ -218,8 +232,24 @@ impl Testbed {
     }
 }
 
-async fn forward_connection(mut stream: TcpStream, targets: Vec<(CurrentAgent, SocketAddr)>) {
-    for (agent, port) in targets {
+#[derive(Clone)]
+struct Target {
+    machine: MachineAddress,
+    agent: CurrentAgent,
+    port: SocketAddr,
+}
+
+/// Lowest for the running machines that reach the most running peers. Among masters, these have the quorum.
+fn rank(
+    (machine, state): (MachineAddress, State),
+    peers: &[(MachineAddress, State)],
+    is_cut: impl Fn(MachineAddress, MachineAddress) -> bool,
+) -> (State, Reverse<usize>) {
+    (state, Reverse(peers.iter().filter(|(peer, state)| *state == State::Running && !is_cut(machine, *peer)).count()))
+}
+
+async fn forward_connection(mut stream: TcpStream, targets: Vec<Target>) {
+    for Target { agent, port, .. } in targets {
         let Some(agent) = agent.get() else { continue };
         if let Ok(Ok(mut target)) = tokio::time::timeout(CONNECT_TIMEOUT, agent.connect(port)).await {
             // Either side may close or reset the connection.
@@ -243,19 +273,24 @@ impl Drop for Testbed {
 fn create_log_folder() -> anyhow::Result<PathBuf> {
     // The thread of a test has the test's name.
     let thread = thread::current();
-    let logs = build_folder()?.join("vm/logs").join(thread.name().unwrap_or("unnamed").replace("::", "."));
+    let logs = host::cache()?.join("logs").join(thread.name().unwrap_or("unnamed").replace("::", "."));
     let _ = fs::remove_dir_all(&logs);
     fs::create_dir_all(&logs).with_context(|| format!("create {}", logs.display()))?;
     eprintln!("Console logs of the machines: {}", logs.display());
     Ok(logs)
 }
 
-/// `vm-agent` is built beside this program, or beside the folder of a test.
-fn agent_program() -> anyhow::Result<PathBuf> {
-    let program = env::current_exe().context("find this program")?;
-    let candidates = program.ancestors().skip(1).take(2).map(|folder| folder.join("vm-agent"));
-    candidates
-        .into_iter()
-        .find(|path| fs::exists(path).unwrap_or(false))
-        .context("vm-agent is missing: run deploy/build tests")
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forwarding_prefers_running_machines_in_the_largest_partition() {
+        let peers =
+            [(1, State::Off), (2, State::Paused), (3, State::Running), (4, State::Running), (5, State::Running)]
+                .map(|(host, state)| (MachineAddress { segment: 0, host }, state));
+        let mut order = peers;
+        order.sort_by_key(|peer| rank(*peer, &peers, |one, other| (one.host <= 3) != (other.host <= 3)));
+        assert_eq!(order.map(|(machine, _)| machine.host), [4, 5, 3, 2, 1]);
+    }
 }

@@ -5,8 +5,9 @@
 mod whole_clusters {
     use std::{
         fs,
+        os::unix::fs::symlink,
         path::Path,
-        process::{Child, Command, Output},
+        process::{Child, Command, Output, Stdio},
     };
 
     use eventually::blocking::eventually_within;
@@ -14,7 +15,10 @@ mod whole_clusters {
         sys::signal::{Signal, kill},
         unistd::{Pid, geteuid},
     };
-    use vm::{cluster::TIMEOUT, control, testbed};
+    use vm::{
+        cluster::{TIMEOUT, binary},
+        control, testbed,
+    };
 
     /// The smallest cluster.
     const UP: [&str; 5] = ["up", "--masters", "1", "--workers", "0"];
@@ -80,6 +84,75 @@ mod whole_clusters {
         });
         owner.kill().unwrap();
         until_nothing_is_left(home, owner);
+    }
+
+    /// Runs a Bash script in a cluster. The binaries are laid out as in a package, outside the target directory.
+    fn run_installed(prefix: &Path, flags: &str, script: &str) -> Option<i32> {
+        for (from, to) in [
+            (env!("CARGO_BIN_EXE_cluster-in-vms").into(), "bin/cluster-in-vms"),
+            (env!("CARGO_BIN_EXE_vm-agent").into(), "libexec/forestay/vm-agent"),
+            (binary("forestay").unwrap(), "bin/forestay"),
+            (binary("stay").unwrap(), "bin/stay"),
+        ] {
+            assert!(Command::new("install").arg("-D").args([from, prefix.join(to)]).status().unwrap().success());
+        }
+        // Shares the guest image with the other tests.
+        symlink(Path::new(env!("CARGO_TARGET_TMPDIR")).join(".."), prefix.join("forestay")).unwrap();
+        let home = tempfile::tempdir().unwrap();
+        let mut owner = Command::new("setpriv")
+            .args(["--pdeathsig", "KILL", "bin/cluster-in-vms", "run"])
+            .args(flags.split(' '))
+            .args(["--", "bash", "-euxo", "pipefail", "-c", script])
+            .current_dir(prefix)
+            .env("PATH", format!("{}/bin:/usr/sbin:/usr/bin", prefix.display()))
+            .envs([("TMPDIR", home.path()), ("XDG_CACHE_HOME", prefix)])
+            .env_remove("FORESTAY_BIN")
+            .stdin(Stdio::null())
+            .spawn()
+            .unwrap();
+        let code = owner.wait().unwrap().code();
+        until_nothing_is_left(home.path(), owner);
+        code
+    }
+
+    fn report(directory: &Path) -> String {
+        fs::read_to_string(directory.join("vm-artifacts/cluster-in-vms.xml")).unwrap()
+    }
+
+    #[test]
+    fn run_injects_disk_faults_and_keeps_the_logs_of_a_failed_command() {
+        let prefix = tempfile::tempdir().unwrap();
+        let flags = "--runtime containerd --memory 1500M --cpus 2 --extra-disk 64M:/data --extra-disk 32M";
+        assert_eq!(run_installed(prefix.path(), flags, include_str!("run/disks.sh")), Some(42));
+        assert!(report(prefix.path()).contains(r#"<failure message="bash exited with code 42">"#));
+        let artifacts = fs::read_dir(prefix.path().join("vm-artifacts")).unwrap();
+        let logs = artifacts.map(|entry| entry.unwrap().path()).find(|path| path.is_dir()).unwrap();
+        for (file, expected) in
+            [("w1.log", "forestay"), ("nodes.txt", "containerd://"), ("pods/default_a_a.log", "hello")]
+        {
+            let content = fs::read(logs.join(file)).unwrap();
+            assert!(String::from_utf8_lossy(&content).contains(expected), "{file}");
+        }
+    }
+
+    #[test]
+    fn run_survives_the_loss_of_a_master_and_cleans_up_after_sigterm() {
+        let prefix = tempfile::tempdir().unwrap();
+        assert_eq!(run_installed(prefix.path(), "--masters 3 --nodes 0", include_str!("run/masters.sh")), Some(143));
+        assert!(report(prefix.path()).contains("interrupted by SIGTERM"));
+    }
+
+    #[test]
+    fn run_reports_a_missing_command_or_tool_without_starting_machines() {
+        let home = tempfile::tempdir().unwrap();
+        for (program, code, message) in
+            [("no-such", 127, "was not found"), ("/bin/true", 125, "apt-get install qemu-system-x86")]
+        {
+            let mut run = Command::new(env!("CARGO_BIN_EXE_cluster-in-vms"));
+            let output = run.args(["run", "--", program]).current_dir(&home).env("PATH", home.path()).output().unwrap();
+            assert_eq!(output.status.code(), Some(code));
+            assert!(String::from_utf8_lossy(&output.stderr).contains(message) && report(home.path()).contains(message));
+        }
     }
 
     fn a_reboot_completes_without_its_client(home: &Path) {

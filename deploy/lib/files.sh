@@ -3,6 +3,10 @@
 
 programs=(forestay stay raft-store)
 units=(forestay-node forestay-master forestay-up forestay-witness raft-store)
+pytest_plugin=(clients/pytest/{forestay_vms.py,pyproject.toml})
+
+# has_vm_harness DIRECTORY: the harness is optional, because it exists only for amd64 and not every build profile includes it.
+has_vm_harness() { [ -x "$1/cluster-in-vms" ] && [ -x "$1/vm-agent" ]; }
 
 # place_files PREFIX ETC UNITS: puts programs, their manual and completions, settings and systemd's units in place. Runs in the
 # folder of the repository, or of an archive of deploy/package.
@@ -19,6 +23,11 @@ place_files() {
             mv -f "$prefix/bin/.$name.new" "$prefix/bin/$name"
             "bin/$name" manual "$prefix/share"
         done
+        if has_vm_harness bin; then
+            install -m 755 bin/cluster-in-vms "$prefix/bin/"
+            install -D -m 755 -t "$prefix/libexec/forestay" bin/vm-agent
+            install -D -m 644 -t "$prefix/share/forestay/pytest" "${pytest_plugin[@]}"
+        fi
         install -m 755 deploy/forestay-{start,uninstall} "$prefix/bin/"
         install -D -m 644 deploy/lib/files.sh "$prefix/share/forestay/files.sh"
         install -m 644 deploy/systemd/*.service "$folder/"
@@ -34,7 +43,7 @@ place_files() {
 # remove_files PREFIX UNITS: takes all of it away, but for the settings.
 remove_files() {
     local prefix=$1 folder=$2 name
-    for name in "${programs[@]}" forestay-{start,uninstall}; do
+    for name in "${programs[@]}" cluster-in-vms forestay-{start,uninstall}; do
         rm -f "$prefix/bin/$name" "$prefix/share/man/man1/$name.1" "$prefix/share/man/man1/$name"-*.1 \
             "$prefix/share/bash-completion/completions/$name.bash" "$prefix/share/zsh/site-functions/_$name" \
             "$prefix/share/fish/vendor_completions.d/$name.fish"
@@ -43,7 +52,7 @@ remove_files() {
         rmdir "$prefix/share/$name" 2>/dev/null || true
     done
     for name in "${units[@]}"; do rm -f "$folder/$name.service"; done
-    rm -rf "$prefix/share/forestay"
+    rm -rf "$prefix"/{share,libexec}/forestay
     # Where earlier builds had the programs.
     rm -rf "$prefix/lib/forestay"
 }

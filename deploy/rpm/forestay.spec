@@ -15,7 +15,7 @@ Summary: Kubernetes in Rust
 License: Apache-2.0
 Requires: ca-certificates, conntrack-tools, dbus, (nftables or iptables)
 Recommends: (conmon or docker-ce or moby-engine), (crun or docker-ce or moby-engine), kmod
-Suggests: bash-completion, e2fsprogs, nfs-utils
+Suggests: bash-completion, busybox, e2fsprogs, nfs-utils, qemu-system-x86-core
 
 %description
 An API server, scheduler, controllers, kubelet and service proxy in one binary,
@@ -43,6 +43,8 @@ if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
 %config(noreplace) /etc/forestay/raft-store
 /usr/bin/*
 /usr/lib/systemd/system/*
+# Only packages with the VM harness have this directory.
+%(test -d "%{tree}/usr/libexec/forestay" && echo /usr/libexec/forestay)
 /usr/share/bash-completion/completions/*
 /usr/share/doc/forestay
 /usr/share/fish/vendor_completions.d/*

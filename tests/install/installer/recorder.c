@@ -1,4 +1,4 @@
-// Replaces the three binaries in the packages under test, so that packing takes seconds. See test_installer.py.
+// Replaces the binaries in the packages under test, so that packing takes seconds. See test_installer.py.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

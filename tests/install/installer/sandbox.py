@@ -27,6 +27,7 @@ chmod 1777 tmp
 for name in null urandom; do touch dev/$name; mount --bind /dev/$name dev/$name; done
 mount -t proc proc proc
 rm -rf etc/os-release etc/forestay etc/dpkg/dpkg.cfg.d usr/bin/forestay* usr/bin/stay usr/bin/raft-store
+rm -rf usr/bin/cluster-in-vms usr/libexec/forestay usr/share/forestay
 touch run/calls var/lib/dpkg/info/base.list
 """
 

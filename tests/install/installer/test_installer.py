@@ -76,7 +76,12 @@ class Installer(unittest.TestCase):
         machine.run(install(OLD, "--allow-downgrade --no-start"))
         self.assertEqual(machine.run("forestay --version"), f"forestay {OLD}\n")
 
+        harness = "bin/cluster-in-vms libexec/forestay/vm-agent share/forestay/pytest/forestay_vms.py"
+        find_harness = f"for file in {harness}; do ls /usr/$file /usr/local/$file 2>/dev/null || true; done"
+        self.assertEqual(len(machine.run(find_harness).split()), 3 if platform.machine() == "x86_64" else 0)
+
         machine.run("forestay-uninstall")
+        self.assertEqual(machine.run(find_harness), "")
         self.assertEqual(machine.take_calls(), ["forestay reset --node-name=n1 --keep-data"])
         self.assertEqual(machine.run("find /usr/bin /usr/local /etc/systemd /run -name 'forestay*' -o -name stay"), "")
         self.assertEqual(machine.run("cat /var/lib/forestay/state /etc/forestay/node"), "data\nFLAGS=--node-name=n1\n")

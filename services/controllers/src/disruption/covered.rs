@@ -86,8 +86,12 @@ impl CoveredPods {
         self.pods.contains_key(name)
     }
 
-    /// Each controller, with the name of its first pod.
-    pub fn owners(&self) -> impl Iterator<Item = (&Arc<Owner>, &Arc<str>)> {
-        self.by_owner.iter().filter_map(|(owner, names)| Some((owner, names.first()?)))
+    pub fn owner_of(&self, name: &str) -> Option<Arc<Owner>> {
+        self.pods.get(name)?.owner.clone()
+    }
+
+    /// The name of a controller's first pod.
+    pub fn first_of(&self, owner: &Owner) -> Option<&Arc<str>> {
+        self.by_owner.get(owner)?.first()
     }
 }

@@ -5,9 +5,10 @@
 
 mod covered;
 mod plan;
+mod sizes;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap},
     sync::Arc,
 };
 
@@ -17,7 +18,7 @@ use jiff::Timestamp;
 use objects::{disruption::selector, meta::controller_of, selector::Labels};
 use parking_lot::Mutex;
 use proto::{
-    Kind, Resource,
+    Kind,
     forestay::api::v1::View,
     k8s::{
         apps::v1::{Deployment, ReplicaSet, StatefulSet},
@@ -30,6 +31,7 @@ use proto::{
 use self::{
     covered::{CoveredPods, Owner},
     plan::needs_scales,
+    sizes::{Dependencies, SizeChanges, Sizes, Workload},
 };
 use crate::{
     catalog::Catalog,
@@ -42,7 +44,6 @@ pub struct DisruptionBudgets {
     catalog: Arc<Catalog>,
     pods: Feed<Pod>,
     states: Mutex<HashMap<Key, State>>,
-    dependencies: Arc<Mutex<Dependencies>>,
 }
 
 /// What is known about one budget.
@@ -50,39 +51,17 @@ pub struct DisruptionBudgets {
 struct State {
     selector: Labels,
     pods: CoveredPods,
+    needs_scales: bool,
+    /// Empty unless `needs_scales`.
+    sizes: Sizes,
     /// The sizes of owners that are not watched here, such as custom resources.
     fetched: BTreeMap<Arc<Owner>, Scale>,
-}
-
-/// The workloads whose size each budget last looked up, by name, whether or not they existed.
-#[derive(Default)]
-struct Dependencies {
-    by_budget: HashMap<Key, Vec<Key>>,
-    /// Pairs of workload and budget.
-    by_workload: BTreeSet<(Key, Key)>,
-}
-
-impl Dependencies {
-    fn set(&mut self, budget: &Key, workloads: Vec<Key>) {
-        for workload in self.by_budget.remove(budget).into_iter().flatten() {
-            self.by_workload.remove(&(workload, budget.clone()));
-        }
-        self.by_workload.extend(workloads.iter().map(|workload| (workload.clone(), budget.clone())));
-        if !workloads.is_empty() {
-            self.by_budget.insert(budget.clone(), workloads);
-        }
-    }
-
-    fn budgets_of(&self, workload: &Key) -> Vec<Key> {
-        let pairs = self.by_workload.range((workload.clone(), Key::default())..);
-        pairs.take_while(|(found, _)| found == workload).map(|(_, budget)| budget.clone()).collect()
-    }
 }
 
 impl DisruptionBudgets {
     pub fn new(client: Client, catalog: Arc<Catalog>) -> Self {
         let pods = Feed::new(Interest::Disruption);
-        Self { client, catalog, pods, states: Mutex::default(), dependencies: Arc::default() }
+        Self { client, catalog, pods, states: Mutex::default() }
     }
 
     /// Brings the state of a budget to the caches' revision and reads it. Returns `None` if the budget does not exist.
@@ -97,28 +76,46 @@ impl DisruptionBudgets {
         let known = states.remove(key);
         let Some(budget) = caches.cache::<PodDisruptionBudget>().get(&key.namespace, &key.name) else {
             self.pods.unsubscribe(caches, key);
-            self.dependencies.lock().set(key, Vec::new());
+            Dependencies::with(caches, |all| all.forget(key));
             return None;
         };
-        let selector = selector(&budget);
-        let (changes, mut state) = match known.filter(|known| known.selector == selector) {
-            Some(known) => (self.pods.changes(caches, key), known),
-            None => (self.pods.subscribe(caches, key, selector.clone()), State { selector, ..State::default() }),
+        let (selector, needs_scales) = (selector(&budget), needs_scales(&budget));
+        let known = known.filter(|known| known.selector == selector && known.needs_scales == needs_scales);
+        let (changes, mut state) = if let Some(known) = known {
+            (self.pods.changes(caches, key), known)
+        } else {
+            Dependencies::with(caches, |all| all.forget(key));
+            (self.pods.subscribe(caches, key, selector.clone()), State { selector, needs_scales, ..State::default() })
         };
+        let mut owners = Dependencies::with(caches, |all| all.take_changed(key));
         for (name, pod) in changes {
-            state.pods.set(name, pod.as_deref());
+            let before = state.pods.owner_of(&name);
+            state.pods.set(name.clone(), pod.as_deref());
+            let after = state.pods.owner_of(&name);
+            if needs_scales && before != after {
+                owners.extend(before.into_iter().chain(after));
+            }
+        }
+        for owner in owners {
+            let mut workloads = Vec::new();
+            state.sizes.remove(&owner);
+            if state.pods.first_of(&owner).is_some() {
+                state.sizes.insert(owner.clone(), watched_scale(caches, &key.namespace, &owner, &mut workloads));
+            }
+            Dependencies::with(caches, |all| all.set(key, &owner, workloads));
         }
         Some(read(budget, states.entry(key.clone()).or_insert(state)))
     }
 
     /// Enqueues the budgets that depend on a workload when its size or its owner changes.
-    fn scaled<K: Resource>(&self, watches: Watches, replicas: fn(&K) -> Option<i32>) -> Watches {
-        let is_same = move |before: &K, after: &K| {
+    fn scaled<K: Workload>(watches: Watches) -> Watches {
+        let is_same = |before: &K, after: &K| {
             let (old, new) = (before.meta(), after.meta());
-            replicas(before) == replicas(after) && old.uid == new.uid && old.owner_references == new.owner_references
+            before.replicas() == after.replicas() && old.uid == new.uid && old.owner_references == new.owner_references
         };
-        let dependencies = self.dependencies.clone();
-        watches.map_changes::<K>(is_same, move |_, workload| dependencies.lock().budgets_of(&Key::of(workload)))
+        watches.aggregate::<K, SizeChanges>().map_changes::<K>(is_same, |caches, workload| {
+            Dependencies::with(caches, |all| all.budgets_of(&Key::of(workload)))
+        })
     }
 
     /// The size of an owner of any kind that has the scale subresource.
@@ -151,16 +148,15 @@ impl Controller for DisruptionBudgets {
 
     fn watches(&self, watches: Watches) -> Watches {
         let watches = self.pods.watch(watches).each::<PodDisruptionBudget>();
-        let watches = self.scaled::<ReplicationController>(watches, |owner| owner.spec.as_ref()?.replicas);
-        let watches = self.scaled::<ReplicaSet>(watches, |owner| owner.spec.as_ref()?.replicas);
-        let watches = self.scaled::<Deployment>(watches, |owner| owner.spec.as_ref()?.replicas);
-        self.scaled::<StatefulSet>(watches, |owner| owner.spec.as_ref()?.replicas)
+        let watches = Self::scaled::<ReplicationController>(watches);
+        let watches = Self::scaled::<ReplicaSet>(watches);
+        let watches = Self::scaled::<Deployment>(watches);
+        Self::scaled::<StatefulSet>(watches)
     }
 
     async fn fetch(&self, caches: &Reflector, key: &Key, _: Timestamp) {
-        let unwatched = self.read(caches, key, |budget, state| -> Vec<Arc<Owner>> {
-            let owners = state.pods.owners().take_while(|_| needs_scales(&budget)).map(|(owner, _)| owner.clone());
-            owners.filter(|owner| watched_scale(caches, &key.namespace, owner, &mut Vec::new()).is_none()).collect()
+        let unwatched = self.read(caches, key, |_, state| -> Vec<Arc<Owner>> {
+            state.sizes.uncounted.iter().filter(|(_, scale)| scale.is_none()).map(|(owner, _)| owner.clone()).collect()
         });
         let mut fetched = BTreeMap::new();
         for owner in unwatched.unwrap_or_default() {
@@ -174,17 +170,18 @@ impl Controller for DisruptionBudgets {
 
     fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
         self.read(caches, key, |budget, state| {
-            let (mut scales, mut workloads) = (BTreeMap::new(), Vec::new());
-            for (owner, pod) in state.pods.owners().take_while(|_| needs_scales(&budget)) {
-                let scale = watched_scale(caches, &key.namespace, owner, &mut workloads);
-                let scale = scale.or_else(|| state.fetched.get(owner).cloned());
-                scales.insert(pod.clone(), scale.unwrap_or(Scale::Missing));
+            let mut scales = BTreeMap::new();
+            caches.count_reads(state.sizes.uncounted.len());
+            for (owner, scale) in &state.sizes.uncounted {
+                let scale = scale.as_ref().or_else(|| state.fetched.get(owner)).cloned().unwrap_or(Scale::Missing);
+                if !state.sizes.includes(&scale) {
+                    scales.extend(state.pods.first_of(owner).map(|pod| (pod.clone(), scale)));
+                }
             }
-            self.dependencies.lock().set(key, workloads);
             let disrupted = budget.status.iter().flat_map(|status| status.disrupted_pods.keys());
             let covered = disrupted.filter(|name| state.pods.contains(name));
             let evicted = covered.filter_map(|name| caches.cache::<Pod>().get(&key.namespace, name)).collect();
-            Snapshot { budget, pods: state.pods.counts(), evicted, scales, now }
+            Snapshot { budget, pods: state.pods.counts(), evicted, replicas: state.sizes.total(), scales, now }
         })
     }
 
@@ -199,19 +196,17 @@ fn watched_scale(caches: &Reflector, namespace: &str, owner: &Owner, workloads: 
     workloads.push(Key::new(namespace, &owner.name));
     let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
     let found = match (group, owner.kind.as_str()) {
-        ("", "ReplicationController") => {
-            replicas::<ReplicationController>(caches, namespace, owner, |it| it.spec.as_ref()?.replicas)
-        }
-        ("apps", "StatefulSet") => replicas::<StatefulSet>(caches, namespace, owner, |it| it.spec.as_ref()?.replicas),
+        ("", "ReplicationController") => replicas::<ReplicationController>(caches, namespace, owner),
+        ("apps", "StatefulSet") => replicas::<StatefulSet>(caches, namespace, owner),
         ("apps", "ReplicaSet") => {
             let set = caches.cache::<ReplicaSet>().get(namespace, &owner.name);
             let deployment = set.as_ref().and_then(|set| controller_of(set.meta()));
             match deployment.filter(|owner| owner.kind == "Deployment") {
                 Some(deployment) => {
                     workloads.push(Key::new(namespace, &deployment.name));
-                    replicas::<Deployment>(caches, namespace, &deployment.into(), |it| it.spec.as_ref()?.replicas)
+                    replicas::<Deployment>(caches, namespace, &deployment.into())
                 }
-                None => replicas::<ReplicaSet>(caches, namespace, owner, |it| it.spec.as_ref()?.replicas),
+                None => replicas::<ReplicaSet>(caches, namespace, owner),
             }
         }
         _ => return None,
@@ -220,14 +215,9 @@ fn watched_scale(caches: &Reflector, namespace: &str, owner: &Owner, workloads: 
 }
 
 /// Uid and size of the owner, if it is still the same object.
-fn replicas<K: Resource>(
-    caches: &Reflector,
-    namespace: &str,
-    owner: &Owner,
-    read: fn(&K) -> Option<i32>,
-) -> Option<(String, i32)> {
+fn replicas<K: Workload>(caches: &Reflector, namespace: &str, owner: &Owner) -> Option<(String, i32)> {
     let found = caches.cache::<K>().get(namespace, &owner.name)?;
-    (found.meta().uid == owner.uid).then(|| (owner.uid.clone(), read(&found).unwrap_or(1)))
+    (found.meta().uid == owner.uid).then(|| (owner.uid.clone(), found.replicas()))
 }
 
 #[cfg(test)]

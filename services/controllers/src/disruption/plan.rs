@@ -48,7 +48,9 @@ pub struct Snapshot {
     pub pods: PodCounts,
     /// Those of them that are listed in `status.disruptedPods`.
     pub evicted: Vec<Arc<Pod>>,
-    /// The size of each of their controllers, by the name of its first pod. Empty unless the budget [`needs_scales`].
+    /// The total size of their controllers that are in the caches.
+    pub replicas: i32,
+    /// The size of each other controller, by the name of its first pod. Empty unless the budget [`needs_scales`].
     pub scales: BTreeMap<Arc<str>, Scale>,
     pub now: Timestamp,
 }
@@ -154,7 +156,7 @@ fn expected_scale(snapshot: &Snapshot) -> Result<(i32, bool), String> {
             Scale::Missing => return Err(format!("found no controllers for pod {pod:?}")),
         }
     }
-    Ok((sizes.into_values().fold(0, i32::saturating_add), snapshot.pods.unmanaged > 0))
+    Ok((sizes.into_values().fold(snapshot.replicas, i32::saturating_add), snapshot.pods.unmanaged > 0))
 }
 
 /// Evicted pods that have not begun to terminate yet. One that does not for too long counts as healthy again.

@@ -51,6 +51,7 @@ fn snapshot(budget: PodDisruptionBudget, replicas: i32, healthy: usize) -> Snaps
         evicted: disrupted.map(|name| Arc::new(owned(name, "web"))).collect(),
         budget: Arc::new(budget),
         pods: covered::PodCounts { total: healthy, healthy, unmanaged: 0 },
+        replicas: 0,
         scales: (healthy > 0).then_some(scale).into_iter().collect(),
         now: now(),
     }

@@ -10,6 +10,7 @@ use proto::{
         core::v1::{
             ConfigMap, Namespace, Node, PersistentVolumeClaim, Pod, ResourceQuota, Secret, Service, ServicePort, Volume,
         },
+        discovery::v1::{Endpoint, EndpointSlice},
         intstr::IntOrString,
         meta::v1::LabelSelector,
         networking::v1::ServiceCidr,
@@ -122,6 +123,62 @@ async fn quotas_budgets_and_services_read_only_changed_pods() {
     ];
     let reads = assert_constant(populate, &changes).await;
     budgets::check(&[("selectors.pod_readiness.reads", reads[0]), ("selectors.irrelevant_pod_status.reads", reads[1])]);
+}
+
+#[tokio::test]
+async fn relative_budgets_read_only_changed_workloads() {
+    let populate = |fake: &FakeApi, size: usize| {
+        fake.put(&ready_node(0));
+        for name in (0..size / 10).map(|number| format!("p{number}")) {
+            put(fake, &name, |set: &mut ReplicaSet| {
+                let spec = set.spec.get_or_insert_default();
+                spec.replicas = Some(1);
+                spec.selector.get_or_insert_default().match_labels = labels(&[("app", &name)]);
+            });
+            put_pod(fake, &name, &name);
+        }
+        put_budget(fake, "all", ("all", "yes"));
+        fake.edit("default", "all", |budget: &mut PodDisruptionBudget| {
+            let spec = budget.spec.get_or_insert_default();
+            spec.max_unavailable = spec.min_available.take();
+        });
+    };
+    let changes = [
+        Change::new("a pod becomes unready", |fake, _| {
+            edit_pod(fake, "p0", |pod| pod.status.get_or_insert_default().conditions.clear());
+        }),
+        Change::new("a workload is scaled", |fake, _| {
+            fake.edit("default", "p1", |set: &mut ReplicaSet| set.spec.get_or_insert_default().replicas = Some(0));
+        }),
+        Change::new("its last pod stops", |fake, _| assert!(fake.remove::<Pod>("default", "p1"))),
+    ];
+    assert_constant(populate, &changes).await;
+}
+
+#[tokio::test]
+async fn load_balancers_ignore_endpoints_on_nodes_that_already_serve() {
+    fn put_endpoints(fake: &FakeApi, count: usize) {
+        put(fake, "web", |slice: &mut EndpointSlice| {
+            slice.meta_mut().labels = labels(&[(objects::label::SERVICE_NAME, "web")]);
+            slice.endpoints = vec![Endpoint { node_name: Some("n0".into()), ..Endpoint::default() }; count];
+        });
+    }
+    let populate = |fake: &FakeApi, size: usize| {
+        for number in 0..size / 10 {
+            fake.put(&ready_node(number));
+        }
+        put(fake, "web", |service: &mut Service| {
+            let spec = service.spec.get_or_insert_default();
+            (spec.r#type, spec.external_traffic_policy) = ("LoadBalancer".into(), "Local".into());
+        });
+        put_endpoints(fake, 1);
+    };
+    let changes = [
+        Change::new("a node gets a second endpoint", |fake, _| put_endpoints(fake, 2)),
+        Change::new("it loses both", |fake, _| put_endpoints(fake, 0)).affecting_all(1),
+    ];
+    let reads = assert_constant_with(|options| options.node_load_balancer = true, populate, &changes).await;
+    assert!(reads[1] >= 100, "the nodes were not selected again");
 }
 
 #[tokio::test]

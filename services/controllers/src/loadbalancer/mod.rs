@@ -105,7 +105,7 @@ impl Controller for LoadBalancers {
             .map_changes::<Pod>(is_same_pod, move |caches, pod| {
                 all(host_ports(pod).any(|port| caches.cache::<Service>().count_by_index(BY_PORT, &port) > 0))
             })
-            .map::<EndpointSlice>(move |caches, slice| {
+            .map_changes::<EndpointSlice>(is_same_slice, move |caches, slice| {
                 let name = slice.meta().labels.get(label::SERVICE_NAME);
                 let service = name.and_then(|name| caches.cache::<Service>().get(&slice.meta().namespace, name));
                 all(service.is_some_and(|service| is_local(&service)))
@@ -193,15 +193,21 @@ fn is_same_node(before: &Node, after: &Node) -> bool {
         && Candidate::of(before) == Candidate::of(after)
 }
 
+fn is_same_slice(before: &EndpointSlice, after: &EndpointSlice) -> bool {
+    before.meta().labels == after.meta().labels && ready_nodes(before) == ready_nodes(after)
+}
+
 fn is_local(service: &Service) -> bool {
     load_balancer::is_own(service) && service.spec.as_ref().is_some_and(|spec| spec.external_traffic_policy == "Local")
 }
 
 fn endpoint_nodes(caches: &Reflector, service: &Service) -> BTreeSet<String> {
-    let slices = slices_of(caches, &Key::of(service));
-    let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
-    let ready = endpoints.filter(|endpoint| endpoint.conditions.unwrap_or_default().ready != Some(false));
-    ready.filter_map(|endpoint| endpoint.node_name.clone()).collect()
+    slices_of(caches, &Key::of(service)).iter().flat_map(|slice| ready_nodes(slice)).cloned().collect()
+}
+
+fn ready_nodes(slice: &EndpointSlice) -> BTreeSet<&String> {
+    let ready = slice.endpoints.iter().filter(|endpoint| endpoint.conditions.unwrap_or_default().ready != Some(false));
+    ready.filter_map(|endpoint| endpoint.node_name.as_ref()).collect()
 }
 
 /// The ports that a pod holds on its node's external addresses.

@@ -1,7 +1,10 @@
 //! Changes one field at a time, and waits until the running controllers have written what a recount gives. A wrong total and a
 //! lost wake-up both fail.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use client_testing::FakeApi;
 use controller_runtime::Manager;
@@ -20,7 +23,7 @@ use process_runtime::{
 use proto::{
     Kind, Resource,
     k8s::{
-        apps::v1::ReplicaSet,
+        apps::v1::{Deployment, ReplicaSet},
         core::v1::{Container, Node, PersistentVolumeClaim, Pod, ResourceQuota, Service, ServicePort},
         discovery::v1::EndpointSlice,
         intstr::IntOrString,
@@ -113,6 +116,10 @@ fn change_any(fake: &FakeApi, random: &mut Random) {
             spec.hard = LIMITS[random.below(3)..].iter().map(|limit| ((*limit).to_owned(), quantity("9"))).collect();
             spec.scopes = random.pick(&[None, None, Some("NotTerminating".to_owned())]).into_iter().collect();
         }),
+        3 if random.below(2) == 0 => change(fake, random, 2, |random, set: &mut ReplicaSet| {
+            let owner = controlled_by(&named::<Deployment>("deployments-0"));
+            set.meta_mut().owner_references = (random.below(3) > 0).then_some(owner).into_iter().collect();
+        }),
         3 => change(fake, random, 2, |random, set: &mut ReplicaSet| {
             set.spec.get_or_insert_default().replicas = Some(random.pick(&[1, 2, 4]));
         }),
@@ -133,6 +140,9 @@ fn change_any(fake: &FakeApi, random: &mut Random) {
             claim.spec.get_or_insert_default().devices.get_or_insert_default().requests = vec![request];
             claim.meta_mut().annotations = labels(&[(EXTENDED_ANNOTATION, "true")]);
             claim.meta_mut().owner_references = vec![controlled_by(&named::<Pod>(random.pick(&["pods-0", "pods-1"])))];
+        }),
+        9 => change(fake, random, 1, |random, deployment: &mut Deployment| {
+            deployment.spec.get_or_insert_default().replicas = Some(random.pick(&[8, 16]));
         }),
         _ => change(fake, random, 4, edit_pod),
     }
@@ -161,7 +171,15 @@ fn is_quota_correct(fake: &FakeApi, quota: &ResourceQuota) -> bool {
 fn is_budget_correct(fake: &FakeApi, budget: &PodDisruptionBudget) -> bool {
     let pods = selected(fake, &objects::disruption::selector(budget));
     let owners: BTreeSet<&String> = pods.iter().filter_map(|pod| Some(&controller_of(pod.meta())?.name)).collect();
-    let expected: Option<i32> = owners.iter().map(|name| fake.get::<ReplicaSet>("default", name)?.spec?.replicas).sum();
+    let size = |name: &String| {
+        let set = fake.get::<ReplicaSet>("default", name)?;
+        Some(match controller_of(set.meta()) {
+            Some(owner) => (owner.name.clone(), fake.get::<Deployment>("default", &owner.name)?.spec?.replicas?),
+            None => (name.clone(), set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)),
+        })
+    };
+    let sizes: Option<BTreeMap<String, i32>> = owners.into_iter().map(size).collect();
+    let expected = sizes.map(|sizes| sizes.values().sum::<i32>());
     let healthy = pods.iter().filter(|pod| is_ready(pod) && !is_deleting(pod)).count();
     let status = budget.status.clone().unwrap_or_default();
     let has_failed = status.conditions.iter().any(|condition| condition.reason == objects::reason::SYNC_FAILED);

@@ -11,9 +11,9 @@ use objects::{
 use proto::{
     Resource,
     k8s::{
-        apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
+        apps::v1::{ControllerRevision, DaemonSet, Deployment, ReplicaSet, StatefulSet},
         batch::v1::Job,
-        core::v1::ReplicationController,
+        core::v1::{Pod, ReplicationController},
         meta::v1::ObjectMeta,
     },
 };
@@ -55,8 +55,24 @@ impl Adopter for Job {
     }
 }
 
+/// A kind that is adopted.
+pub trait Adoptee: Resource {
+    fn is_finished(&self) -> bool {
+        false
+    }
+}
+
+impl Adoptee for ControllerRevision {}
+impl Adoptee for ReplicaSet {}
+
+impl Adoptee for Pod {
+    fn is_finished(&self) -> bool {
+        objects::pod::is_terminal(self)
+    }
+}
+
 /// For each changed `K`, enqueues the `O` that controls it, or those that would adopt it.
-pub fn watch<O: Adopter, K: Resource>(watches: Watches) -> Watches {
+pub fn watch<O: Adopter, K: Adoptee>(watches: Watches) -> Watches {
     by_owner::<K>(watches)
         .aggregate::<K, Orphans<K>>()
         .aggregate::<O, Adopters<O>>()
@@ -64,7 +80,21 @@ pub fn watch<O: Adopter, K: Resource>(watches: Watches) -> Watches {
 }
 
 /// The objects that an owner can adopt, ordered by name.
-pub fn orphans<K: Resource>(caches: &Reflector, owner: &ObjectMeta, selector: &Labels) -> Vec<Arc<K>> {
+pub fn orphans<K: Adoptee>(caches: &Reflector, owner: &ObjectMeta, selector: &Labels) -> Vec<Arc<K>> {
+    find_orphans(caches, owner, selector, true)
+}
+
+/// As [`orphans`], without the finished ones.
+pub fn live_orphans(caches: &Reflector, owner: &ObjectMeta, selector: &Labels) -> Vec<Arc<Pod>> {
+    find_orphans(caches, owner, selector, false)
+}
+
+fn find_orphans<K: Adoptee>(
+    caches: &Reflector,
+    owner: &ObjectMeta,
+    selector: &Labels,
+    includes_finished: bool,
+) -> Vec<Arc<K>> {
     if is_deleting(owner) {
         return Vec::new();
     }
@@ -72,9 +102,12 @@ pub fn orphans<K: Resource>(caches: &Reflector, owner: &ObjectMeta, selector: &L
     // Every orphan also has the term of its namespace.
     clauses
         .push(Terms::of(&ObjectMeta { namespace: owner.namespace.clone(), ..ObjectMeta::default() }).all().collect());
-    let names: BTreeSet<Arc<str>> = caches.aggregate(|Orphans(index, _): &Orphans<K>| {
-        let rarest = clauses.iter().min_by_key(|clause| index.count(clause));
-        rarest.into_iter().flat_map(|clause| index.sets(clause)).flatten().cloned().collect()
+    let mut names = BTreeSet::<Arc<str>>::new();
+    caches.aggregate(|Orphans([live, finished], _): &Orphans<K>| {
+        for index in std::iter::once(live).chain(includes_finished.then_some(finished)) {
+            let rarest = clauses.iter().min_by_key(|clause| index.count(clause));
+            names.extend(rarest.into_iter().flat_map(|clause| index.sets(clause)).flatten().cloned());
+        }
     });
     let candidates = names.iter().filter_map(|name| caches.cache::<K>().get(&owner.namespace, name));
     candidates.filter(|object| is_adoptable(object.meta()) && selector.matches(&object.meta().labels)).collect()
@@ -101,23 +134,27 @@ fn is_adoptable(meta: &ObjectMeta) -> bool {
     controller_of(meta).is_none() && !is_deleting(meta)
 }
 
-/// The names of orphans, by namespace and by label.
+/// The names of live and of finished orphans, by namespace and by label.
 #[derive(Default)]
-struct Orphans<K>(Postings<Arc<str>>, PhantomData<fn() -> K>);
+struct Orphans<K>([Postings<Arc<str>>; 2], PhantomData<fn() -> K>);
 
-impl<K: Resource> Aggregate<K> for Orphans<K> {
-    type Summary = Terms;
+impl<K: Adoptee> Aggregate<K> for Orphans<K> {
+    type Summary = (Terms, bool);
 
-    fn summarize(object: &K) -> Option<Terms> {
-        is_adoptable(object.meta()).then(|| Terms::of(object.meta()))
+    fn summarize(object: &K) -> Option<Self::Summary> {
+        is_adoptable(object.meta()).then(|| (Terms::of(object.meta()), object.is_finished()))
     }
 
-    fn update(&mut self, object: &ObjectName, before: Option<Terms>, after: Option<Terms>) {
-        for term in before.iter().flat_map(Terms::all) {
-            self.0.remove(term, &object.name);
+    fn update(&mut self, object: &ObjectName, before: Option<Self::Summary>, after: Option<Self::Summary>) {
+        if let Some((terms, is_finished)) = before {
+            for term in terms.all() {
+                self.0[usize::from(is_finished)].remove(term, &object.name);
+            }
         }
-        for term in after.iter().flat_map(Terms::all) {
-            self.0.insert(term, object.name.clone());
+        if let Some((terms, is_finished)) = after {
+            for term in terms.all() {
+                self.0[usize::from(is_finished)].insert(term, object.name.clone());
+            }
         }
     }
 }

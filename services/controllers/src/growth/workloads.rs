@@ -76,7 +76,7 @@ fn advance_pods(fake: &FakeApi, _: usize) {
     for pod in fake.list::<Pod>() {
         if objects::pod::is_deleting(&pod) {
             fake.remove::<Pod>("default", &pod.meta().name);
-        } else if !objects::pod::is_ready(&pod) {
+        } else if !objects::pod::is_ready(&pod) && !objects::pod::is_terminal(&pod) {
             let node = objects::daemon_placement::node_of(&pod).unwrap_or("n0").to_owned();
             fake.put(&ready(running(pod, &node, "10.0.0.1"), 60));
         }
@@ -144,6 +144,11 @@ async fn unrelated_owners_and_orphans_are_not_read() {
         for number in 0..size {
             controller(&format!("idle-{number}"), 0);
             fake.put(&ready(pod(&format!("bare-{number}"), &[("app", "bare")]), 0));
+        }
+        for number in 0..size / 10 {
+            let mut finished = pod(&format!("finished-{number}"), &WEB);
+            finished.status.get_or_insert_default().phase = "Succeeded".into();
+            fake.put(&finished);
         }
         fake.put(&named::<ResourceQuota>("quota"));
     }
@@ -245,6 +250,10 @@ async fn job_changes_read_a_constant_number_of_objects() {
     let more = [
         Change::new("a pod succeeds", |fake, _| finish(fake, "web-1", "Succeeded")),
         Change::new("the next pod starts", advance_pods),
+        Change::new("scale down", |fake, size| {
+            edit(fake, "web", |job: &mut Job| job.spec.as_mut().unwrap().parallelism = (size / 2 - 1).try_into().ok());
+        }),
+        Change::new("the surplus pod stops", advance_pods),
         Change::new("a pod fails", |fake, _| finish(fake, "web-2", "Failed")),
         Change::new("finished pods are collected", |_, _| {}).waking("podgc", "", "pods"),
     ];

@@ -50,7 +50,8 @@ impl Class {
 }
 
 pub struct Detail {
-    pub loss: Loss,
+    /// Present while the pod is active.
+    loss: Option<Loss>,
     /// The completion index that gets no other pod while this one runs.
     pub held_index: Option<i32>,
 }
@@ -85,7 +86,10 @@ impl PodRules {
             _ => return None,
         };
         let holds_index = class.is_live || (class.is_terminating && awaits_the_end(spec));
-        let detail = Detail { loss: loss(pod), held_index: index(pod).filter(|_| holds_index && is_indexed(spec)) };
+        let detail = Detail {
+            loss: class.is_active().then(|| loss(pod)),
+            held_index: index(pod).filter(|_| holds_index && is_indexed(spec)),
+        };
         Some(Classified { class, detail, expires_at: None })
     }
 }
@@ -113,13 +117,14 @@ pub fn actionable(tally: &Tally<PodRules>, stage: Stage) -> BTreeSet<Arc<str>> {
     names
 }
 
-/// The pods that hold each completion index.
+/// The pods that hold each completion index, and the active pods in the order of a scale-down.
 #[derive(Default)]
 pub struct Holders {
     pods: BTreeMap<i32, Vec<Arc<str>>>,
     pub held: Indexes,
     /// Indexes with more than one pod.
     shared: BTreeSet<i32>,
+    pub by_loss: BTreeSet<(Loss, Arc<str>)>,
 }
 
 impl Holders {
@@ -130,6 +135,7 @@ impl Holders {
 
 impl Index<Arc<str>, Detail> for Holders {
     fn insert(&mut self, name: &Arc<str>, detail: &Detail) {
+        self.by_loss.extend(detail.loss.map(|loss| (loss, name.clone())));
         let Some(index) = detail.held_index else { return };
         let pods = self.pods.entry(index).or_default();
         pods.push(name.clone());
@@ -140,6 +146,9 @@ impl Index<Arc<str>, Detail> for Holders {
     }
 
     fn remove(&mut self, name: &Arc<str>, detail: &Detail) {
+        if let Some(loss) = detail.loss {
+            self.by_loss.remove(&(loss, name.clone()));
+        }
         let Some(index) = detail.held_index else { return };
         let pods = self.pods.entry(index).or_default();
         pods.retain(|other| other != name);

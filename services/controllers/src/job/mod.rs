@@ -31,10 +31,10 @@ use proto::{
 use crate::{
     adoption::{self, Adopter},
     ownership::is_pod_of,
-    tally::{Tallies, Tally, lowest},
+    tally::{Tallies, Tally},
 };
 use backoff::Failures;
-use classes::{Class, PodRules, actionable};
+use classes::{PodRules, actionable};
 pub use orphans::OrphanedJobPods;
 pub use plan::{Snapshot, plan};
 use pod_counts::{PodCounts, Stage};
@@ -118,10 +118,7 @@ fn needed_pods(caches: &Reflector, job: &Job, tally: &Tally<PodRules>) -> Vec<Ar
         let indexes = loaded.iter().filter_map(|pod| pods::index(pod));
         let mut more: Vec<Arc<str>> = indexes.flat_map(|index| tally.index.of(index)).cloned().collect();
         let excess = plan::excess(spec(job), &tally.counts(), &PodCounts::of(job, &loaded));
-        if excess > 0 {
-            let active = tally.scan(caches, &Class::is_active);
-            more.extend(lowest(active.into_iter().map(|(name, detail)| (detail.loss, name)).collect(), excess));
-        }
+        more.extend(tally.index.by_loss.iter().take(excess).map(|(_, name)| name.clone()));
         needed.extend(more.into_iter().filter_map(load));
     }
     needed.into_values().collect()

@@ -49,7 +49,7 @@ impl<O: ReplicaOwner> Controller for Replicas<O> {
             Tallies::<PodRules<O>>::forget(caches, key);
             return None;
         };
-        let mut pods = adoption::orphans::<Pod>(caches, owner.meta(), &owner.selector());
+        let mut pods = adoption::live_orphans(caches, owner.meta(), &owner.selector());
         let (counts, mut names) = read_tally(caches, &owner, now, |tally| {
             (tally.counts(), tally.first(usize::MAX, .., &|class| class.is_stray))
         });

@@ -194,15 +194,8 @@ impl Admitted {
     /// Adds, replaces or removes a pod.
     pub fn set(&mut self, uid: &str, pod: Option<Arc<Pod>>) {
         self.with_host_ports.remove(uid);
-        if let Some(old) = self.pods.remove(uid) {
-            // A saturated sum cannot be reduced by subtraction.
-            if self.requests.0.values().any(|total| total.value() == i64::MAX) {
-                self.requests = total_requests(self.pods.values().map(|pod| &**pod));
-            } else {
-                self.requests.subtract(&requests_to_node(&old));
-                self.requests.0.retain(|_, total| !total.is_zero());
-            }
-        }
+        self.requests = self.requests_without(uid);
+        self.pods.remove(uid);
         let Some(pod) = pod.filter(|pod| !is_terminal(pod)) else { return };
         self.requests.add(&requests_to_node(&pod));
         if host_ports(&pod).next().is_some() {
@@ -211,8 +204,23 @@ impl Admitted {
         self.pods.insert(uid.to_owned(), pod);
     }
 
-    pub fn other_than<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a Pod> {
-        self.pods.iter().filter(move |(other, _)| *other != uid).map(|(_, pod)| &**pod)
+    fn requests_without(&self, uid: &str) -> Resources {
+        let mut total = self.requests.clone();
+        let Some(pod) = self.pods.get(uid) else { return total };
+        // A saturated sum cannot be reduced by subtraction.
+        if total.0.values().any(|sum| sum.value() == i64::MAX) {
+            return total_requests(other_than(&self.pods, uid));
+        }
+        total.subtract(&requests_to_node(pod));
+        total.0.retain(|_, sum| !sum.is_zero());
+        total
+    }
+
+    /// # Errors
+    /// Returns the reason why a pod does not fit in place of its earlier version.
+    pub fn check_resize(&self, pod: &Pod, allocatable: &BTreeMap<String, Quantity>) -> Result<(), Rejection> {
+        check_ports(pod, other_than(&self.with_host_ports, &pod.meta().uid))?;
+        check_requests(pod, &self.requests_without(&pod.meta().uid), allocatable)
     }
 
     /// # Errors
@@ -223,6 +231,10 @@ impl Admitted {
     }
 }
 
+fn other_than<'a>(pods: &'a BTreeMap<String, Arc<Pod>>, uid: &'a str) -> impl Iterator<Item = &'a Pod> {
+    pods.iter().filter(move |(other, _)| *other != uid).map(|(_, pod)| &**pod)
+}
+
 fn total_requests<'a>(pods: impl Iterator<Item = &'a Pod>) -> Resources {
     let mut total = Resources::default();
     pods.for_each(|pod| total.add(&requests_to_node(pod)));
@@ -230,6 +242,9 @@ fn total_requests<'a>(pods: impl Iterator<Item = &'a Pod>) -> Resources {
 }
 
 fn check_ports<'a>(pod: &Pod, others: impl Iterator<Item = &'a Pod>) -> Result<(), Rejection> {
+    if host_ports(pod).next().is_none() {
+        return Ok(());
+    }
     for other in others {
         if let Some((_, protocol, port)) =
             host_ports(pod).find(|port| host_ports(other).any(|taken| overlaps(port, &taken)))
@@ -311,6 +326,9 @@ mod tests {
             let cpu = ["0", "1m", "300m", "700m", "1", "1e40"].choose(&mut random).unwrap();
             let mut new = pod(random.random_range(-8..3).max(0), "", cpu);
             assert_eq!(admitted.check(&new, &node), check(&new, pods.values().filter_map(Option::as_deref), &node));
+            new.meta_mut().uid = "0".into();
+            let others = pods.iter().filter(|(uid, _)| *uid != "0").filter_map(|(_, pod)| pod.as_deref());
+            assert_eq!(admitted.check_resize(&new, &node), check(&new, others, &node));
             if random.random_ratio(1, 5) {
                 new.status = Some(PodStatus { phase: "Failed".into(), ..Default::default() });
             }
@@ -318,6 +336,17 @@ mod tests {
             admitted.set(&uid, new.clone());
             pods.insert(uid, new);
         }
+    }
+
+    #[test]
+    fn a_resize_needs_only_the_total_of_other_pods() {
+        let mut admitted = Admitted::default();
+        for uid in ["", "other"] {
+            admitted.set(uid, Some(Arc::new(pod(0, "", "1"))));
+        }
+        admitted.pods.remove("other");
+        let fits = |cpu| admitted.check_resize(&pod(0, "", cpu), &quantities(&[("cpu", "3")])).is_ok();
+        assert_eq!(["2", "3"].map(fits), [true, false]);
     }
 
     fn reason(pod: &Pod, others: &[Pod], allocatable: &[(&str, &str)]) -> String {

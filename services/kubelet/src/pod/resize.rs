@@ -41,10 +41,10 @@ pub struct PendingResize {
 
 impl PendingResize {
     /// None if the node has room for the pod as it is now beside the others.
-    pub fn of<'a>(pod: &Pod, others: impl Iterator<Item = &'a Pod>, allocatable: &Amounts) -> Option<Self> {
+    pub fn of(pod: &Pod, admitted: &admission::Admitted, allocatable: &Amounts) -> Option<Self> {
         let (reason, rejection) = match admission::check(pod, std::iter::empty(), allocatable) {
             Err(rejection) => (reason::INFEASIBLE, rejection),
-            Ok(()) => (reason::DEFERRED, admission::check(pod, others, allocatable).err()?),
+            Ok(()) => (reason::DEFERRED, admitted.check_resize(pod, allocatable).err()?),
         };
         let message = rejection.message.trim_start_matches("Pod was rejected: ").to_owned();
         Some(Self { generation: pod.meta().generation, reason, message })
@@ -336,7 +336,9 @@ mod tests {
         let allocatable = requirements("2", "1Gi").unwrap().requests;
         let pending = |cpu: &str, other: &str| {
             let (pod, other) = (resized(running(&[]), cpu, "64Mi").pod, resized(running(&[]), other, "64Mi").pod);
-            PendingResize::of(&pod, [&other].into_iter(), &allocatable)
+            let mut admitted = admission::Admitted::default();
+            admitted.set("other", Some(other.into()));
+            PendingResize::of(&pod, &admitted, &allocatable)
         };
         assert_eq!(pending("1", "1"), None);
         let deferred = pending("1", "1500m").unwrap();

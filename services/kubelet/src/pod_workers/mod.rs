@@ -295,9 +295,9 @@ impl PodWorkers {
         if resize::has_same_resources(&pod, &given) || is_terminal(&pod) {
             return Desired::new(pod);
         }
-        let others = self.admitted.other_than(&pod.meta().uid);
         let pinned = self.executor.cpus.as_ref().and_then(|_| PendingResize::of_exclusive_cpus(&pod, &given));
-        let Some(pending) = pinned.or_else(|| PendingResize::of(&pod, others, &self.executor.allocatable)) else {
+        let Some(pending) = pinned.or_else(|| PendingResize::of(&pod, &self.admitted, &self.executor.allocatable))
+        else {
             self.executor.events.pod(&pod, "ResizeStarted", &resize::event_message(&pod, "started", ""));
             return Desired::new(pod);
         };

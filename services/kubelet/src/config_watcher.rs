@@ -59,7 +59,31 @@ pub struct ConfigWatcher {
 struct Shared {
     /// By pod uid.
     pods: Mutex<HashMap<String, PodObjects>>,
+    /// The uids of the pods that refer to each object. Locked after `pods`.
+    users: Mutex<HashMap<ObjectRef, BTreeSet<String>>>,
+    /// Notified when an object gets its first user or loses its last.
     changed: Notify,
+}
+
+impl Shared {
+    /// Replaces or removes an entry of the locked `pods`.
+    fn set(&self, pods: &mut HashMap<String, PodObjects>, uid: &str, objects: Option<PodObjects>) {
+        let mut users = self.users.lock();
+        for name in pods.remove(uid).into_iter().flat_map(|old| old.names) {
+            if users.get_mut(&name).is_some_and(|uids| uids.remove(uid) && uids.is_empty()) {
+                users.remove(&name);
+                self.changed.notify_one();
+            }
+        }
+        let Some(objects) = objects else { return };
+        for name in &objects.names {
+            if !users.contains_key(name) {
+                self.changed.notify_one();
+            }
+            users.entry(name.clone()).or_default().insert(uid.to_owned());
+        }
+        pods.insert(uid.to_owned(), objects);
+    }
 }
 
 #[derive(Default)]
@@ -155,23 +179,19 @@ impl ConfigWatcher {
             config_maps.iter().map(name(false)).chain(secrets.iter().map(name(true))).collect();
         let mut pods = self.shared.pods.lock();
         if pods.get(&pod.meta().uid).is_none_or(|known| !known.is_deleted && known.names != names) {
-            pods.insert(pod.meta().uid.clone(), PodObjects { names, ..Default::default() });
-            self.shared.changed.notify_one();
+            self.shared.set(&mut pods, &pod.meta().uid, Some(PodObjects { names, ..Default::default() }));
         }
     }
 
     /// Stops watching for a pod that was deleted from the API. Its containers may still have to be removed.
     pub fn stop_watching_for(&self, uid: &str) {
         let deleted = PodObjects { is_deleted: true, ..Default::default() };
-        self.shared.pods.lock().insert(uid.to_owned(), deleted);
-        self.shared.changed.notify_one();
+        self.shared.set(&mut self.shared.pods.lock(), uid, Some(deleted));
     }
 
     /// Forgets a pod of which nothing is left on this node.
     pub fn forget_pod(&self, uid: &str) {
-        if self.shared.pods.lock().remove(uid).is_some() {
-            self.shared.changed.notify_one();
-        }
+        self.shared.set(&mut self.shared.pods.lock(), uid, None);
     }
 
     /// Watches all referenced objects. Sends the uid of each pod whose objects changed.
@@ -191,7 +211,7 @@ impl ConfigWatcher {
 
     /// All objects that a pod refers to.
     fn names(&self) -> BTreeSet<ObjectRef> {
-        self.shared.pods.lock().values().flat_map(|objects| &objects.names).cloned().collect()
+        self.shared.users.lock().keys().cloned().collect()
     }
 
     /// Returns when the pods refer to other objects than these. Most pods of a namespace refer to the same.
@@ -247,10 +267,9 @@ impl ConfigWatcher {
             retry.reset();
             let changed_refs: HashSet<&ObjectRef> =
                 message.events.iter().filter_map(|event| names.get(event.set as usize).copied()).collect();
-            let uids: Vec<String> = {
-                let pods = self.shared.pods.lock();
-                let refers = |pod: &PodObjects| changed_refs.iter().any(|name| pod.names.contains(*name));
-                pods.iter().filter(|(_, pod)| refers(pod)).map(|(uid, _)| uid.clone()).collect()
+            let uids: BTreeSet<String> = {
+                let users = self.shared.users.lock();
+                changed_refs.into_iter().filter_map(|name| users.get(name)).flatten().cloned().collect()
             };
             for uid in uids {
                 if changed.send(uid).await.is_err() {
@@ -295,6 +314,20 @@ mod tests {
         running.abort();
         assert!(received.is_ok(), "only the objects of these pods are watched: {pods:?}");
         pods.into_iter().collect()
+    }
+
+    #[tokio::test]
+    async fn only_the_first_and_last_user_of_an_object_wake_the_watcher() {
+        let watcher = ConfigWatcher::new(FakeApi::start().await.0);
+        let is_woken = || watcher.shared.changed.notified().now_or_never().is_some();
+        refer(&watcher, "first", "shared");
+        assert!(is_woken());
+        refer(&watcher, "second", "shared");
+        watcher.stop_watching_for("first");
+        watcher.forget_pod("first");
+        assert!(!is_woken());
+        watcher.forget_pod("second");
+        assert!(is_woken() && watcher.names().is_empty());
     }
 
     /// Every pod refers to the certificate authority of its namespace.

@@ -5,7 +5,7 @@ mod device;
 mod interface;
 mod peers;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use api_client::{Cache, Client, PatchKind, Reflector};
@@ -34,7 +34,7 @@ use super::{
 use device::Device;
 pub use interface::INTERFACE;
 pub use peers::LocalNode;
-use peers::{Peers, PublicKey};
+use peers::{Nodes, Peers, PublicKey};
 
 /// Bytes that WireGuard adds to a packet over IPv6, by which a peer may be reached at any time.
 const OVERHEAD: u32 = 80;
@@ -65,8 +65,7 @@ pub struct WireguardController {
     mtu: u32,
     handle: Handle,
     addresses: Arc<Mutex<AddressPools>>,
-    /// The [`peers::summary`] of each node.
-    nodes: BTreeMap<String, Arc<Node>>,
+    nodes: Nodes,
     /// None if the kernel's state is unknown.
     installed: Option<Installed>,
 }
@@ -78,8 +77,6 @@ struct Installed {
     /// Peers that were found in the kernel, with unknown settings.
     found: Vec<PublicKey>,
     peers: Peers,
-    /// Whether `peers` matches the nodes.
-    is_current: bool,
 }
 
 impl WireguardController {
@@ -124,7 +121,7 @@ impl WireguardController {
             mtu,
             handle,
             addresses: network.addresses.clone(),
-            nodes: BTreeMap::new(),
+            nodes: Nodes::default(),
             installed: None,
         };
         controller.installed = Some(controller.set_up().await?);
@@ -138,7 +135,7 @@ impl WireguardController {
             device.configure().await.map_err(io_error(format!("cannot set the key and port of {INTERFACE}")))?;
         interface::bring_up(&self.handle, index, self.mtu, self.pod_cidr, self.local.cluster_cidr).await?;
         info!(public_key = BASE64_STANDARD.encode(key), mtu = self.mtu, "WireGuard is set up");
-        Ok(Installed { device, index, key, found, peers: Peers::new(), is_current: false })
+        Ok(Installed { device, index, key, found, peers: Peers::new() })
     }
 
     /// Follows the nodes of `reflector` until `shutdown`. The interface stays for the pods that run on.
@@ -178,13 +175,8 @@ impl WireguardController {
 
     fn update_nodes(&mut self, cache: &Cache<Node>, names: impl IntoIterator<Item = String>) {
         for name in names {
-            let new = cache.get("", &name).map(|node| Arc::new(peers::summary(&node)));
-            if self.nodes.remove(&name) != new
-                && let Some(installed) = &mut self.installed
-            {
-                installed.is_current = false;
-            }
-            self.nodes.extend(new.map(|summary| (name, summary)));
+            let node = cache.get("", &name);
+            self.nodes.set(name, node.as_deref());
         }
     }
 
@@ -205,14 +197,14 @@ impl WireguardController {
             }
             (self.pod_cidr, self.installed) = (now, None);
         }
-        let mut installed = match self.installed.take() {
-            Some(installed) => installed,
-            None => self.set_up().await?,
+        let mut installed = if let Some(installed) = self.installed.take() {
+            installed
+        } else {
+            self.nodes.mark_all();
+            self.set_up().await?
         };
-        if !std::mem::replace(&mut installed.is_current, true) {
-            let wanted = peers::peers(&Vec::from_iter(self.nodes.values().cloned()), &self.local);
-            installed.set_peers(wanted).await.context("cannot set the WireGuard peers")?;
-        }
+        let (keys, wanted) = self.nodes.take_changes(&self.local);
+        installed.set_peers(keys, wanted).await.context("cannot set the WireGuard peers")?;
         let key = self.installed.insert(installed).key;
         if own.is_some_and(|own| peers::public_key(&own) != Some(key)) {
             publish(client, &self.local.name, key).await.context("cannot write the public key to the Node object")?;
@@ -222,12 +214,14 @@ impl WireguardController {
 }
 
 impl Installed {
-    async fn set_peers(&mut self, wanted: Peers) -> std::io::Result<()> {
+    /// Replaces the peers with these keys. The first call must have all peers.
+    async fn set_peers(&mut self, keys: Vec<PublicKey>, wanted: Peers) -> std::io::Result<()> {
         let mut surplus = std::mem::take(&mut self.found);
-        surplus.extend(self.peers.keys());
+        surplus.extend(keys.into_iter().filter(|key| self.peers.contains_key(key)));
         surplus.retain(|key| !wanted.contains_key(key));
         for key in surplus {
             self.device.remove_peer(key).await?;
+            self.peers.remove(&key);
             info!(public_key = BASE64_STANDARD.encode(key), "WireGuard peer removed");
         }
         for (key, peer) in &wanted {
@@ -236,7 +230,7 @@ impl Installed {
                 info!(public_key = BASE64_STANDARD.encode(key), pods = ?peer.allowed_ips, endpoint = ?peer.endpoint, "WireGuard peer configured");
             }
         }
-        self.peers = wanted;
+        self.peers.extend(wanted);
         Ok(())
     }
 }

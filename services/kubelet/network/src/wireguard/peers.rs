@@ -50,6 +50,51 @@ pub struct LocalNode {
     pub is_behind_nat: bool,
 }
 
+/// The [`summary`] of each node, and what changed since the last [`Nodes::take_changes`].
+#[derive(Default)]
+pub struct Nodes {
+    keys: BTreeMap<String, Option<PublicKey>>,
+    by_key: BTreeMap<Option<PublicKey>, BTreeMap<String, Arc<Node>>>,
+    changed: BTreeSet<Option<PublicKey>>,
+}
+
+impl Nodes {
+    pub fn set(&mut self, name: String, node: Option<&Node>) {
+        let old = self.keys.remove(&name).and_then(|key| {
+            let mut nodes = self.by_key.remove(&key)?;
+            let node = nodes.remove(&name);
+            self.by_key.extend((!nodes.is_empty()).then_some((key, nodes)));
+            Some((key, node?))
+        });
+        let new = node.map(|node| (public_key(node), Arc::new(summary(node))));
+        if old != new {
+            self.changed.extend(old.iter().chain(&new).map(|(key, _)| *key));
+        }
+        if let Some((key, node)) = new {
+            self.keys.insert(name.clone(), key);
+            self.by_key.entry(key).or_default().insert(name, node);
+        }
+    }
+
+    pub fn mark_all(&mut self) {
+        self.changed.extend(self.by_key.keys());
+    }
+
+    /// Returns the keys whose peers may have changed, and the peers that these keys should have.
+    pub fn take_changes(&mut self, local: &LocalNode) -> (Vec<PublicKey>, Peers) {
+        if !local.is_behind_nat {
+            self.changed.remove(&None);
+        } else if !self.changed.is_empty() {
+            // Any node can affect the choice of the relay, or its networks.
+            self.mark_all();
+        }
+        let keys = std::mem::take(&mut self.changed);
+        let nodes: Vec<_> =
+            keys.iter().filter_map(|key| self.by_key.get(key)).flat_map(BTreeMap::values).cloned().collect();
+        (keys.into_iter().flatten().collect(), peers(&nodes, local))
+    }
+}
+
 /// A node without a valid key is no peer, and its pods are not reached. Of nodes with the same key the oldest counts.
 pub fn peers(nodes: &[Arc<Node>], local: &LocalNode) -> Peers {
     let mut keyed: Vec<(PublicKey, &Node)> =
@@ -79,7 +124,7 @@ pub fn peers(nodes: &[Arc<Node>], local: &LocalNode) -> Peers {
 }
 
 /// A copy of `node` with only the fields that [`peers`] reads. Status reports do not change it.
-pub fn summary(node: &Node) -> Node {
+fn summary(node: &Node) -> Node {
     let pick = |map: &BTreeMap<String, String>, keys: &[&str]| -> BTreeMap<String, String> {
         keys.iter().filter_map(|key| Some(((*key).to_owned(), map.get(*key)?.clone()))).collect()
     };
@@ -154,14 +199,39 @@ mod tests {
         node
     }
 
-    fn peers_of<const N: usize>(number: u8, nodes: [Node; N]) -> Vec<String> {
-        let local = LocalNode {
+    fn local(number: u8) -> LocalNode {
+        LocalNode {
             name: format!("w{number}"),
             addresses: vec![[10, 0, 0, number].into()],
             cluster_cidr: "10.244.0.0/16".parse().unwrap(),
             is_behind_nat: number >= 3,
-        };
-        let peers = peers(&nodes.map(Arc::new), &local).into_values();
+        }
+    }
+
+    #[test]
+    fn changes_visit_only_their_keys_and_equal_a_recount() {
+        for local in [1, 3].map(local) {
+            let (mut nodes, mut all, mut installed, mut seed) =
+                (Nodes::default(), BTreeMap::new(), Peers::new(), 1_u64);
+            for _ in 0..500 {
+                seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                let [number, key, action, ..] = seed.to_be_bytes().map(|byte| byte % 8);
+                let mut node = with_key(node(number), BASE64_STANDARD.encode([key; 32]));
+                node.meta_mut().annotations.retain(|_, _| key > 0);
+                node.meta_mut().labels.extend((action == 1).then(|| (label::WIREGUARD_RELAY.into(), "true".into())));
+                nodes.set(format!("w{number}"), (action > 0).then_some(&node));
+                all.insert(number, (action > 0).then(|| Arc::new(node)));
+                let (keys, wanted) = nodes.take_changes(&local);
+                assert!(local.is_behind_nat || keys.len().max(wanted.len()) <= 2);
+                installed.retain(|key, _| !keys.contains(key));
+                installed.extend(wanted);
+                assert_eq!(installed, peers(&Vec::from_iter(all.values().flatten().cloned()), &local));
+            }
+        }
+    }
+
+    fn peers_of<const N: usize>(number: u8, nodes: [Node; N]) -> Vec<String> {
+        let peers = peers(&nodes.map(Arc::new), &local(number)).into_values();
         peers.map(|peer| format!("{:?} {:?} {}", peer.endpoint, peer.allowed_ips, peer.keepalive_seconds)).collect()
     }
 

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
+    ops::Range,
     sync::Arc,
     time::Duration,
 };
@@ -41,6 +42,16 @@ struct Controller {
     /// The host of each job.
     running: HashMap<Id, String>,
     orders: RecentOrders,
+    /// The wanted hosts of the last reconcile.
+    hosts: BTreeMap<String, String>,
+    /// The same hosts, by the name of their Secret.
+    by_secret: HashMap<String, String>,
+    /// The names of the Secrets whose hosts have to be planned.
+    changed: HashSet<String>,
+    /// What all plans depend on: the local CA, whether it is published, and whether the Gateway has an address.
+    shared_inputs: (Option<String>, bool, bool),
+    /// The time in which the plans of unchanged hosts hold.
+    valid: Range<i64>,
 }
 
 /// Runs until `shutdown`. It makes no request before the first host is wanted.
@@ -57,15 +68,7 @@ pub async fn run(options: Options, client: Client, mut wanted: watch::Receiver<O
             .start(&tasks, shutdown.clone());
         reflector.synced().await;
         let issuer = Arc::new(Issuer::new(options, client, wanted.clone()));
-        Controller {
-            issuer,
-            reflector,
-            jobs: JoinSet::new(),
-            running: HashMap::new(),
-            orders: RecentOrders::default(),
-        }
-        .run(wanted)
-        .await;
+        Controller::new(issuer, reflector).run(wanted).await;
     };
     tokio::select! {
         () = shutdown.triggered() => {}
@@ -75,12 +78,18 @@ pub async fn run(options: Options, client: Client, mut wanted: watch::Receiver<O
 }
 
 impl Controller {
+    fn new(issuer: Arc<Issuer>, reflector: Reflector) -> Self {
+        let (jobs, running, orders, hosts, by_secret, changed, shared_inputs, valid) = Default::default();
+        Self { issuer, reflector, jobs, running, orders, hosts, by_secret, changed, shared_inputs, valid }
+    }
+
     async fn run(mut self, mut wanted: watch::Receiver<Option<Wanted>>) {
         let mut changes = self.reflector.changes();
         loop {
             while let Some(result) = self.jobs.try_join_next_with_id() {
                 self.finish(result);
             }
+            self.changed.extend(changes.take().into_iter().map(|change| change.name));
             let (started, now) = (Instant::now(), issuer::now());
             let current = wanted.borrow_and_update().clone();
             let next = current.map_or(i64::MAX, |wanted| self.reconcile(&wanted, now));
@@ -91,7 +100,12 @@ impl Controller {
                 () = sleep(Duration::from_secs((next - now).clamp(1, HOUR).unsigned_abs())) => {}
                 Some(result) = self.jobs.join_next_with_id() => self.finish(result),
                 result = wanted.changed() => if result.is_err() { return },
-                batch = changes.recv_all() => if batch.is_empty() { return },
+                batch = changes.recv_all() => {
+                    if batch.is_empty() {
+                        return;
+                    }
+                    self.changed.extend(batch.into_iter().map(|change| change.name));
+                }
             }
         }
     }
@@ -115,11 +129,17 @@ impl Controller {
             self.start(CA_JOB.to_owned(), async move { local_ca::ensure(&client).await });
         }
 
-        let mut records: BTreeMap<_, _> = wanted.hosts.keys().map(|host| (host.clone(), Record::default())).collect();
-        for secret in cache.list() {
-            let record = secrets::record(&secret);
-            if secret.metadata.as_ref().is_some_and(|metadata| metadata.name == secret_name(&record.host)) {
-                records.insert(record.host.clone(), record);
+        self.update_hosts(wanted);
+        let inputs = (snapshot.local_ca.map(str::to_owned), has_ca, snapshot.has_address);
+        if inputs != self.shared_inputs || !self.valid.contains(&now) {
+            (self.shared_inputs, self.valid) = (inputs, now..now + HOUR);
+            self.changed.extend(cache.names().into_iter().map(|(_, name)| name).chain(self.by_secret.keys().cloned()));
+        }
+        let mut records = BTreeMap::new();
+        for name in std::mem::take(&mut self.changed) {
+            match cache.get(NAMESPACE, &name).map(|secret| secrets::record(&secret)) {
+                Some(record) if name == secret_name(&record.host) => _ = records.insert(record.host.clone(), record),
+                _ => records.extend(self.by_secret.get(&name).map(|host| (host.clone(), Record::default()))),
             }
         }
         // Busy namespaces and hosts that keep failing must not use up the orders of the others.
@@ -127,13 +147,15 @@ impl Controller {
         records.sort_by_cached_key(|(host, record)| {
             (wanted.hosts.get(host).map(|namespace| self.orders.count(namespace)), record.attempts)
         });
-        let mut next = i64::MAX;
+        let mut next = self.valid.end;
         for (host, record) in records {
             let step = match wanted.hosts.get(&host).map(|namespace| (namespace, plan::plan(&snapshot, &host, &record)))
             {
                 None => plan::plan_unused(now, &record),
                 Some((_, Step::SignLocally)) if !has_ca => continue,
                 Some((namespace, Step::Order)) if !self.orders.admit(now, namespace, record.expires > 0) => {
+                    // It keeps competing with new hosts for the next free order.
+                    self.changed.insert(secret_name(&host));
                     next = next.min(now + MINUTE);
                     plan::report(&record, plan::THROTTLED)
                 }
@@ -146,7 +168,22 @@ impl Controller {
                 self.start(host.clone(), async move { issuer.execute(&host, record, step).await });
             }
         }
+        self.valid = now..next;
         next
+    }
+
+    fn update_hosts(&mut self, wanted: &Wanted) {
+        if self.hosts == wanted.hosts {
+            return;
+        }
+        let before = std::mem::replace(&mut self.hosts, wanted.hosts.clone());
+        for host in before.keys().chain(wanted.hosts.keys()).filter(|host| before.get(*host) != wanted.hosts.get(*host))
+        {
+            let name = secret_name(host);
+            self.by_secret.remove(&name);
+            self.by_secret.extend(wanted.hosts.contains_key(host).then(|| (name.clone(), host.clone())));
+            self.changed.insert(name);
+        }
     }
 
     fn start(&mut self, host: String, job: impl Future<Output = Result<(), Error>> + Send + 'static) {
@@ -159,6 +196,52 @@ impl Controller {
     }
 
     fn finish(&mut self, result: Result<(Id, ()), JoinError>) {
-        self.running.remove(&result.map_or_else(|error| error.id(), |(id, ())| id));
+        let host = self.running.remove(&result.map_or_else(|error| error.id(), |(id, ())| id));
+        self.changed.extend(host.as_deref().map(secret_name));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_changed_hosts_are_read_until_a_step_is_due() {
+        let mut reads = Vec::new();
+        for size in [100, 1000] {
+            let (client, api) = client_testing::FakeApi::start().await;
+            let (mut wanted, shutdown) = (Wanted::default(), Shutdown::new());
+            for host in (0..size).map(|number| format!("h{number}.example.com")) {
+                let data = [("host", host.as_str()), ("tls.crt", "chain"), ("tls.key", "key"), ("expires", "9000")];
+                let data = data.map(|(key, value)| (key.to_owned(), value.as_bytes().to_vec())).into();
+                api.put(&Secret {
+                    metadata: Some(secrets::metadata(NAMESPACE, &secret_name(&host))),
+                    data,
+                    ..Secret::default()
+                });
+                wanted.hosts.insert(host, "shop".into());
+            }
+            let tasks = Tasks::of(&shutdown);
+            let reflector = Reflector::builder(client.clone())
+                .watch_in::<Secret>(NAMESPACE, Selection::default())
+                .watch_in::<ConfigMap>(LOCAL_CA_NAMESPACE, Selection::default())
+                .start(&tasks, shutdown.clone());
+            reflector.synced().await;
+            let options = Options { accept_terms: false, email: None, directory: String::new(), ca_file: None };
+            let mut controller =
+                Controller::new(Arc::new(Issuer::new(options, client, watch::channel(None).1)), reflector);
+            assert_eq!(controller.reconcile(&wanted, 5000), 6000);
+
+            let before = controller.reflector.reads();
+            wanted.hosts.remove("h0.example.com");
+            wanted.hosts.insert("new.example.com".into(), "shop".into());
+            assert_eq!((controller.reconcile(&wanted, 5001), controller.running.len()), (6000, 1));
+            reads.push(controller.reflector.reads() - before);
+
+            controller.reconcile(&wanted, 6000);
+            assert_eq!(controller.running.len(), size);
+            shutdown.trigger();
+        }
+        assert_eq!(reads[0], reads[1]);
     }
 }

@@ -43,7 +43,7 @@ enum Verb {
     Up {
         #[command(flatten)]
         topology: Topology,
-        /// Same as --master-flag
+        /// Flags for `forestay master --init`, interpreted by the guest's shell
         #[arg(last = true)]
         flags: Vec<String>,
     },

@@ -295,7 +295,7 @@ pub(crate) async fn create_testbed(
     source: &ImageSource,
     logs: Option<PathBuf>,
 ) -> anyhow::Result<Testbed> {
-    let packed = tempfile::tempdir()?;
+    let packed = host::private_directory("vm-files-")?;
     let image = packed.path().join(IMAGE_FILE);
     pack_image(packed.path(), &image).await?;
     scripts::unpack(scripts::INSTALLER, packed.path())?;

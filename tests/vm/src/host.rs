@@ -2,12 +2,14 @@
 
 use std::{
     env, fs,
+    os::unix::fs::{MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
     process::Command,
 };
 
 use anyhow::{Context as _, ensure};
 use nix::unistd::geteuid;
+use tempfile::TempDir;
 
 use crate::kernel::build_folder;
 
@@ -66,10 +68,24 @@ fn find_tool(name: &str) -> Option<PathBuf> {
 pub(crate) fn cache() -> anyhow::Result<PathBuf> {
     let configured = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     let user = configured.or_else(|| Some(env::home_dir()?.join(".cache"))).map(|cache| cache.join("forestay"));
-    let cache = build_folder().ok().or(user).context("cannot find a cache directory: set XDG_CACHE_HOME")?.join("vm");
-    fs::create_dir_all(&cache)
+    let target = build_folder().ok();
+    let cache = target.clone().or(user).context("cannot find a cache directory: set XDG_CACHE_HOME")?.join("vm");
+    let cache = fs::create_dir_all(&cache)
         .and_then(|()| cache.canonicalize())
-        .with_context(|| format!("cannot create {} (set XDG_CACHE_HOME to use another directory)", cache.display()))
+        .with_context(|| format!("cannot create {} (set XDG_CACHE_HOME to use another directory)", cache.display()))?;
+    // The owner of a target directory already controls this binary.
+    ensure!(
+        target.is_some() || cache.metadata()?.uid() == geteuid().as_raw(),
+        "{} belongs to another user: set XDG_CACHE_HOME to a directory of your own",
+        cache.display()
+    );
+    Ok(cache)
+}
+
+/// A temporary directory that other users cannot enter, whatever the umask is.
+pub(crate) fn private_directory(prefix: &str) -> anyhow::Result<TempDir> {
+    let directory = tempfile::Builder::new().prefix(prefix).permissions(fs::Permissions::from_mode(0o700)).tempdir();
+    directory.context("cannot create a temporary directory (set TMPDIR to use another location)")
 }
 
 /// The directory of the running binary.

@@ -10,18 +10,10 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use nix::{
-    sys::signal::Signal,
-    unistd::{AccessFlags, access},
-};
+use nix::unistd::{AccessFlags, access};
 use tokio::process::Command;
 
-use crate::{
-    host,
-    kernel::File,
-    process::{GroupGuard, pid},
-    scripts,
-};
+use crate::{host, kernel::File, scripts};
 
 /// With KVM a kernel boots within a second on an idle host. Where KVM exists but does not work, the boot hangs.
 const KVM_PROBE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -77,7 +69,8 @@ pub(crate) async fn export(kernel: Option<&Path>, to: &Path) -> anyhow::Result<(
     ensure!(!to.exists(), "{} already exists: remove it, or choose another directory", to.display());
     let to = std::path::absolute(to)?;
     let parent = to.parent().unwrap_or(&to);
-    let draft = fs::create_dir_all(parent).and_then(|()| tempfile::tempdir_in(parent));
+    let draft = fs::create_dir_all(parent)
+        .and_then(|()| tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o700)).tempdir_in(parent));
     let draft = draft.with_context(|| format!("create {}", to.display()))?;
     for (from, name) in build(kernel).await?.iter().zip(FILES) {
         let copy = draft.path().join(name);
@@ -196,10 +189,12 @@ async fn script(
     arguments: impl IntoIterator<Item = String>,
     kernel: Option<&Path>,
 ) -> anyhow::Result<String> {
-    let root = tempfile::tempdir().context("create a temporary directory")?;
+    let root = host::private_directory("vm-scripts-")?;
     scripts::unpack(scripts::IMAGE, root.path())?;
     // Through bash, because the temporary directory may be mounted noexec.
-    let child = Command::new("bash")
+    // When this process ends, `timeout 0` relays the signal to the whole process group.
+    let output = Command::new("setpriv")
+        .args(["--pdeathsig", "TERM", "timeout", "0", "bash"])
         .arg(root.path().join("tests/vm/image").join(name))
         .args(arguments)
         .envs(kernel.map(|kernel| ("FORESTAY_VM_KERNEL", kernel)))
@@ -207,10 +202,9 @@ async fn script(
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .process_group(0)
-        .spawn()
-        .context("start bash")?;
-    let _group = pid(&child).map(|pid| GroupGuard(pid, Signal::SIGTERM));
-    let output = child.wait_with_output().await?;
+        .output()
+        .await
+        .context("start setpriv")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(String::from_utf8(output.stdout)?)
 }

@@ -2,6 +2,7 @@
 
 use std::{
     env, fs,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -135,8 +136,29 @@ fn has_amx() -> bool {
 /// Cargo's target folder, found by the files that cargo keeps in it. `cargo clean` removes what is kept there.
 pub(crate) fn build_folder() -> anyhow::Result<PathBuf> {
     let program = env::current_exe().context("find this program")?;
-    // Cargo marks only a folder that it made itself.
-    let is_marked = |folder: &&Path| ["CACHEDIR.TAG", ".rustc_info.json"].iter().any(|name| folder.join(name).exists());
-    let marked = program.ancestors().find(is_marked);
+    let marked = program.ancestors().find(|directory| is_target_directory(directory));
     marked.map(Path::to_owned).with_context(|| format!("{} is not in a target folder of cargo", program.display()))
+}
+
+/// Cargo tags only directories that it created, other tools write the same tag, and anyone can create files in /tmp.
+fn is_target_directory(directory: &Path) -> bool {
+    let owner = |path: &Path| fs::symlink_metadata(path).ok().map(|metadata| metadata.uid());
+    [("CACHEDIR.TAG", "created by cargo"), (".rustc_info.json", "")].iter().any(|(name, content)| {
+        let marker = directory.join(name);
+        [Some(0), owner(directory)].contains(&owner(&marker))
+            && fs::read_to_string(marker).is_ok_and(|text| text.contains(content))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_cargos_cache_is_a_target_directory() {
+        build_folder().unwrap();
+        let other = tempfile::tempdir().unwrap();
+        fs::write(other.path().join("CACHEDIR.TAG"), "Signature: 8a477f597d28d172789f06886806bc55").unwrap();
+        assert!(!is_target_directory(other.path()));
+    }
 }

@@ -11,12 +11,12 @@ pub(crate) fn pid(child: &Child) -> Option<Pid> {
     Some(Pid::from_raw(child.id()?.try_into().ok()?))
 }
 
-/// Sends a signal to a process group when dropped.
-pub(crate) struct GroupGuard(pub Pid, pub Signal);
+/// Kills a process group when dropped.
+pub(crate) struct GroupGuard(pub Pid);
 
 impl Drop for GroupGuard {
     fn drop(&mut self) {
         // The group is usually empty by now.
-        let _ = killpg(self.0, self.1);
+        let _ = killpg(self.0, Signal::SIGKILL);
     }
 }

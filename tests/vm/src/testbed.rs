@@ -5,7 +5,6 @@ use std::{
     collections::BTreeMap,
     fs,
     net::{Ipv4Addr, SocketAddr},
-    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread,
@@ -71,12 +70,7 @@ impl Testbed {
     /// Console logs go to the absolute path `logs`, or to the cache.
     pub(crate) async fn create(programs: &[File], source: &ImageSource, logs: Option<PathBuf>) -> anyhow::Result<Self> {
         let mut files = vec![File { from: host::agent()?, to: "vm-agent".to_owned() }];
-        // Private, because it holds the disks and the administrator's kubeconfig.
-        let folder = tempfile::Builder::new()
-            .prefix("testbed-")
-            .permissions(fs::Permissions::from_mode(0o700))
-            .tempdir()
-            .context("create the testbed's folder")?;
+        let folder = host::private_directory("testbed-")?;
         let cleanup = Command::new("setsid")
             .args(["sh", "-c", CLEANUP])
             .arg(folder.path())

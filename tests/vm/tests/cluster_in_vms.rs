@@ -121,6 +121,9 @@ mod whole_clusters {
 
     #[test]
     fn run_injects_disk_faults_and_keeps_the_logs_of_a_failed_command() {
+        if let Err(missing) = testbed::check_available() {
+            return skips::skip("virtual-machines", format_args!("{missing:#}"));
+        }
         let prefix = tempfile::tempdir().unwrap();
         let flags = "--runtime containerd --memory 1500M --cpus 2 --extra-disk 64M:/data --extra-disk 32M";
         assert_eq!(run_installed(prefix.path(), flags, include_str!("run/disks.sh")), Some(42));
@@ -137,6 +140,9 @@ mod whole_clusters {
 
     #[test]
     fn run_survives_the_loss_of_a_master_and_cleans_up_after_sigterm() {
+        if let Err(missing) = testbed::check_available() {
+            return skips::skip("virtual-machines", format_args!("{missing:#}"));
+        }
         let prefix = tempfile::tempdir().unwrap();
         assert_eq!(run_installed(prefix.path(), "--masters 3 --nodes 0", include_str!("run/masters.sh")), Some(143));
         assert!(report(prefix.path()).contains("interrupted by SIGTERM"));

@@ -18,13 +18,17 @@ const GRACE_PERIOD: Duration = Duration::from_secs(10);
 pub struct Signals {
     interrupt: unix::Signal,
     terminate: unix::Signal,
+    /// `None` under nohup.
+    hangup: Option<unix::Signal>,
 }
 
 impl Signals {
     pub fn new() -> anyhow::Result<Self> {
+        let is_nohup = fs::read_to_string("/proc/self/status").is_ok_and(|status| ignores_hangup(&status));
         Ok(Self {
             interrupt: unix::signal(SignalKind::interrupt())?,
             terminate: unix::signal(SignalKind::terminate())?,
+            hangup: (!is_nohup).then(|| unix::signal(SignalKind::hangup())).transpose()?,
         })
     }
 
@@ -32,6 +36,7 @@ impl Signals {
         tokio::select! {
             _ = self.interrupt.recv() => Signal::SIGINT,
             _ = self.terminate.recv() => Signal::SIGTERM,
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => Signal::SIGHUP,
         }
     }
 
@@ -43,6 +48,11 @@ impl Signals {
             result = work => Ok(result),
         }
     }
+}
+
+fn ignores_hangup(status: &str) -> bool {
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & 1 == 1)
 }
 
 pub fn exit_code(signal: Signal) -> i32 {
@@ -58,7 +68,7 @@ pub async fn supervise(command: &mut Command, signals: &mut Signals) -> anyhow::
     }
     let mut child = command.kill_on_drop(true).spawn().context("start the command")?;
     let pid = pid(&child).context("the command has no process ID")?;
-    let _group = (!has_terminal).then(|| GroupGuard(pid, Signal::SIGKILL));
+    let _group = (!has_terminal).then(|| GroupGuard(pid));
     let signal = match signals.interrupt(child.wait()).await {
         Ok(status) => {
             let status = status.context("wait for the command")?;
@@ -90,6 +100,11 @@ mod tests {
     fn foreground_is_the_terminals_process_group() {
         assert!(is_in_foreground("7 (a) b) S 1 7 5 34816 7 0"));
         assert!(!is_in_foreground("7 (a) S 1 7 7 0 -1 0"));
+    }
+
+    #[test]
+    fn nohup_is_detected() {
+        assert_eq!(["SigIgn:\t1001\n", "SigIgn:\t1000\n"].map(ignores_hangup), [true, false]);
     }
 
     #[tokio::test]

@@ -82,11 +82,11 @@ impl Run {
             }
             Err(failure) => Err(failure),
         };
-        if result.is_err() && fs::read_dir(&logs).is_ok_and(|mut files| files.next().is_some()) {
-            eprintln!("Logs are in {}", logs.keep().display());
-        }
         if let Err(error) = fs::write(&report, junit::render(&cases)) {
             eprintln!("warning: cannot write {}: {error}", report.display());
+        }
+        if result.is_err() && fs::read_dir(&logs).is_ok_and(|mut files| files.next().is_some()) {
+            eprintln!("Logs are in {}", logs.keep().display());
         }
         result
     }

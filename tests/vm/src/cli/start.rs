@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use futures::future::try_join_all;
 
-use super::topology::{Runtime, Topology, quote};
+use super::topology::{Runtime, Topology};
 use crate::{
     Machine,
     cluster::{ADMIN, Cluster, IMAGE_FILE, POD_IMAGE, create_testbed},
@@ -32,8 +32,8 @@ pub async fn start(topology: &Topology, logs: Option<PathBuf>) -> anyhow::Result
         mount_disks(node).await?;
         if topology.runtime() == Runtime::Containerd { configure_containerd(node).await } else { Ok(()) }
     };
-    let (master_flags, node_flags) = (quote(&topology.master_flags), topology.node_flags());
-    let cluster = Cluster::install_with(testbed, masters, nodes, &master_flags, &node_flags, prepare).await?;
+    let (master_flags, node_flags) = (&topology.master_flags, topology.node_flags());
+    let cluster = Cluster::install_with(testbed, masters, nodes, master_flags, &node_flags, prepare).await?;
     if !cluster.workers.is_empty() {
         let master = cluster.testbed().machine(&cluster.masters[0])?;
         let script = format!("set -- /opt/{IMAGE_FILE} {POD_IMAGE} {ADMIN}\n{}", include_str!("import-busybox.sh"));

@@ -1,6 +1,6 @@
 //! The flags that describe a cluster, and the machines that follow from them.
 
-use std::{collections::BTreeSet, env, io, path::PathBuf};
+use std::{collections::BTreeSet, convert::Infallible, env, io, path::PathBuf};
 
 use anyhow::ensure;
 use clap::{Args, ValueEnum, value_parser};
@@ -59,10 +59,10 @@ pub struct Topology {
     #[arg(long = "image", value_name = "ARCHIVE", value_parser = existing_path)]
     pub images: Vec<PathBuf>,
     /// Flag for `forestay master --init`. Can be repeated
-    #[arg(long = "master-flag", value_name = "FLAG", allow_hyphen_values = true)]
+    #[arg(long = "master-flag", value_name = "FLAG", allow_hyphen_values = true, value_parser = quote)]
     pub master_flags: Vec<String>,
     /// Flag for `forestay node`. Can be repeated
-    #[arg(long = "node-flag", value_name = "FLAG", allow_hyphen_values = true)]
+    #[arg(long = "node-flag", value_name = "FLAG", allow_hyphen_values = true, value_parser = quote)]
     node_flags: Vec<String>,
 }
 
@@ -144,7 +144,7 @@ impl Topology {
             Runtime::Containerd => "cri",
             Runtime::Builtin => "builtin",
         };
-        format!("--runtime={runtime} {}", quote(&self.node_flags).join(" "))
+        format!("--runtime={runtime} {}", self.node_flags.join(" "))
     }
 }
 
@@ -152,9 +152,9 @@ fn resize(spec: MachineSpec, memory_mb: Option<u32>, disk_mb: Option<u32>) -> Ma
     MachineSpec { memory_mb: memory_mb.unwrap_or(spec.memory_mb), disk_mb: disk_mb.unwrap_or(spec.disk_mb), ..spec }
 }
 
-/// Quotes words for the guest's shell.
-pub fn quote(words: &[String]) -> Vec<String> {
-    words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect()
+/// Quotes a word for the guest's shell.
+fn quote(word: &str) -> Result<String, Infallible> {
+    Ok(format!("'{}'", word.replace('\'', r"'\''")))
 }
 
 pub fn role(machine: &str) -> &'static str {

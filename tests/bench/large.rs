@@ -27,8 +27,6 @@ use crate::{
     workloads::{REPLICAS, deployment, rolling_update},
 };
 
-/// Three renewals of each lease, at the usual interval.
-const IDLE: Duration = Duration::from_secs(30);
 /// Between two looks at the server's memory, and between two writes that are timed.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds_count";
@@ -63,6 +61,9 @@ pub struct Flags {
     /// How many of them get a rolling update, all at once
     #[arg(long, value_name = "N", default_value_t = 10)]
     updated: usize,
+    /// Length of each idle measurement, and of the pause before it
+    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
+    idle_seconds: u64,
     /// Time from the deletion of the last pod until the memory is read; with 0 nothing is deleted
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     seconds_after: u64,
@@ -91,7 +92,8 @@ pub async fn run(flags: &Flags) {
 async fn measure(server: &Server, flags: &Flags, began: Instant) {
     let Flags { hollow_nodes, deployments, updated, seconds_after, .. } = *flags;
     println!("{hollow_nodes} nodes: ready after {:.0} s", began.elapsed().as_secs_f64());
-    let mut without_pods = report_idle(server).await;
+    let idle = Duration::from_secs(flags.idle_seconds);
+    let mut without_pods = report_idle(server, idle).await;
 
     let names: Vec<String> = (0..deployments).map(|number| format!("web-{number}")).collect();
     if !flags.deployments_only {
@@ -109,7 +111,7 @@ async fn measure(server: &Server, flags: &Flags, began: Instant) {
         pods / seconds,
         cpu_ms / pods
     );
-    let with_pods = report_idle(server).await;
+    let with_pods = report_idle(server, idle).await;
     println!(
         "  {:.1} KiB for each pod; peak RSS {:.0} MiB",
         (with_pods - without_pods) * 1024.0 / pods,
@@ -234,13 +236,13 @@ async fn list_all_pods(server: &Server) {
 }
 
 /// Prints what the control plane takes while nothing changes. Returns its memory in MiB.
-async fn report_idle(server: &Server) -> f64 {
+async fn report_idle(server: &Server, idle: Duration) -> f64 {
     // The last events are written, and what was needed for a moment is freed.
-    tokio::time::sleep(IDLE).await;
+    tokio::time::sleep(idle).await;
     let (synced, before) = (server.metric(SYNCS).await, server.cpu_seconds());
-    tokio::time::sleep(IDLE).await;
-    let load = (server.cpu_seconds() - before) / IDLE.as_secs_f64() * 100.0;
-    let syncs = (server.metric(SYNCS).await - synced) / IDLE.as_secs_f64();
+    tokio::time::sleep(idle).await;
+    let load = (server.cpu_seconds() - before) / idle.as_secs_f64() * 100.0;
+    let syncs = (server.metric(SYNCS).await - synced) / idle.as_secs_f64();
     let memory = server.rss_mib();
     println!("  then {load:.1} % of a core, {syncs:.0} disk syncs/s, RSS {memory:.0} MiB");
     memory

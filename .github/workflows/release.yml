@@ -41,12 +41,18 @@ jobs:
           - { runner: ubuntu-24.04-arm, parts: deb rpm tar stay images cluster }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 240
-    container: rust:1.95-bookworm
+    container:
+      image: rust:1.95-bookworm
+      # The training workloads create namespaces and run pods.
+      options: --privileged
+    env:
+      FORESTAY_PGO: require
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
+      - run: rustup component add llvm-tools
       - run: deploy/package --version "${GITHUB_REF_NAME#v}" ${{ matrix.parts }}
       - uses: actions/upload-artifact@v5
         with:

@@ -87,14 +87,6 @@ same_content() {
     if [ -d "$2" ]; then [ -d "$1" ] && [ "$(ls -A "$1")" = "$(ls -A "$2")" ]; else cmp -s "$1" "$2"; fi
 }
 
-# build_in_release PROGRAM: the programs, and this one of the package `tests`.
-build_in_release() {
-    optimized_rocksdb_environment ""
-    step "Building in release" deploy/build release
-    # With the programs' packages, the dependencies have the same features and are not built again.
-    step "Building $1" cargo build --locked --release -p forestay -p stay -p raft-store -p tests --bin "$1"
-}
-
 docker_root=/var/lib/docker
 docker_answers() { docker version >/dev/null 2>&1; }
 

@@ -12,8 +12,8 @@ guest 'cp /bin/bash /root/; cp /bin/bash /data/ 2>&1 | grep "No space"'
 fault free-disk w1:/data
 guest 'cp /bin/bash /data/'
 
-# The files stay open, because udev flushes a raw disk when a writer closes it.
-guest 'sysctl vm.dirty_writeback_centisecs=0
+# The files stay open, because closing a raw disk flushes it. An interval of 0 would write it back at once.
+guest 'sysctl vm.dirty_writeback_centisecs=360000
     for file in /root/file /data/file /dev/vde; do echo kept >$file; done
     udevadm settle; sync
     for file in /root/file /data/file /dev/vde; do exec {open}<>$file; echo lost >&$open; done

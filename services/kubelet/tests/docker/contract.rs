@@ -108,10 +108,13 @@ async fn a_pod_has_its_network_through_restarts_and_leaves_nothing(testbed: &Tes
     assert_eq!(answers(0).await, first_ip);
     let uid = testbed.until_ready("web").await.meta().uid.clone();
     let sandbox = testbed.runtime().await.pod(&uid).await.unwrap().sandboxes.remove(0).id;
-    match testbed.variant.is_builtin {
-        // It has no process to kill.
-        true => testbed.runtime().await.stop_sandbox(&sandbox).await.unwrap(),
-        false => testbed.kill(&sandbox),
+    if testbed.variant.is_builtin {
+        // It has no process to kill. A running kubelet could restart the container in the half-stopped sandbox.
+        testbed.stop_kubelet().await;
+        testbed.runtime().await.stop_sandbox(&sandbox).await.unwrap();
+        testbed.start_kubelet();
+    } else {
+        testbed.kill(&sandbox);
     }
     answers(1).await;
     let previous = log(testbed, LogsRequest { target: target("web"), previous: true, ..Default::default() }).await;

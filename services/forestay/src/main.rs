@@ -177,7 +177,7 @@ async fn run() -> Result<()> {
         shutdown::exit_with(code?);
     }
     permissions::keep_files_private();
-    let line = config_file::command_line(grammar).inspect_err(|error| {
+    let line = config_file::command_line(Arguments::command).inspect_err(|error| {
         launcher::retry_with_current_build();
         if let Some(usage) = error.downcast_ref::<clap::Error>() {
             usage.exit();

@@ -15,6 +15,9 @@ use crate::{
 pub fn hide_unused_flags(program: Command) -> Command {
     let shared = flags_of(Settings::augment_args);
     program.mut_subcommands(|command| {
+        if command.get_arguments().next().is_none() && !command.has_subcommands() {
+            return command;
+        }
         let used = used_by(command.get_name());
         show_only(command, &used, &shared)
     })

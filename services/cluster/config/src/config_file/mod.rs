@@ -23,7 +23,7 @@ use clap::{Arg, ArgMatches, Args, Command, parser::ValueSource};
 use user_files::path::{self, Selection};
 
 use self::entries::{Entry, Keys};
-use crate::flag_values;
+use crate::{flag_values, help};
 
 pub use self::show::{ConfigFlags, from_cluster};
 
@@ -56,7 +56,7 @@ pub struct CommandLine {
 pub fn command_line(grammar: fn() -> Command) -> Result<CommandLine> {
     GRAMMAR.get_or_init(|| grammar);
     let (grammar, arguments) = (grammar(), env::args_os().collect::<Vec<_>>());
-    let grammar = narrowed(grammar, &arguments);
+    let grammar = help::hide_unused_flags(narrowed(grammar, &arguments));
     let entries = handover::inherited().map_or_else(|| entries_for(&grammar, &arguments), Ok)?;
     let line = complete(grammar, arguments, entries.clone())?;
     handover::remember(entries);

@@ -4,6 +4,8 @@
 //! result is no failure. `docs/reference/benchmarks.md` has the results.
 #![allow(clippy::unwrap_used)]
 
+// It links the whole server, which the benchmarks do not need.
+#[cfg(test)]
 mod allocations;
 mod creates;
 mod extensions;
@@ -34,7 +36,6 @@ use statistics::median;
 enum Benchmark {
     Lines,
     Headline,
-    Allocations,
     Start,
     Idle,
     Pod,
@@ -75,7 +76,6 @@ async fn main() {
         match benchmark {
             Benchmark::Lines => lines::print(),
             Benchmark::Headline => headline::run(runs, &flags.headline).await,
-            Benchmark::Allocations => allocations::run().await,
             Benchmark::Start => start(runs).await,
             Benchmark::Idle => idle(runs).await,
             Benchmark::Pod => pod::run(runs).await,

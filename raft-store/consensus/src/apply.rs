@@ -27,6 +27,7 @@ use tokio::sync::watch;
 
 use super::{
     Outcome, Proposal, TypeConfig, convert,
+    disk_space::RETRY_INTERVAL,
     log::Log,
     log_compaction::LogRetention,
     threads::{block_in_place, run_blocking},
@@ -602,7 +603,19 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
         if let Some(log_retention) = self.log_retention.get() {
             log_retention.wait_until_unneeded().await;
         }
-        let snapshot = self.take_snapshot().await?;
+        // An error would stop consensus. The log writer decides whether a full disk stops this member.
+        let snapshot = loop {
+            match self.take_snapshot().await {
+                Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                    tracing::debug!(%error, "the snapshot is waiting for disk space");
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    if self.applied_state.applied.borrow().is_final {
+                        return Err(error);
+                    }
+                }
+                taken => break taken?,
+            }
+        };
         *self.snapshot.lock() = Some(snapshot.clone());
         Ok(snapshot)
     }

@@ -1,15 +1,16 @@
 //! Free disk space under the raft log, checked before each write.
 //!
 //! A single member first refuses puts, then all writes, and keeps serving reads; it accepts writes again once space is
-//! free. One of several members cannot refuse committed entries: it stops cleanly while there is still space, and the
-//! others go on.
+//! free. Writes that it accepted before the disk filled up wait for space. One of several members cannot refuse
+//! committed entries: it stops cleanly while there is still space, and the others go on.
 
 use std::{
     io,
     sync::{
-        Arc,
-        atomic::{AtomicU8, AtomicU64, Ordering},
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use tokio::time::Instant;
@@ -18,6 +19,9 @@ use engine::DataDir;
 
 /// How long a measurement is reused. No writer can use up the reserve of [`DiskSpace::Ample`] in this time.
 const CHECK_INTERVAL_MILLIS: u64 = 10;
+
+/// How often a log write or a snapshot is retried while the disk is full.
+pub const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Below this, puts are refused; deletes and compactions are still accepted.
 pub const PUTS_MIN_BYTES: u64 = 128 << 20;
@@ -37,13 +41,15 @@ pub enum DiskSpace {
 }
 
 /// Measures the free space of the disk that holds the raft log.
-#[derive(Debug)]
 pub struct DiskMonitor {
     data_dir: Arc<dyn DataDir>,
     begun: Instant,
     /// When to measure again, in milliseconds since `begun`.
     next_check: AtomicU64,
     last_seen: AtomicU8,
+    /// Set once consensus runs.
+    may_wait: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+    is_log_waiting: AtomicBool,
 }
 
 impl DiskMonitor {
@@ -53,7 +59,27 @@ impl DiskMonitor {
             begun: Instant::now(),
             next_check: AtomicU64::new(0),
             last_seen: AtomicU8::new(DiskSpace::Ample as u8),
+            may_wait: OnceLock::new(),
+            is_log_waiting: AtomicBool::new(false),
         }
+    }
+
+    /// Sets the condition under which a log write waits for space instead of failing.
+    pub fn allow_waiting_while(&self, condition: impl Fn() -> bool + Send + Sync + 'static) {
+        // Consensus starts only once.
+        let _ = self.may_wait.set(Box::new(condition));
+    }
+
+    pub fn may_wait(&self) -> bool {
+        self.may_wait.get().is_some_and(|condition| condition())
+    }
+
+    pub fn is_log_waiting(&self) -> bool {
+        self.is_log_waiting.load(Ordering::Relaxed)
+    }
+
+    pub fn set_log_waiting(&self, is_waiting: bool) {
+        self.is_log_waiting.store(is_waiting, Ordering::Relaxed);
     }
 
     pub fn disk_space(&self) -> DiskSpace {
@@ -65,6 +91,10 @@ impl DiskMonitor {
             if before != space as u8 {
                 self.log_change(space);
             }
+        }
+        // Proposals must not pile up behind a waiting write, even if the file system reports free space.
+        if self.is_log_waiting() {
+            return DiskSpace::Exhausted;
         }
         match self.last_seen.load(Ordering::Relaxed) {
             last_seen if last_seen == DiskSpace::Ample as u8 => DiskSpace::Ample,

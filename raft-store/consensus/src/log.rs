@@ -145,6 +145,10 @@ impl Log {
         answer.await.map_err(|_| stopped())?
     }
 
+    pub(super) fn disk(&self) -> &DiskMonitor {
+        &self.shared.disk
+    }
+
     pub(super) fn disk_space(&self) -> DiskSpace {
         self.shared.disk.disk_space()
     }

@@ -2,7 +2,8 @@
 //! notifies the callers (group commit).
 //!
 //! Votes and entries go through one queue, so they reach the disk in order. A failed write or fsync is final: the
-//! disk's contents are unknown then, so all later requests fail too.
+//! disk's contents are unknown then, so all later requests fail too. The exception is an [`Unwritten`] batch of the
+//! only voter, which is retried until the disk has space. Later requests stay in the queue meanwhile.
 
 use std::{
     io,
@@ -16,8 +17,12 @@ use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
-use super::{TypeConfig, disk_space::DiskMonitor, threads};
-use engine::{Batch, Durability, Engine, Op};
+use super::{
+    TypeConfig,
+    disk_space::{DiskMonitor, RETRY_INTERVAL},
+    threads,
+};
+use engine::{Batch, Durability, Engine, Op, Unwritten};
 
 /// Size limit of one batch, which bounds the latency of its first request.
 const BATCH_BYTES_MAX: usize = 4 << 20;
@@ -90,6 +95,8 @@ pub fn start(
         committed,
         first_rows,
         failed: None,
+        unwritten: None,
+        is_stopping: false,
         deferred: Vec::new(),
         waiting: Waiters::default(),
     };
@@ -110,6 +117,9 @@ struct Writer<F> {
     /// The format row of a new log. It is synced with the first vote or entry, before the state has anything.
     first_rows: Vec<Op>,
     failed: Option<String>,
+    /// The batch that waits for disk space. Its callers remain in `waiting`.
+    unwritten: Option<(Batch, Durability)>,
+    is_stopping: bool,
     deferred: Vec<Op>,
     /// Empty between batches; kept for its capacity.
     waiting: Waiters,
@@ -123,23 +133,23 @@ struct Waiters {
 
 impl<F: Fn(u64)> Writer<F> {
     fn run(mut self, requests: mpsc::Receiver<Request>) {
-        loop {
+        while !self.is_stopping {
+            if let Some((batch, durability)) = self.unwritten.take() {
+                thread::sleep(RETRY_INTERVAL);
+                self.attempt(batch, durability);
+                continue;
+            }
             let first = if self.deferred.is_empty() {
                 requests.recv().map_err(|_| mpsc::RecvTimeoutError::Disconnected)
             } else {
                 requests.recv_timeout(DEFERRED_DELAY)
             };
             match first {
-                Ok(Request::Stop { reply }) => return self.stop(reply),
-                Ok(first) => {
-                    if let Some(reply) = self.drain(first, &requests) {
-                        return self.stop(reply);
-                    }
-                }
+                Ok(first) => self.drain(first, &requests),
                 Err(mpsc::RecvTimeoutError::Timeout) => {
                     let deferred = std::mem::take(&mut self.deferred);
                     // These rows may be lost.
-                    let _ = self.write(deferred, Durability::Buffered);
+                    self.write(deferred, Durability::Buffered);
                 }
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
@@ -149,21 +159,23 @@ impl<F: Fn(u64)> Writer<F> {
     /// Like [`Writer::run`], as a task on a shared thread. The engine determines how long a write takes.
     async fn run_as_task(mut self, requests: mpsc::Receiver<Request>, mut woken: watch::Receiver<()>) {
         let mut notes_written_at = tokio::time::Instant::now();
-        loop {
+        while !self.is_stopping {
+            if let Some((batch, durability)) = self.unwritten.take() {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+                self.attempt(batch, durability);
+                continue;
+            }
             tokio::time::sleep(self.engine.sync_latency()).await;
             match requests.try_recv() {
-                Ok(Request::Stop { reply }) => return self.stop(reply),
-                Ok(first) => {
-                    if let Some(reply) = self.drain(first, &requests) {
-                        return self.stop(reply);
-                    }
-                }
+                Ok(first) => self.drain(first, &requests),
                 Err(mpsc::TryRecvError::Empty) if notes_written_at.elapsed() >= DEFERRED_DELAY => {
                     notes_written_at = tokio::time::Instant::now();
                     let deferred = std::mem::take(&mut self.deferred);
-                    let _ = self.write(deferred, Durability::Buffered);
-                    // A closed queue is noticed in the next turn.
-                    let _ = woken.changed().await;
+                    self.write(deferred, Durability::Buffered);
+                    if self.unwritten.is_none() {
+                        // A closed queue is noticed in the next turn.
+                        let _ = woken.changed().await;
+                    }
                 }
                 Err(mpsc::TryRecvError::Empty) => {}
                 Err(mpsc::TryRecvError::Disconnected) => return,
@@ -171,12 +183,10 @@ impl<F: Fn(u64)> Writer<F> {
         }
     }
 
-    /// Writes `first` and everything queued after it. Returns the sender of a stop request.
-    fn drain(&mut self, first: Request, requests: &mpsc::Receiver<Request>) -> Option<oneshot::Sender<io::Result<()>>> {
+    /// Writes `first` and everything queued after it.
+    fn drain(&mut self, first: Request, requests: &mpsc::Receiver<Request>) {
         let mut ops = Vec::new();
-        let mut waiting = std::mem::take(&mut self.waiting);
         let mut bytes = 0;
-        let mut stop = None;
         let mut next = Some(first);
         while let Some(request) = next {
             match request {
@@ -188,45 +198,69 @@ impl<F: Fn(u64)> Writer<F> {
                         ops.extend(entries);
                     }
                     bytes += size;
-                    waiting.appends.push((last, flushed));
+                    self.waiting.appends.push((last, flushed));
                 }
                 Request::Durable { ops: rows, reply } => {
                     ops.append(&mut self.deferred);
                     ops.extend(rows);
-                    waiting.replies.push(reply);
+                    self.waiting.replies.push(reply);
                 }
                 Request::Deferred { ops: rows } => self.deferred.extend(rows),
                 Request::Stop { reply } => {
-                    stop = Some(reply);
+                    ops.append(&mut self.deferred);
+                    self.waiting.replies.push(reply);
+                    self.is_stopping = true;
                     break;
                 }
             }
             next = if bytes < BATCH_BYTES_MAX { requests.try_recv().ok() } else { None };
         }
-        if !waiting.appends.is_empty() || !waiting.replies.is_empty() {
-            let result = self.write(ops, Durability::Synced);
-            self.notify(&mut waiting, &result);
+        if !self.waiting.appends.is_empty() || !self.waiting.replies.is_empty() {
+            self.write(ops, Durability::Synced);
         }
-        self.waiting = waiting;
-        stop
     }
 
-    fn write(&mut self, mut ops: Vec<Op>, durability: Durability) -> Result<(), String> {
+    fn write(&mut self, mut ops: Vec<Op>, durability: Durability) {
         if let Some(failed) = &self.failed {
-            return Err(format!("an earlier write to the raft log failed: {failed}"));
+            let result = Err(format!("an earlier write to the raft log failed: {failed}"));
+            self.notify(&result);
+            return;
         }
         if !ops.is_empty() || durability == Durability::Synced {
             ops.append(&mut self.first_rows);
         }
         ops.extend(self.committed.lock().take());
-        self.disk.check().and_then(|()| self.engine.write(Batch { ops }, durability)).map_err(|error| {
-            tracing::error!(%error, "cannot write to the raft log; stopping this member");
-            self.failed = Some(error.to_string());
-            error.to_string()
-        })
+        self.attempt(Batch { ops }, durability);
     }
 
-    fn notify(&self, waiting: &mut Waiters, result: &Result<(), String>) {
+    /// Writes the batch and notifies its callers, or keeps it for another attempt.
+    fn attempt(&mut self, batch: Batch, durability: Durability) {
+        let written = match self.disk.check() {
+            Ok(()) => self.engine.write(batch, durability),
+            Err(error) => Err(Unwritten::attach(batch, error)),
+        };
+        let result = match written.map_err(io::Error::downcast::<Unwritten>) {
+            Ok(()) => Ok(()),
+            Err(Ok(Unwritten { batch, error })) if !self.is_stopping && self.disk.may_wait() => {
+                if !self.disk.is_log_waiting() {
+                    tracing::error!(%error, "cannot write to the raft log; waiting until disk space is freed");
+                }
+                self.disk.set_log_waiting(true);
+                self.unwritten = Some((batch, durability));
+                return;
+            }
+            Err(Ok(Unwritten { error, .. }) | Err(error)) => {
+                tracing::error!(%error, "cannot write to the raft log; stopping this member");
+                self.failed = Some(error.to_string());
+                Err(error.to_string())
+            }
+        };
+        self.disk.set_log_waiting(false);
+        self.notify(&result);
+    }
+
+    fn notify(&mut self, result: &Result<(), String>) {
+        let waiting = &mut self.waiting;
         let outcome = || result.clone().map_err(io::Error::other);
         // Before the replies: after a truncation, no older entry may be reported durable.
         if result.is_ok()
@@ -240,12 +274,6 @@ impl<F: Fn(u64)> Writer<F> {
         for (_, flushed) in waiting.appends.drain(..) {
             flushed.io_completed(outcome());
         }
-    }
-
-    fn stop(mut self, reply: oneshot::Sender<io::Result<()>>) {
-        let deferred = std::mem::take(&mut self.deferred);
-        let result = self.write(deferred, Durability::Synced).map_err(io::Error::other);
-        let _ = reply.send(result);
     }
 }
 

@@ -209,6 +209,14 @@ impl RaftNode {
             2 * timing.election_max,
             leader_tracking,
         ));
+        // No other member can replace the only voter. A shutdown ends its leadership, and dropping the node closes
+        // `running`, so both end the wait.
+        let (metrics, running) = (raft.metrics(), ended.clone());
+        log.disk().allow_waiting_while(move || {
+            let metrics = metrics.borrow_watched();
+            let is_only_voter = metrics.membership_config.membership().voter_ids().eq([id]);
+            is_only_voter && metrics.state.is_leader() && running.has_changed().is_ok()
+        });
         Ok(Inner {
             id,
             proposals: ProposalQueue::start(raft.clone(), threads.handle()),

@@ -4,6 +4,28 @@ use std::{io, path::Path};
 
 use nix::sys::statvfs::statvfs;
 
+use super::Batch;
+
+/// The payload of an [`io::Error`] that returns a batch for which the disk had no space.
+///
+/// The caller may retry this batch, but must not write another one first: the batch may already be in the file.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+pub struct Unwritten {
+    pub batch: Batch,
+    pub error: io::Error,
+}
+
+impl Unwritten {
+    /// Attaches `batch` to `error` if the error reports a full disk.
+    pub fn attach(batch: Batch, error: io::Error) -> io::Error {
+        match error.kind() {
+            kind @ io::ErrorKind::StorageFull => io::Error::new(kind, Unwritten { batch, error }),
+            _ => error,
+        }
+    }
+}
+
 /// Checks that at least `needed` bytes are free for this process.
 ///
 /// # Errors

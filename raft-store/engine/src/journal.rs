@@ -21,7 +21,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use super::{
-    Batch, Durability, Engine, Op, View, Visit, WithView,
+    Batch, Durability, Engine, Op, Unwritten, View, Visit, WithView,
     data_dir::sync_dir,
     journal_recovery,
     segment::{self, Change, HEADER, SEGMENT_BYTES},
@@ -232,17 +232,25 @@ impl WritePosition {
         Ok(())
     }
 
-    /// Writes the prepared record. Returns its offset.
-    fn append(&mut self, durability: Durability) -> io::Result<u64> {
+    /// Writes the prepared record without advancing the position, so that a failed write can be repeated.
+    fn write_record(&mut self) -> io::Result<()> {
         segment::seal(&mut self.record, self.segment, self.previous_end);
-        let (begin, end) = (self.at, self.at + self.record.len() as u64);
-        self.file.write_all_at(&self.record, begin)?;
+        let end = self.at + self.record.len() as u64;
+        self.file.write_all_at(&self.record, self.at)?;
         if end > self.filled {
-            self.filled = (end + PREALLOCATED_BYTES).min(SEGMENT_BYTES).max(end);
-            for at in (end..self.filled).step_by(ZEROS.len()) {
-                self.file.write_all_at(&ZEROS[..ZEROS.len().min((self.filled - at) as usize)], at)?;
+            let filled = (end + PREALLOCATED_BYTES).min(SEGMENT_BYTES).max(end);
+            for at in (end..filled).step_by(ZEROS.len()) {
+                self.file.write_all_at(&ZEROS[..ZEROS.len().min((filled - at) as usize)], at)?;
             }
+            self.filled = filled;
         }
+        Ok(())
+    }
+
+    /// Advances past the written record and returns its offset. A failed sync must not be retried, because the kernel
+    /// may have discarded the data.
+    fn commit_record(&mut self, durability: Durability) -> io::Result<u64> {
+        let (begin, end) = (self.at, self.at + self.record.len() as u64);
         self.is_synced = false;
         if durability == Durability::Synced {
             self.sync()?;
@@ -433,7 +441,8 @@ impl Engine for Journal {
         if end.at == 0 {
             segment::insert_format(&mut end.record);
         }
-        let begin = end.append(durability)?;
+        end.write_record().map_err(|error| Unwritten::attach(batch, error))?;
+        let begin = end.commit_record(durability)?;
         {
             let mut index = self.index.write();
             index.apply_record(end.segment, begin as usize, &end.record[HEADER..])?;

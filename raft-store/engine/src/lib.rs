@@ -24,6 +24,7 @@ use std::{fmt, io, ops::ControlFlow, time::Duration};
 use bytes::Bytes;
 
 pub use data_dir::{Checkpoint, DataDir, IDENTITY, RocksDataDir, StateCreation, StateError, TempDir, copy_dir};
+pub use disk_space::Unwritten;
 pub use journal::Journal;
 pub use journal_recovery::{LogCorruption, LostBatches, inspect_log, truncate_log};
 pub use memory::{Fault, Memory, MemoryDataDir};

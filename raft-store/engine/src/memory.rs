@@ -56,6 +56,13 @@ impl Memory {
         self.disk.lock().fault = fault;
     }
 
+    fn check_free_space(&self) -> io::Result<()> {
+        if self.disk.lock().fault == Some(Fault::Full) {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "No space left on device: injected disk fault"));
+        }
+        Ok(())
+    }
+
     /// Cuts the power: unsynced rows are lost.
     pub fn cut_power(&self) {
         self.cut_power_after(0);
@@ -187,6 +194,7 @@ impl DataDir for MemoryDataDir {
 
     fn checkpoint(&self) -> io::Result<Checkpoint> {
         let state = self.state.lock().clone();
+        state.check_free_space()?;
         state.flush()?;
         Ok(Checkpoint::Rows(state.rows()))
     }
@@ -214,10 +222,7 @@ impl DataDir for MemoryDataDir {
     fn mark_corrupt(&self) {}
 
     fn check_free_space(&self, _: u64) -> io::Result<()> {
-        if self.log.disk.lock().fault == Some(Fault::Full) {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "No space left on device: injected disk fault"));
-        }
-        Ok(())
+        self.log.check_free_space()
     }
 
     fn identity(&self) -> io::Result<Option<Bytes>> {

@@ -7,6 +7,7 @@ use std::{
     process::Command,
 };
 
+use engine::{Batch, Durability, Engine, Journal, Unwritten, View};
 use eventually::eventually;
 use proto::etcdserverpb::PutRequest;
 use raft_store::{Member, Options};
@@ -159,6 +160,31 @@ async fn a_member_alone_reads_on_while_its_disk_is_full() {
     disk.fill();
     let failed = format!("{:#}", member.shutdown().await.unwrap_err());
     assert!(failed.contains("No space left on device"), "{failed}");
+}
+
+#[test]
+fn journal_write_can_be_retried_after_a_full_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::mount(dir.path().join("n1"));
+    let log = disk.0.join("log");
+    let journal = Journal::open(&log).unwrap();
+    // The first record, one that exceeds the preallocated space, and one that starts a segment.
+    let rows = [("a", 100), ("b", 1 << 20), ("c", 3 << 20)];
+    for (key, size) in rows {
+        let mut batch = Batch::default();
+        batch.put(key, vec![7_u8; size]);
+        disk.fill();
+        let unwritten = journal.write(batch, Durability::Synced).unwrap_err().downcast::<Unwritten>().unwrap();
+        assert!(journal.get(key.as_bytes()).unwrap().is_none());
+        assert!(engine::inspect_log(&log).unwrap().is_none(), "a crash would leave a corrupt log");
+        disk.empty();
+        journal.write(unwritten.batch, Durability::Synced).unwrap();
+    }
+    drop(journal);
+    let journal = Journal::open(&log).unwrap();
+    for (key, size) in rows {
+        assert_eq!(journal.get(key.as_bytes()).unwrap().map(|row| row.len()), Some(size));
+    }
 }
 
 fn shim(dir: &Path) -> PathBuf {

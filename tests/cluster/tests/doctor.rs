@@ -164,11 +164,8 @@ async fn a_full_disk_is_named_to_doctor_clients_and_log_and_heals_by_itself() {
     assert!(of_node.contains("kubelet::") && !of_node.contains("raft_store"), "a node shows only its log: {of_node}");
     sandbox.leave_free(250);
     until_first_line(&[admin(&up)], "warning: the disk on a is nearly full").await;
-    // A write that is in flight stops the member if the space drops below 32 MiB in one step.
-    sandbox.leave_free(50);
-    until_first_line(&[admin(&up)], "error: the disk on a is full").await;
-    assert_eq!(up.stay(&["create", "configmap", "new"]).1, Some(1));
     sandbox.leave_free(19);
+    until_first_line(&[admin(&up)], "error: the disk on a is full").await;
     assert_eq!(up.stay(&["status"]).1, Some(1));
     let (refusal, _) = up.stay(&["create", "configmap", "new"]);
     assert!(refusal.contains("InternalError") && refusal.contains("disk is full"), "{refusal}");

@@ -135,7 +135,7 @@ impl TestCluster {
     }
 }
 
-fn put(key: &str) -> Command {
+pub(super) fn put(key: &str) -> Command {
     Command {
         action: Some(Action::Put(PutRequest {
             key: key.as_bytes().to_vec().into(),

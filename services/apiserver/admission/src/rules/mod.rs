@@ -86,11 +86,11 @@ pub const AUTHORIZING: &[Rule] = &[
 pub const MUTATING: &[Rule] = &[
     rule!("NamespaceLifecycle", namespace_lifecycle::applies, Validate(namespace_lifecycle::validate)),
     rule!("DefaultTolerationSeconds", default_toleration_seconds::applies, Mutate(default_toleration_seconds::admit)),
-    rule!("PodTopologyLabels", any::<Pod>, Mutate(topology::admit)),
+    rule!("PodTopologyLabels", topology::applies, Mutate(topology::admit)),
     rule!("LimitRanger", any::<Pod>, Mutate(limit_ranger::admit)),
     rule!("ServiceAccount", any::<Pod>, Mutate(service_account::admit)),
     rule!("Priority", any::<Pod>, Mutate(priority::admit)),
-    rule!("RuntimeClass", any::<Pod>, Mutate(runtime_class::admit)),
+    rule!("RuntimeClass", runtime_class::applies, Mutate(runtime_class::admit)),
     rule!("TaintNodesByCondition", any::<Node>, Mutate(node_taint::admit)),
     rule!("StorageObjectInUseProtection", any::<PersistentVolume>, Mutate(storage::protect_volume)),
     rule!("StorageObjectInUseProtection", any::<PersistentVolumeClaim>, Mutate(storage::protect_claim)),

@@ -12,16 +12,17 @@ use crate::rule::Attempt;
 
 const OWN_OVERHEAD: &str = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
 
+pub(super) fn applies(_: &Attempt<'_>, object: &dyn AnyObject) -> bool {
+    object.as_kind::<Pod>().is_some_and(|pod| objects::pod::spec(pod).runtime_class_name.is_some())
+}
+
 pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
     let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
-    let class = match &objects::pod::spec(pod).runtime_class_name {
-        Some(class) => {
-            let found = attempt.find::<RuntimeClass>("", class).await?;
-            Some(found.ok_or_else(|| attempt.forbid(pod, &format!("pod rejected: RuntimeClass {class:?} not found")))?)
-        }
-        None => None,
+    let name = objects::pod::spec(pod).runtime_class_name.as_deref().unwrap_or_default();
+    let Some(class) = attempt.find::<RuntimeClass>("", name).await? else {
+        return Err(attempt.forbid(pod, &format!("pod rejected: RuntimeClass {name:?} not found")));
     };
-    mutate(pod, class.as_deref()).map_err(|why| attempt.forbid(pod, &why))
+    mutate(pod, &class).map_err(|why| attempt.forbid(pod, &why))
 }
 
 pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
@@ -36,17 +37,16 @@ fn violation(pod: &Pod) -> Option<&'static str> {
 
 /// # Errors
 /// If the pod contradicts its RuntimeClass.
-fn mutate(pod: &mut Pod, class: Option<&RuntimeClass>) -> Result<(), String> {
+fn mutate(pod: &mut Pod, class: &RuntimeClass) -> Result<(), String> {
     let spec = pod.spec.get_or_insert_default();
-    match class.and_then(|class| class.overhead.as_ref()) {
+    match &class.overhead {
         Some(overhead) if spec.overhead.is_empty() => spec.overhead.clone_from(&overhead.pod_fixed),
         Some(overhead) if is_same(&spec.overhead, &overhead.pod_fixed) => {}
         Some(_) => return Err("pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead".to_owned()),
-        // Without a class, `violation` refuses an overhead once it is valid.
-        None if spec.overhead.is_empty() || class.is_none() => {}
+        None if spec.overhead.is_empty() => {}
         None => return Err(OWN_OVERHEAD.to_owned()),
     }
-    let Some(Scheduling { node_selector, tolerations }) = class.and_then(|class| class.scheduling.as_ref()) else {
+    let Some(Scheduling { node_selector, tolerations }) = &class.scheduling else {
         return Ok(());
     };
     for (key, value) in node_selector {
@@ -118,7 +118,7 @@ mod tests {
     fn a_pod_gets_overhead_nodes_and_tolerations_of_its_class() {
         let tolerations = vec![toleration("slow", None), toleration("sandbox", Some(1))];
         let mut pod = Pod { spec: Some(PodSpec { tolerations, ..Default::default() }), ..Default::default() };
-        mutate(&mut pod, Some(&sandboxed())).unwrap();
+        mutate(&mut pod, &sandboxed()).unwrap();
         let spec = pod.spec.unwrap();
         assert_eq!((spec.overhead, spec.node_selector["runtime"].as_str()), (amounts("10m"), "gvisor"));
         assert_eq!(spec.tolerations, [toleration("slow", None), toleration("sandbox", None)]);
@@ -128,10 +128,10 @@ mod tests {
     fn a_pod_that_contradicts_its_class_is_refused() {
         let with = |spec: PodSpec| Pod { spec: Some(spec), ..Default::default() };
         let own = PodSpec { overhead: amounts("20m"), ..Default::default() };
-        assert!(mutate(&mut with(own.clone()), Some(&sandboxed())).unwrap_err().contains("doesn't match"));
+        assert!(mutate(&mut with(own.clone()), &sandboxed()).unwrap_err().contains("doesn't match"));
         assert_eq!(violation(&with(own)), Some(OWN_OVERHEAD));
         let elsewhere =
             PodSpec { node_selector: [("runtime".to_owned(), "kata".to_owned())].into(), ..Default::default() };
-        assert!(mutate(&mut with(elsewhere), Some(&sandboxed())).unwrap_err().starts_with("conflict: "));
+        assert!(mutate(&mut with(elsewhere), &sandboxed()).unwrap_err().starts_with("conflict: "));
     }
 }

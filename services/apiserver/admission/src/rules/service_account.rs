@@ -29,14 +29,20 @@ pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> 
     if pod.meta().annotations.contains_key(CONFIG_MIRROR) {
         return check_mirror(pod).map_err(|why| attempt.forbid(pod, &why));
     }
-    let (namespace, account) = (pod.meta().namespace.clone(), set_default(pod));
+    set_default(pod);
+    let (namespace, account) = (pod.meta().namespace.as_str(), objects::pod::spec(pod).service_account_name.as_str());
     let found = if account == DEFAULT {
         // It may be missing for good: no reason to read the store for each pod.
-        attempt.cluster.cache.get::<ServiceAccount>(&namespace, &account)
+        attempt.cluster.cache.get::<ServiceAccount>(namespace, account)
     } else {
-        attempt.find::<ServiceAccount>(&namespace, &account).await?
+        attempt.find::<ServiceAccount>(namespace, account).await?
     };
-    mutate(pod, &namespace, found.as_deref()).map_err(|why| attempt.forbid(pod, &why))?;
+    match &found {
+        Some(found) => mutate(pod, found).map_err(|why| attempt.forbid(pod, &why))?,
+        // A controller creates this account soon after the namespace.
+        None if account == DEFAULT => {}
+        None => return Err(attempt.forbid(pod, &missing(namespace, account))),
+    }
     if attempt.cluster.cache.allows_token(&objects::pod::spec(pod).node_name) {
         mount_token(pod, found.as_deref(), &generate_name(""));
     }
@@ -59,8 +65,8 @@ pub fn accepts_token(cluster: &Cluster, node: &str) -> bool {
     cluster.cache.allows_token(node)
 }
 
-/// Fills in the account's name, and returns it.
-fn set_default(pod: &mut Pod) -> String {
+/// Fills in the account's name.
+fn set_default(pod: &mut Pod) {
     let spec = pod.spec.get_or_insert_default();
     if spec.service_account_name.is_empty() {
         let old_name = std::mem::take(&mut spec.service_account);
@@ -68,7 +74,6 @@ fn set_default(pod: &mut Pod) -> String {
     }
     // The deprecated name of the field; old clients read it.
     spec.service_account.clone_from(&spec.service_account_name);
-    spec.service_account_name.clone()
 }
 
 /// Removes the token volume that admission added, from a pod that has not started.
@@ -118,7 +123,7 @@ fn mount_token(pod: &mut Pod, account: Option<&ServiceAccount>, suffix: &str) {
     }
     let present = spec.volumes.iter().find(|volume| volume.name.starts_with(VOLUME));
     let has_volume = present.is_some();
-    let name = present.map_or_else(|| format!("{VOLUME}{suffix}"), |volume| volume.name.clone());
+    let name = present.map_or_else(|| [VOLUME, suffix].concat(), |volume| volume.name.clone());
     let mut is_mounted = false;
     for container in spec.init_containers.iter_mut().chain(&mut spec.containers) {
         if container.volume_mounts.iter().all(|mount| mount.mount_path != MOUNT_PATH) {
@@ -163,17 +168,9 @@ fn credentials() -> ProjectedVolumeSource {
 }
 
 /// # Errors
-/// If the account does not exist, or does not allow a Secret of the pod. The account `default` may be missing: a controller
-/// creates it soon after the namespace.
-fn mutate(pod: &mut Pod, namespace: &str, account: Option<&ServiceAccount>) -> Result<(), String> {
+/// If the account does not allow a Secret of the pod.
+fn mutate(pod: &mut Pod, account: &ServiceAccount) -> Result<(), String> {
     let spec = pod.spec.get_or_insert_default();
-    let Some(account) = account else {
-        let name = &spec.service_account_name;
-        if name == DEFAULT {
-            return Ok(());
-        }
-        return Err(missing(namespace, name));
-    };
     if spec.image_pull_secrets.is_empty() {
         spec.image_pull_secrets.clone_from(&account.image_pull_secrets);
     }

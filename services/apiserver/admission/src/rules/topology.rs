@@ -6,6 +6,10 @@ use proto::k8s::{core::v1::Pod, meta::v1::ObjectMeta};
 
 use crate::{cluster::Cluster, rule::Attempt};
 
+pub(super) fn applies(_: &Attempt<'_>, object: &dyn AnyObject) -> bool {
+    object.as_kind::<Pod>().is_some_and(objects::pod::is_scheduled)
+}
+
 pub(super) async fn admit(attempt: &Attempt<'_>, object: &mut dyn AnyObject) -> Result<()> {
     let Some(pod) = object.as_kind_mut::<Pod>() else { return Ok(()) };
     if let Some(spec) = &pod.spec {

@@ -121,8 +121,8 @@ pub(super) fn set_defaults_and_owners(
         changes(GroupVersionKind::of(registered.info), registered.strategy.structural(), b"", draft.encoded())?;
     let entries =
         managed_fields::updated_by(&[], changes.without_system_fields(unwritten_fields(registered, "")), &writer);
-    if let (Some(template), [entry]) = (template, &entries[..]) {
-        replicas.insert(template, entry.clone());
+    if let (Some(template), [ManagedFieldsEntry { fields_v1: Some(fields), .. }]) = (template, &entries[..]) {
+        replicas.insert(template, fields.clone());
     }
     draft.meta_mut().managed_fields = entries;
     Ok(())

@@ -9,7 +9,10 @@ use apiserver_request::protobuf_field::{
 };
 use model::managed_fields::Writer;
 use parking_lot::Mutex;
-use proto::k8s::{core::v1::Pod, meta::v1::ManagedFieldsEntry};
+use proto::k8s::{
+    core::v1::Pod,
+    meta::v1::{FieldsV1, ManagedFieldsEntry},
+};
 
 /// Together these limit the memory to about 1 MiB.
 const TEMPLATES_MAX: usize = 32;
@@ -30,20 +33,27 @@ impl Template {
     }
 }
 
-/// The entries of recently created pods, newest first.
+/// The field sets of recently created pods, newest first.
 #[derive(Default)]
-pub(super) struct ReplicaOwners(Mutex<VecDeque<(Template, ManagedFieldsEntry)>>);
+pub(super) struct ReplicaOwners(Mutex<VecDeque<(Template, FieldsV1)>>);
 
 impl ReplicaOwners {
     pub fn get(&self, template: &Template, writer: &Writer<'_>) -> Option<ManagedFieldsEntry> {
-        let recent = self.0.lock();
-        let (_, entry) = recent.iter().find(|(known, entry)| known == template && entry.manager == writer.manager)?;
-        Some(ManagedFieldsEntry { time: Some(writer.now), ..entry.clone() })
+        let fields = self.0.lock().iter().find(|(known, _)| known == template)?.1.clone();
+        Some(ManagedFieldsEntry {
+            manager: writer.manager.to_owned(),
+            operation: "Update".to_owned(),
+            api_version: writer.api_version.to_owned(),
+            time: Some(writer.now),
+            fields_type: "FieldsV1".to_owned(),
+            fields_v1: Some(fields),
+            subresource: writer.subresource.to_owned(),
+        })
     }
 
-    pub fn insert(&self, template: Template, entry: ManagedFieldsEntry) {
+    pub fn insert(&self, template: Template, fields: FieldsV1) {
         let mut recent = self.0.lock();
         recent.truncate(TEMPLATES_MAX - 1);
-        recent.push_front((template, entry));
+        recent.push_front((template, fields));
     }
 }

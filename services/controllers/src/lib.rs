@@ -1,6 +1,7 @@
 //! Moves the cluster towards what its objects say: a folder per controller, each a pure plan behind one loop.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod address_set;
 mod adoption;
 mod attachdetach;
 mod autoscaler;

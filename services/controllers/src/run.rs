@@ -223,6 +223,7 @@ pub(crate) fn manager(
                 control_plane: options.control_plane_addresses.clone(),
                 uses_nodes: options.node_load_balancer && options.load_balancer_addresses.is_empty(),
                 node_ports: options.node_ports.clone(),
+                changed: Arc::default(),
             },
         )
         .with_client(account("gateway-controller")?, GatewayEndpoints)

@@ -3,6 +3,7 @@
 //! The nodes announce pool addresses: see `announce` in the proxy. Nothing outside of the cluster has to be cleaned up, so a
 //! Service needs no finalizer: its address is free once it is deleted.
 
+mod contention;
 mod gateway_nodes;
 mod gateways;
 mod node;
@@ -24,6 +25,7 @@ use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::{condition, label, load_balancer, meta::key, pod};
+use parking_lot::Mutex;
 use proto::{
     Kind, Resource as _,
     k8s::{
@@ -34,6 +36,7 @@ use proto::{
 };
 
 use self::{
+    contention::{ALL, BY_TAG, Mode, UsedAddresses, WAITING},
     gateway_nodes::{GatewayNodes, gateway_nodes, rank},
     node::Candidate,
 };
@@ -42,32 +45,38 @@ pub use self::{
     pool::{AddressRange, Family, RangeError},
 };
 use crate::{
+    address_set::AddressSet,
     customresource::Definition,
     endpoint::{index_slices, slices_of},
 };
 
 /// MetalLB is detected by this CRD, which tenants cannot create.
 const METALLB: &str = "ipaddresspools.metallb.io";
-/// The index of pods by their host ports, and of LoadBalancer Services by their ports: "80/TCP".
+/// The index of pods by their host ports: "80/TCP".
 const BY_PORT: &str = "port on nodes";
-/// An index with one value, which lists the Services that [`is_concerned`] accepts, and the nodes with an address in the pool.
+/// An index with one value, which lists the nodes with an address in the pool.
 const CONCERNED: &str = "load balancer";
 /// An index with one value, which lists the nodes that have a cloud provider.
 const IN_CLOUD: &str = "cloud";
 
+#[derive(Clone)]
 pub struct LoadBalancers {
     pub pool: Arc<[AddressRange]>,
     pub control_plane: Vec<IpAddr>,
     /// Whether Services get the nodes' addresses instead of addresses from the pool.
     pub uses_nodes: bool,
     pub node_ports: RangeInclusive<i32>,
+    /// The tags whose Services have to be planned; see [`contention`].
+    pub changed: Arc<Mutex<BTreeSet<String>>>,
 }
 
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub pool: Arc<[AddressRange]>,
-    /// All Services with an address from outside, or in need of one: what one gets depends on what the others have.
+    /// The changed Services, and all that compete with them for an address or a port.
     pub services: Vec<Arc<Service>>,
+    /// The addresses of all Services, including those that are not in `services`.
+    pub used: AddressSet,
     /// The addresses of the cluster's machines in the pool, which no Service may get, each with a description of the machine.
     pub machines: BTreeMap<IpAddr, String>,
     /// Present if Services get the nodes' addresses.
@@ -80,40 +89,96 @@ impl Controller for LoadBalancers {
     const NAME: &'static str = "loadbalancer";
 
     fn watches(&self, watches: Watches) -> Watches {
-        // One key for all Services: two plans at once could give the same address twice.
-        let all = |is_concerned: bool| is_concerned.then(|| Key::new("", "")).into_iter().collect();
-        let listed = |is_listed: bool| is_listed.then(String::new).into_iter().collect();
+        let (mode, mark) = (self.mode(), self.marker());
         let watches = watches
-            .index::<Service>(CONCERNED, move |service| listed(is_concerned(service)))
-            .map::<Service>(move |_, service| all(is_concerned(service)));
-        if !self.uses_nodes {
-            let pool = self.pool.clone();
-            let is_in_pool = move |node: &Node| addresses(node).any(|it| pool.iter().any(|range| range.contains(it)));
-            let is_listed = is_in_pool.clone();
-            return watches.index::<Node>(CONCERNED, move |node| listed(is_listed(node))).map_changes::<Node>(
-                |before, after| addresses(before).eq(addresses(after)),
-                move |_, node| all(is_in_pool(node)),
-            );
+            .index::<Service>(BY_TAG, move |service| {
+                let all = is_concerned(service).then(|| ALL.to_owned());
+                mode.tags(service).into_iter().chain(all).collect()
+            })
+            .on::<Service>(move |_, before, after| mark(mode.changed_tags(before, after)));
+        match mode {
+            Mode::Off => watches.watch::<Node>(),
+            Mode::Nodes => self.watch_nodes(watches),
+            Mode::Pool => {
+                let (pool, mark) = (self.pool.clone(), self.marker());
+                let is_in_pool =
+                    move |node: &Node| addresses(node).any(|it| pool.iter().any(|range| range.contains(it)));
+                let is_listed = is_in_pool.clone();
+                watches
+                    .aggregate::<Service, UsedAddresses>()
+                    .index::<Node>(CONCERNED, move |node| is_listed(node).then(String::new).into_iter().collect())
+                    .map_changes::<Node>(
+                        |before, after| addresses(before).eq(addresses(after)),
+                        move |_, node| {
+                            let tags = addresses(node).map(|it| it.to_string()).chain([WAITING.to_owned()]);
+                            if is_in_pool(node) { mark(tags.collect()) } else { Vec::new() }
+                        },
+                    )
+            }
         }
+    }
+
+    fn observe(&self, caches: &Reflector, _: &Key, now: Timestamp) -> Option<Snapshot> {
+        let mut changed = self.changed.lock();
+        let services = self.mode().competitors(caches, &changed);
+        // Services stay marked until their plan is empty, so a failed write, a dry run or a panic loses no work.
+        let snapshot = self.observe_services(caches, services, now).filter(|it| !plan::plan(it).is_empty());
+        *changed = snapshot.iter().flat_map(|it| &it.services).map(|it| contention::name_tag(it)).collect();
+        snapshot
+    }
+
+    fn plan(snapshot: &Snapshot) -> Vec<Action> {
+        plan::plan(snapshot)
+    }
+}
+
+impl LoadBalancers {
+    fn mode(&self) -> Mode {
+        match (self.uses_nodes, self.pool.is_empty()) {
+            (true, _) => Mode::Nodes,
+            (false, false) => Mode::Pool,
+            (false, true) => Mode::Off,
+        }
+    }
+
+    /// Returns a function that marks tags as changed and returns the keys to enqueue.
+    fn marker(&self) -> impl Fn(Vec<String>) -> Vec<Key> + Send + Sync + use<> {
+        let changed = self.changed.clone();
+        move |tags: Vec<String>| {
+            if tags.is_empty() {
+                return Vec::new();
+            }
+            changed.lock().extend(tags);
+            // One key for all Services: two plans at once could give the same address twice.
+            vec![Key::new("", "")]
+        }
+    }
+
+    fn watch_nodes(&self, watches: Watches) -> Watches {
+        let [mark_node, mark_crd, mark_pod, mark_slice] = [(); 4].map(|()| self.marker());
         index_slices(watches)
             .aggregate::<Node, GatewayNodes>()
-            .index::<Node>(IN_CLOUD, move |node| listed(node::has_cloud_provider(node)))
-            .map_changes::<Node>(is_same_node, move |_, _| all(true))
-            .map_entries::<Definition>(Crd::GROUP, Crd::PLURAL, move |_, crd| all(crd.meta().name == METALLB))
-            .index::<Service>(BY_PORT, |service| service_ports(service).collect())
+            .index::<Node>(IN_CLOUD, |node| node::has_cloud_provider(node).then(String::new).into_iter().collect())
+            .on::<Node>(move |_, before, after| {
+                let ports = before.zip(after).and_then(|(before, after)| changed_ports(before, after));
+                mark_node(ports.unwrap_or_else(|| vec![ALL.to_owned()]))
+            })
+            .map_entries::<Definition>(Crd::GROUP, Crd::PLURAL, move |_, crd| {
+                mark_crd((crd.meta().name == METALLB).then(|| ALL.to_owned()).into_iter().collect())
+            })
             .index::<Pod>(BY_PORT, |pod| host_ports(pod).collect())
             .map_changes::<Pod>(is_same_pod, move |caches, pod| {
-                all(host_ports(pod).any(|port| caches.cache::<Service>().count_by_index(BY_PORT, &port) > 0))
+                let is_requested = |port: &String| caches.cache::<Service>().count_by_index(BY_TAG, port) > 0;
+                mark_pod(host_ports(pod).filter(is_requested).collect())
             })
             .map_changes::<EndpointSlice>(is_same_slice, move |caches, slice| {
                 let name = slice.meta().labels.get(label::SERVICE_NAME);
                 let service = name.and_then(|name| caches.cache::<Service>().get(&slice.meta().namespace, name));
-                all(service.is_some_and(|service| is_local(&service)))
+                mark_slice(service.iter().filter(|it| is_local(it)).map(|it| contention::name_tag(it)).collect())
             })
     }
 
-    fn observe(&self, caches: &Reflector, _: &Key, now: Timestamp) -> Option<Snapshot> {
-        let services = caches.cache::<Service>().by_index(CONCERNED, "");
+    fn observe_services(&self, caches: &Reflector, services: Vec<Arc<Service>>, now: Timestamp) -> Option<Snapshot> {
         if services.is_empty() {
             return None;
         }
@@ -126,18 +191,13 @@ impl Controller for LoadBalancers {
         Some(Snapshot {
             pool: self.pool.clone(),
             services,
+            used: caches.aggregate(|used: &UsedAddresses| used.0.clone()),
             machines: control_plane.chain(nodes).collect(),
             on_nodes,
             now,
         })
     }
 
-    fn plan(snapshot: &Snapshot) -> Vec<Action> {
-        plan::plan(snapshot)
-    }
-}
-
-impl LoadBalancers {
     fn observe_nodes(&self, caches: &Reflector, services: &[Arc<Service>]) -> on_nodes::Cluster {
         let gateway_nodes = gateway_nodes(caches);
         let all = relevant_nodes(caches, services, &gateway_nodes);
@@ -191,6 +251,16 @@ fn is_same_node(before: &Node, after: &Node) -> bool {
     node::has_cloud_provider(before) == node::has_cloud_provider(after)
         && rank(before) == rank(after)
         && Candidate::of(before) == Candidate::of(after)
+}
+
+/// The ports that a node reports differently; `None` if the change may affect Services with other ports.
+fn changed_ports(before: &Node, after: &Node) -> Option<Vec<String>> {
+    let (old, new) = (Candidate::of(before), Candidate::of(after));
+    let ports = old.ports.keys().chain(new.ports.keys());
+    let ports: Vec<String> = ports.filter(|port| old.ports.get(*port) != new.ports.get(*port)).cloned().collect();
+    let [old, new] = [old, new].map(|node| Candidate { ports: BTreeMap::new(), gateways: BTreeMap::new(), ..node });
+    let has_same_provider = node::has_cloud_provider(before) == node::has_cloud_provider(after);
+    (old == new && rank(before) == rank(after) && has_same_provider).then_some(ports)
 }
 
 fn is_same_slice(before: &EndpointSlice, after: &EndpointSlice) -> bool {

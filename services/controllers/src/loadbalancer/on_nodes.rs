@@ -198,7 +198,7 @@ fn has_node_addresses(service: &Service) -> bool {
         && ingress.iter().all(|entry| entry.ip_mode.as_deref() == Some(IP_MODE) && !entry.ports.is_empty())
 }
 
-fn ports(service: &Service) -> &[ServicePort] {
+pub fn ports(service: &Service) -> &[ServicePort] {
     service.spec.as_ref().map(|spec| spec.ports.as_slice()).unwrap_or_default()
 }
 
@@ -213,7 +213,7 @@ fn addresses(node: &Candidate, service: &Service) -> Vec<String> {
     all.filter(|address| allows_loopback || !address.is_loopback()).map(|address| address.to_string()).collect()
 }
 
-fn granted(ingress: &[LoadBalancerIngress]) -> impl Iterator<Item = String> {
+pub fn granted(ingress: &[LoadBalancerIngress]) -> impl Iterator<Item = String> {
     let ports = ingress.iter().flat_map(|entry| &entry.ports).filter(|port| port.error.is_none());
     ports.map(|port| port_name(port.port, &port.protocol))
 }

@@ -44,8 +44,14 @@ fn settle_with_pool(cluster: Option<&Cluster>, pool: &str, objects: &mut FakeObj
     for _ in 0..5 {
         let pool = pool.split_whitespace().map(|range| range.parse().unwrap()).collect();
         let on_nodes = cluster.cloned();
-        let actions =
-            plan(&Snapshot { pool, services: objects.list(), machines: BTreeMap::new(), on_nodes, now: now() });
+        let actions = plan(&Snapshot {
+            pool,
+            services: objects.list(),
+            machines: BTreeMap::new(),
+            used: Default::default(),
+            on_nodes,
+            now: now(),
+        });
         if !actions.iter().any(Action::is_write) {
             return;
         }

@@ -22,6 +22,9 @@ use crate::time::{api_time, instant};
 const WISHED_ADDRESSES: [&str; 2] = ["metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs"];
 const SHARING_KEY: [&str; 2] = ["metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip"];
 
+/// The condition's reason once a Service has all its addresses.
+pub(super) const FULLY_ALLOCATED: &str = "IPAllocated";
+
 /// Without a pool, another load balancer has this long to give a new Service its address.
 const PATIENCE: SignedDuration = SignedDuration::from_secs(10);
 const NO_POOL: &str = "no load balancer has assigned an address to this Service: start the masters with \
@@ -101,7 +104,7 @@ fn plan_pool<'a>(snapshot: &'a Snapshot, services: Vec<&'a Arc<Service>>) -> Vec
 }
 
 /// Whether another load balancer has given the Service its address. The class of this cluster is for no other.
-fn is_of_another(service: &Service) -> bool {
+pub(super) fn is_of_another(service: &Service) -> bool {
     let has_class = service.spec.as_ref().is_some_and(|spec| spec.load_balancer_class.is_some());
     !has_class && !load_balancer::ingress(service).is_empty() && !load_balancer::is_allocated(service)
 }
@@ -122,7 +125,7 @@ impl<'a> Allocation<'a> {
     fn new(snapshot: &'a Snapshot) -> Self {
         let addresses = |family: Family| -> Box<dyn Iterator<Item = IpAddr> + 'a> {
             let ranges = snapshot.pool.iter().filter(move |range| range.family() == family);
-            Box::new(ranges.flat_map(AddressRange::addresses))
+            Box::new(ranges.flat_map(move |range| range.free(&snapshot.used)))
         };
         let rest = Family::ALL.map(|family| (family, addresses(family))).into();
         let mut allocation = Self { snapshot, holders: BTreeMap::new(), rest };
@@ -227,7 +230,7 @@ fn may_share(one: &Service, other: &Service) -> bool {
 ///
 /// # Errors
 /// Where it asks for something else.
-fn wished_address(service: &Service, family: Family) -> Result<Option<IpAddr>, String> {
+pub(super) fn wished_address(service: &Service, family: Family) -> Result<Option<IpAddr>, String> {
     let (text, source) = match annotation(service, WISHED_ADDRESSES) {
         Some((name, text)) => (text, name),
         None => (service.spec.as_ref().map_or("", |spec| &spec.load_balancer_ip), "spec.loadBalancerIP"),
@@ -249,7 +252,7 @@ fn wished_address(service: &Service, family: Family) -> Result<Option<IpAddr>, S
     if is_for_other { Ok(None) } else { Err(problem()) }
 }
 
-fn sharing_key(service: &Service) -> Option<&str> {
+pub(super) fn sharing_key(service: &Service) -> Option<&str> {
     annotation(service, SHARING_KEY).map(|(_, key)| key)
 }
 
@@ -296,7 +299,7 @@ fn report<'a>(
     let wanted = Condition {
         r#type: load_balancer::ALLOCATED.to_owned(),
         status: condition::status_of(!addresses.is_empty()).to_owned(),
-        reason: if problems.is_empty() { "IPAllocated" } else { "AllocationFailed" }.to_owned(),
+        reason: if problems.is_empty() { FULLY_ALLOCATED } else { "AllocationFailed" }.to_owned(),
         message: message.clone(),
         ..Condition::default()
     };

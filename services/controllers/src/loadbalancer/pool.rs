@@ -6,8 +6,10 @@ use std::{
     str::FromStr,
 };
 
-use ipnet::{IpAddrRange, IpNet, Ipv4AddrRange, Ipv4Net, Ipv6AddrRange, Ipv6Net};
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 pub use objects::ip_family::Family;
+
+use crate::address_set::AddressSet;
 
 /// "This network", loopback, link-local, and multicast with all above it.
 const UNUSABLE: [IpNet; 7] = [
@@ -54,12 +56,8 @@ impl AddressRange {
         self.first <= network.broadcast() && network.network() <= self.last
     }
 
-    pub(super) fn addresses(&self) -> IpAddrRange {
-        match (self.first, self.last) {
-            (IpAddr::V4(first), IpAddr::V4(last)) => IpAddrRange::V4(Ipv4AddrRange::new(first, last)),
-            (IpAddr::V6(first), IpAddr::V6(last)) => IpAddrRange::V6(Ipv6AddrRange::new(first, last)),
-            _ => unreachable!("both ends of a range are of one family"),
-        }
+    pub(super) fn free(self, used: &AddressSet) -> impl Iterator<Item = IpAddr> {
+        used.free(self.first, self.last, 1)
     }
 }
 
@@ -166,7 +164,7 @@ mod tests {
             };
             let range: AddressRange = format!("{}-{}", address(first), address(first + length)).parse().unwrap();
             prop_assert_eq!(range.to_string().parse(), Ok(range));
-            let addresses: Vec<IpAddr> = range.addresses().collect();
+            let addresses: Vec<IpAddr> = range.free(&AddressSet::default()).collect();
             prop_assert_eq!(addresses.len(), usize::try_from(length).unwrap() + 1);
             prop_assert!(addresses.iter().all(|address| range.contains(*address)));
             prop_assert!(!range.contains(address(first - 1)) && !range.contains(address(first + length + 1)));

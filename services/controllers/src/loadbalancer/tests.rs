@@ -52,6 +52,7 @@ fn snapshot(ranges: &str, fake_objects: &FakeObjects) -> Snapshot {
         pool: pool(ranges),
         services: fake_objects.list(),
         machines: BTreeMap::new(),
+        used: Default::default(),
         on_nodes: None,
         now: now(),
     }

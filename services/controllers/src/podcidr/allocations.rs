@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::Arc,
 };
 
@@ -14,14 +13,14 @@ use objects::{
 };
 use proto::{Kind, k8s::core::v1::Node};
 
+use crate::address_set::AddressSet;
+
 /// Nodes by revision and name.
 pub type NodeQueue = BTreeSet<(u64, Arc<str>)>;
 
 #[derive(Default)]
 pub struct Allocations {
-    /// The number of CIDRs that begin at an address, minus those that end just before it. Adjacent CIDRs cancel out, so the
-    /// size depends on the gaps and not on the nodes.
-    boundaries: BTreeMap<(Family, u128), i64>,
+    used: AddressSet,
     /// Nodes that are not terminating, by the families in which they have a CIDR.
     pub by_families: BTreeMap<BTreeSet<Family>, NodeQueue>,
 }
@@ -51,11 +50,7 @@ impl Aggregate<Node> for Allocations {
         for (summary, sign) in [(before, -1), (after, 1)] {
             let Some(Summary { cidrs, revision }) = summary else { continue };
             for cidr in &cidrs {
-                let family = Family::of_network(*cidr);
-                self.add_boundary((family, number(cidr.network())), sign);
-                if let Some(end) = number(cidr.broadcast()).checked_add(1) {
-                    self.add_boundary((family, end), -sign);
-                }
+                self.used.add(*cidr, sign);
             }
             let Some(revision) = revision else { continue };
             let nodes = self.by_families.entry(cidrs.into_iter().map(Family::of_network).collect()).or_default();
@@ -69,48 +64,11 @@ impl Aggregate<Node> for Allocations {
 }
 
 impl Allocations {
-    fn add_boundary(&mut self, at: (Family, u128), change: i64) {
-        let count = self.boundaries.entry(at).or_default();
-        *count += change;
-        if *count == 0 {
-            self.boundaries.remove(&at);
-        }
-    }
-
     /// The subnets of `range` with this prefix length that overlap no node's CIDR, lowest first.
     pub fn free(&self, range: IpNet, prefix: u8) -> impl Iterator<Item = IpNet> {
-        let family = Family::of_network(range);
         let host_bits = range.max_prefix_len().checked_sub(prefix).filter(|_| prefix >= range.prefix_len());
         let size = host_bits.and_then(|bits| 1_u128.checked_shl(bits.into()));
-        let mut boundaries = self.boundaries.range((family, 0)..=(family, u128::MAX)).peekable();
-        let (mut next, mut depth) = (Some(number(range.network())), 0);
-        std::iter::from_fn(move || {
-            loop {
-                let (start, size) = (next.filter(|start| *start <= number(range.broadcast()))?, size?);
-                while let Some((_, change)) = boundaries.next_if(|((_, at), _)| *at <= start) {
-                    depth += *change;
-                }
-                let following = boundaries.peek().map(|((_, at), _)| *at);
-                if depth == 0 && following.is_none_or(|at| at - start >= size) {
-                    next = start.checked_add(size);
-                    return IpNet::new(address(family, start)?, prefix).ok();
-                }
-                next = following?.checked_next_multiple_of(size);
-            }
-        })
+        let starts = size.into_iter().flat_map(move |size| self.used.free(range.network(), range.broadcast(), size));
+        starts.filter_map(move |start| IpNet::new(start, prefix).ok())
     }
-}
-
-fn number(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(address) => address.to_bits().into(),
-        IpAddr::V6(address) => address.to_bits(),
-    }
-}
-
-fn address(family: Family, number: u128) -> Option<IpAddr> {
-    Some(match family {
-        Family::IPv4 => Ipv4Addr::from_bits(number.try_into().ok()?).into(),
-        Family::IPv6 => Ipv6Addr::from_bits(number).into(),
-    })
 }

@@ -57,8 +57,6 @@ pub struct NodeObjects {
     pub lease: Option<Arc<Lease>>,
     /// The last renewal that the API server knows of, stored or not: its `renewTime`, and when it arrived.
     pub deferred: Option<(MicroTime, Instant)>,
-    /// The pods bound to it.
-    pub pods: Vec<Arc<Pod>>,
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +81,8 @@ struct NodeHealth {
     /// The uids of pods that were marked as not ready with the node. Later changes of their readiness are by the
     /// kubelet.
     marked_pods: HashSet<String>,
+    /// How often `marked_pods` was cleared.
+    mark_resets: u64,
 }
 
 #[derive(Debug, Default)]
@@ -105,6 +105,7 @@ impl NodeHealthMap {
         if counted.as_ref().is_none_or(|(_, is_ready)| *is_ready) {
             known.is_evicted = false;
             known.marked_pods.clear();
+            known.mark_resets += 1;
         }
         let before = std::mem::replace(&mut known.counted, counted.clone());
         let zones: Vec<String> = before.iter().chain(&counted).map(|(zone, _)| zone.clone()).collect();
@@ -159,11 +160,27 @@ impl NodeHealthMap {
         !self.zones.is_empty() && self.zones.values().all(|zone| zone.nodes.state() == ZoneState::FullDisruption)
     }
 
-    /// Everything the plan for one node depends on.
+    /// Whether a pod is ready, and has not been marked as unready since its node was last ready.
+    pub fn is_unmarked(&self, pod: &Pod) -> bool {
+        let known = self.nodes.get(&spec(pod).node_name);
+        is_ready(pod) && known.is_none_or(|known| !known.marked_pods.contains(&pod.meta().uid))
+    }
+
+    /// Changes whenever the marked pods of a node become unmarked.
+    pub fn mark_resets(&self, name: &str) -> u64 {
+        self.nodes.get(name).map_or(0, |known| known.mark_resets)
+    }
+
+    pub fn with_pods(&self, snapshot: Snapshot, pods: Vec<Arc<Pod>>) -> Snapshot {
+        let unmarked = pods.iter().filter(|pod| self.is_unmarked(pod)).map(|pod| pod.meta().uid.clone()).collect();
+        Snapshot { pods, unmarked, ..snapshot }
+    }
+
+    /// Everything the plan for one node depends on, except its pods: see [`Self::with_pods`].
     pub fn snapshot(
         &mut self,
         name: &str,
-        NodeObjects { node, lease, deferred, pods }: NodeObjects,
+        NodeObjects { node, lease, deferred }: NodeObjects,
         clocks: Clocks,
         timeouts: NodeTimeouts,
     ) -> Snapshot {
@@ -181,8 +198,7 @@ impl NodeHealthMap {
             let seen_at = *known.tainted_at.entry((*key).clone()).or_insert(clocks.instant);
             tainted_at.insert((*key).clone(), clocks.on_wall_clock(seen_at.max(restarted_at)));
         }
-        let is_due = |pod: &&Arc<Pod>| is_ready(pod) && !known.marked_pods.contains(&pod.meta().uid);
-        let unmarked = pods.iter().filter(is_due).map(|pod| pod.meta().uid.clone()).collect();
+        let (pods, unmarked) = Default::default();
         let is_tainted = keys.iter().any(|key| is_silence_taint(key));
         let is_not_ready =
             node.as_ref().and_then(|node| ready_status(node)).is_some_and(|status| status != condition::TRUE);
@@ -226,6 +242,7 @@ impl NodeHealth {
             tainted_at: HashMap::new(),
             is_evicted: false,
             marked_pods: HashSet::new(),
+            mark_resets: 0,
         }
     }
 

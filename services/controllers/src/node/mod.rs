@@ -1,5 +1,6 @@
 //! Node lifecycle: a node that stops renewing its lease becomes not ready, is tainted, and its pods are evicted.
 
+mod classes;
 mod confirmation;
 mod health;
 mod plan;
@@ -10,6 +11,7 @@ use std::{
 };
 
 use api_client::{Client, Reflector, Selection};
+use classes::{PodTallies, needed_pods};
 use confirmation::{Confirmations, Silence};
 use controller_runtime::{Action, Controller, Key, Watches};
 use health::{Clocks, NodeHealthMap, NodeObjects};
@@ -99,6 +101,7 @@ impl Controller for Nodes {
                 let node = &objects::pod::spec(pod).node_name;
                 (!node.is_empty()).then(|| node.clone()).into_iter().collect()
             })
+            .aggregate::<Pod, PodTallies>()
             .on::<Pod>(move |caches, before, after| {
                 let mut keys = Vec::new();
                 for pod in before.into_iter().chain(after).filter(|pod| plan::is_marked(pod)) {
@@ -137,10 +140,9 @@ impl Controller for Nodes {
 
     fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
         let node = caches.cache::<Node>().get("", &key.name);
-        let pods = plan::needs_pods(node.as_deref()).then(|| caches.cache::<Pod>().by_index(BY_NODE, &key.name));
-        let pods = pods.unwrap_or_default();
         let mut health = self.health.lock();
-        if node.is_none() && pods.is_empty() {
+        if node.is_none() && caches.cache::<Pod>().count_by_index(BY_NODE, &key.name) == 0 {
+            PodTallies::forget(caches, key);
             health.forget(&key.name);
             self.confirmations.lock().forget(&key.name);
             return None;
@@ -149,10 +151,10 @@ impl Controller for Nodes {
         let deferred = (self.deferred_renewals)(&key.name);
         let clocks = Clocks { now, instant: Instant::now(), current_since: caches.current_since() };
         let renewed = lease.as_deref().and_then(renew_time);
-        let mut snapshot =
-            health.snapshot(&key.name, NodeObjects { node, lease, deferred, pods }, clocks, self.timeouts);
+        let mut snapshot = health.snapshot(&key.name, NodeObjects { node, lease, deferred }, clocks, self.timeouts);
         self.confirm(&key.name, &mut snapshot, renewed, clocks.instant);
-        Some(snapshot)
+        let pods = needed_pods(caches, key, &snapshot, &health);
+        Some(health.with_pods(snapshot, pods))
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {

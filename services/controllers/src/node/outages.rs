@@ -108,8 +108,9 @@ impl Cluster {
         self.health.update(name, node.as_deref(), instant);
         let pods: Vec<Arc<Pod>> = self.fake_objects.get(&format!("on-{name}")).into_iter().collect();
         let clocks = Clocks { now: self.now(), instant, current_since: self.current_since };
-        let observed = NodeObjects { node, lease: self.fake_objects.get(name), deferred: None, pods };
+        let observed = NodeObjects { node, lease: self.fake_objects.get(name), deferred: None };
         let snapshot = self.health.snapshot(name, observed, clocks, TIMEOUTS);
+        let snapshot = self.health.with_pods(snapshot, pods);
         for action in plan(&snapshot) {
             let line = action.to_string();
             if line.starts_with("delete") {

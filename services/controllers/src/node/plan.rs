@@ -57,7 +57,7 @@ pub struct NodeTimeouts {
 pub struct Snapshot {
     /// None where it was deleted, or never was.
     pub node: Option<Arc<Node>>,
-    /// The pods bound to it, if it [`needs_pods`].
+    /// At least the pods to mark or remove now, and the next one to evict.
     pub pods: Vec<Arc<Pod>>,
     /// The uids of those that are ready and were not marked as unready since the node is.
     pub unmarked: BTreeSet<String>,
@@ -122,7 +122,7 @@ pub fn concerns(node: Option<&Node>, pod: &Pod) -> bool {
 }
 
 /// False for a node that has not reported yet.
-fn is_not_ready(node: &Node) -> bool {
+pub fn is_not_ready(node: &Node) -> bool {
     ready_status(node).is_some_and(|status| status != condition::TRUE)
 }
 
@@ -257,23 +257,12 @@ fn unready(pod: &Arc<Pod>, now: Timestamp) -> Action {
 
 /// Deletes pods that do not tolerate the node's NoExecute taints, now or when their `tolerationSeconds` have passed.
 fn evictions(node: &Node, snapshot: &Snapshot) -> Vec<Action> {
-    let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
-    // A node that is back, or whose zone is disrupted, still has its taint until that is taken off.
-    let is_driving = |taint: &&Taint| {
-        taint.effect == taint::NO_EXECUTE
-            && (!is_silence_taint(&taint.key) || is_not_ready(node) && snapshot.eviction == Eviction::Allowed)
-    };
-    let driving: Vec<&Taint> = taints.iter().filter(is_driving).collect();
     let mut actions = Vec::new();
     if let Eviction::At(time) = snapshot.eviction {
         actions.push(Action::WakeAt(time));
     }
-    if driving.is_empty() {
-        return actions;
-    }
-    for pod in snapshot.pods.iter().filter(|pod| !is_deleting(pod) && !is_terminal(pod)) {
-        let limit = driving.iter().filter_map(|taint| driven_out_at(pod, taint, snapshot)).min();
-        match limit {
+    for pod in &snapshot.pods {
+        match eviction_time(node, pod, snapshot) {
             Some(time) if time <= snapshot.now => {
                 // The owner of the pod can tell this end from a failure of its own.
                 let mut marked = Pod::clone(pod);
@@ -293,20 +282,46 @@ fn evictions(node: &Node, snapshot: &Snapshot) -> Vec<Action> {
     actions
 }
 
+/// Whether [`plan`] evicts this pod now, or removes it because its node is deleted.
+pub fn is_due(pod: &Pod, snapshot: &Snapshot) -> bool {
+    match &snapshot.node {
+        Some(node) => eviction_time(node, pod, snapshot).is_some_and(|time| time <= snapshot.now),
+        None => later(snapshot.heard_at, snapshot.timeouts.grace) <= snapshot.now,
+    }
+}
+
+fn eviction_time(node: &Node, pod: &Pod, snapshot: &Snapshot) -> Option<Timestamp> {
+    // A node that is back, or whose zone is disrupted, still has its taint until that is taken off.
+    let is_driving = |taint: &&Taint| {
+        taint.effect == taint::NO_EXECUTE
+            && (!is_silence_taint(&taint.key) || is_not_ready(node) && snapshot.eviction == Eviction::Allowed)
+    };
+    let driving = node.spec.iter().flat_map(|spec| &spec.taints).filter(is_driving);
+    driving.filter_map(|taint| driven_out_at(pod, taint, snapshot)).min()
+}
+
 /// When a pod is evicted for a taint; `None` if it tolerates the taint without a limit.
 fn driven_out_at(pod: &Pod, taint: &Taint, snapshot: &Snapshot) -> Option<Timestamp> {
     let seen_at = snapshot.tainted_at.get(&taint.key).copied().unwrap_or(snapshot.now);
     // A node that may still renew in time has not been lost yet, whatever an earlier controller found.
     let silent_at = later(snapshot.heard_at, snapshot.timeouts.grace);
     let since = if taint.key == taint::UNREACHABLE { seen_at.max(silent_at) } else { seen_at };
+    tolerated_for(pod, taint, snapshot.timeouts).map(|duration| later(since, duration))
+}
+
+/// How long a pod may stay on a node with this taint; `None` if the taint never evicts it.
+pub fn tolerated_for(pod: &Pod, taint: &Taint, timeouts: NodeTimeouts) -> Option<SignedDuration> {
+    if is_deleting(pod) || is_terminal(pod) {
+        return None;
+    }
     let tolerations: Vec<&Toleration> =
         spec(pod).tolerations.iter().filter(|toleration| tolerates(toleration, taint)).collect();
     if tolerations.is_empty() {
-        return Some(if is_silence_taint(&taint.key) { later(since, snapshot.timeouts.eviction_after) } else { since });
+        return Some(if is_silence_taint(&taint.key) { timeouts.eviction_after } else { SignedDuration::ZERO });
     }
     let seconds =
         tolerations.iter().map(|toleration| toleration.toleration_seconds).min_by_key(|it| it.unwrap_or(i64::MAX));
-    seconds.flatten().map(|seconds| later(since, SignedDuration::from_secs(seconds.max(0))))
+    seconds.flatten().map(|seconds| SignedDuration::from_secs(seconds.max(0)))
 }
 
 /// An empty key with `Exists` tolerates every taint, an empty effect every effect.

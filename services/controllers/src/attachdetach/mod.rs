@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-use api_client::Reflector;
+use api_client::{Cache, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::{
@@ -47,11 +47,38 @@ const BY_HANDLE: &str = "handle";
 const BY_ATTACHED: &str = "attached";
 /// The index of pods that use claims, by their node.
 const CONSUMERS_BY_NODE: &str = "node of consumer";
+/// The index of VolumeAttachments by "volume/node", and of pods by "namespace/claim/node".
+const BY_SITE: &str = "volume on node";
 
-#[derive(Default)]
+/// The nodes that the next plan of each shared volume covers. A volume without an entry is planned on all its nodes.
+#[derive(Clone, Default)]
+struct PendingNodes(Arc<Mutex<HashMap<String, BTreeSet<String>>>>);
+
+impl PendingNodes {
+    /// Marks one node of these volumes, and returns their keys.
+    fn mark(&self, volumes: Vec<Key>, node: &str) -> Vec<Key> {
+        for volume in &volumes {
+            if let Some(nodes) = self.0.lock().get_mut(&volume.name) {
+                nodes.insert(node.to_owned());
+            }
+        }
+        volumes
+    }
+
+    /// Marks all nodes of these volumes, and returns their keys.
+    fn mark_all(&self, volumes: Vec<Key>) -> Vec<Key> {
+        for volume in &volumes {
+            self.0.lock().remove(&volume.name);
+        }
+        volumes
+    }
+}
+
+#[derive(Clone, Default)]
 pub struct Attachments {
     /// Since when attachments are not needed, by volume and node.
-    unneeded: Mutex<HashMap<String, BTreeMap<String, Timestamp>>>,
+    unneeded: Arc<Mutex<HashMap<String, BTreeMap<String, Timestamp>>>>,
+    pending: PendingNodes,
 }
 
 impl Controller for Attachments {
@@ -60,49 +87,62 @@ impl Controller for Attachments {
 
     fn watches(&self, watches: Watches) -> Watches {
         let volume_of = |claim: &PersistentVolumeClaim| claim.spec.as_ref().map(|spec| spec.volume_name.clone());
+        let [on_attachment, on_volume, on_claim, on_driver, on_node, on_pod] = [(); 6].map(|()| self.pending.clone());
         let watches = watches
             .index::<VolumeAttachment>(BY_VOLUME, |attachment| volume_name(attachment).into_iter().collect())
             .index::<VolumeAttachment>(node::BY_NODE, |attachment| node_name(attachment).into_iter().collect())
-            .map::<VolumeAttachment>(|caches, attachment| keys(caches, volume_name(attachment)))
+            .index::<VolumeAttachment>(BY_SITE, |attachment| {
+                let site = volume_name(attachment).zip(node_name(attachment));
+                site.iter().map(|(volume, node)| format!("{volume}/{node}")).collect()
+            })
+            .map::<VolumeAttachment>(move |caches, attachment| {
+                on_attachment.mark(keys(caches, volume_name(attachment)), &node_name(attachment).unwrap_or_default())
+            })
             .index::<PersistentVolume>(BY_DRIVER, |volume| {
                 csi::source(volume).map(|source| source.driver.clone()).into_iter().collect()
             })
             .index::<PersistentVolume>(BY_HANDLE, |volume| unique_name(volume).into_iter().collect())
             .map_changes::<PersistentVolume>(
                 |before, after| before.spec == after.spec,
-                |caches, volume| {
+                move |caches, volume| {
                     let Some(name) = unique_name(volume) else { return Vec::new() };
                     let alike = caches.cache::<PersistentVolume>().by_index(BY_HANDLE, &name);
-                    alike.iter().map(|volume| Key::of(volume.as_ref())).chain([Key::of(volume)]).collect()
+                    on_volume.mark_all(alike.iter().map(|it| Key::of(it.as_ref())).chain([Key::of(volume)]).collect())
                 },
             )
             .map_changes::<PersistentVolumeClaim>(
-                move |before, after| volume_of(before) == volume_of(after),
-                move |caches, claim| keys(caches, volume_of(claim)),
+                move |before, after| before.meta().uid == after.meta().uid && volume_of(before) == volume_of(after),
+                move |caches, claim| on_claim.mark_all(keys(caches, volume_of(claim))),
             )
             .map_changes::<CsiDriver>(
                 |before, after| before.spec == after.spec,
-                |caches, driver| {
+                move |caches, driver| {
                     let volumes = caches.cache::<PersistentVolume>().by_index(BY_DRIVER, &driver.meta().name);
-                    volumes.iter().map(|volume| Key::of(volume.as_ref())).collect()
+                    on_driver.mark_all(volumes.iter().map(|volume| Key::of(volume.as_ref())).collect())
                 },
             )
-            .index::<Node>(BY_ATTACHED, |node| {
-                let attached = node.status.iter().flat_map(|status| &status.volumes_attached);
-                attached.map(|volume| volume.name.clone()).collect()
+            .index::<Node>(BY_ATTACHED, |node| listed_volumes(node).cloned().collect())
+            .index::<Pod>(BY_SITE, |pod| {
+                let (namespace, node) = (&pod.meta().namespace, &spec(pod).node_name);
+                claims_of(pod).iter().map(|used| format!("{namespace}/{}/{node}", used.claim)).collect()
             })
             .index::<Pod>(CONSUMERS_BY_NODE, |pod| {
                 let is_consumer = is_scheduled(pod) && !claims_of(pod).is_empty();
                 is_consumer.then(|| spec(pod).node_name.clone()).into_iter().collect()
             })
-            .map_changes::<Node>(is_same_node, |caches, node| {
+            .map_changes::<Node>(is_same_node, move |caches, node| {
                 let name = &node.meta().name;
                 let attachments = caches.cache::<VolumeAttachment>().by_index(node::BY_NODE, name);
                 let pods = caches.cache::<Pod>().by_index(CONSUMERS_BY_NODE, name);
                 let attached = attachments.iter().filter_map(|attachment| volume_name(attachment));
-                keys(caches, attached.chain(pods.iter().flat_map(|pod| volumes_of(caches, pod))))
+                let needed = pods.iter().flat_map(|pod| volumes_of(caches, pod));
+                let volumes = caches.cache::<PersistentVolume>();
+                let listed = listed_volumes(node).flat_map(|handle| volumes.names_by_index(BY_HANDLE, handle, 1));
+                let names: BTreeSet<String> =
+                    attached.chain(needed).chain(listed.map(|it| it.name.to_string())).collect();
+                on_node.mark(keys(caches, names), name)
             });
-        map_pods(watches, |caches, pod| keys(caches, volumes_of(caches, pod)))
+        map_pods(watches, move |caches, pod| on_pod.mark(keys(caches, volumes_of(caches, pod)), &spec(pod).node_name))
     }
 
     fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
@@ -111,19 +151,24 @@ impl Controller for Attachments {
         if volumes.is_empty() {
             volumes.push(&key.name);
         }
-        let attachments = volumes.iter().flat_map(|name| caches.cache::<VolumeAttachment>().by_index(BY_VOLUME, name));
+        let source = alike.first().and_then(|volume| csi::source(volume));
+        let driver = source.and_then(|source| caches.cache::<CsiDriver>().get("", &source.driver));
+        let is_attachable = source.is_some() && csi::is_attached_first(driver.as_deref());
+        let are_nodes_independent = is_attachable && matches!(&alike[..], [volume] if plan::is_shared(volume));
+        // Locked until the entry is back, so that no mark is lost.
+        let mut pending = self.pending.0.lock();
+        let only = pending.remove(&key.name).filter(|_| are_nodes_independent);
+        let cache = caches.cache::<VolumeAttachment>();
+        let attachments = volumes.iter().flat_map(|name| on_nodes(&cache, BY_VOLUME, name, only.as_ref()));
         let attachments: Vec<_> = attachments.filter(|attachment| is_own(attachment)).collect();
         if volumes[0] != key.name || alike.is_empty() && attachments.is_empty() {
             self.unneeded.lock().remove(&key.name);
             return None;
         }
-        let source = alike.first().and_then(|volume| csi::source(volume));
-        let driver = source.and_then(|source| caches.cache::<CsiDriver>().get("", &source.driver));
-        let is_attachable = source.is_some() && csi::is_attached_first(driver.as_deref());
         let (mut volume, mut pods) = (alike.first().cloned(), Vec::new());
         for candidate in alike.iter().filter(|_| is_attachable) {
             // An attachment keeps the PersistentVolume that it names from being deleted: it names one that is needed.
-            let consumers = consumers(caches, candidate);
+            let consumers = consumers(caches, candidate, only.as_ref());
             if pods.is_empty() && !consumers.is_empty() {
                 volume = Some(candidate.clone());
             }
@@ -131,7 +176,14 @@ impl Controller for Attachments {
         }
         let nodes = caches.cache::<Node>();
         let unique_name = source.map(|source| csi::unique_name(&source.driver, &source.volume_handle));
-        let listed = unique_name.map(|name| nodes.by_index(BY_ATTACHED, &name)).unwrap_or_default();
+        let listed: Vec<Arc<Node>> = match (unique_name, &only) {
+            (None, _) => Vec::new(),
+            (Some(handle), None) => nodes.by_index(BY_ATTACHED, &handle),
+            (Some(handle), Some(names)) => {
+                let found = names.iter().filter_map(|name| nodes.get("", name));
+                found.filter(|node| listed_volumes(node).any(|it| *it == handle)).collect()
+            }
+        };
         let names = attachments.iter().filter_map(|attachment| node_name(attachment));
         let names: BTreeSet<String> = names
             .chain(pods.iter().map(|pod| spec(pod).node_name.clone()))
@@ -146,7 +198,11 @@ impl Controller for Attachments {
         }
         let unneeded = unneeded.clone();
         let nodes = names.into_iter().map(|name| (name.clone(), nodes.get("", &name))).collect();
-        Some(Snapshot { volume, is_attachable, pods, attachments, nodes, unneeded, now })
+        let snapshot = Snapshot { volume, is_attachable, pods, attachments, nodes, unneeded, now };
+        if let Some(source) = source.filter(|_| are_nodes_independent) {
+            pending.insert(key.name.clone(), plan::unsettled(&snapshot, source));
+        }
+        Some(snapshot)
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
@@ -157,6 +213,23 @@ impl Controller for Attachments {
 fn keys(caches: &Reflector, volumes: impl IntoIterator<Item = String>) -> Vec<Key> {
     let key = |name: String| alike(caches, &name).first().map_or(Key::new("", &name), |first| Key::of(first.as_ref()));
     volumes.into_iter().filter(|name| !name.is_empty()).map(key).collect()
+}
+
+/// The objects with `value` in an index; with `only`, just those on these nodes.
+fn on_nodes<E: api_client::Entry>(
+    cache: &Cache<E>,
+    index: &str,
+    value: &str,
+    only: Option<&BTreeSet<String>>,
+) -> Vec<Arc<E>> {
+    match only {
+        Some(nodes) => nodes.iter().flat_map(|node| cache.by_index(BY_SITE, &format!("{value}/{node}"))).collect(),
+        None => cache.by_index(index, value),
+    }
+}
+
+fn listed_volumes(node: &Node) -> impl Iterator<Item = &String> {
+    node.status.iter().flat_map(|status| &status.volumes_attached).map(|volume| &volume.name)
 }
 
 fn unique_name(volume: &PersistentVolume) -> Option<String> {
@@ -196,7 +269,7 @@ fn volumes_of(caches: &Reflector, pod: &Pod) -> Vec<String> {
 }
 
 /// The pods on nodes that need a volume.
-fn consumers(caches: &Reflector, volume: &PersistentVolume) -> Vec<Arc<Pod>> {
+fn consumers(caches: &Reflector, volume: &PersistentVolume, only: Option<&BTreeSet<String>>) -> Vec<Arc<Pod>> {
     let Some(reference) = claim_ref(volume) else { return Vec::new() };
     let claim = caches.cache::<PersistentVolumeClaim>().get(&reference.namespace, &reference.name);
     let is_bound = claim.is_some_and(|claim| {
@@ -206,7 +279,8 @@ fn consumers(caches: &Reflector, volume: &PersistentVolume) -> Vec<Arc<Pod>> {
     if !is_bound {
         return Vec::new();
     }
-    let mut pods = caches.cache::<Pod>().by_index(BY_CLAIM, &format!("{}/{}", reference.namespace, reference.name));
+    let claim = format!("{}/{}", reference.namespace, reference.name);
+    let mut pods = on_nodes(&caches.cache::<Pod>(), BY_CLAIM, &claim, only);
     pods.retain(|pod| is_scheduled(pod) && !is_terminal(pod));
     pods
 }

@@ -1,6 +1,9 @@
 //! Plans the next steps for the attachments of one volume. Pure.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
@@ -30,6 +33,7 @@ const ANSWER_MAX: SignedDuration = SignedDuration::from_mins(2);
 /// Access modes with which several nodes can have a volume.
 const SHARED: &[&str] = &["ReadWriteMany", "ReadOnlyMany"];
 
+/// For a shared volume, it may omit the nodes that need no action, with their pods and attachments.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     /// None once it is deleted.
@@ -86,6 +90,17 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     actions
 }
 
+/// The nodes of a snapshot, except those where the volume is needed, attached and listed.
+pub fn unsettled(snapshot: &Snapshot, source: &CsiPersistentVolumeSource) -> BTreeSet<String> {
+    let is_attached =
+        |it: &VolumeAttachment| !is_deleting(it.meta()) && it.status.as_ref().is_some_and(|it| it.attached);
+    let is_settled = |name: &str| {
+        let site = site(snapshot, source, name);
+        site.is_listed && !site.pods.is_empty() && site.attachment.is_some_and(is_attached)
+    };
+    snapshot.nodes.keys().filter(|name| !is_settled(name)).cloned().collect()
+}
+
 fn site<'a>(snapshot: &'a Snapshot, source: &CsiPersistentVolumeSource, name: &'a str) -> Site<'a> {
     let unique_name = unique_name(&source.driver, &source.volume_handle);
     let node = snapshot.nodes.get(name).and_then(Option::as_deref);
@@ -104,7 +119,7 @@ fn site<'a>(snapshot: &'a Snapshot, source: &CsiPersistentVolumeSource, name: &'
 }
 
 /// Whether several nodes can have the volume at the same time. Where it does not say, the driver decides.
-fn is_shared(volume: &PersistentVolume) -> bool {
+pub fn is_shared(volume: &PersistentVolume) -> bool {
     let modes = volume.spec.as_ref().map(|spec| spec.access_modes.as_slice()).unwrap_or_default();
     modes.is_empty() || modes.iter().any(|mode| SHARED.contains(&mode.as_str()))
 }

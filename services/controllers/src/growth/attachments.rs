@@ -1,0 +1,117 @@
+//! Growth of the attach/detach controller with the nodes of a shared volume.
+
+use client_testing::FakeApi;
+use controller_runtime::{Controller, Key, Manager};
+use objects::volume::{BIND_COMPLETED, csi};
+use process_runtime::shutdown::{Shutdown, Tasks};
+use proto::{
+    Kind,
+    k8s::{
+        core::v1::{AttachedVolume, Node, PersistentVolume, PersistentVolumeClaim, Pod, Volume},
+        storage::v1::VolumeAttachment,
+    },
+};
+
+use super::{Change, assert_constant, ready_node};
+use crate::{
+    attachdetach::Attachments,
+    random_changes::Random,
+    testing::{labels, named, now, pod, running},
+};
+
+const DRIVER: &str = "files.example.com";
+
+fn put_volume(fake: &FakeApi, mode: &str) {
+    let mut claim: PersistentVolumeClaim = named("data");
+    claim.meta_mut().annotations = labels(&[(BIND_COMPLETED, "yes")]);
+    claim.spec.get_or_insert_default().volume_name = "disk".into();
+    let mut volume: PersistentVolume = named("disk");
+    let spec = volume.spec.get_or_insert_default();
+    spec.claim_ref = Some(api_client::events::reference(&fake.put(&claim)));
+    spec.access_modes = vec![mode.into()];
+    let source = spec.persistent_volume_source.get_or_insert_default().csi.get_or_insert_default();
+    (source.driver, source.volume_handle) = (DRIVER.into(), "disk".into());
+    fake.put(&volume);
+}
+
+fn put_node(fake: &FakeApi, number: usize, is_listed: bool) {
+    let mut node = ready_node(number);
+    let volume = AttachedVolume { name: csi::unique_name(DRIVER, "disk"), device_path: String::new() };
+    node.status.get_or_insert_default().volumes_attached.extend(is_listed.then_some(volume));
+    fake.put(&node);
+}
+
+fn put_pod(fake: &FakeApi, node: usize) {
+    let mut pod = running(pod(&format!("p{node}"), &[]), &format!("n{node}"), "10.0.0.1");
+    let mut data = Volume::default();
+    data.volume_source.get_or_insert_default().persistent_volume_claim.get_or_insert_default().claim_name =
+        "data".into();
+    pod.spec.get_or_insert_default().volumes.push(data);
+    fake.put(&pod);
+}
+
+fn attachment_name(node: usize) -> String {
+    csi::attachment_name(DRIVER, "disk", &format!("n{node}"))
+}
+
+fn put_attachment(fake: &FakeApi, node: usize, is_attached: bool) {
+    let mut attachment: VolumeAttachment = named(&attachment_name(node));
+    let spec = attachment.spec.get_or_insert_default();
+    spec.node_name = format!("n{node}");
+    spec.source.get_or_insert_default().persistent_volume_name = Some("disk".into());
+    attachment.status.get_or_insert_default().attached = is_attached;
+    fake.put(&attachment);
+}
+
+#[tokio::test]
+async fn shared_volumes_read_only_changed_nodes() {
+    fn populate(fake: &FakeApi, size: usize) {
+        put_volume(fake, "ReadWriteMany");
+        put_node(fake, 5000, false);
+        for node in 0..size {
+            put_node(fake, node, true);
+            put_pod(fake, node);
+            put_attachment(fake, node, true);
+        }
+    }
+    let changes = [
+        Change::new("a pod starts on another node", |fake, _| put_pod(fake, 5000)),
+        Change::new("the driver attaches the volume", |fake, _| {
+            let name = attachment_name(5000);
+            fake.edit("", &name, |it: &mut VolumeAttachment| it.status.get_or_insert_default().attached = true);
+        }),
+        Change::new("a pod is deleted", |fake, _| assert!(fake.remove::<Pod>("default", "p7"))),
+    ];
+    assert_constant(populate, &changes).await;
+}
+
+#[tokio::test]
+async fn plans_equal_a_recount() {
+    let (client, fake) = FakeApi::start().await;
+    put_volume(&fake, "ReadWriteMany");
+    let controller = Attachments::default();
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let manager = Manager::new(client, process_runtime::clock::system()).with(controller.clone());
+    let caches = manager.start_paused("test", &tasks, shutdown.clone()).caches().clone();
+    let mut random = Random::seeded();
+    for step in 0..600 {
+        let node = random.below(3);
+        match random.below(25) {
+            0 => put_volume(&fake, random.pick(&["ReadWriteMany", "ReadOnlyMany", "ReadWriteOnce"])),
+            1 => _ = fake.remove::<Node>("", &format!("n{node}")),
+            2..5 => _ = fake.remove::<Pod>("default", &format!("p{node}")),
+            5..7 => _ = fake.remove::<VolumeAttachment>("", &attachment_name(node)),
+            7..13 => put_node(&fake, node, random.below(4) > 0),
+            13..19 => put_attachment(&fake, node, random.below(4) > 0),
+            _ => put_pod(&fake, node),
+        }
+        caches.reached(fake.revision()).await;
+        // A new controller reads all nodes.
+        let [incremental, complete] = [controller.clone(), Attachments::default()]
+            .map(|it| it.observe(&caches, &Key::new("", "disk"), now()).unwrap());
+        assert_eq!(incremental.unneeded, complete.unneeded, "step {step}");
+        assert_eq!(Attachments::plan(&incremental), Attachments::plan(&complete), "step {step}");
+    }
+    shutdown.trigger();
+    tasks.join(std::time::Duration::from_secs(10)).await;
+}

@@ -261,6 +261,36 @@ async fn job_changes_read_a_constant_number_of_objects() {
 }
 
 #[tokio::test]
+async fn jobs_do_not_read_pods_that_wait_for_their_index_backoff() {
+    fn fail(pod: &mut Pod) {
+        pod.meta_mut().creation_timestamp = Some(ago(0));
+        pod.status.as_mut().unwrap().phase = "Failed".into();
+    }
+    fn populate(fake: &FakeApi, size: usize) {
+        let mut job = workload!(Job);
+        let spec = job.spec.as_mut().unwrap();
+        (spec.parallelism, spec.completions) = (size.try_into().ok(), size.try_into().ok());
+        (spec.backoff_limit, spec.backoff_limit_per_index) = (Some(i32::MAX), Some(1));
+        spec.completion_mode = Some("Indexed".into());
+        put_pods(fake, &fake.put(&job), size, |pod, number| {
+            pod.meta_mut().annotations.insert(COMPLETION_INDEX.into(), number.to_string());
+            pod.meta_mut().finalizers = vec![TRACKING_FINALIZER.into()];
+            if number > 2 {
+                fail(pod);
+            }
+        });
+    }
+    let changes = [
+        Change::new("a pod fails", |fake, _| edit(fake, "web-0", fail)),
+        Change::new("a pod succeeds", |fake, size| {
+            assert_eq!(fake.list::<Pod>().len(), size, "a pod was replaced during its backoff");
+            edit(fake, "web-1", |pod: &mut Pod| pod.status.as_mut().unwrap().phase = "Succeeded".into());
+        }),
+    ];
+    assert_constant(populate, &changes).await;
+}
+
+#[tokio::test]
 async fn foreground_deletion_does_not_read_the_remaining_dependents() {
     fn populate(fake: &FakeApi, size: usize) {
         let mut set = workload!(ReplicaSet);

@@ -6,6 +6,7 @@ use std::{
 };
 
 use api_client::{Aggregate, ObjectName, Reflector};
+use jiff::Timestamp;
 use objects::{
     job::{Indexes, awaits_the_end, is_indexed, spec},
     pod::{self, is_live, is_ready, phase},
@@ -13,13 +14,17 @@ use objects::{
 };
 use proto::{
     Kind,
-    k8s::{batch::v1::Job, core::v1::Pod},
+    k8s::{
+        batch::v1::{Job, JobSpec},
+        core::v1::Pod,
+    },
 };
 
 use super::{
+    backoff::replace_at,
     failure_policy::{Verdict, judge},
     pod_counts::Stage,
-    pods::{Loss, has_place, index, is_failed, is_terminating, is_tracked, loss},
+    pods::{Loss, earlier_failures, has_place, index, is_failed, is_terminating, is_tracked, loss},
 };
 use crate::{
     adoption::Adopter,
@@ -39,6 +44,10 @@ pub struct Class {
     has_place: bool,
     /// It matches a `FailJob` rule of the pod failure policy.
     fails_job: bool,
+    /// It has failed, and its index gets a new pod after the backoff of `backoffLimitPerIndex`.
+    is_waiting: bool,
+    /// It is waiting, and the pod failure policy does not ignore its failure.
+    is_waiting_failure: bool,
     /// Container restarts, while it is pending or running.
     pub restarts: i64,
 }
@@ -54,6 +63,7 @@ pub struct Detail {
     loss: Option<Loss>,
     /// The completion index that gets no other pod while this one runs.
     pub held_index: Option<i32>,
+    waiting_index: Option<i32>,
 }
 
 pub struct PodRules {
@@ -66,8 +76,9 @@ impl PodRules {
         Self { job: job.clone(), selector: job.selector() }
     }
 
-    pub fn classify(&self, pod: &Pod) -> Option<Classified<Class, Detail>> {
+    pub fn classify(&self, pod: &Pod, now: Timestamp) -> Option<Classified<Class, Detail>> {
         let spec = spec(&self.job);
+        let backoff_end = backoff_end(spec, pod).filter(|time| *time > now);
         let class = match relation(self.job.meta(), pod.meta(), self.selector.matches(&pod.meta().labels)) {
             _ if !is_pod_of(&*self.job, pod) => return None,
             Relation::Member => Class {
@@ -79,6 +90,8 @@ impl PodRules {
                 has_result: phase(pod) == phase::SUCCEEDED || is_failed(spec, pod),
                 has_place: has_place(spec, pod),
                 fails_job: is_failed(spec, pod) && matches!(judge(spec, pod), Verdict::FailJob(_)),
+                is_waiting: backoff_end.is_some(),
+                is_waiting_failure: backoff_end.is_some() && judge(spec, pod) != Verdict::Ignore,
                 restarts: restarts(pod),
             },
             // A stray that is being deleted is not released, but has to lose its finalizer.
@@ -89,8 +102,23 @@ impl PodRules {
         let detail = Detail {
             loss: class.is_active().then(|| loss(pod)),
             held_index: index(pod).filter(|_| holds_index && is_indexed(spec)),
+            waiting_index: index(pod).filter(|_| class.is_waiting),
         };
-        Some(Classified { class, detail, expires_at: None })
+        let expires_at = backoff_end.filter(|_| class.is_waiting);
+        Some(Classified { class, detail, expires_at })
+    }
+}
+
+/// When the index of a failed pod is retried; `None` if `backoffLimitPerIndex` does not retry it.
+fn backoff_end(spec: &JobSpec, pod: &Pod) -> Option<Timestamp> {
+    let limit = spec.backoff_limit_per_index?;
+    if !(is_indexed(spec) && is_tracked(pod) && has_place(spec, pod) && is_failed(spec, pod)) {
+        return None;
+    }
+    match judge(spec, pod) {
+        Verdict::Ignore => replace_at(pod),
+        Verdict::Count if earlier_failures(pod).0 < limit => replace_at(pod),
+        _ => None,
     }
 }
 
@@ -106,50 +134,80 @@ fn restarts(pod: &Pod) -> i64 {
 pub fn actionable(tally: &Tally<PodRules>, stage: Stage) -> BTreeSet<Arc<str>> {
     let is_due = |class: &Class| match stage {
         Stage::Running if class.is_live => !class.is_tracked || !class.has_place,
-        Stage::Running => class.is_tracked && class.has_result,
+        Stage::Running => class.is_tracked && class.has_result && !class.is_waiting,
         Stage::Failing | Stage::Succeeding => class.is_tracked || class.is_live,
         Stage::Deleting => class.is_tracked,
     };
     let mut names: BTreeSet<Arc<str>> =
-        tally.index.shared.iter().flat_map(|index| tally.index.of(*index)).cloned().collect();
+        tally.index.held.duplicates().chain(tally.index.waiting.duplicates()).cloned().collect();
     names.extend(tally.first(usize::MAX, .., &|class| class.is_stray || is_due(class)));
     names.extend(tally.first(1, .., &|class| class.fails_job));
     names
 }
 
-/// The pods that hold each completion index, and the active pods in the order of a scale-down.
+/// The pods that hold or wait for each completion index, and the active pods in the order of a scale-down.
 #[derive(Default)]
 pub struct Holders {
-    pods: BTreeMap<i32, Vec<Arc<str>>>,
-    pub held: Indexes,
-    /// Indexes with more than one pod.
-    shared: BTreeSet<i32>,
+    pub held: PodsByIndex,
+    pub waiting: PodsByIndex,
     pub by_loss: BTreeSet<(Loss, Arc<str>)>,
-}
-
-impl Holders {
-    pub fn of(&self, index: i32) -> &[Arc<str>] {
-        self.pods.get(&index).map(Vec::as_slice).unwrap_or_default()
-    }
 }
 
 impl Index<Arc<str>, Detail> for Holders {
     fn insert(&mut self, name: &Arc<str>, detail: &Detail) {
         self.by_loss.extend(detail.loss.map(|loss| (loss, name.clone())));
-        let Some(index) = detail.held_index else { return };
-        let pods = self.pods.entry(index).or_default();
-        pods.push(name.clone());
-        self.held.insert(index);
-        if pods.len() > 1 {
-            self.shared.insert(index);
-        }
+        self.held.insert(name, detail.held_index);
+        self.waiting.insert(name, detail.waiting_index);
     }
 
     fn remove(&mut self, name: &Arc<str>, detail: &Detail) {
         if let Some(loss) = detail.loss {
             self.by_loss.remove(&(loss, name.clone()));
         }
-        let Some(index) = detail.held_index else { return };
+        self.held.remove(name, detail.held_index);
+        self.waiting.remove(name, detail.waiting_index);
+    }
+}
+
+#[derive(Default)]
+pub struct PodsByIndex {
+    pods: BTreeMap<i32, Vec<Arc<str>>>,
+    pub indexes: Indexes,
+    /// Indexes with more than one pod.
+    shared: BTreeSet<i32>,
+}
+
+impl PodsByIndex {
+    pub fn of(&self, index: i32) -> &[Arc<str>] {
+        self.pods.get(&index).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// The pods with any of these indexes.
+    pub fn among(&self, indexes: &Indexes) -> Vec<Arc<str>> {
+        let (mut common, mut names) = (self.indexes.intersection(indexes), Vec::new());
+        while let Some(index) = common.first() {
+            common.remove(index);
+            names.extend_from_slice(self.of(index));
+        }
+        names
+    }
+
+    fn duplicates(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.shared.iter().flat_map(move |index| self.of(*index))
+    }
+
+    fn insert(&mut self, name: &Arc<str>, index: Option<i32>) {
+        let Some(index) = index else { return };
+        let pods = self.pods.entry(index).or_default();
+        pods.push(name.clone());
+        self.indexes.insert(index);
+        if pods.len() > 1 {
+            self.shared.insert(index);
+        }
+    }
+
+    fn remove(&mut self, name: &Arc<str>, index: Option<i32>) {
+        let Some(index) = index else { return };
         let pods = self.pods.entry(index).or_default();
         pods.retain(|other| other != name);
         if pods.len() <= 1 {
@@ -157,8 +215,33 @@ impl Index<Arc<str>, Detail> for Holders {
         }
         if pods.is_empty() {
             self.pods.remove(&index);
-            self.held.remove(index);
+            self.indexes.remove(index);
         }
+    }
+}
+
+/// The failed pods that a snapshot omits, because they only wait for the backoff of their index.
+#[derive(Clone, Debug, Default)]
+pub struct Waiting {
+    pub indexes: Indexes,
+    /// How many of them count toward `backoffLimit`.
+    pub failures: i32,
+}
+
+impl Waiting {
+    /// The waiting pods that are not in `loaded`, which has all or none of those of each index.
+    pub fn except(loaded: &[Arc<Pod>], spec: &JobSpec, tally: &Tally<PodRules>) -> Self {
+        let waiting = &tally.index.waiting;
+        let mut indexes = waiting.indexes.clone();
+        let mut failures = tally.counts().count_i32(|class| class.is_waiting_failure);
+        for pod in loaded {
+            let Some(index) = index(pod) else { continue };
+            if waiting.of(index).iter().any(|name| **name == *pod.meta().name) {
+                indexes.remove(index);
+                failures -= i32::from(judge(spec, pod) != Verdict::Ignore);
+            }
+        }
+        Self { indexes, failures }
     }
 }
 
@@ -179,6 +262,7 @@ impl Rules for PodRules {
             && is_indexed(now) == is_indexed(before)
             && awaits_the_end(now) == awaits_the_end(before)
             && now.completions == before.completions
+            && now.backoff_limit_per_index == before.backoff_limit_per_index
             && now.pod_failure_policy == before.pod_failure_policy;
         is_same.then(Vec::new)
     }

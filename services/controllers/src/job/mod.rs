@@ -34,7 +34,7 @@ use crate::{
     tally::{Tallies, Tally},
 };
 use backoff::Failures;
-use classes::{PodRules, actionable};
+use classes::{PodRules, Waiting, actionable};
 pub use orphans::OrphanedJobPods;
 pub use plan::{Snapshot, plan};
 use pod_counts::{PodCounts, Stage};
@@ -66,21 +66,23 @@ impl Controller for Jobs {
             inactive => {
                 self.failures.lock().remove(key);
                 Tallies::<PodRules>::forget(caches, key);
-                let (counts, held, pods, failures) = Default::default();
-                return inactive.map(|job| Snapshot { job, counts, held, pods, failures, now });
+                let (counts, held, pods, waiting, failures) = Default::default();
+                return inactive.map(|job| Snapshot { job, counts, held, pods, waiting, failures, now });
             }
         };
         let classify = |rules: &PodRules, name: &Arc<str>| {
             let pod = caches.cache::<Pod>().get(&key.namespace, name).filter(|pod| is_pod_of(&*job, pod))?;
             self.with_failures(&job, |failures| failures.learn(&job, std::slice::from_ref(&pod)));
-            rules.classify(&pod)
+            rules.classify(&pod, now)
         };
-        let (counts, held, mut pods) = Tallies::read(caches, key, PodRules::new(&job), now, &classify, |tally| {
-            (tally.counts(), tally.index.held.clone(), needed_pods(caches, &job, tally))
-        });
+        let (counts, held, waiting, mut pods) =
+            Tallies::read(caches, key, PodRules::new(&job), now, &classify, |tally| {
+                let pods = needed_pods(caches, &job, tally);
+                (tally.counts(), tally.index.held.indexes.clone(), Waiting::except(&pods, spec(&job), tally), pods)
+            });
         pods.extend(adoption::orphans::<Pod>(caches, job.meta(), &job.selector()));
         let failures = self.with_failures(&job, |failures| failures.clone());
-        Some(Snapshot { job, counts, held, pods, failures, now })
+        Some(Snapshot { job, counts, held, pods, waiting, failures, now })
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
@@ -111,12 +113,19 @@ fn needed_pods(caches: &Reflector, job: &Job, tally: &Tally<PodRules>) -> Vec<Ar
         let uids = notes.succeeded.iter().chain(&notes.failed);
         names.extend(uids.flat_map(|uid| cache.names_by_index(TRACKED_BY_UID, uid, usize::MAX)).map(|pod| pod.name));
     }
+    let (held, waiting) = (&tally.index.held, &tally.index.waiting);
+    if !waiting.indexes.is_empty() {
+        // A failed pod stops waiting once its index has ended or has another pod.
+        let stored = PodCounts::of(job, &[]);
+        names.extend(waiting.among(&stored.completed.union(&stored.failed_indexes).union(&held.indexes)));
+    }
     let mut needed: BTreeMap<Arc<str>, Arc<Pod>> = names.into_iter().filter_map(load).collect();
     if stage == Stage::Running {
         let loaded: Vec<&Pod> = needed.values().map(|pod| &**pod).collect();
         // A failed pod may keep its finalizer until another pod has its index.
         let indexes = loaded.iter().filter_map(|pod| pods::index(pod));
-        let mut more: Vec<Arc<str>> = indexes.flat_map(|index| tally.index.of(index)).cloned().collect();
+        let mut more: Vec<Arc<str>> =
+            indexes.flat_map(|index| held.of(index).iter().chain(waiting.of(index))).cloned().collect();
         let excess = plan::excess(spec(job), &tally.counts(), &PodCounts::of(job, &loaded));
         more.extend(tally.index.by_loss.iter().take(excess).map(|(_, name)| name.clone()));
         needed.extend(more.into_iter().filter_map(load));

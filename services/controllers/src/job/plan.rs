@@ -21,7 +21,7 @@ use proto::{
 
 use super::{
     backoff::{Failures, replace_at},
-    classes::Class,
+    classes::{Class, Waiting},
     end::{condition, deadline, decide, finish},
     pod_counts::{PodCounts, Stage},
     pods::{self, is_tracked},
@@ -46,6 +46,7 @@ pub struct Snapshot {
     pub held: Indexes,
     /// At least the pods to count, stop, adopt or release, and those that share an index with them.
     pub pods: Vec<Arc<Pod>>,
+    pub waiting: Waiting,
     /// Its failures since its last success.
     pub failures: Failures,
     pub now: Timestamp,
@@ -80,6 +81,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     };
     let pods: Vec<&Pod> = members.iter().map(|pod| &**pod).collect();
     let (stage, mut pod_counts) = (Stage::of(job), PodCounts::of(job, &pods));
+    pod_counts.failed += snapshot.waiting.failures;
     if !spec(job).suspend() && stage != Stage::Deleting {
         pod_counts.status.start_time.get_or_insert(api_time(*now));
     }
@@ -154,7 +156,7 @@ fn expire(job: &Job, end: &JobCondition, now: Timestamp) -> Vec<Action> {
 ///
 /// A pod that is taken back loses its finalizer first, then it is deleted: so its end is never taken for a failure.
 fn manage(snapshot: &Snapshot, pod_counts: &PodCounts<'_>, pods: &[&Pod]) -> Vec<Action> {
-    let Snapshot { job, counts, held, failures, now, .. } = snapshot;
+    let Snapshot { job, counts, held, waiting, failures, now, .. } = snapshot;
     let spec = spec(job);
     let (active, taken_back): (Vec<&Pod>, Vec<&Pod>) =
         pods.iter().copied().filter(|pod| is_live(pod)).partition(|pod| is_tracked(pod));
@@ -177,7 +179,10 @@ fn manage(snapshot: &Snapshot, pod_counts: &PodCounts<'_>, pods: &[&Pod]) -> Vec
         let taken = pod_counts.completed.union(&pod_counts.failed_indexes).union(held);
         for index in taken.missing().take_while(|index| *index < spec.completions()).take(missing) {
             let failed = pod_counts.replaceable.get(&index).copied();
-            actions.push(match failed.and_then(replace_at).filter(|time| time > now) {
+            let backoff_end = failed.and_then(replace_at).filter(|time| time > now);
+            let is_waiting = backoff_end.is_some() || waiting.indexes.contains(index);
+            // The first class expires with the earliest backoff, including those of omitted pods.
+            actions.push(match backoff_end.into_iter().chain(counts.expires_at).min().filter(|_| is_waiting) {
                 Some(time) => Action::WakeAt(time),
                 None => pods::create(job, Some(index), failed),
             });

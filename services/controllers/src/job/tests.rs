@@ -90,9 +90,27 @@ fn observed(job: Job, pods: Vec<Pod>) -> Snapshot {
 /// The snapshot with all pods.
 fn recounted(job: Arc<Job>, pods: Vec<Arc<Pod>>, failures: Failures, now: Timestamp) -> Snapshot {
     let rules = PodRules::new(&job);
-    let slots: Vec<_> = pods.iter().filter(|_| end(&job).is_none()).filter_map(|pod| rules.classify(pod)).collect();
+    let slots: Vec<_> =
+        pods.iter().filter(|_| end(&job).is_none()).filter_map(|pod| rules.classify(pod, now)).collect();
     let held = slots.iter().filter_map(|slot| slot.detail.held_index).collect();
-    Snapshot { job, counts: recount::count(slots), held, pods, failures, now }
+    Snapshot { job, counts: recount::count(slots), held, pods, waiting: Waiting::default(), failures, now }
+}
+
+#[tokio::test]
+async fn running_totals_of_waiting_pods_equal_a_recount() {
+    fn change(job: &mut Job, fake: &FakeApi, random: &mut Random) {
+        // Most of these pods end in the future, so that they still wait as the test's clock advances.
+        let failed = ended(member(&format!("failed{}", fake.revision())), 1, (-random.below(1000)).into());
+        let mut failed = of_index(failed, random.below(12));
+        failed.meta_mut().owner_references = vec![objects::meta::controlled_by(&*job)];
+        fake.put(&failed);
+        job.spec.as_mut().unwrap().parallelism = Some(random.below(8));
+    }
+    fn with_all_pods(_: &Jobs, fake: &FakeApi, seen: &Snapshot) -> Snapshot {
+        recounted(seen.job.clone(), recount::list(fake), seen.failures.clone(), seen.now)
+    }
+    let job = indexed(12, |spec| (spec.backoff_limit, spec.backoff_limit_per_index) = (Some(12), Some(2)));
+    assert_totals_equal_recount::<Jobs, _, _>(job, change, with_all_pods, |snapshot| snapshot.counts.clone()).await;
 }
 
 #[tokio::test]

@@ -1,8 +1,7 @@
 //! Watches the Secrets and the wanted hosts, and starts the planned steps.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
-    ops::Range,
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -50,8 +49,9 @@ struct Controller {
     changed: HashSet<String>,
     /// What all plans depend on: the local CA, whether it is published, and whether the Gateway has an address.
     shared_inputs: (Option<String>, bool, bool),
-    /// The time in which the plans of unchanged hosts hold.
-    valid: Range<i64>,
+    /// When to plan each Secret's host again. An outdated entry only causes an extra plan.
+    timers: BTreeSet<(i64, String)>,
+    reconciled_at: Option<i64>,
 }
 
 /// Runs until `shutdown`. It makes no request before the first host is wanted.
@@ -79,8 +79,20 @@ pub async fn run(options: Options, client: Client, mut wanted: watch::Receiver<O
 
 impl Controller {
     fn new(issuer: Arc<Issuer>, reflector: Reflector) -> Self {
-        let (jobs, running, orders, hosts, by_secret, changed, shared_inputs, valid) = Default::default();
-        Self { issuer, reflector, jobs, running, orders, hosts, by_secret, changed, shared_inputs, valid }
+        let (jobs, running, orders, hosts, by_secret, changed, shared_inputs, timers) = Default::default();
+        Self {
+            issuer,
+            reflector,
+            jobs,
+            running,
+            orders,
+            hosts,
+            by_secret,
+            changed,
+            shared_inputs,
+            timers,
+            reconciled_at: None,
+        }
     }
 
     async fn run(mut self, mut wanted: watch::Receiver<Option<Wanted>>) {
@@ -131,9 +143,14 @@ impl Controller {
 
         self.update_hosts(wanted);
         let inputs = (snapshot.local_ca.map(str::to_owned), has_ca, snapshot.has_address);
-        if inputs != self.shared_inputs || !self.valid.contains(&now) {
-            (self.shared_inputs, self.valid) = (inputs, now..now + HOUR);
+        // Plans also become invalid when the clock is set back.
+        if self.reconciled_at.replace(now).is_none_or(|last| now < last) || inputs != self.shared_inputs {
+            self.shared_inputs = inputs;
+            self.timers.clear();
             self.changed.extend(cache.names().into_iter().map(|(_, name)| name).chain(self.by_secret.keys().cloned()));
+        }
+        while self.timers.first().is_some_and(|(time, _)| *time <= now) {
+            self.changed.extend(self.timers.pop_first().map(|(_, name)| name));
         }
         let mut records = BTreeMap::new();
         for name in std::mem::take(&mut self.changed) {
@@ -147,7 +164,7 @@ impl Controller {
         records.sort_by_cached_key(|(host, record)| {
             (wanted.hosts.get(host).map(|namespace| self.orders.count(namespace)), record.attempts)
         });
-        let mut next = self.valid.end;
+        let mut next = now + HOUR;
         for (host, record) in records {
             let step = match wanted.hosts.get(&host).map(|namespace| (namespace, plan::plan(&snapshot, &host, &record)))
             {
@@ -162,14 +179,13 @@ impl Controller {
                 Some((_, step)) => step,
             };
             if let Step::WaitUntil(time) = step {
-                next = next.min(time);
+                self.timers.extend((time < i64::MAX).then(|| (time, secret_name(&host))));
             } else {
                 let issuer = issuer.clone();
                 self.start(host.clone(), async move { issuer.execute(&host, record, step).await });
             }
         }
-        self.valid = now..next;
-        next
+        self.timers.first().map_or(next, |(time, _)| next.min(*time))
     }
 
     fn update_hosts(&mut self, wanted: &Wanted) {
@@ -206,13 +222,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_changed_hosts_are_read_until_a_step_is_due() {
+    async fn only_changed_and_due_hosts_are_read() {
         let mut reads = Vec::new();
         for size in [100, 1000] {
             let (client, api) = client_testing::FakeApi::start().await;
             let (mut wanted, shutdown) = (Wanted::default(), Shutdown::new());
             for host in (0..size).map(|number| format!("h{number}.example.com")) {
-                let data = [("host", host.as_str()), ("tls.crt", "chain"), ("tls.key", "key"), ("expires", "9000")];
+                let expires = if host == "h1.example.com" { "9000" } else { "90000" };
+                let data = [("host", host.as_str()), ("tls.crt", "chain"), ("tls.key", "key"), ("expires", expires)];
                 let data = data.map(|(key, value)| (key.to_owned(), value.as_bytes().to_vec())).into();
                 api.put(&Secret {
                     metadata: Some(secrets::metadata(NAMESPACE, &secret_name(&host))),
@@ -236,9 +253,11 @@ mod tests {
             wanted.hosts.remove("h0.example.com");
             wanted.hosts.insert("new.example.com".into(), "shop".into());
             assert_eq!((controller.reconcile(&wanted, 5001), controller.running.len()), (6000, 1));
+            assert_eq!((controller.reconcile(&wanted, 6000), controller.running.len()), (6000 + HOUR, 2));
+            controller.reconcile(&wanted, 6000 + HOUR);
             reads.push(controller.reflector.reads() - before);
 
-            controller.reconcile(&wanted, 6000);
+            controller.reconcile(&wanted, 60000);
             assert_eq!(controller.running.len(), size);
             shutdown.trigger();
         }

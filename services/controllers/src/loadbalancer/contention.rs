@@ -133,7 +133,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        loadbalancer::{AddressRange, LoadBalancers, Snapshot},
+        loadbalancer::{AddressRange, LoadBalancers, Snapshot, plan::plan},
         random_changes::Random,
         recount,
         testing::{labels, named, now},
@@ -197,8 +197,9 @@ mod tests {
                     used.add(address.into(), 1);
                 }
                 let complete = controller.observe_services(&caches, services, now()).map(|it| Snapshot { used, ..it });
-                let [actions, expected] = [controller.observe(&caches, &Key::default(), now()), complete]
-                    .map(|snapshot| snapshot.as_ref().map(LoadBalancers::plan).unwrap_or_default());
+                let incremental = controller.observe(&caches, &Key::default(), now());
+                let actions = incremental.as_ref().map(LoadBalancers::plan).unwrap_or_default();
+                let expected = complete.as_ref().map(plan).unwrap_or_default();
                 assert_eq!(actions, expected, "pool {pool:?}, step {step}");
                 for action in actions.iter().filter(|_| random.below(5) > 0) {
                     if let Action::UpdateStatus(write) = action {

@@ -66,9 +66,19 @@ pub struct LoadBalancers {
     /// Whether Services get the nodes' addresses instead of addresses from the pool.
     pub uses_nodes: bool,
     pub node_ports: RangeInclusive<i32>,
-    /// The tags whose Services have to be planned; see [`contention`].
-    pub changed: Arc<Mutex<BTreeSet<String>>>,
+    pub changed: Arc<Mutex<Changed>>,
 }
+
+/// The tags whose Services have to be planned; see [`contention`].
+#[derive(Default)]
+pub struct Changed {
+    tags: BTreeSet<String>,
+    unsettled: Unsettled,
+}
+
+/// The name tags of one snapshot's Services. Only an empty plan clears them, so a failed write, a dry run or a panic loses
+/// no work.
+type Unsettled = Arc<Mutex<BTreeSet<String>>>;
 
 #[derive(Clone, Debug)]
 pub struct Snapshot {
@@ -85,7 +95,7 @@ pub struct Snapshot {
 }
 
 impl Controller for LoadBalancers {
-    type Snapshot = Snapshot;
+    type Snapshot = (Snapshot, Unsettled);
     const NAME: &'static str = "loadbalancer";
 
     fn watches(&self, watches: Watches) -> Watches {
@@ -118,17 +128,23 @@ impl Controller for LoadBalancers {
         }
     }
 
-    fn observe(&self, caches: &Reflector, _: &Key, now: Timestamp) -> Option<Snapshot> {
+    fn observe(&self, caches: &Reflector, _: &Key, now: Timestamp) -> Option<Self::Snapshot> {
         let mut changed = self.changed.lock();
-        let services = self.mode().competitors(caches, &changed);
-        // Services stay marked until their plan is empty, so a failed write, a dry run or a panic loses no work.
-        let snapshot = self.observe_services(caches, services, now).filter(|it| !plan::plan(it).is_empty());
-        *changed = snapshot.iter().flat_map(|it| &it.services).map(|it| contention::name_tag(it)).collect();
-        snapshot
+        let tags: BTreeSet<String> = changed.unsettled.lock().union(&changed.tags).cloned().collect();
+        let services = self.mode().competitors(caches, &tags);
+        let unsettled: Unsettled = Arc::new(Mutex::new(services.iter().map(|it| contention::name_tag(it)).collect()));
+        *changed = Changed { tags: BTreeSet::new(), unsettled: unsettled.clone() };
+        drop(changed);
+        Some((self.observe_services(caches, services, now)?, unsettled))
     }
 
-    fn plan(snapshot: &Snapshot) -> Vec<Action> {
-        plan::plan(snapshot)
+    fn plan((snapshot, unsettled): &Self::Snapshot) -> Vec<Action> {
+        let actions = plan::plan(snapshot);
+        // `remember` is not called for an empty plan, and planning in `observe` would block the caches.
+        if actions.is_empty() {
+            unsettled.lock().clear();
+        }
+        actions
     }
 }
 
@@ -148,7 +164,7 @@ impl LoadBalancers {
             if tags.is_empty() {
                 return Vec::new();
             }
-            changed.lock().extend(tags);
+            changed.lock().tags.extend(tags);
             // One key for all Services: two plans at once could give the same address twice.
             vec![Key::new("", "")]
         }

@@ -47,7 +47,7 @@ const BY_HANDLE: &str = "handle";
 const BY_ATTACHED: &str = "attached";
 /// The index of pods that use claims, by their node.
 const CONSUMERS_BY_NODE: &str = "node of consumer";
-/// The index of VolumeAttachments by "volume/node", and of pods by "namespace/claim/node".
+/// The index of VolumeAttachments by "volume/node", and of scheduled pods by "namespace/claim/node".
 const BY_SITE: &str = "volume on node";
 
 /// The nodes that the next plan of each shared volume covers. A volume without an entry is planned on all its nodes.
@@ -124,7 +124,8 @@ impl Controller for Attachments {
             .index::<Node>(BY_ATTACHED, |node| listed_volumes(node).cloned().collect())
             .index::<Pod>(BY_SITE, |pod| {
                 let (namespace, node) = (&pod.meta().namespace, &spec(pod).node_name);
-                claims_of(pod).iter().map(|used| format!("{namespace}/{}/{node}", used.claim)).collect()
+                let claims = claims_of(pod).into_iter().filter(|_| is_scheduled(pod));
+                claims.map(|used| format!("{namespace}/{}/{node}", used.claim)).collect()
             })
             .index::<Pod>(CONSUMERS_BY_NODE, |pod| {
                 let is_consumer = is_scheduled(pod) && !claims_of(pod).is_empty();
@@ -199,8 +200,8 @@ impl Controller for Attachments {
         let unneeded = unneeded.clone();
         let nodes = names.into_iter().map(|name| (name.clone(), nodes.get("", &name))).collect();
         let snapshot = Snapshot { volume, is_attachable, pods, attachments, nodes, unneeded, now };
-        if let Some(source) = source.filter(|_| are_nodes_independent) {
-            pending.insert(key.name.clone(), plan::unsettled(&snapshot, source));
+        if are_nodes_independent {
+            pending.insert(key.name.clone(), plan::unsettled(&snapshot, &listed));
         }
         Some(snapshot)
     }

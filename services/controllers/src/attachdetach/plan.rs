@@ -91,12 +91,16 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
 }
 
 /// The nodes of a snapshot, except those where the volume is needed, attached and listed.
-pub fn unsettled(snapshot: &Snapshot, source: &CsiPersistentVolumeSource) -> BTreeSet<String> {
-    let is_attached =
-        |it: &VolumeAttachment| !is_deleting(it.meta()) && it.status.as_ref().is_some_and(|it| it.attached);
+pub fn unsettled(snapshot: &Snapshot, listed: &[Arc<Node>]) -> BTreeSet<String> {
+    let listed: BTreeSet<&str> = listed.iter().map(|node| node.meta().name.as_str()).collect();
+    let mut attached: BTreeMap<&str, bool> = BTreeMap::new();
+    for attachment in &snapshot.attachments {
+        let Some(spec) = &attachment.spec else { continue };
+        let is_attached = !is_deleting(attachment.meta()) && attachment.status.as_ref().is_some_and(|it| it.attached);
+        attached.entry(spec.node_name.as_str()).or_insert(is_attached);
+    }
     let is_settled = |name: &str| {
-        let site = site(snapshot, source, name);
-        site.is_listed && !site.pods.is_empty() && site.attachment.is_some_and(is_attached)
+        !snapshot.unneeded.contains_key(name) && attached.get(name) == Some(&true) && listed.contains(name)
     };
     snapshot.nodes.keys().filter(|name| !is_settled(name)).cloned().collect()
 }

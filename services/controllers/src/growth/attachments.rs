@@ -65,6 +65,10 @@ fn put_attachment(fake: &FakeApi, node: usize, is_attached: bool) {
 
 #[tokio::test]
 async fn shared_volumes_read_only_changed_nodes() {
+    fn bind(fake: &FakeApi, number: usize, node: &str) {
+        let name = format!("p{number}");
+        fake.edit("default", &name, |pod: &mut Pod| pod.spec.get_or_insert_default().node_name = node.into());
+    }
     fn populate(fake: &FakeApi, size: usize) {
         put_volume(fake, "ReadWriteMany");
         put_node(fake, 5000, false);
@@ -72,6 +76,8 @@ async fn shared_volumes_read_only_changed_nodes() {
             put_node(fake, node, true);
             put_pod(fake, node);
             put_attachment(fake, node, true);
+            put_pod(fake, 10_000 + node);
+            bind(fake, 10_000 + node, "");
         }
     }
     let changes = [
@@ -80,6 +86,7 @@ async fn shared_volumes_read_only_changed_nodes() {
             let name = attachment_name(5000);
             fake.edit("", &name, |it: &mut VolumeAttachment| it.status.get_or_insert_default().attached = true);
         }),
+        Change::new("one of many unscheduled pods is bound", |fake, _| bind(fake, 10_000, "n3")),
         Change::new("a pod is deleted", |fake, _| assert!(fake.remove::<Pod>("default", "p7"))),
     ];
     assert_constant(populate, &changes).await;

@@ -210,12 +210,12 @@ impl RaftNode {
             leader_tracking,
         ));
         // No other member can replace the only voter. A shutdown ends its leadership, and dropping the node closes
-        // `running`, so both end the wait.
-        let (metrics, running) = (raft.metrics(), ended.clone());
+        // `running`, so both end the wait. Consensus is blocked while it saves a vote, and would never see a shutdown.
+        let (metrics, running, is_saving_vote) = (raft.metrics(), ended.clone(), log.is_saving_vote());
         log.disk().allow_waiting_while(move || {
             let metrics = metrics.borrow_watched();
             let is_only_voter = metrics.membership_config.membership().voter_ids().eq([id]);
-            is_only_voter && metrics.state.is_leader() && running.has_changed().is_ok()
+            is_only_voter && metrics.state.is_leader() && running.has_changed().is_ok() && !*is_saving_vote.borrow()
         });
         Ok(Inner {
             id,

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use eventually::{TIMEOUT, eventually};
-use openraft::RaftSnapshotBuilder;
+use openraft::{RaftLogReader, RaftSnapshotBuilder, storage::RaftLogStorage};
 use prost::Message;
 use proto::forestay::raft::v1::Peer;
 use tokio::time::timeout;
@@ -75,6 +75,16 @@ async fn shutdown_ends_the_wait_and_keeps_acknowledged_writes() {
     let node = start(&data_dir).await;
     assert_eq!(node.applied_state().revision(), revision);
     node.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vote_ends_the_wait() {
+    let data_dir = MemoryDataDir::new();
+    let node = start(&data_dir).await;
+    let mut log = node.log().clone();
+    let vote = log.read_vote().await.unwrap().unwrap();
+    let save_vote = async { assert!(log.save_vote(&vote).await.is_err()) };
+    assert!(!write_on_full_disk(&node, &data_dir, save_vote).await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -893,3 +893,29 @@ async fn realistic_hollow_node_sends_the_watches_and_events_of_a_real_one() {
     assert!(hollow.api.watched_sets().iter().flat_map(|set| &set.target).any(|target| target.resource == "services"));
     hollow.stop().await;
 }
+
+#[tokio::test]
+async fn creating_a_missing_config_map_ends_the_back_off() {
+    let hollow = start_with(|options| options.backoff = BackoffPolicy::default()).await;
+    let names: Vec<String> = (0..10).map(|number| format!("map-{number}")).collect();
+    let mut web = pod("web", &["a"]);
+    for name in &names {
+        let reference = LocalObjectReference { name: name.clone() };
+        let source = ConfigMapEnvSource { local_object_reference: Some(reference), ..Default::default() };
+        let source = EnvFromSource { config_map_ref: Some(source), ..Default::default() };
+        web.spec.as_mut().unwrap().containers[0].env_from.push(source);
+    }
+    hollow.client.create(&web).await.unwrap();
+    let create_each = async {
+        for name in &names {
+            hollow.until_pod("web", name, |pod| format!("{:?}", pod.status).contains(name)).await;
+            let mut map = ConfigMap::default();
+            (map.meta_mut().namespace, map.meta_mut().name) = ("default".into(), name.clone());
+            hollow.api.put(&map);
+        }
+        hollow.until_ready("web").await;
+    };
+    // The ten back-offs would add up to 75 seconds.
+    tokio::time::timeout(Duration::from_secs(40), create_each).await.expect("the pod waited for its back-off");
+    hollow.stop().await;
+}

@@ -488,6 +488,15 @@ impl Worker {
         }
     }
 
+    /// Ends the back-off of actions that may have failed because a ConfigMap, a Secret or one of their keys was missing.
+    fn retry_after_config_change(&mut self) {
+        for failure in self.failures.values_mut() {
+            if matches!(failure.reason, FailureReason::Mount | FailureReason::Config) {
+                failure.count = 0;
+            }
+        }
+    }
+
     fn start(&mut self, action: Action) {
         let Some(target) = action.target() else { return };
         self.busy.insert(target.clone());
@@ -568,7 +577,10 @@ impl Worker {
             }
             Some(trigger) = self.triggers.recv() => match trigger {
                 Trigger::RuntimeChanged => self.needs_inspect = true,
-                Trigger::ConfigChanged => self.refresh_files(),
+                Trigger::ConfigChanged => {
+                    self.retry_after_config_change();
+                    self.refresh_files();
+                }
             },
             Some(update) = self.probe_updates.recv() => self.handle_probe_update(*update),
             // The tasks catch their panics. An error means that the process is ending.

@@ -15,6 +15,7 @@ use proto::{
     k8s::core::v1::Pod,
     mvccpb::{self, event::EventType},
 };
+use tokio::sync::OwnedSemaphorePermit;
 use tracing::warn;
 
 use crate::{Entry, keys};
@@ -154,10 +155,13 @@ impl Event {
 }
 
 /// All changes of one revision.
+#[derive(Default)]
 pub struct Revision {
     pub revision: u64,
     pub events: Vec<Event>,
     pub(super) size_bytes: usize,
+    /// Its part of the budget that lagging watchers share.
+    pub(super) reservation: OnceLock<OwnedSemaphorePermit>,
 }
 
 impl Revision {
@@ -168,7 +172,7 @@ impl Revision {
             |event: &mvccpb::Event| event.kv.as_ref().map_or(0, |pair| u64::try_from(pair.mod_revision).unwrap_or(0));
         let mut events = response.events.into_iter().peekable();
         std::iter::from_fn(move || {
-            let mut read = Self { revision: revision_of(events.peek()?), events: Vec::new(), size_bytes: 64 };
+            let mut read = Self { revision: revision_of(events.peek()?), size_bytes: 64, ..Self::default() };
             while let Some(event) = events.next_if(|event| revision_of(event) == read.revision) {
                 if let Some(event) = Event::read(event, resource_lookup) {
                     read.size_bytes += event.size_bytes();

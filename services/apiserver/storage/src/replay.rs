@@ -156,7 +156,7 @@ mod tests {
             return stream::iter([Err(Status::out_of_range("compacted"))]).boxed();
         }
         let response =
-            |revision| Ok(vec![Arc::new(Revision { revision, events: Vec::new(), size_bytes: SEGMENT_BYTES / 49 })]);
+            |revision| Ok(vec![Arc::new(Revision { revision, size_bytes: SEGMENT_BYTES / 49, ..Revision::default() })]);
         stream::iter((after + 1..).filter(|revision| revision % 2 == 0).map(response)).boxed()
     }
 

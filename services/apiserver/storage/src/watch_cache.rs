@@ -327,7 +327,7 @@ mod tests {
     fn compaction_frees_old_revisions_but_for_the_newest() {
         let cache = WatchCache::new(Arc::new(MemoryStore::new()), Arc::new(|_, _| None));
         for revision in 1..=10 {
-            cache.push(Arc::new(Revision { revision, events: Vec::new(), size_bytes: BYTES_KEPT / 2 }));
+            cache.push(Arc::new(Revision { revision, size_bytes: BYTES_KEPT / 2, ..Revision::default() }));
         }
         for (compacted, floor) in [(3, 3), (10, 8)] {
             cache.compact(compacted);

@@ -15,7 +15,7 @@ use std::{
 use apiserver_request::CUSTOM_ARM;
 use parking_lot::Mutex;
 use proto::codec::ResourceInfo;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use crate::{Event, Revision};
 
@@ -32,7 +32,30 @@ pub struct Interest {
 
 /// So much is kept for a watcher that is late. Otherwise thousands of kubelets that the watch cache has passed would each replay
 /// all writes, to find the few of their pods.
-const KEPT_BYTES_MAX: usize = 256 << 10;
+const OWN_BYTES_MAX: usize = 256 << 10;
+/// The limit for one watcher while the [`SharedBudget`] has room.
+const KEPT_BYTES_MAX: usize = 16 << 20;
+const SHARED_BYTES_MAX: usize = 96 << 20;
+
+/// Limits the revisions kept beyond [`OWN_BYTES_MAX`]. A revision counts once, however many watchers keep it.
+struct SharedBudget(Arc<Semaphore>);
+
+impl Default for SharedBudget {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(SHARED_BYTES_MAX)))
+    }
+}
+
+impl SharedBudget {
+    /// Reserves the revision's size until it is dropped. Returns false if there is no room.
+    fn reserve(&self, revision: &Revision) -> bool {
+        if revision.reservation.get().is_some() {
+            return true;
+        }
+        let Ok(bytes) = u32::try_from(revision.size_bytes) else { return false };
+        self.0.clone().try_acquire_many_owned(bytes).is_ok_and(|permit| revision.reservation.set(permit).is_ok())
+    }
+}
 
 /// A watcher that keeps up is marked without an allocation.
 const SPARE_MARKS: usize = 8;
@@ -52,14 +75,15 @@ impl Marks {
         self.kept.is_empty() && self.range.is_none()
     }
 
-    fn add(&mut self, revision: &Arc<Revision>) {
+    fn add(&mut self, revision: &Arc<Revision>, budget: &SharedBudget) {
         if self.kept.back().is_some_and(|last| Arc::ptr_eq(last, revision)) {
             return;
         }
-        if self.range.is_some() || self.kept_bytes + revision.size_bytes > KEPT_BYTES_MAX {
+        let bytes = self.kept_bytes + revision.size_bytes;
+        if self.range.is_some() || bytes > KEPT_BYTES_MAX || (bytes > OWN_BYTES_MAX && !budget.reserve(revision)) {
             return self.extend_range(revision.revision, revision.revision);
         }
-        self.kept_bytes += revision.size_bytes;
+        self.kept_bytes = bytes;
         self.kept.push_back(revision.clone());
     }
 
@@ -110,6 +134,7 @@ pub struct WatchIndex {
     head: AtomicU64,
     watchers: AtomicUsize,
     wake_ups: AtomicU64,
+    budget: SharedBudget,
 }
 
 /// A watcher's place in the index. Dropping it removes the watcher.
@@ -143,7 +168,9 @@ impl WatchIndex {
         let mut wake_ups = 0;
         for event in &revision.events {
             if let Some(watchers) = resources.get(&resource_key(event.resource)) {
-                watchers.concerned(event, |unread| wake_ups += u64::from(unread.mark(|marks| marks.add(revision))));
+                watchers.concerned(event, |unread| {
+                    wake_ups += u64::from(unread.mark(|marks| marks.add(revision, &self.budget)));
+                });
             }
         }
         self.head.store(revision.revision, Ordering::Release);
@@ -276,5 +303,34 @@ impl Drop for Subscription {
             }
         }
         self.index.watchers.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Watchers that have not read the same 20 revisions of 1 MiB.
+    fn lagging(count: usize, budget: &SharedBudget) -> Vec<Marks> {
+        let mut watchers: Vec<_> = (0..count).map(|_| Marks::default()).collect();
+        for revision in 1..=20 {
+            let revision = Arc::new(Revision { revision, size_bytes: 1 << 20, ..Revision::default() });
+            for marks in &mut watchers {
+                marks.add(&revision, budget);
+            }
+        }
+        watchers
+    }
+
+    #[test]
+    fn lagging_watchers_share_a_bounded_budget() {
+        let budget = SharedBudget::default();
+        let groups = [(); 6].map(|()| lagging(50, &budget));
+        for marks in groups.iter().flatten() {
+            assert_eq!((marks.kept.len(), marks.range), (16, Some((17, 20))));
+        }
+        assert_eq!(lagging(1, &budget)[0].range, Some((1, 20)));
+        drop(groups);
+        assert_eq!(budget.0.available_permits(), SHARED_BYTES_MAX);
     }
 }

@@ -174,12 +174,12 @@ async fn read_late(map_bytes: usize, is_history_compacted: bool) {
 /// With thousands of late kubelets, the replays took all of the server's time, and none caught up.
 #[tokio::test]
 async fn a_late_watcher_gets_its_few_changes_without_the_stores_history() {
-    read_late(0, true).await;
+    read_late(10 << 10, true).await;
 }
 
 #[tokio::test]
 async fn a_late_watcher_gets_more_changes_than_are_kept_for_it_in_order() {
-    read_late(10 << 10, false).await;
+    read_late(180 << 10, false).await;
 }
 
 /// This happens after the store was restored from a backup.

@@ -100,6 +100,7 @@ pub async fn create_lease(rest: &Rest, node: &str, seconds: u16) -> Lease {
     rest.get("kube-node-lease", node).await.unwrap()
 }
 
+#[cfg(test)]
 pub async fn renew(rest: &Rest, lease: &mut Lease) {
     lease.spec.get_or_insert_default().renew_time = Some(SystemTime::now().into());
     *lease = rest.update(lease, "").await.expect("nobody else writes the lease");

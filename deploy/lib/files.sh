@@ -53,6 +53,7 @@ remove_files() {
     done
     for name in "${units[@]}"; do rm -f "$folder/$name.service"; done
     rm -rf "$prefix"/{share,libexec}/forestay
+    rmdir "$prefix/libexec" 2>/dev/null || true
     # Where earlier builds had the programs.
     rm -rf "$prefix/lib/forestay"
 }

@@ -63,7 +63,12 @@ pub fn remembered_runtime(root_dir: &Path) -> Option<(RuntimeKind, Option<PathBu
 
 /// Whether Docker is installed, though it may not run.
 pub fn has_docker(socket: &Path) -> bool {
-    socket.exists() || builtin::find_program("dockerd").is_some()
+    builtin::find_program("dockerd").is_some() || is_in_use(socket)
+}
+
+/// Uninstalling Docker leaves its socket behind until the next boot.
+fn is_in_use(socket: &Path) -> bool {
+    socket.exists() && !preflight::facts::has_no_listener(socket)
 }
 
 impl fmt::Display for Setup {
@@ -158,4 +163,22 @@ pub fn root_cgroups(options: &Options) -> [String; 2] {
 
 pub fn has_running_pods(options: &Options) -> bool {
     root_cgroups(options).iter().any(|cgroup| cgroup::has_processes(cgroup))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::is_in_use;
+
+    #[test]
+    fn a_socket_without_a_listener_does_not_indicate_docker() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("docker.sock");
+        assert!(!is_in_use(&socket));
+        let listener = UnixListener::bind(&socket).unwrap();
+        assert!(is_in_use(&socket));
+        drop(listener);
+        assert!(socket.exists() && !is_in_use(&socket));
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! A single member first refuses puts, then all writes, and keeps serving reads; it accepts writes again once space is
 //! free. Writes that it accepted before the disk filled up wait for space. One of several members cannot refuse
-//! committed entries: it stops cleanly while there is still space, and the others go on.
+//! committed entries: it stops cleanly while there is still space, and the others continue.
 
 use std::{
     io,

@@ -16,7 +16,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
                 false => lost_at(cluster, name).map(|lost| format!("may be blocking {lost}")),
             };
             let remedy = format!(
-                "run `{}` on that machine to list the rules; allow traffic to and from the --pod-cidr range, and open the ports listed in docs/operate/high-availability.md",
+                "run `{}` on that machine to list the rules; allow traffic to and from the --pod-cidr range, and open the ports listed in docs/start/requirements.md",
                 firewall.list_command
             );
             problems.extend(

@@ -438,8 +438,8 @@ mod many_machines {
         .await;
     }
 
-    /// Runs all commands of docs/operate/high-availability.md in order. Processes are started directly instead of by
-    /// `deploy/install` and systemd.
+    /// Follows docs/operate/high-availability.md, then recovers masters as in docs/operate/disaster-recovery.md. Processes
+    /// are started directly instead of by `deploy/install` and systemd.
     #[test]
     fn the_commands_of_three_masters_md_work() {
         in_testbed(async |testbed| {

@@ -7,6 +7,7 @@
 //! attached and detached at the same time, nor attached twice. PersistentVolumes with the same driver and handle are one
 //! volume, whose key is the first of their names.
 
+mod pending;
 mod plan;
 
 use std::{
@@ -14,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-use api_client::{Cache, Reflector};
+use api_client::{Error, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::{
@@ -33,8 +34,9 @@ use proto::{
 use crate::{
     node::{self, ready_status},
     podgc::is_out_of_service,
-    volumes::{BY_CLAIM, claim_ref, map_pods},
+    volumes::{BY_USAGE, Usage, claim_ref, first_pods, map_pods},
 };
+use pending::PendingNodes;
 pub use plan::{Snapshot, plan};
 
 /// The index of VolumeAttachments by their PersistentVolume.
@@ -47,37 +49,15 @@ const BY_HANDLE: &str = "handle";
 const BY_ATTACHED: &str = "attached";
 /// The index of pods that use claims, by their node.
 const CONSUMERS_BY_NODE: &str = "node of consumer";
-/// The index of VolumeAttachments by "volume/node", and of scheduled pods by "namespace/claim/node".
+/// The index of VolumeAttachments by "volume/node", and of scheduled, non-terminal pods by "namespace/claim/node".
 const BY_SITE: &str = "volume on node";
 
-/// The nodes that the next plan of each shared volume covers. A volume without an entry is planned on all its nodes.
-#[derive(Clone, Default)]
-struct PendingNodes(Arc<Mutex<HashMap<String, BTreeSet<String>>>>);
-
-impl PendingNodes {
-    /// Marks one node of these volumes, and returns their keys.
-    fn mark(&self, volumes: Vec<Key>, node: &str) -> Vec<Key> {
-        for volume in &volumes {
-            if let Some(nodes) = self.0.lock().get_mut(&volume.name) {
-                nodes.insert(node.to_owned());
-            }
-        }
-        volumes
-    }
-
-    /// Marks all nodes of these volumes, and returns their keys.
-    fn mark_all(&self, volumes: Vec<Key>) -> Vec<Key> {
-        for volume in &volumes {
-            self.0.lock().remove(&volume.name);
-        }
-        volumes
-    }
-}
+type TimesByNode = Arc<BTreeMap<String, Timestamp>>;
 
 #[derive(Clone, Default)]
 pub struct Attachments {
     /// Since when attachments are not needed, by volume and node.
-    unneeded: Arc<Mutex<HashMap<String, BTreeMap<String, Timestamp>>>>,
+    unneeded: Arc<Mutex<HashMap<String, TimesByNode>>>,
     pending: PendingNodes,
 }
 
@@ -124,7 +104,7 @@ impl Controller for Attachments {
             .index::<Node>(BY_ATTACHED, |node| listed_volumes(node).cloned().collect())
             .index::<Pod>(BY_SITE, |pod| {
                 let (namespace, node) = (&pod.meta().namespace, &spec(pod).node_name);
-                let claims = claims_of(pod).into_iter().filter(|_| is_scheduled(pod));
+                let claims = claims_of(pod).into_iter().filter(|_| is_scheduled(pod) && !is_terminal(pod));
                 claims.map(|used| format!("{namespace}/{}/{node}", used.claim)).collect()
             })
             .index::<Pod>(CONSUMERS_BY_NODE, |pod| {
@@ -155,12 +135,12 @@ impl Controller for Attachments {
         let source = alike.first().and_then(|volume| csi::source(volume));
         let driver = source.and_then(|source| caches.cache::<CsiDriver>().get("", &source.driver));
         let is_attachable = source.is_some() && csi::is_attached_first(driver.as_deref());
-        let are_nodes_independent = is_attachable && matches!(&alike[..], [volume] if plan::is_shared(volume));
+        let are_nodes_independent = is_attachable && alike.iter().all(|volume| plan::is_shared(volume));
         // Locked until the entry is back, so that no mark is lost.
         let mut pending = self.pending.0.lock();
-        let only = pending.remove(&key.name).filter(|_| are_nodes_independent);
-        let cache = caches.cache::<VolumeAttachment>();
-        let attachments = volumes.iter().flat_map(|name| on_nodes(&cache, BY_VOLUME, name, only.as_ref()));
+        let mut entry = pending.remove(&key.name).filter(|_| are_nodes_independent);
+        let only = entry.as_mut().map(|entry| entry.take_due(now));
+        let attachments = volumes.iter().flat_map(|name| attachments_of(caches, name, only.as_ref()));
         let attachments: Vec<_> = attachments.filter(|attachment| is_own(attachment)).collect();
         if volumes[0] != key.name || alike.is_empty() && attachments.is_empty() {
             self.unneeded.lock().remove(&key.name);
@@ -169,7 +149,7 @@ impl Controller for Attachments {
         let (mut volume, mut pods) = (alike.first().cloned(), Vec::new());
         for candidate in alike.iter().filter(|_| is_attachable) {
             // An attachment keeps the PersistentVolume that it names from being deleted: it names one that is needed.
-            let consumers = consumers(caches, candidate, only.as_ref());
+            let consumers = consumers(caches, candidate, only.as_ref(), 1);
             if pods.is_empty() && !consumers.is_empty() {
                 volume = Some(candidate.clone());
             }
@@ -192,22 +172,41 @@ impl Controller for Attachments {
             .collect();
         let needed: BTreeSet<&str> = pods.iter().map(|pod| spec(pod).node_name.as_str()).collect();
         let mut all = self.unneeded.lock();
-        let unneeded = all.entry(key.name.clone()).or_default();
-        unneeded.retain(|node, _| names.contains(node) && !needed.contains(node.as_str()));
+        let times = all.entry(key.name.clone()).or_default();
+        let unneeded = Arc::make_mut(times);
+        for node in only.unwrap_or_else(|| unneeded.keys().cloned().collect()) {
+            if !names.contains(&node) || needed.contains(node.as_str()) {
+                unneeded.remove(&node);
+            }
+        }
         for name in names.iter().filter(|name| !needed.contains(name.as_str())) {
             unneeded.entry(name.clone()).or_insert(now);
         }
-        let unneeded = unneeded.clone();
+        let unneeded = Arc::clone(times);
         let nodes = names.into_iter().map(|name| (name.clone(), nodes.get("", &name))).collect();
-        let snapshot = Snapshot { volume, is_attachable, pods, attachments, nodes, unneeded, now };
+        let mut snapshot = Snapshot { volume, is_attachable, pods, attachments, nodes, unneeded, wake_at: None, now };
         if are_nodes_independent {
-            pending.insert(key.name.clone(), plan::unsettled(&snapshot, &listed));
+            let mut entry = entry.unwrap_or_default();
+            for (node, action) in plan::by_node(&snapshot) {
+                entry.record(node, &action);
+            }
+            // One pod shows that a node needs the volume, but events go to all of them.
+            snapshot.pods.retain(|pod| !entry.reporting.contains(&spec(pod).node_name));
+            snapshot.pods.extend(alike.iter().flat_map(|it| consumers(caches, it, Some(&entry.reporting), usize::MAX)));
+            snapshot.wake_at = entry.next_deadline();
+            pending.insert(key.name.clone(), entry);
         }
         Some(snapshot)
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
         plan(snapshot)
+    }
+
+    fn executed(&self, key: &Key, result: Result<(), &Error>) {
+        if let (Ok(()), Some(pending)) = (result, self.pending.0.lock().get_mut(&key.name)) {
+            pending.reporting.clear();
+        }
     }
 }
 
@@ -216,16 +215,12 @@ fn keys(caches: &Reflector, volumes: impl IntoIterator<Item = String>) -> Vec<Ke
     volumes.into_iter().filter(|name| !name.is_empty()).map(key).collect()
 }
 
-/// The objects with `value` in an index; with `only`, just those on these nodes.
-fn on_nodes<E: api_client::Entry>(
-    cache: &Cache<E>,
-    index: &str,
-    value: &str,
-    only: Option<&BTreeSet<String>>,
-) -> Vec<Arc<E>> {
+/// The attachments of a volume; with `only`, just those on these nodes.
+fn attachments_of(caches: &Reflector, volume: &str, only: Option<&BTreeSet<String>>) -> Vec<Arc<VolumeAttachment>> {
+    let cache = caches.cache::<VolumeAttachment>();
     match only {
-        Some(nodes) => nodes.iter().flat_map(|node| cache.by_index(BY_SITE, &format!("{value}/{node}"))).collect(),
-        None => cache.by_index(index, value),
+        Some(nodes) => nodes.iter().flat_map(|node| cache.by_index(BY_SITE, &format!("{volume}/{node}"))).collect(),
+        None => cache.by_index(BY_VOLUME, volume),
     }
 }
 
@@ -269,8 +264,13 @@ fn volumes_of(caches: &Reflector, pod: &Pod) -> Vec<String> {
     bound.collect()
 }
 
-/// The pods on nodes that need a volume.
-fn consumers(caches: &Reflector, volume: &PersistentVolume, only: Option<&BTreeSet<String>>) -> Vec<Arc<Pod>> {
+/// The pods on nodes that need a volume; with `only`, just the first `limit` on each of these nodes.
+fn consumers(
+    caches: &Reflector,
+    volume: &PersistentVolume,
+    only: Option<&BTreeSet<String>>,
+    limit: usize,
+) -> Vec<Arc<Pod>> {
     let Some(reference) = claim_ref(volume) else { return Vec::new() };
     let claim = caches.cache::<PersistentVolumeClaim>().get(&reference.namespace, &reference.name);
     let is_bound = claim.is_some_and(|claim| {
@@ -280,10 +280,9 @@ fn consumers(caches: &Reflector, volume: &PersistentVolume, only: Option<&BTreeS
     if !is_bound {
         return Vec::new();
     }
-    let claim = format!("{}/{}", reference.namespace, reference.name);
-    let mut pods = on_nodes(&caches.cache::<Pod>(), BY_CLAIM, &claim, only);
-    pods.retain(|pod| is_scheduled(pod) && !is_terminal(pod));
-    pods
+    let (pods, namespace, claim) = (caches.cache::<Pod>(), &reference.namespace, &reference.name);
+    let Some(nodes) = only else { return pods.by_index(BY_USAGE, &Usage::Active.of(namespace, claim)) };
+    nodes.iter().flat_map(|node| first_pods(&pods, BY_SITE, &format!("{namespace}/{claim}/{node}"), limit)).collect()
 }
 
 /// Whether two states of a node are alike for its volumes. Nodes report often and change rarely.

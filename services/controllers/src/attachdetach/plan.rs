@@ -1,9 +1,6 @@
 //! Plans the next steps for the attachments of one volume. Pure.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
@@ -33,7 +30,8 @@ const ANSWER_MAX: SignedDuration = SignedDuration::from_mins(2);
 /// Access modes with which several nodes can have a volume.
 const SHARED: &[&str] = &["ReadWriteMany", "ReadOnlyMany"];
 
-/// For a shared volume, it may omit the nodes that need no action, with their pods and attachments.
+/// For a shared volume, it may omit the nodes that need no action, with their pods and attachments. One pod may
+/// stand for all pods of a node, unless they get events.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     /// None once it is deleted.
@@ -46,7 +44,9 @@ pub struct Snapshot {
     /// The nodes that have the volume, or such a pod; None for those that no longer exist.
     pub nodes: BTreeMap<String, Option<Arc<Node>>>,
     /// Since when no pod on a node needs the volume.
-    pub unneeded: BTreeMap<String, Timestamp>,
+    pub unneeded: Arc<BTreeMap<String, Timestamp>>,
+    /// The next deadline, including those of omitted nodes.
+    pub wake_at: Option<Timestamp>,
     pub now: Timestamp,
 }
 
@@ -63,15 +63,29 @@ struct Site<'a> {
 }
 
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
-    let source = snapshot.volume.as_deref().and_then(|volume| Some((volume, csi::source(volume)?)));
-    let Some((volume, source)) = source else {
+    if snapshot.volume.as_deref().and_then(csi::source).is_none() {
         let left = snapshot.attachments.iter().filter(|attachment| !is_deleting(attachment.meta()));
         return left.map(|attachment| Action::delete(&**attachment)).collect();
-    };
-    let mut actions = Vec::new();
+    }
+    let (mut actions, mut deadlines) = (Vec::new(), Vec::new());
+    for (_, action) in by_node(snapshot) {
+        match action {
+            Action::WakeAt(time) => deadlines.push(time),
+            action => actions.push(action),
+        }
+    }
+    actions.extend(deadlines.into_iter().chain(snapshot.wake_at).min().map(Action::WakeAt));
+    actions
+}
+
+/// The actions for an existing volume, each with its node.
+pub fn by_node(snapshot: &Snapshot) -> Vec<(&str, Action)> {
+    let source = snapshot.volume.as_deref().and_then(|volume| Some((volume, csi::source(volume)?)));
+    let Some((volume, source)) = source else { return Vec::new() };
+    let mut planned = Vec::new();
     let mut is_taken = !is_shared(volume) && !snapshot.attachments.is_empty();
-    for name in snapshot.nodes.keys() {
-        let site = site(snapshot, source, name);
+    for (name, site) in sites(snapshot, source) {
+        let mut actions: Vec<Action> = Vec::new();
         match site.attachment {
             None if site.is_listed => actions.extend(list(&site, source, false)),
             None if site.pods.is_empty() || site.node.is_none() => {}
@@ -86,36 +100,37 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
             Some(attachment) if site.pods.is_empty() => actions.extend(detach(snapshot, source, &site, attachment)),
             Some(attachment) => actions.extend(report(volume, source, &site, attachment, snapshot.now)),
         }
+        planned.extend(actions.into_iter().map(|action| (name, action)));
     }
-    actions
+    planned
 }
 
-/// The nodes of a snapshot, except those where the volume is needed, attached and listed.
-pub fn unsettled(snapshot: &Snapshot, listed: &[Arc<Node>]) -> BTreeSet<String> {
-    let listed: BTreeSet<&str> = listed.iter().map(|node| node.meta().name.as_str()).collect();
-    let mut attached: BTreeMap<&str, bool> = BTreeMap::new();
+fn sites<'a>(snapshot: &'a Snapshot, source: &CsiPersistentVolumeSource) -> BTreeMap<&'a str, Site<'a>> {
+    let mut sites: BTreeMap<&str, Site> =
+        snapshot.nodes.keys().map(|name| (name.as_str(), empty_site(snapshot, source, name))).collect();
     for attachment in &snapshot.attachments {
         let Some(spec) = &attachment.spec else { continue };
-        let is_attached = !is_deleting(attachment.meta()) && attachment.status.as_ref().is_some_and(|it| it.attached);
-        attached.entry(spec.node_name.as_str()).or_insert(is_attached);
+        sites
+            .entry(spec.node_name.as_str())
+            .and_modify(|site| site.attachment = site.attachment.or(Some(&**attachment)));
     }
-    let is_settled = |name: &str| {
-        !snapshot.unneeded.contains_key(name) && attached.get(name) == Some(&true) && listed.contains(name)
-    };
-    snapshot.nodes.keys().filter(|name| !is_settled(name)).cloned().collect()
+    for pod in &snapshot.pods {
+        if let Some(site) = sites.get_mut(spec(pod).node_name.as_str()) {
+            site.pods.push(pod);
+        }
+    }
+    sites
 }
 
-fn site<'a>(snapshot: &'a Snapshot, source: &CsiPersistentVolumeSource, name: &'a str) -> Site<'a> {
+fn empty_site<'a>(snapshot: &'a Snapshot, source: &CsiPersistentVolumeSource, name: &'a str) -> Site<'a> {
     let unique_name = unique_name(&source.driver, &source.volume_handle);
     let node = snapshot.nodes.get(name).and_then(Option::as_deref);
     let status = node.and_then(|node| node.status.as_ref());
-    let is_here =
-        |attachment: &&Arc<VolumeAttachment>| attachment.spec.as_ref().is_some_and(|spec| spec.node_name == name);
     Site {
         name,
         node,
-        attachment: snapshot.attachments.iter().find(is_here).map(|attachment| &**attachment),
-        pods: snapshot.pods.iter().filter(|pod| spec(pod).node_name == name).collect(),
+        attachment: None,
+        pods: Vec::new(),
         is_listed: status.is_some_and(|status| status.volumes_attached.iter().any(|known| known.name == unique_name)),
         // A machine whose Node was deleted may still run.
         is_in_use: node.is_none() || status.is_some_and(|status| status.volumes_in_use.contains(&unique_name)),

@@ -1,6 +1,6 @@
 //! Plans for a volume's attachments, as transcripts.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use expect_test::{Expect, expect};
 use jiff::SignedDuration;
@@ -67,7 +67,8 @@ fn snapshot(disk: PersistentVolume, pods: &[&str], attached: Vec<VolumeAttachmen
         pods: pods.map(|(name, node)| Arc::new(running(pod(name, &[]), node, "10.0.0.1"))).collect(),
         attachments: attached.into_iter().map(Arc::new).collect(),
         nodes: nodes.into_iter().map(|node| (node.meta().name.clone(), Some(Arc::new(node)))).collect(),
-        unneeded: BTreeMap::new(),
+        unneeded: Arc::default(),
+        wake_at: None,
         now: now(),
     }
 }
@@ -183,7 +184,7 @@ fn a_new_attachment_has_time_to_be_mounted_although_its_driver_needs_none() {
 fn a_lost_node_loses_its_volumes_after_a_time_or_on_request() {
     let lost = |node: Node, minutes: i64| {
         let mut snapshot = snapshot(disk("ReadWriteOnce"), &[], vec![attachment("n1", true)], vec![node]);
-        snapshot.unneeded.insert("n1".into(), now() - SignedDuration::from_mins(minutes));
+        Arc::make_mut(&mut snapshot.unneeded).insert("n1".into(), now() - SignedDuration::from_mins(minutes));
         snapshot
     };
     check(

@@ -16,7 +16,7 @@ use super::{Change, assert_constant, ready_node};
 use crate::{
     attachdetach::Attachments,
     random_changes::Random,
-    testing::{labels, named, now, pod, running},
+    testing::{ago, labels, named, now, pod, running},
 };
 
 const DRIVER: &str = "files.example.com";
@@ -42,7 +42,12 @@ fn put_node(fake: &FakeApi, number: usize, is_listed: bool) {
 }
 
 fn put_pod(fake: &FakeApi, node: usize) {
-    let mut pod = running(pod(&format!("p{node}"), &[]), &format!("n{node}"), "10.0.0.1");
+    put_consumer(fake, &format!("p{node}"), &format!("n{node}"));
+}
+
+/// Stores a pod that uses the claim "data".
+pub fn put_consumer(fake: &FakeApi, name: &str, node: &str) {
+    let mut pod = running(pod(name, &[]), node, "10.0.0.1");
     let mut data = Volume::default();
     data.volume_source.get_or_insert_default().persistent_volume_claim.get_or_insert_default().claim_name =
         "data".into();
@@ -56,6 +61,8 @@ fn attachment_name(node: usize) -> String {
 
 fn put_attachment(fake: &FakeApi, node: usize, is_attached: bool) {
     let mut attachment: VolumeAttachment = named(&attachment_name(node));
+    // On even nodes, the attacher has not timed out yet.
+    attachment.meta_mut().creation_timestamp = Some(ago([0, 3600][node % 2]));
     let spec = attachment.spec.get_or_insert_default();
     spec.node_name = format!("n{node}");
     spec.source.get_or_insert_default().persistent_volume_name = Some("disk".into());
@@ -93,6 +100,32 @@ async fn shared_volumes_read_only_changed_nodes() {
 }
 
 #[tokio::test]
+async fn shared_volumes_skip_waiting_nodes_and_other_pods() {
+    fn populate(fake: &FakeApi, size: usize) {
+        put_volume(fake, "ReadWriteMany");
+        let mut spec = fake.get::<PersistentVolume>("", "disk").unwrap().spec;
+        spec.get_or_insert_default().claim_ref = None;
+        fake.put(&PersistentVolume { spec, ..named("same-handle") });
+        for node in 0..size {
+            put_node(fake, node, node == 0);
+            put_pod(fake, node);
+            put_attachment(fake, node, node == 0);
+            put_consumer(fake, &format!("a{node}"), "n0");
+        }
+    }
+    let changes = [
+        Change::new("a pod starts beside many", |fake, _| put_consumer(fake, "new", "n0")),
+        Change::new("the first pod of the node finishes", |fake, _| {
+            fake.edit("default", "a0", |pod: &mut Pod| pod.status.get_or_insert_default().phase = "Succeeded".into());
+        }),
+        Change::new("the volume stays attached", |fake, _| {
+            assert!(fake.get::<VolumeAttachment>("", &attachment_name(0)).unwrap().status.unwrap().attached);
+        }),
+    ];
+    assert_constant(populate, &changes).await;
+}
+
+#[tokio::test]
 async fn plans_equal_a_recount() {
     let (client, fake) = FakeApi::start().await;
     put_volume(&fake, "ReadWriteMany");
@@ -103,13 +136,19 @@ async fn plans_equal_a_recount() {
     let mut random = Random::seeded();
     for step in 0..600 {
         let node = random.below(3);
-        match random.below(25) {
+        match random.below(29) {
             0 => put_volume(&fake, random.pick(&["ReadWriteMany", "ReadOnlyMany", "ReadWriteOnce"])),
             1 => _ = fake.remove::<Node>("", &format!("n{node}")),
             2..5 => _ = fake.remove::<Pod>("default", &format!("p{node}")),
             5..7 => _ = fake.remove::<VolumeAttachment>("", &attachment_name(node)),
             7..13 => put_node(&fake, node, random.below(4) > 0),
             13..19 => put_attachment(&fake, node, random.below(4) > 0),
+            19 => put_consumer(&fake, "other", &format!("n{node}")),
+            20..23 => {
+                _ = fake.try_edit("default", "other", |pod: &mut Pod| {
+                    pod.status.get_or_insert_default().phase = "Failed".into()
+                })
+            }
             _ => put_pod(&fake, node),
         }
         caches.reached(fake.revision()).await;
@@ -119,6 +158,17 @@ async fn plans_equal_a_recount() {
         assert_eq!(incremental.unneeded, complete.unneeded, "step {step}");
         assert_eq!(Attachments::plan(&incremental), Attachments::plan(&complete), "step {step}");
     }
+    // A node that has not changed is planned again at its deadline.
+    put_volume(&fake, "ReadWriteMany");
+    put_node(&fake, 4, false);
+    put_pod(&fake, 4);
+    put_attachment(&fake, 4, false);
+    caches.reached(fake.revision()).await;
+    let is_planned = [0, 1, 2].map(|minutes| {
+        let time = now() + jiff::SignedDuration::from_mins(minutes);
+        controller.observe(&caches, &Key::new("", "disk"), time).unwrap().nodes.contains_key("n4")
+    });
+    assert_eq!(is_planned, [true, false, true]);
     shutdown.trigger();
     tasks.join(std::time::Duration::from_secs(10)).await;
 }

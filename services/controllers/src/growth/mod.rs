@@ -3,6 +3,7 @@
 //! All controllers run, but only one key is reconciled at a time and delayed keys never become due, so the counts are exact.
 
 mod attachments;
+mod claims;
 mod evictions;
 mod load_balancers;
 mod selectors;

@@ -25,6 +25,9 @@ use proto::{
 
 use super::provisioner::{CandidateNode, provision};
 
+/// An event names at most this many of the pods that a claim waits for.
+pub const LISTED_PODS_MAX: usize = 10;
+
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub claim: Arc<PersistentVolumeClaim>,
@@ -37,7 +40,7 @@ pub struct Snapshot {
     pub default_class: Option<Arc<StorageClass>>,
     /// The nodes on which a volume for it may be made.
     pub sites: Vec<CandidateNode>,
-    /// The pods that use it, while it is unbound or terminating.
+    /// If it is terminating, enough of its pods to tell whether it is in use. If it is unbound, the first waiting ones.
     pub pods: Vec<Arc<Pod>>,
     pub now: Timestamp,
 }
@@ -146,7 +149,11 @@ fn find_volume(snapshot: &Snapshot) -> Vec<Action> {
 /// What a claim waits for whose class waits for its first consumer.
 fn consumers(pods: &[Arc<Pod>]) -> (&'static str, String) {
     let waiting = pods.iter().filter(|pod| !objects::pod::is_scheduled(pod) && !objects::pod::is_terminal(pod));
-    let names: Vec<&str> = waiting.map(|pod| pod.meta().name.as_str()).collect();
+    let mut names: Vec<&str> = waiting.map(|pod| pod.meta().name.as_str()).collect();
+    if names.len() > LISTED_PODS_MAX {
+        names.truncate(LISTED_PODS_MAX);
+        names.push("...");
+    }
     match names.as_slice() {
         [] => ("WaitForFirstConsumer", "waiting for first consumer to be created before binding".to_owned()),
         [pod] => ("WaitForPodScheduled", format!("waiting for pod {pod} to be scheduled")),

@@ -6,8 +6,8 @@ use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::volume::{
-    BIND_COMPLETED, SELECTED_NODE, claim_class, claims_of, default_class, has_class, is_claimed, local, volume_class,
-    waits_for_consumer,
+    BIND_COMPLETED, SELECTED_NODE, claim_class, claims_of, default_class, fits, has_class, is_claimed, local,
+    volume_class, waits_for_consumer,
 };
 use proto::{
     Kind,
@@ -18,9 +18,9 @@ use proto::{
 };
 
 use super::{
-    BY_CLAIM, BY_NODE,
-    binder::{Snapshot, plan},
-    claim_ref, index_volumes, map_pods,
+    BY_CLAIM, BY_NODE, BY_USAGE, Usage,
+    binder::{LISTED_PODS_MAX, Snapshot, plan},
+    claim_ref, first_pods, index_volumes, map_pods,
     provisioner::CandidateNode,
 };
 
@@ -30,6 +30,8 @@ const UNBOUND: &str = "unbound";
 const SELECTED: &str = "selected";
 /// The index of claims by the volume that they name.
 const NAMED: &str = "named";
+/// The index of unbound claims that name no volume, by their class.
+const UNNAMED: &str = "unnamed";
 
 pub struct Claims;
 
@@ -49,14 +51,16 @@ impl Controller for Claims {
             .index::<PersistentVolumeClaim>(NAMED, |claim| {
                 claim.spec.iter().map(|spec| spec.volume_name.clone()).filter(|name| !name.is_empty()).collect()
             })
+            .index::<PersistentVolumeClaim>(UNNAMED, |claim| {
+                let is_unnamed = claim.spec.as_ref().is_none_or(|spec| spec.volume_name.is_empty());
+                (is_unnamed && is_unbound(claim)).then(|| claim_class(claim).to_owned()).into_iter().collect()
+            })
             .index::<PersistentVolume>(UNBOUND, |volume| {
                 (!is_claimed(volume)).then(|| volume_class(volume).to_owned()).into_iter().collect()
             })
             .map::<PersistentVolume>(|caches, volume| match claim_ref(volume) {
                 Some(claim) => vec![Key::new(&claim.namespace, &claim.name)],
-                // The scheduler chooses among the free volumes of such a class.
-                None if is_delayed(caches, volume_class(volume)) => claims(caches, NAMED, &volume.meta().name),
-                None => claims(caches, UNBOUND, volume_class(volume)),
+                None => contenders(caches, volume),
             })
             .map::<StorageClass>(|caches, class| {
                 let mut keys = claims(caches, UNBOUND, &class.meta().name);
@@ -85,14 +89,13 @@ impl Controller for Claims {
                 candidates.extend(volumes.by_index(UNBOUND, claim_class(&claim)));
             }
         }
-        let needs_pods = is_unbound(&claim) || objects::meta::is_deleting(claim.meta());
         Some(Snapshot {
             volume: volumes.get("", &name).filter(|_| !name.is_empty()),
             candidates,
             default_class: if has_class(&claim) { None } else { default_class(&classes.list()).cloned() },
             sites: class.as_deref().map(|class| sites(caches, &claim, class)).unwrap_or_default(),
             class,
-            pods: if needs_pods { caches.cache::<Pod>().by_index(BY_CLAIM, &full_name) } else { Vec::new() },
+            pods: pods(caches, &claim),
             claim,
             now,
         })
@@ -105,6 +108,31 @@ impl Controller for Claims {
 
 fn is_unbound(claim: &PersistentVolumeClaim) -> bool {
     !claim.meta().annotations.contains_key(BIND_COMPLETED)
+}
+
+/// The pods that the plan for a claim depends on.
+fn pods(caches: &Reflector, claim: &PersistentVolumeClaim) -> Vec<Arc<Pod>> {
+    let (pods, meta) = (caches.cache::<Pod>(), claim.meta());
+    let first = |usage: Usage, limit: usize| first_pods(&pods, BY_USAGE, &usage.of(&meta.namespace, &meta.name), limit);
+    if objects::meta::is_deleting(meta) {
+        [first(Usage::Protecting, 1), first(Usage::Ephemeral, usize::MAX)].concat()
+    } else if is_unbound(claim) {
+        first(Usage::Waiting, LISTED_PODS_MAX + 1)
+    } else {
+        Vec::new()
+    }
+}
+
+/// The claims that name a free volume, or may choose it.
+fn contenders(caches: &Reflector, volume: &PersistentVolume) -> Vec<Key> {
+    let mut keys = claims(caches, NAMED, &volume.meta().name);
+    let is_available = volume.status.as_ref().is_some_and(|status| status.phase == objects::phase::volume::AVAILABLE);
+    // The scheduler chooses among the free volumes of a delayed class.
+    if is_available && !is_delayed(caches, volume_class(volume)) {
+        let unnamed = caches.cache::<PersistentVolumeClaim>().by_index(UNNAMED, volume_class(volume));
+        keys.extend(unnamed.iter().filter(|claim| fits(volume, claim)).map(|claim| Key::of(claim.as_ref())));
+    }
+    keys
 }
 
 fn is_delayed(caches: &Reflector, class: &str) -> bool {

@@ -15,7 +15,7 @@ use proto::{
     k8s::core::v1::{PersistentVolumeClaim, Pod},
 };
 
-use super::{BY_CLAIM, map_pods};
+use super::{BY_USAGE, Usage, map_pods};
 
 pub struct EphemeralClaims;
 
@@ -35,9 +35,8 @@ impl Controller for EphemeralClaims {
             .map_changes::<PersistentVolumeClaim>(
                 |_, _| true,
                 |caches, claim| {
-                    let name = format!("{}/{}", claim.meta().namespace, claim.meta().name);
-                    let pods = caches.cache::<Pod>().by_index(BY_CLAIM, &name);
-                    pods.iter().filter(|pod| has_templates(pod)).map(|pod| Key::of(pod.as_ref())).collect()
+                    let usage = Usage::Ephemeral.of(&claim.meta().namespace, &claim.meta().name);
+                    caches.cache::<Pod>().names_by_index(BY_USAGE, &usage, usize::MAX).iter().map(Key::from).collect()
                 },
             )
     }

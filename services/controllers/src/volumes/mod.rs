@@ -11,9 +11,14 @@ mod ephemeral;
 mod provisioner;
 mod volume;
 
-use api_client::Reflector;
+use std::sync::Arc;
+
+use api_client::{Cache, Reflector};
 use controller_runtime::{Key, Watches};
-use objects::volume::{claims_of, local};
+use objects::{
+    pod::{is_scheduled, is_terminal},
+    volume::{claims_of, local},
+};
 use proto::{
     Kind,
     k8s::core::v1::{ObjectReference, PersistentVolume, Pod},
@@ -24,17 +29,52 @@ pub use claim::Claims;
 pub use ephemeral::EphemeralClaims;
 pub use volume::Volumes;
 
-/// The index of pods by the claims they use, and of volumes by the claim they are reserved for: "namespace/name".
-pub const BY_CLAIM: &str = "claim";
+/// The index of volumes by the claim they are reserved for: "namespace/name".
+const BY_CLAIM: &str = "claim";
+/// The index of pods by [`Usage::of`] each of their claims.
+pub const BY_USAGE: &str = "claim usage";
 /// The index of local volumes by the node that has their folder.
 const BY_NODE: &str = "node";
 
-/// Keeps [`BY_CLAIM`] of pods. Calls `keys` when a pod begins or ends to use claims, not for its other changes.
+/// How a pod uses a claim. Several may apply.
+#[derive(Clone, Copy, Debug)]
+pub enum Usage {
+    /// The pod is neither scheduled nor terminal.
+    Waiting,
+    /// The pod is scheduled and not terminal.
+    Active,
+    /// The pod is scheduled and names the claim, which protects the claim from deletion.
+    Protecting,
+    /// The claim has the name of one of the pod's ephemeral volumes.
+    Ephemeral,
+}
+
+impl Usage {
+    pub fn of(self, namespace: &str, claim: &str) -> String {
+        format!("{self:?}/{namespace}/{claim}")
+    }
+}
+
+fn usages(pod: &Pod) -> Vec<String> {
+    let mut values = Vec::new();
+    for used in claims_of(pod) {
+        let usages = [
+            (!is_terminal(pod)).then_some(if is_scheduled(pod) { Usage::Active } else { Usage::Waiting }),
+            if used.is_ephemeral { Some(Usage::Ephemeral) } else { is_scheduled(pod).then_some(Usage::Protecting) },
+        ];
+        values.extend(usages.into_iter().flatten().map(|usage| usage.of(&pod.meta().namespace, &used.claim)));
+    }
+    values
+}
+
+/// The first `limit` pods with `value` in an index. The caller holds the caches' read lock, as `observe` does.
+pub fn first_pods(pods: &Cache<Pod>, index: &str, value: &str, limit: usize) -> Vec<Arc<Pod>> {
+    pods.names_by_index(index, value, limit).iter().filter_map(|pod| pods.get(&pod.namespace, &pod.name)).collect()
+}
+
+/// Keeps [`BY_USAGE`]. Calls `keys` when a pod begins or ends to use claims, not for its other changes.
 pub fn map_pods(watches: Watches, keys: impl Fn(&Reflector, &Pod) -> Vec<Key> + Send + Sync + 'static) -> Watches {
-    let claims = |pod: &Pod| -> Vec<String> {
-        claims_of(pod).iter().map(|claim| format!("{}/{}", pod.meta().namespace, claim.claim)).collect()
-    };
-    watches.index::<Pod>(BY_CLAIM, claims).map_changes::<Pod>(is_same_use, keys)
+    watches.index::<Pod>(BY_USAGE, usages).map_changes::<Pod>(is_same_use, keys)
 }
 
 /// Whether two states of a pod use their claims alike.
@@ -43,7 +83,7 @@ fn is_same_use(before: &Pod, after: &Pod) -> bool {
     old.uid == new.uid
         && old.deletion_grace_period_seconds == new.deletion_grace_period_seconds
         && objects::pod::spec(before).node_name == objects::pod::spec(after).node_name
-        && objects::pod::is_terminal(before) == objects::pod::is_terminal(after)
+        && is_terminal(before) == is_terminal(after)
 }
 
 /// Keeps [`BY_CLAIM`] and [`BY_NODE`] of volumes.

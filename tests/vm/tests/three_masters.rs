@@ -77,16 +77,26 @@ spec:
                 }
             };
             let began = Instant::now();
-            // The leader rejects this while another master has not responded for 2 s. A failed attempt may still have removed it.
-            let script = match line.contains("members --remove") {
-                true => format!("until said=$({line} 2>&1) || echo \"$said\" | grep 'no member'; do sleep 2; done"),
-                false => line.clone(),
-            };
-            let script = format!("cd {INSTALL_DIR}; {script}");
+            let script = format!("cd {INSTALL_DIR}; {}", for_slow_machines(&line));
             let output = tokio::time::timeout(2 * TIMEOUT, machine.shell(&script)).await;
             let output = output.unwrap_or_else(|_| panic!("timeout of {line:?}")).unwrap();
             eprintln!("{}# {line}\n{output}({:?})", machine.spec().name, began.elapsed());
             output
+        }
+    }
+
+    /// Adapts a command to emulated machines, which can stall for seconds.
+    fn for_slow_machines(line: &str) -> String {
+        if line.ends_with("master --init") {
+            format!("{line} --store-election-timeout=3s")
+        } else if line.contains("token create") {
+            // A master that has just started can miss the command's connection timeout.
+            format!("until {line}; do sleep 2; done")
+        } else if let Some((_, name)) = line.split_once("members --remove ") {
+            // The leader rejects this while another master is not responding. A failed attempt may still have removed the member.
+            format!("until said=$({line} 2>&1) || echo \"$said\" | grep 'member {name} not found'; do sleep 2; done")
+        } else {
+            line.to_owned()
         }
     }
 

@@ -194,6 +194,7 @@ impl Controller for Attachments {
             snapshot.pods.retain(|pod| !entry.reporting.contains(&spec(pod).node_name));
             snapshot.pods.extend(alike.iter().flat_map(|it| consumers(caches, it, Some(&entry.reporting), usize::MAX)));
             snapshot.wake_at = entry.next_deadline();
+            entry.observed_at = now;
             pending.insert(key.name.clone(), entry);
         }
         Some(snapshot)
@@ -203,8 +204,10 @@ impl Controller for Attachments {
         plan(snapshot)
     }
 
-    fn executed(&self, key: &Key, result: Result<(), &Error>) {
-        if let (Ok(()), Some(pending)) = (result, self.pending.0.lock().get_mut(&key.name)) {
+    fn remember(&self, key: &Key, snapshot: &Snapshot, result: Result<(), &Error>) {
+        if let (Ok(()), Some(pending)) = (result, self.pending.0.lock().get_mut(&key.name))
+            && pending.observed_at == snapshot.now
+        {
             pending.reporting.clear();
         }
     }

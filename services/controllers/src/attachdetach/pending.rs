@@ -39,6 +39,8 @@ pub struct Pending {
     marked: BTreeSet<String>,
     /// Nodes whose pods get events, until a plan is executed.
     pub reporting: BTreeSet<String>,
+    /// The time of the last snapshot. A dry run may add to `reporting` while an earlier plan is being executed.
+    pub observed_at: Timestamp,
     deadlines: HashMap<String, Timestamp>,
     by_deadline: BTreeSet<(Timestamp, String)>,
 }

@@ -1,7 +1,7 @@
 //! Growth of the attach/detach controller with the nodes of a shared volume.
 
 use client_testing::FakeApi;
-use controller_runtime::{Controller, Key, Manager};
+use controller_runtime::{Action, Controller, Key, Manager};
 use objects::volume::{BIND_COMPLETED, csi};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
@@ -169,6 +169,33 @@ async fn plans_equal_a_recount() {
         controller.observe(&caches, &Key::new("", "disk"), time).unwrap().nodes.contains_key("n4")
     });
     assert_eq!(is_planned, [true, false, true]);
+    shutdown.trigger();
+    tasks.join(std::time::Duration::from_secs(10)).await;
+}
+
+#[tokio::test]
+async fn all_pods_of_a_node_get_events_despite_a_dry_run() {
+    let (client, fake) = FakeApi::start().await;
+    put_volume(&fake, "ReadWriteMany");
+    put_node(&fake, 1, false);
+    put_pod(&fake, 1);
+    put_consumer(&fake, "other", "n1");
+    let (controller, key) = (Attachments::default(), Key::new("", "disk"));
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let manager = Manager::new(client, process_runtime::clock::system()).with(controller.clone());
+    let caches = manager.start_paused("test", &tasks, shutdown.clone()).caches().clone();
+    let observe =
+        |seconds: i64| controller.observe(&caches, &key, now() + jiff::SignedDuration::from_secs(seconds)).unwrap();
+    caches.reached(fake.revision()).await;
+    let attaching = observe(0);
+    put_attachment(&fake, 1, false);
+    caches.reached(fake.revision()).await;
+    let _dry_run = observe(1);
+    controller.remember(&key, &attaching, Ok(()));
+    let timed_out = observe(2);
+    assert!(matches!(Attachments::plan(&timed_out).as_slice(), [Action::Event(_), Action::Event(_)]));
+    controller.remember(&key, &timed_out, Ok(()));
+    assert!(observe(3).nodes.is_empty());
     shutdown.trigger();
     tasks.join(std::time::Duration::from_secs(10)).await;
 }

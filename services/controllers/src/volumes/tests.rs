@@ -194,6 +194,31 @@ fn a_claim_without_a_volume_says_what_it_waits_for() {
 }
 
 #[test]
+fn wait_event_lists_at_most_ten_pods() {
+    for (count, ending) in [(10, ",p9 to be scheduled"), (11, ",p9,... to be scheduled")] {
+        let actions = binder::plan(&binder::Snapshot {
+            class: Some(Arc::new(class(LOCAL, local::PROVISIONER, "WaitForFirstConsumer"))),
+            pods: (0..count).map(|number| Arc::new(consumer(&format!("p{number}"), "data"))).collect(),
+            ..snapshot(claim("data", LOCAL, "1Gi"))
+        });
+        assert!(actions[0].to_string().ends_with(ending), "{actions:?}");
+    }
+}
+
+#[test]
+fn pods_are_indexed_by_claim_usage() {
+    let waiting = consumer("web", "data");
+    assert_eq!(super::usages(&waiting), ["Waiting/default/data"]);
+    let mut web = running(waiting, "n1", "10.0.0.1");
+    assert_eq!(super::usages(&web), ["Active/default/data", "Protecting/default/data"]);
+    web.status.get_or_insert_default().phase = "Succeeded".into();
+    assert_eq!(super::usages(&web), ["Protecting/default/data"]);
+    let source = web.spec.get_or_insert_default().volumes[0].volume_source.get_or_insert_default();
+    (source.persistent_volume_claim, source.ephemeral) = (None, Some(Default::default()));
+    assert_eq!(super::usages(&web), ["Ephemeral/default/web-data"]);
+}
+
+#[test]
 fn a_folder_is_provisioned_on_the_node_of_the_first_consumer() {
     let mut wanted = claim("data", LOCAL, "1Gi");
     wanted.meta_mut().annotations.insert(SELECTED_NODE.into(), "n1".into());

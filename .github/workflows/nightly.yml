@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        tier: [long, vm, packages]
+        tier: [store proxy-modes containers, all-cases scenarios, simulations properties, disasters, vm, packages]
     uses: ./.github/workflows/tests.yml
     with:
       tiers: ${{ matrix.tier }}

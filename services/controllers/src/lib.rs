@@ -11,6 +11,7 @@ mod catalog;
 mod certificates;
 mod clusterrole_aggregation;
 mod content_hash;
+mod cooldown;
 mod cronjob;
 mod customresource;
 mod daemonset;

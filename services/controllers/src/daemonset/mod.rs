@@ -10,6 +10,7 @@ use std::{
     collections::{BTreeSet, HashMap},
     ops::ControlFlow,
     sync::Arc,
+    time::Duration,
 };
 
 use api_client::Reflector;
@@ -107,6 +108,10 @@ impl Controller for DaemonSets {
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
         plan(snapshot)
+    }
+
+    fn cooldown(snapshot: &Snapshot) -> Duration {
+        crate::cooldown::for_status(snapshot.set.status.as_ref().map_or(0, |status| status.desired_number_scheduled))
     }
 }
 

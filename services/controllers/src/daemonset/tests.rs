@@ -395,3 +395,10 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn large_daemon_set_batches_its_status_updates() {
+    let mut set = agent();
+    set.status.get_or_insert_default().desired_number_scheduled = 5000;
+    assert_eq!(DaemonSets::cooldown(&observe(&FakeObjects::default().with([set]))).as_millis(), 100);
+}

@@ -10,6 +10,7 @@ mod sizes;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
+    time::Duration,
 };
 
 use api_client::{Client, Reflector, Target, target_of};
@@ -187,6 +188,10 @@ impl Controller for DisruptionBudgets {
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
         plan(snapshot)
+    }
+
+    fn cooldown(snapshot: &Snapshot) -> Duration {
+        crate::cooldown::for_status(snapshot.pods.total)
     }
 }
 

@@ -189,3 +189,8 @@ proptest! {
             || status.current_healthy - status.disruptions_allowed >= status.desired_healthy);
     }
 }
+
+#[test]
+fn large_budget_batches_its_status_updates() {
+    assert_eq!(DisruptionBudgets::cooldown(&snapshot(budget(number(1), None), 500, 500)).as_millis(), 50);
+}

@@ -8,6 +8,7 @@ mod slices;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
+    time::Duration,
 };
 
 use api_client::Reflector;
@@ -132,6 +133,10 @@ impl Controller for EndpointsOfServices {
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
         plan(snapshot)
+    }
+
+    fn cooldown(snapshot: &Snapshot) -> Duration {
+        crate::cooldown::for_endpoints(snapshot.pods.len())
     }
 }
 

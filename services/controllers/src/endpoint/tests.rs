@@ -69,6 +69,14 @@ fn a_service_without_pods_has_empty_endpoints_and_one_empty_slice() {
 }
 
 #[test]
+fn cooldown_grows_with_the_service_up_to_one_second() {
+    for (pods, milliseconds) in [(3, 3), (300, 300), (1100, 1000)] {
+        let fake_objects = FakeObjects::default().with([service()]).with((0..pods).map(member));
+        assert_eq!(EndpointsOfServices::cooldown(&snapshot(&fake_objects)).as_millis(), milliseconds);
+    }
+}
+
+#[test]
 fn only_ready_pods_get_traffic() {
     let unready = running(pod("unready", &[("app", "web")]), "n1", "10.244.0.9");
     let mut leaving = member(3);

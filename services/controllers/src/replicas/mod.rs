@@ -4,7 +4,7 @@ mod classes;
 mod owner;
 mod plan;
 
-use std::{collections::HashMap, marker::PhantomData, sync::Arc};
+use std::{collections::HashMap, marker::PhantomData, sync::Arc, time::Duration};
 
 use api_client::{Error, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
@@ -84,6 +84,10 @@ impl<O: ReplicaOwner> Controller for Replicas<O> {
 
     fn plan(snapshot: &Snapshot<O>) -> Vec<Action> {
         plan(snapshot)
+    }
+
+    fn cooldown(Snapshot { owner, .. }: &Snapshot<O>) -> Duration {
+        crate::cooldown::for_status(owner.replicas().max(owner.status().replicas))
     }
 }
 

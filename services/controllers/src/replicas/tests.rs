@@ -320,3 +320,12 @@ proptest! {
         prop_assert_eq!(end.owner.status.as_ref().unwrap().replicas, replicas);
     }
 }
+
+#[test]
+fn large_owner_batches_its_status_updates_while_scaling_up_or_down() {
+    for (wanted, present) in [(500, 0), (0, 500)] {
+        let mut owner = web(wanted);
+        owner.status.get_or_insert_default().replicas = present;
+        assert_eq!(Replicas::<ReplicationController>::cooldown(&snapshot(owner, Vec::new())).as_millis(), 50);
+    }
+}

@@ -1,6 +1,6 @@
 //! [`AnyController`]: a [`Controller`] of any type, so that the controller loop is compiled once.
 
-use std::{any::Any, fmt::Debug};
+use std::{any::Any, fmt::Debug, time::Duration};
 
 use api_client::{Error, Reflector};
 use futures::future::BoxFuture;
@@ -17,7 +17,8 @@ pub(crate) trait AnyController: Send + Sync {
     fn fetch<'a>(&'a self, caches: &'a Reflector, key: &'a Key, now: Timestamp) -> BoxFuture<'a, ()>;
     /// Observes under the caches' lock, and plans after releasing it.
     fn plan(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<(Box<dyn AnySnapshot>, Vec<Action>)>;
-    fn executed(&self, key: &Key, snapshot: Box<dyn AnySnapshot>, result: Result<(), &Error>);
+    /// Reports the result of a plan, and returns the key's cooldown.
+    fn executed(&self, key: &Key, snapshot: Box<dyn AnySnapshot>, result: Result<(), &Error>) -> Duration;
 }
 
 pub(crate) trait AnySnapshot: Any + Debug + Send {}
@@ -50,9 +51,11 @@ impl<C: Controller> AnyController for C {
         Some((snapshot, actions))
     }
 
-    fn executed(&self, key: &Key, snapshot: Box<dyn AnySnapshot>, result: Result<(), &Error>) {
+    fn executed(&self, key: &Key, snapshot: Box<dyn AnySnapshot>, result: Result<(), &Error>) -> Duration {
         Controller::executed(self, key, result);
         let snapshot: &dyn Any = &*snapshot;
-        self.remember(key, snapshot.downcast_ref().expect("this controller created the snapshot"), result);
+        let snapshot = snapshot.downcast_ref().expect("this controller created the snapshot");
+        self.remember(key, snapshot, result);
+        C::cooldown(snapshot)
     }
 }

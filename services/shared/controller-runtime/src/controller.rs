@@ -1,6 +1,6 @@
 //! [`Controller`]: what a controller watches, observes and plans. [`crate::Manager`] runs it.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use api_client::{Aggregate, Builder, Entry, Error, MetaAggregate, ObjectName, Partial, Reflector, Selection};
 use jiff::Timestamp;
@@ -75,6 +75,12 @@ pub trait Controller: Send + Sync + 'static {
 
     /// The actions that lead from the observed to the desired state. Pure; empty, but for wake-ups, once they agree.
     fn plan(snapshot: &Self::Snapshot) -> Vec<Action>;
+
+    /// The delay before a key is reconciled again after its plan succeeded. Changes during that time are handled together.
+    /// Delays below 20 ms are ignored.
+    fn cooldown(_snapshot: &Self::Snapshot) -> Duration {
+        Duration::ZERO
+    }
 
     /// Called with the result of a key's plan, for controllers that report it in a status. After a failure the key is
     /// retried.

@@ -198,12 +198,13 @@ impl Running {
     }
 
     /// Reconciles one queued key after [`Manager::start_paused`], and returns the name of its controller. Delayed keys
-    /// are ignored.
+    /// and cooldowns are ignored.
     pub async fn reconcile_next(&self) -> Option<&'static str> {
         self.caches.synced().await;
         for (name, reconciler) in &self.reconcilers {
             if let Some(key) = reconciler.queue.try_get() {
                 reconciler.process(&key).await;
+                reconciler.queue.done(&key);
                 return Some(*name);
             }
         }

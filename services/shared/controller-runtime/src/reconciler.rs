@@ -20,6 +20,9 @@ use tracing::{Instrument, Span, debug, error_span, warn};
 
 use crate::{Executor, Key, Queue, any_controller::AnyController, controller::Explanation, own_writes::OwnWrites};
 
+/// A shorter cooldown would add latency and batch few changes.
+const COOLDOWN_MIN: Duration = Duration::from_millis(20);
+
 /// One controller with its work queue.
 pub(crate) struct Reconciler {
     controller: Arc<dyn AnyController>,
@@ -57,21 +60,31 @@ impl Reconciler {
                     () = self.shutdown.triggered() => return,
                 }
             }
-            self.process(&key).await;
+            let cooldown = self.process(&key).await;
+            if cooldown < COOLDOWN_MIN {
+                self.queue.done(&key);
+                continue;
+            }
+            // The queue holds the key back until it is done, while this worker continues with other keys.
+            let queue = self.queue.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep(cooldown).await;
+                queue.done(&key);
+            });
         }
     }
 
-    /// Reconciles a key that was taken from the queue.
-    pub(crate) async fn process(&self, key: &Key) {
-        let name = self.controller.name();
-        let reconcile = self.reconcile(key).instrument(span(name, key));
+    /// Reconciles a key that was taken from the queue, and returns its cooldown.
+    pub(crate) async fn process(&self, key: &Key) -> Duration {
+        let (name, mut cooldown) = (self.controller.name(), Duration::ZERO);
+        let reconcile = self.reconcile(key, &mut cooldown).instrument(span(name, key));
         if let Err(panic) = panics::contain_async(name, key, reconcile).await {
             self.panicked(key, &panic);
         }
-        self.queue.done(key);
+        cooldown
     }
 
-    async fn reconcile(&self, key: &Key) {
+    async fn reconcile(&self, key: &Key, cooldown: &mut Duration) {
         if !self.wait_until_visible(key).await {
             debug!("the caches are lagging behind this controller's writes; waiting");
             return self.queue.add(key.clone());
@@ -105,12 +118,11 @@ impl Reconciler {
                 self.queue.add(key.clone());
             }
         }
-        if let Err(panic) = reported {
-            return self.panicked(key, &panic);
-        }
-        if let Some(error) = outcome.error {
-            return self.failed(key, &error);
-        }
+        *cooldown = match (reported, outcome.error) {
+            (Err(panic), _) => return self.panicked(key, &panic),
+            (_, Some(error)) => return self.failed(key, &error),
+            (Ok(cooldown), None) => cooldown,
+        };
         self.succeeded(key);
         if !self.wait_until_visible(key).await {
             self.queue.add(key.clone());

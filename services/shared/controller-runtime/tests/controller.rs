@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,
-    k8s::core::v1::{ConfigMap, Secret},
+    k8s::core::v1::{ConfigMap, Namespace, Secret},
 };
 
 const LAGGING: &str = "the caches are lagging behind";
@@ -465,4 +465,54 @@ async fn a_worker_that_waits_for_its_caches_or_fetches_stops_at_shutdown() {
         let stopped = tokio::time::timeout(Duration::from_secs(20), tasks.join(Duration::from_secs(3600))).await;
         assert!(stopped.is_ok(), "with empty caches: {are_caches_empty}");
     }
+}
+
+/// As [`Copies`], with a cooldown in the config map's `cooldown`, in milliseconds.
+struct Cooling;
+
+impl Controller for Cooling {
+    type Snapshot = Snapshot;
+    const NAME: &'static str = "cooling";
+
+    fn watches(&self, watches: Watches) -> Watches {
+        Copies.watches(watches)
+    }
+
+    fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
+        Copies.observe(caches, key, now)
+    }
+
+    fn plan(snapshot: &Snapshot) -> Vec<Action> {
+        Copies::plan(snapshot)
+    }
+
+    fn cooldown(snapshot: &Snapshot) -> Duration {
+        Duration::from_millis(snapshot.map.data["cooldown"].parse().unwrap())
+    }
+}
+
+#[tokio::test]
+async fn cooldown_delays_only_its_own_key() {
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let manager = Manager::new(client.clone(), process_runtime::clock::system()).with(Cooling);
+    let _running = manager.start("test", &tasks, shutdown.clone());
+    // More keys cool down for an hour than there are workers.
+    let cooldowns = std::iter::repeat_n(3_600_000, 20).chain([50]);
+    for (number, cooldown) in cooldowns.enumerate() {
+        let (mut namespace, mut map) = (Namespace::default(), copies(1));
+        namespace.meta_mut().name = format!("n{number}");
+        client.create(&namespace).await.unwrap();
+        map.meta_mut().namespace = format!("n{number}");
+        map.data.insert("cooldown".into(), cooldown.to_string());
+        let mut map = client.create(&map).await.unwrap();
+        let has_secret = |secret: &Secret| secret.meta().namespace == map.meta().namespace;
+        fake.until("the first change is not delayed", |fake| fake.list::<Secret>().iter().any(has_secret)).await;
+        map.data.insert("copies".into(), "0".into());
+        client.update(&map).await.unwrap();
+    }
+    let is_last = |secret: &Secret| secret.meta().namespace == "n20";
+    fake.until("the short cooldown has ended", |fake| !fake.list::<Secret>().iter().any(is_last)).await;
+    assert_eq!(fake.list::<Secret>().len(), 20);
+    shutdown.trigger();
 }

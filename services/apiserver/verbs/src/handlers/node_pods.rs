@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use apiserver_kinds::{Filter, RegisteredResource};
 use apiserver_request::status_error::Result;
-use apiserver_storage::{Objects, Page, keys};
+use apiserver_storage::{Objects, Page, WatchCache, keys};
 
 use super::Api;
 
-/// How long the names may take to reach the store's newest revision. After that all pods are read.
+/// If the watch cache is behind the store and makes no progress for this long, all pods are read instead.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The keys of a node's pods, in order.
@@ -44,7 +44,7 @@ impl Api {
             return Ok(None);
         }
         let newest = self.objects.revision().await?;
-        if !self.watch_cache.wait_for_revision(newest.unsigned_abs(), WAIT_MAX).await {
+        if !catches_up(&self.watch_cache, newest.unsigned_abs()).await {
             return Ok(None);
         }
         let Some((placed_at, pods)) = self.authorizer.pods_on(node) else { return Ok(None) };
@@ -53,5 +53,41 @@ impl Api {
         keys.sort_unstable();
         // The last change may be newer than what the store had a moment ago.
         Ok(Some(PodsOnNode { revision: newest.max(placed_at), keys }))
+    }
+}
+
+/// Waits for `revision` as long as the cache makes progress. A busy server's cache lags, and reading all pods would slow it further.
+async fn catches_up(cache: &WatchCache, revision: u64) -> bool {
+    loop {
+        let before = cache.head();
+        if cache.wait_for_revision(revision, WAIT_MAX).await {
+            return true;
+        }
+        if cache.head() == before {
+            return false;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{pin::pin, sync::Arc};
+
+    use apiserver_storage::testing::MemoryStore;
+    use futures::poll;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn lagging_cache_is_awaited_until_it_stalls() {
+        let cache = WatchCache::new(Arc::new(MemoryStore::new()), Arc::new(|_, _| None));
+        let mut waiting = pin!(catches_up(&cache, 5));
+        for head in 1..=5 {
+            assert!(poll!(&mut waiting).is_pending());
+            cache.reset(head);
+            tokio::time::advance(2 * WAIT_MAX).await;
+        }
+        assert!(waiting.await);
+        assert!(!catches_up(&cache, 6).await);
     }
 }

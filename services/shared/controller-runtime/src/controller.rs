@@ -76,7 +76,7 @@ pub trait Controller: Send + Sync + 'static {
     /// The actions that lead from the observed to the desired state. Pure; empty, but for wake-ups, once they agree.
     fn plan(snapshot: &Self::Snapshot) -> Vec<Action>;
 
-    /// The delay before a key is reconciled again after its plan succeeded. Changes during that time are handled together.
+    /// The delay before a key is reconciled again after a successful write. Changes during that time are handled together.
     /// Delays below 20 ms are ignored.
     fn cooldown(_snapshot: &Self::Snapshot) -> Duration {
         Duration::ZERO

@@ -121,6 +121,7 @@ impl Reconciler {
         *cooldown = match (reported, outcome.error) {
             (Err(panic), _) => return self.panicked(key, &panic),
             (_, Some(error)) => return self.failed(key, &error),
+            _ if outcome.written.is_empty() => Duration::ZERO,
             (Ok(cooldown), None) => cooldown,
         };
         self.succeeded(key);

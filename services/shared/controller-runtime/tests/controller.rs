@@ -483,7 +483,9 @@ impl Controller for Cooling {
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
-        Copies::plan(snapshot)
+        let mut actions = Copies::plan(snapshot);
+        actions.push(Action::WakeAt(Timestamp::now() + Duration::from_hours(1)));
+        actions
     }
 
     fn cooldown(snapshot: &Snapshot) -> Duration {
@@ -514,5 +516,22 @@ async fn cooldown_delays_only_its_own_key() {
     let is_last = |secret: &Secret| secret.meta().namespace == "n20";
     fake.until("the short cooldown has ended", |fake| !fake.list::<Secret>().iter().any(is_last)).await;
     assert_eq!(fake.list::<Secret>().len(), 20);
+    shutdown.trigger();
+}
+
+#[tokio::test]
+async fn plan_without_writes_starts_no_cooldown() {
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let manager = Manager::new(client.clone(), process_runtime::clock::system()).with(Cooling);
+    let running = manager.start("test", &tasks, shutdown.clone());
+    let mut map = copies(0);
+    map.data.insert("cooldown".into(), "3600000".into());
+    let mut map = client.create(&map).await.unwrap();
+    let (queue, key) = (running.queue("cooling").unwrap(), Key::of(&map));
+    eventually("the wake-up is scheduled", async || queue.due_in(&key)).await;
+    map.data.insert("copies".into(), "1".into());
+    client.update(&map).await.unwrap();
+    fake.until("the secret is created", |fake| fake.list::<Secret>().len() == 1).await;
     shutdown.trigger();
 }

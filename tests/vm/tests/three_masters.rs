@@ -89,9 +89,6 @@ spec:
     fn for_slow_machines(line: &str) -> String {
         if line.ends_with("master --init") {
             format!("{line} --store-election-timeout=3s")
-        } else if line.contains("token create") {
-            // A master that has just started can miss the command's connection timeout.
-            format!("until {line}; do sleep 2; done")
         } else if let Some((_, name)) = line.split_once("members --remove ") {
             // The leader rejects this while another master is not responding. A failed attempt may still have removed the member.
             format!("until said=$({line} 2>&1) || echo \"$said\" | grep 'member {name} not found'; do sleep 2; done")

@@ -8,6 +8,8 @@
 //! RocksDB). This one has the member that they make up, and its server. The store knows nothing about Kubernetes. [`Member`] is a running member; [`Member::serve`] serves etcd's gRPC API.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+#[doc(hidden)]
+pub mod allocator;
 mod etcd_files;
 mod member;
 mod metrics;

@@ -11,17 +11,16 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Context, bail};
 use clap::CommandFactory as _;
 use flags::{Address, Flags};
-use mimalloc::MiMalloc;
 use process_runtime::{
     file_descriptors, name_service, permissions, sd_notify,
     shutdown::{Shutdown, Tasks},
 };
-use raft_store::{Member, ServerConfig};
+use raft_store::{Member, ServerConfig, allocator::Allocator};
 use tokio::net::TcpListener;
 
 /// Writes pass many small allocations between threads; libc's allocator needs 25% more time for them.
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 /// What is served on an address.
 enum Endpoint {

@@ -51,16 +51,16 @@ use forestay_rollouts::{
 };
 use forestay_sandbox::TestCommand;
 use futures::FutureExt as _;
-use mimalloc::MiMalloc;
 use process_runtime::{
     file_descriptors, name_service, permissions, sd_notify,
     shutdown::{self, Shutdown},
     telemetry,
 };
+use raft_store::allocator::Allocator;
 
 /// mimalloc, as in the store's own binary: requests move many small allocations between threads.
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 /// Forestay: Kubernetes in Rust. Run each role as a separate process, or all roles in one process with `up`.
 #[derive(Parser)]

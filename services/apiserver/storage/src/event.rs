@@ -124,12 +124,18 @@ impl Event {
         (self.resource.arm == Pod::ARM).then_some((&self.key, self.value.as_ref()))
     }
 
-    /// The node of a pod after and before the change; "" for a pod without one, `None` where there was no pod.
-    pub(super) fn node_names(&self) -> (Option<&str>, Option<&str>) {
+    pub(super) fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    /// The node of a pod after and before the change: "" for a pod without one, `None` where there was no pod.
+    /// Returns `None` if either version is unknown.
+    pub(super) fn node_names(&self) -> Option<[Option<&str>; 2]> {
         fn node(object: Option<&Arc<StoredObject>>) -> Option<&str> {
             object.map(|pod| protobuf_field::text(&pod.raw, &POD_NODE_NAME))
         }
-        (node(self.object()), node(self.previous_object()))
+        let is_known = !self.lacks_previous_object() && !self.is_unreadable();
+        is_known.then(|| [node(self.object()), node(self.previous_object())])
     }
 
     fn decode(&self, value: &Bytes) -> Option<Arc<StoredObject>> {

@@ -4,6 +4,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod change_log;
 pub mod compaction;
 pub mod config_file;
 mod encryption;

@@ -27,7 +27,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 pub(super) type History = BoxStream<'static, Result<Vec<Arc<Revision>>, Status>>;
 type Read = BoxFuture<'static, Result<Arc<Segment>, Status>>;
 
-/// All changes in a range of revisions.
+/// The changes in a range of revisions: all of them, or those for one watcher.
 pub struct Segment {
     after: u64,
     /// The last revision of the range. It may have no changes.
@@ -37,6 +37,10 @@ pub struct Segment {
 }
 
 impl Segment {
+    pub(super) fn unshared(after: u64, end: u64, revisions: Vec<Arc<Revision>>) -> Self {
+        Self { after, end, revisions, size_bytes: 0 }
+    }
+
     #[must_use]
     pub fn revisions_after(&self, position: u64) -> &[Arc<Revision>] {
         &self.revisions[self.revisions.partition_point(|revision| revision.revision <= position)..]

@@ -49,6 +49,7 @@ struct State {
     latencies: Vec<Duration>,
     /// The first key of each range request.
     reads: Vec<Bytes>,
+    watches: usize,
 }
 
 impl Default for MemoryStore {
@@ -70,6 +71,11 @@ impl MemoryStore {
     /// How often a key has been read outside of transactions.
     pub fn reads_of(&self, key: &str) -> usize {
         self.0.state.lock().reads.iter().filter(|read| *read == key.as_bytes()).count()
+    }
+
+    /// The number of watches that have been opened.
+    pub fn watches(&self) -> usize {
+        self.0.state.lock().watches
     }
 
     /// Delays transactions by these times in rotation: once before they are applied, by the excess over the shortest time, and
@@ -231,6 +237,7 @@ impl Store for MemoryStore {
         &self,
         create: WatchCreateRequest,
     ) -> Result<BoxStream<'static, Result<WatchResponse, Status>>, Status> {
+        self.0.state.lock().watches += 1;
         let compacted = self.0.state.lock().compacted;
         let created = WatchResponse { created: true, ..WatchResponse::default() };
         if create.start_revision > 0 && create.start_revision < compacted {

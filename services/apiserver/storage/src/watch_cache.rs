@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, TryFutureExt, future::BoxFuture};
+use futures::{StreamExt, TryFutureExt, future::BoxFuture};
 use parking_lot::RwLock;
 use process_runtime::shutdown::Shutdown;
 use proto::{
@@ -18,11 +18,13 @@ use proto::{
     mvccpb::KeyValue,
 };
 use tokio::{sync::watch, time::Instant};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tracing::{info, warn};
 
 use crate::{
     Entry, Interest, Store, Subscription, WatchIndex,
+    change_log::{ChangeLog, Topic},
     event::{Event, ResourceLookup, Revision},
     is_outage, keys,
     replay::{History, Replays, Segment},
@@ -71,6 +73,7 @@ struct Ring {
     pods: HashMap<Bytes, (u64, Bytes)>,
     /// Reads of the history up to `floor`.
     replays: Replays,
+    evicted: ChangeLog,
 }
 
 impl Ring {
@@ -88,6 +91,7 @@ impl Ring {
         let oldest = self.revisions.pop_front()?;
         self.size_bytes -= oldest.size_bytes;
         self.floor = oldest.revision;
+        self.evicted.push(&oldest);
         for (key, _) in oldest.events.iter().filter_map(Event::pod) {
             if self.pods.get(key).is_some_and(|(newest, _)| *newest == oldest.revision) {
                 self.pods.remove(key);
@@ -216,11 +220,12 @@ impl WatchCache {
         {
             evicted.extend(ring.evict());
         }
+        ring.evicted.compact(compacted);
     }
 
     /// Empties the buffer; it continues after revision `floor`.
     pub fn reset(&self, floor: u64) {
-        *self.ring.write() = Ring { floor, ..Ring::default() };
+        *self.ring.write() = Ring { floor, evicted: ChangeLog::after(floor), ..Ring::default() };
         self.index.reset(floor);
         self.head.send_replace(floor);
     }
@@ -284,12 +289,25 @@ impl WatchCache {
     ///
     /// # Errors
     /// `OutOfRange` if the history is compacted.
-    pub fn replay(&self, position: u64) -> BoxFuture<'static, Result<Arc<Segment>, Status>> {
+    pub fn replay(&self, watcher: &Subscription, position: u64) -> BoxFuture<'static, Result<Arc<Segment>, Status>> {
+        let topics = Topic::of_interests(&watcher.interests);
         let (store, lookup, ring) = (self.store.clone(), self.resource_lookup.clone(), self.ring.read());
-        ring.replays
-            .clone()
-            .segment(position, ring.floor, move || history(store.clone(), lookup.clone(), position))
-            .boxed()
+        let sparse = ring.evicted.find(&topics, position, ring.floor).map(|changes| {
+            let (store, lookup) = (store.clone(), lookup.clone());
+            // A watcher whose client stalls is not polled.
+            AbortOnDropHandle::new(tokio::spawn(async move { changes.read(&*store, &lookup).await }))
+        });
+        let open = move || history(store.clone(), lookup.clone(), position);
+        let all = ring.replays.clone().segment(position, ring.floor, open);
+        Box::pin(async move {
+            // After a failure, the replay tells whether the history is compacted or an object is unreadable.
+            if let Some(sparse) = sparse
+                && let Ok(Ok(segment)) = sparse.await
+            {
+                return Ok(Arc::new(segment));
+            }
+            all.await
+        })
     }
 }
 

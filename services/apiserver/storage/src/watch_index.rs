@@ -102,7 +102,7 @@ type Watchers = Vec<Arc<Unread>>;
 
 /// The field number of the kind. Custom resources share one, so theirs is a hash of their names; watchers of two resources
 /// with the same hash would only wake in vain.
-fn resource_key(resource: &ResourceInfo) -> u64 {
+pub(super) fn resource_key(resource: &ResourceInfo) -> u64 {
     if resource.arm != CUSTOM_ARM {
         return resource.arm.into();
     }
@@ -140,7 +140,7 @@ pub struct WatchIndex {
 /// A watcher's place in the index. Dropping it removes the watcher.
 pub struct Subscription {
     index: Arc<WatchIndex>,
-    interests: Vec<Interest>,
+    pub(super) interests: Vec<Interest>,
     unread: Arc<Unread>,
 }
 
@@ -235,11 +235,10 @@ impl ByResource {
         if self.by_node.is_empty() {
             return;
         }
-        if event.lacks_previous_object() || event.is_unreadable() {
+        let Some([new, old]) = event.node_names() else {
             // It may have been on any node.
             return self.by_node.values().flatten().for_each(|unread| wake(unread));
-        }
-        let (new, old) = event.node_names();
+        };
         for node in new.into_iter().chain(old.filter(|old| Some(*old) != new)) {
             self.by_node.get(node).into_iter().flatten().for_each(|unread| wake(unread));
         }

@@ -504,7 +504,7 @@ impl Watcher {
             CacheRead::UpToDate => self.marks.range = None,
             CacheRead::Revisions(revisions) => self.marks.kept.extend(revisions),
             CacheRead::Evicted => {
-                let mut replay = replay.unwrap_or_else(|| self.watch_cache.replay(self.position));
+                let mut replay = replay.unwrap_or_else(|| self.watch_cache.replay(&self.subscription, self.position));
                 let Ok(segment) = tokio::time::timeout_at(self.timer.deadline(), &mut replay).await else {
                     self.replay = Some(replay);
                     return Ok(());

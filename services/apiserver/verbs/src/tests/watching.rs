@@ -140,6 +140,49 @@ async fn a_watch_with_an_evicted_position_is_replayed_from_the_store() {
     }
 }
 
+#[tokio::test]
+async fn a_resumed_watch_with_few_changes_reads_only_those() {
+    let cluster = cluster().await;
+    let (cache, from) = (&cluster.api().watch_cache, cluster.store.revision().unsigned_abs());
+    let sets = || {
+        let mut pods = set::<Pod>(&cluster, "", from);
+        pods.selection.fields = "spec.nodeName=n1".into();
+        let maps =
+            WatchSet { namespace: "default".into(), name: "n1".into(), ..set::<ConfigMap>(&cluster, "on=yes", from) };
+        vec![pods, maps, WatchSet { namespace: "default".into(), ..set::<Lease>(&cluster, "", from) }]
+    };
+    let read = async || {
+        let (mut watch_stream, mut seen) = (watch(&cluster, sets()).await, Vec::new());
+        while !matches!(seen.last(), Some((_, 2, _))) {
+            let changes = next(&mut watch_stream).await.changes.into_iter();
+            seen.extend(changes.map(|change| (change.kind, change.set, change.object.raw.clone())));
+        }
+        seen
+    };
+    for name in ["n1", "n2"] {
+        let mut pod = pod(name);
+        pod.spec.as_mut().unwrap().node_name = name.into();
+        cluster.create(&pod).await.unwrap();
+        cluster.create(&map(name, "yes")).await.unwrap();
+        cluster.update(&map(name, "no")).await.unwrap();
+        let now = DeleteOptions { grace_period_seconds: Some(0), ..DeleteOptions::default() };
+        cluster.delete::<Pod>("default", name, now).await.unwrap();
+    }
+    cluster.create(&named("default", "last", Lease::default())).await.unwrap();
+    let (cached, last) = (read().await, cluster.store.revision().unsigned_abs());
+    assert!(cached.len() >= 5, "{cached:?}");
+    while !matches!(cache.read_after(last - 1, 1), apiserver_storage::CacheRead::Evicted) {
+        let (name, data) = (cluster.store.revision().to_string(), [("bytes".to_owned(), vec![0; 1_000_000])].into());
+        cluster.create(&named("default", &name, Secret { data, ..Secret::default() })).await.unwrap();
+        tokio::task::yield_now().await;
+    }
+    let other_pod = apiserver_storage::keys::object(cluster.target::<Pod>("", "").resource, "default", "n2");
+    let unrelated_reads = || (cluster.store.watches(), cluster.store.reads_of(&other_pod));
+    let before = unrelated_reads();
+    assert_eq!(read().await, cached);
+    assert_eq!(unrelated_reads(), before);
+}
+
 /// Creates ConfigMaps that a watch does not read, and makes the watch cache forget them. Then expects each of them once.
 async fn read_late(map_bytes: usize, is_history_compacted: bool) {
     let cluster = cluster().await;

@@ -63,9 +63,19 @@ struct Shared {
     users: Mutex<HashMap<ObjectRef, BTreeSet<String>>>,
     /// Notified when an object gets its first user or loses its last.
     changed: Notify,
+    /// The revision up to which the changes of each watched object have been sent to its pods.
+    delivered: Mutex<HashMap<ObjectRef, u64>>,
 }
 
 impl Shared {
+    fn note_delivered(&self, names: &[&ObjectRef], revision: u64) {
+        let mut delivered = self.delivered.lock();
+        for &name in names {
+            let known = delivered.entry(name.clone()).or_default();
+            *known = revision.max(*known);
+        }
+    }
+
     /// Replaces or removes an entry of the locked `pods`.
     fn set(&self, pods: &mut HashMap<String, PodObjects>, uid: &str, objects: Option<PodObjects>) {
         let mut users = self.users.lock();
@@ -198,6 +208,7 @@ impl ConfigWatcher {
     pub async fn run(self, changed: mpsc::Sender<String>, shutdown: Shutdown) {
         while !shutdown.is_triggered() {
             let names = self.names();
+            self.shared.delivered.lock().retain(|name, _| names.contains(name));
             let refs: Vec<&ObjectRef> = names.iter().collect();
             let watches = join_all(refs.chunks(WATCHED_MAX).map(|refs| self.watch(refs, &changed)));
             tokio::select! {
@@ -221,7 +232,7 @@ impl ConfigWatcher {
         }
     }
 
-    /// Watches objects for as long as somebody receives the changes.
+    /// Watches the sorted `names` until `changed` is closed.
     ///
     /// If the API refuses them together, each half is watched by itself: one object that this node may not read does not
     /// stop the others.
@@ -229,7 +240,10 @@ impl ConfigWatcher {
         async move {
             let mut retry = Retry::new(RETRY, RETRY_MAX);
             while !changed.is_closed() {
-                match self.follow(names, changed, &mut retry).await {
+                let outcome = self.follow(names, changed, &mut retry).await;
+                // The store may have been compacted or restored, so the next watch reads the objects again.
+                self.shared.delivered.lock().retain(|name, _| names.binary_search(&name).is_err());
+                match outcome {
                     Err(error) if names.len() > 1 && (error.is_forbidden() || error.is_invalid()) => {
                         let (first, second) = names.split_at(names.len() / 2);
                         tokio::join!(self.watch(first, changed), self.watch(second, changed));
@@ -259,9 +273,12 @@ impl ConfigWatcher {
                 false => target::<ConfigMap>(&name.namespace, &name.name),
             }),
             selection: Some(Selection::default()),
+            from_revision: self.shared.delivered.lock().get(*name).copied().unwrap_or(0),
             ..Default::default()
         };
-        let mut stream = self.client.watch(WatchRequest { sets: names.iter().map(set).collect() }).await?;
+        let sets: Vec<WatchSet> = names.iter().map(set).collect();
+        let mut is_synced = sets.iter().all(|set| set.from_revision > 0);
+        let mut stream = self.client.watch(WatchRequest { sets }).await?;
         // The initial state counts as a change: it may differ from what was read before the watch began.
         while let Some(message) = stream.next().await.transpose()? {
             retry.reset();
@@ -275,6 +292,10 @@ impl ConfigWatcher {
                 if changed.send(uid).await.is_err() {
                     return Ok(());
                 }
+            }
+            is_synced |= message.synced;
+            if is_synced {
+                self.shared.note_delivered(names, message.revision);
             }
         }
         Ok(())
@@ -328,6 +349,27 @@ mod tests {
         assert!(!is_woken());
         watcher.forget_pod("second");
         assert!(is_woken() && watcher.names().is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_new_object_wakes_no_other_pod_and_loses_no_change() {
+        let (client, api) = FakeApi::start().await;
+        let watcher = ConfigWatcher::new(client);
+        let (sender, mut woken) = mpsc::channel(8);
+        tokio::spawn(watcher.clone().run(sender, Shutdown::new()));
+        for (earlier, name) in ["a", "b", "c"].into_iter().enumerate() {
+            api.put(&map(name));
+            refer(&watcher, name, name);
+            assert_eq!(woken.recv().await.unwrap(), name);
+            eventually::eventually("the watch is synced", async || watcher.shared.delivered.lock().len() > earlier)
+                .await;
+            while let Ok(again) = woken.try_recv() {
+                assert_eq!(again, name);
+            }
+        }
+        watcher.forget_pod("c");
+        api.put(&ConfigMap { immutable: Some(true), ..map("b") });
+        assert_eq!(woken.recv().await.unwrap(), "b");
     }
 
     /// Every pod refers to the certificate authority of its namespace.

@@ -4,13 +4,16 @@
 use std::{
     io::{self, IoSlice},
     pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Context, Poll, Wake, Waker},
     time::Duration,
 };
 
 use apiserver_request::status_error::{Result, unauthorized};
-use futures::{FutureExt, future::BoxFuture};
+use futures::{FutureExt, future::BoxFuture, task::AtomicWaker};
 use jiff::Timestamp;
 use process_runtime::{
     grpc::ConnectInfo,
@@ -104,7 +107,7 @@ impl CertificateCheck {
             }
             tokio::time::sleep(CUT_AFTER).await;
         };
-        Cut::When(Box::pin(async move {
+        Cut::after(Box::pin(async move {
             tokio::select! {
                 () = untrusted => {}
                 () = refused => {}
@@ -115,19 +118,39 @@ impl CertificateCheck {
 
 enum Cut {
     Never,
-    When(BoxFuture<'static, ()>),
+    When(BoxFuture<'static, ()>, Arc<Wakeup>),
     Done,
 }
 
+/// Records that the future of a [`Cut`] was woken. Polling it for every read and write would take locks that all connections share.
+struct Wakeup {
+    is_woken: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Wake for Wakeup {
+    fn wake(self: Arc<Self>) {
+        self.is_woken.store(true, Ordering::SeqCst);
+        self.task.wake();
+    }
+}
+
 impl Cut {
+    fn after(due: BoxFuture<'static, ()>) -> Self {
+        Self::When(due, Arc::new(Wakeup { is_woken: AtomicBool::new(true), task: AtomicWaker::new() }))
+    }
+
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        if let Self::When(due) = self
-            && due.poll_unpin(context).is_ready()
-        {
-            *self = Self::Done;
+        if let Self::When(due, wakeup) = self {
+            wakeup.task.register(context.waker());
+            let is_due = wakeup.is_woken.swap(false, Ordering::SeqCst)
+                && due.poll_unpin(&mut Context::from_waker(&Waker::from(Arc::clone(wakeup)))).is_ready();
+            if is_due {
+                *self = Self::Done;
+            }
         }
         match self {
-            Self::Never | Self::When(_) => Ok(()),
+            Self::Never | Self::When(..) => Ok(()),
             Self::Done => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the client certificate was rejected")),
         }
     }
@@ -181,6 +204,24 @@ mod tests {
     use process_runtime::tls::{Ca, Subject};
 
     use super::*;
+
+    #[test]
+    fn cut_is_polled_only_when_woken_and_wakes_the_latest_task() {
+        let (polled, polls) = std::sync::mpsc::channel();
+        let (refuse, mut refused) = futures::channel::oneshot::channel::<()>();
+        let mut cut = Cut::after(Box::pin(std::future::poll_fn(move |context| {
+            polled.send(()).unwrap();
+            refused.poll_unpin(context).map(drop)
+        })));
+        let latest = Arc::new(Wakeup { is_woken: AtomicBool::new(false), task: AtomicWaker::new() });
+        for waker in [Waker::noop(), &Waker::from(Arc::clone(&latest))] {
+            cut.check(&mut Context::from_waker(waker)).unwrap();
+        }
+        assert_eq!(polls.try_iter().count(), 1);
+        refuse.send(()).unwrap();
+        assert!(latest.is_woken.load(Ordering::SeqCst));
+        cut.check(&mut Context::from_waker(Waker::noop())).unwrap_err();
+    }
 
     #[tokio::test]
     async fn a_certificate_of_the_future_may_only_ask_for_a_new_one() {

@@ -33,7 +33,7 @@ const ENTRY_FIELDS: [u32; 2] = [7, 1];
 /// Its manager, operation, apiVersion, fieldsType and subresource.
 const ENTRY_IDENTITY: [u32; 5] = [1, 2, 3, 6, 8];
 /// How the fieldsV1 of a kubelet's Lease ends. The part before it names the Node's uid.
-const KUBELET_FIELDS_END: &[u8] = br#","f:spec":{"f:holderIdentity":{},"f:leaseDurationSeconds":{},"f:renewTime":{}}}"#;
+const KUBELET_FIELDS_END: &[u8] = br#""f:spec":{"f:holderIdentity":{},"f:leaseDurationSeconds":{},"f:renewTime":{}}}"#;
 
 const UNCHANGED: Mask = Except(&[
     (METADATA, Except(&[(RESOURCE_VERSION, Nothing), (MANAGED_FIELDS, Nothing)])),
@@ -109,7 +109,7 @@ fn keeps_ownership(stored: &[u8], sent: &[u8], writer: &Writer<'_>) -> bool {
 
 /// Whether stored fieldsV1, which was validated when it was written, contains `spec.renewTime`.
 fn has_renew_time(owned: &[u8]) -> bool {
-    owned.ends_with(KUBELET_FIELDS_END)
+    matches!(owned.strip_suffix(KUBELET_FIELDS_END), Some([.., b'{' | b',']))
         || FieldSet::from_json(owned).is_ok_and(|owned| owned.contains(&["spec", "renewTime"].map(PathElement::field)))
 }
 

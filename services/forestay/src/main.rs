@@ -65,18 +65,20 @@ static ALLOCATOR: Allocator = Allocator;
 /// Forestay: Kubernetes in Rust. Run each role as a separate process, or all roles in one process with `up`.
 #[derive(Parser)]
 #[command(name = "forestay", version, arg_required_else_help = true)]
-struct Arguments {
+struct Program<C: Subcommand> {
     /// Increase log verbosity: -v for debug messages, -vv for trace messages
     #[arg(short, long, global = true, action = clap::ArgAction::Count)]
     verbose: u8,
     #[command(flatten)]
     _file: ConfigFileFlag,
     #[command(subcommand)]
-    command: Command,
+    command: C,
 }
 
+type Arguments = Program<Command>;
+
 #[derive(Subcommand)]
-enum Command {
+enum Service {
     /// Run a cluster on this machine: all roles in this process, or several masters and nodes as child processes
     Up(Box<UpFlags>),
     /// Run a master, one instance of the control plane: store, API server, controllers, scheduler
@@ -85,6 +87,12 @@ enum Command {
     Node(Box<NodeFlags>),
     /// Run a witness, which adds a third vote to two masters without storing their data
     Witness(Box<WitnessFlags>),
+}
+
+#[derive(Subcommand)]
+enum Command {
+    #[command(flatten)]
+    Service(Service),
     /// Check whether this machine can run Forestay, and print each problem with its fix
     Check(Box<CheckFlags>),
     /// Create, list and delete join tokens
@@ -145,6 +153,12 @@ fn grammar() -> clap::Command {
     help::hide_unused_flags(Arguments::command())
 }
 
+/// Omits the other commands if the first argument names a service. Each command has its own copy of all shared flags, and
+/// building them delays startup.
+fn grammar_for(first_argument: &str) -> clap::Command {
+    if Service::has_subcommand(first_argument) { Program::<Service>::command() } else { Arguments::command() }
+}
+
 fn main() {
     gateway_node::child::exit_if_asked();
     match forestay::async_runtime::builder().build() {
@@ -177,7 +191,8 @@ async fn run() -> Result<()> {
         shutdown::exit_with(code?);
     }
     permissions::keep_files_private();
-    let line = config_file::command_line(Arguments::command).inspect_err(|error| {
+    let own_grammar = || grammar_for(&std::env::args_os().nth(1).unwrap_or_default().to_string_lossy());
+    let line = config_file::command_line(own_grammar).inspect_err(|error| {
         launcher::retry_with_current_build();
         if let Some(usage) = error.downcast_ref::<clap::Error>() {
             usage.exit();
@@ -210,10 +225,7 @@ async fn run() -> Result<()> {
 fn is_server(command: &Command) -> bool {
     matches!(
         command,
-        Command::Up(_)
-            | Command::Master(_)
-            | Command::Node(_)
-            | Command::Witness(_)
+        Command::Service(_)
             | Command::RaftStore(_)
             | Command::Apiserver(_)
             | Command::Controllers(_)
@@ -226,31 +238,33 @@ fn is_server(command: &Command) -> bool {
 /// The parent process of `up --masters` has none: each of its children picks its own build.
 fn purpose(command: &Command) -> Option<Purpose> {
     match command {
-        Command::Up(flags) => (flags.masters == 1 && flags.nodes.is_none()).then_some(Purpose::Master),
-        Command::Master(_) => Some(Purpose::Master),
-        Command::Node(_) => Some(Purpose::Node),
-        Command::Witness(_) => Some(Purpose::Witness),
+        Command::Service(Service::Up(flags)) => {
+            (flags.masters == 1 && flags.nodes.is_none()).then_some(Purpose::Master)
+        }
+        Command::Service(Service::Master(_)) => Some(Purpose::Master),
+        Command::Service(Service::Node(_)) => Some(Purpose::Node),
+        Command::Service(Service::Witness(_)) => Some(Purpose::Witness),
         _ => Some(Purpose::Tool),
     }
 }
 
 async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -> Result<()> {
     let is_misplaced = match &command {
-        Command::Up(flags) => flags.settings.remote.behind_nat,
-        Command::Master(flags) => flags.settings.remote.behind_nat,
-        Command::Witness(flags) => flags.settings.remote.behind_nat,
+        Command::Service(Service::Up(flags)) => flags.settings.remote.behind_nat,
+        Command::Service(Service::Master(flags)) => flags.settings.remote.behind_nat,
+        Command::Service(Service::Witness(flags)) => flags.settings.remote.behind_nat,
         Command::Kubelet(settings) => settings.remote.behind_nat,
         _ => false,
     };
     anyhow::ensure!(!is_misplaced, "--behind-nat works only with `forestay node`: remove the flag");
     let (role, settings) = match command {
-        Command::Up(flags) if flags.masters == 1 && flags.nodes.is_none() => {
+        Command::Service(Service::Up(flags)) if flags.masters == 1 && flags.nodes.is_none() => {
             return up::up(flags.settings, shutdown).await;
         }
-        Command::Up(flags) => return local_cluster::up(*flags, shutdown).await,
-        Command::Master(flags) => return master::master(*flags, shutdown).await,
-        Command::Node(flags) => return node::node(*flags, shutdown).await,
-        Command::Witness(flags) => return witness::witness(*flags, shutdown).await,
+        Command::Service(Service::Up(flags)) => return local_cluster::up(*flags, shutdown).await,
+        Command::Service(Service::Master(flags)) => return master::master(*flags, shutdown).await,
+        Command::Service(Service::Node(flags)) => return node::node(*flags, shutdown).await,
+        Command::Service(Service::Witness(flags)) => return witness::witness(*flags, shutdown).await,
         Command::Check(flags) => return Box::pin(check::run(*flags)).await,
         Command::Token(flags) => return print(token::run(*flags).await),
         Command::Config(flags) => return print(flags.run(line)),
@@ -302,7 +316,7 @@ mod tests {
     use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
     use compatibility::commands::{check, released};
 
-    use super::{Arguments, Command, Settings, TestCommand, grammar};
+    use super::{Arguments, Command, Settings, TestCommand, grammar, grammar_for};
 
     /// The flags that the help of a command lists, in its order.
     fn shown(command: &str) -> Vec<String> {
@@ -343,6 +357,24 @@ mod tests {
             panic!("these are flags of a backup");
         };
         assert_eq!((flags.settings.node_name().as_str(), flags.settings.kubelet.max_pods), ("m1", 7));
+    }
+
+    #[test]
+    fn services_are_parsed_without_building_other_commands() {
+        for name in ["up", "master", "node", "witness"] {
+            let help = |program: clap::Command| {
+                program
+                    .try_get_matches_from(["forestay", name, "--help"])
+                    .expect_err("help ends the parsing")
+                    .to_string()
+            };
+            assert!(grammar_for(name).find_subcommand("backup").is_none());
+            assert_eq!(help(grammar_for(name)), help(Arguments::command()));
+        }
+        let matches = grammar_for("up").try_get_matches_from(["forestay", "up", "-v"]).expect("-v is a global flag");
+        let parsed = Arguments::from_arg_matches(&matches);
+        assert!(matches!(parsed, Ok(Arguments { command: Command::Service(_), verbose: 1, .. })));
+        assert!(grammar_for("--help").find_subcommand("backup").is_some());
     }
 
     #[test]

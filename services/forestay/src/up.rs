@@ -70,6 +70,8 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
 /// Where a role cannot start, or exits by itself.
 pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Result<()>> {
     Box::pin(async move {
+        // Builds the API server's schema tables while this thread waits for the disk.
+        tokio::task::spawn_blocking(proto::codec::schema);
         let maintenance = tokio::select! {
             lock = swap::lock_if_present(&settings.data_dir) => lock?,
             () = shutdown.triggered() => return Ok(()),

@@ -59,6 +59,9 @@ pub struct Attachments {
     /// Since when attachments are not needed, by volume and node.
     unneeded: Arc<Mutex<HashMap<String, TimesByNode>>>,
     pending: PendingNodes,
+    /// By node, the volumes that planned a write to its status. The node's next change may make that write conflict, so it
+    /// enqueues them without backoff.
+    writers: Arc<Mutex<HashMap<String, BTreeSet<String>>>>,
 }
 
 impl Controller for Attachments {
@@ -68,6 +71,7 @@ impl Controller for Attachments {
     fn watches(&self, watches: Watches) -> Watches {
         let volume_of = |claim: &PersistentVolumeClaim| claim.spec.as_ref().map(|spec| spec.volume_name.clone());
         let [on_attachment, on_volume, on_claim, on_driver, on_node, on_pod] = [(); 6].map(|()| self.pending.clone());
+        let writers = Arc::clone(&self.writers);
         let watches = watches
             .index::<VolumeAttachment>(BY_VOLUME, |attachment| volume_name(attachment).into_iter().collect())
             .index::<VolumeAttachment>(node::BY_NODE, |attachment| node_name(attachment).into_iter().collect())
@@ -111,16 +115,20 @@ impl Controller for Attachments {
                 let is_consumer = is_scheduled(pod) && !claims_of(pod).is_empty();
                 is_consumer.then(|| spec(pod).node_name.clone()).into_iter().collect()
             })
-            .map_changes::<Node>(is_same_node, move |caches, node| {
+            .on::<Node>(move |caches, before, after| {
+                let Some(node) = after.or(before) else { return Vec::new() };
                 let name = &node.meta().name;
-                let attachments = caches.cache::<VolumeAttachment>().by_index(node::BY_NODE, name);
-                let pods = caches.cache::<Pod>().by_index(CONSUMERS_BY_NODE, name);
-                let attached = attachments.iter().filter_map(|attachment| volume_name(attachment));
-                let needed = pods.iter().flat_map(|pod| volumes_of(caches, pod));
+                let mut names = writers.lock().remove(name).unwrap_or_default();
+                if !before.zip(after).is_some_and(|(before, after)| is_same_node(before, after)) {
+                    let attachments = caches.cache::<VolumeAttachment>().by_index(node::BY_NODE, name);
+                    let pods = caches.cache::<Pod>().by_index(CONSUMERS_BY_NODE, name);
+                    names.extend(attachments.iter().filter_map(|attachment| volume_name(attachment)));
+                    names.extend(pods.iter().flat_map(|pod| volumes_of(caches, pod)));
+                }
                 let volumes = caches.cache::<PersistentVolume>();
-                let listed = listed_volumes(node).flat_map(|handle| volumes.names_by_index(BY_HANDLE, handle, 1));
-                let names: BTreeSet<String> =
-                    attached.chain(needed).chain(listed.map(|it| it.name.to_string())).collect();
+                let changed = changed_handles(before, after).into_iter();
+                let changed = changed.flat_map(|handle| volumes.names_by_index(BY_HANDLE, handle, 1));
+                names.extend(changed.map(|it| it.name.to_string()));
                 on_node.mark(keys(caches, names), name)
             });
         map_pods(watches, move |caches, pod| on_pod.mark(keys(caches, volumes_of(caches, pod)), &spec(pod).node_name))
@@ -185,9 +193,14 @@ impl Controller for Attachments {
         let unneeded = Arc::clone(times);
         let nodes = names.into_iter().map(|name| (name.clone(), nodes.get("", &name))).collect();
         let mut snapshot = Snapshot { volume, is_attachable, pods, attachments, nodes, unneeded, wake_at: None, now };
+        let planned = plan::by_node(&snapshot);
+        // Recorded before the write, because the conflicting change may arrive before the write's error.
+        for (node, _) in planned.iter().filter(|(_, action)| matches!(action, Action::UpdateStatus(_))) {
+            self.writers.lock().entry((*node).to_owned()).or_default().insert(key.name.clone());
+        }
         if are_nodes_independent {
             let mut entry = entry.unwrap_or_default();
-            for (node, action) in plan::by_node(&snapshot) {
+            for (node, action) in planned {
                 entry.record(node, &action);
             }
             // One pod shows that a node needs the volume, but events go to all of them.
@@ -288,15 +301,20 @@ fn consumers(
     nodes.iter().flat_map(|node| first_pods(&pods, BY_SITE, &format!("{namespace}/{claim}/{node}"), limit)).collect()
 }
 
-/// Whether two states of a node are alike for its volumes. Nodes report often and change rarely.
+/// The volumes that were added to or removed from a node's list of attached volumes or its list of used volumes.
+fn changed_handles<'a>(before: Option<&'a Node>, after: Option<&'a Node>) -> BTreeSet<&'a String> {
+    let [before, after] = [before, after].map(|node| {
+        let used = node.and_then(|node| node.status.as_ref()).into_iter().flat_map(|status| &status.volumes_in_use);
+        (node.into_iter().flat_map(listed_volumes).collect::<BTreeSet<_>>(), used.collect::<BTreeSet<_>>())
+    });
+    before.0.symmetric_difference(&after.0).chain(before.1.symmetric_difference(&after.1)).copied().collect()
+}
+
+/// Whether two states of a node agree in the fields that all its volumes depend on.
 fn is_same_node(before: &Node, after: &Node) -> bool {
-    let volumes = |node: &Node| {
-        node.status.as_ref().map(|status| (status.volumes_in_use.clone(), status.volumes_attached.clone()))
-    };
     before.meta().uid == after.meta().uid
         && ready_status(before) == ready_status(after)
         && is_out_of_service(before) == is_out_of_service(after)
-        && volumes(before) == volumes(after)
 }
 
 #[cfg(test)]

@@ -126,6 +126,78 @@ async fn shared_volumes_skip_waiting_nodes_and_other_pods() {
 }
 
 #[tokio::test]
+async fn node_status_changes_read_only_changed_volumes() {
+    fn populate(fake: &FakeApi, size: usize) {
+        let mut node = ready_node(0);
+        let status = node.status.get_or_insert_default();
+        for name in (0..size).map(|number| format!("v{number}")) {
+            let mut volume: PersistentVolume = named(&name);
+            let spec = volume.spec.get_or_insert_default();
+            spec.access_modes = vec![if name == "v2" { "ReadWriteMany" } else { "ReadWriteOnce" }.into()];
+            let source = spec.persistent_volume_source.get_or_insert_default().csi.get_or_insert_default();
+            (source.driver, source.volume_handle) = (DRIVER.into(), name.clone());
+            fake.put(&volume);
+            let mut attachment: VolumeAttachment = named(&csi::attachment_name(DRIVER, &name, "n0"));
+            let spec = attachment.spec.get_or_insert_default();
+            spec.node_name = "n0".into();
+            spec.source.get_or_insert_default().persistent_volume_name = Some(name.clone());
+            attachment.status.get_or_insert_default().attached = true;
+            fake.put(&attachment);
+            let name = csi::unique_name(DRIVER, &name);
+            status.volumes_in_use.push(name.clone());
+            status.volumes_attached.push(AttachedVolume { name, device_path: String::new() });
+        }
+        fake.put(&node);
+    }
+    fn unmount(fake: &FakeApi, volume: &str) {
+        let name = csi::unique_name(DRIVER, volume);
+        fake.edit("", "n0", |node: &mut Node| {
+            node.status.get_or_insert_default().volumes_in_use.retain(|it| *it != name)
+        });
+    }
+    let changes = [
+        Change::new("an exclusive volume is unmounted", |fake, _| unmount(fake, "v1")),
+        Change::new("a shared volume is unmounted", |fake, _| unmount(fake, "v2")),
+        Change::new("only these volumes are detached", |fake, size| {
+            assert_eq!(fake.list::<VolumeAttachment>().len(), size - 2);
+            for volume in ["v1", "v2"] {
+                assert!(fake.get::<VolumeAttachment>("", &csi::attachment_name(DRIVER, volume, "n0")).is_none());
+            }
+        }),
+    ];
+    assert_constant(populate, &changes).await;
+}
+
+#[tokio::test]
+async fn conflicting_node_change_enqueues_the_writer() {
+    for mode in ["ReadWriteOnce", "ReadWriteMany"] {
+        let (client, fake) = FakeApi::start().await;
+        put_volume(&fake, mode);
+        put_node(&fake, 1, false);
+        put_pod(&fake, 1);
+        put_attachment(&fake, 1, true);
+        let controller = Attachments::default();
+        let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+        let manager = Manager::new(client, process_runtime::clock::system()).with(controller.clone());
+        let running = manager.start_paused("test", &tasks, shutdown.clone());
+        running.caches().reached(fake.revision()).await;
+        // The write is planned but not stored, and no backoff timer is set.
+        let queue = running.queue(Attachments::NAME).unwrap();
+        let key = queue.get().await.unwrap();
+        controller.observe(running.caches(), &key, now()).unwrap();
+        queue.done(&key);
+        assert!(queue.is_empty());
+
+        fake.edit("", "n1", |node: &mut Node| node.status.get_or_insert_default().volumes_in_use.push("other".into()));
+        running.caches().reached(fake.revision()).await;
+        assert_eq!(running.reconcile_next().await, Some(Attachments::NAME));
+        assert_eq!(fake.get::<Node>("", "n1").unwrap().status.unwrap().volumes_attached.len(), 1);
+        shutdown.trigger();
+        tasks.join(std::time::Duration::from_secs(10)).await;
+    }
+}
+
+#[tokio::test]
 async fn plans_equal_a_recount() {
     let (client, fake) = FakeApi::start().await;
     put_volume(&fake, "ReadWriteMany");

@@ -43,7 +43,12 @@ struct Controller {
     orders: RecentOrders,
     /// The wanted hosts of the last reconcile.
     hosts: BTreeMap<String, String>,
-    /// The same hosts, by the name of their Secret.
+    /// The [`Wanted::version`] of `hosts`.
+    version: usize,
+    /// The number of hosts that need the local CA.
+    private_hosts: usize,
+    has_address: bool,
+    /// The wanted hosts, by the name of their Secret.
     by_secret: HashMap<String, String>,
     /// The names of the Secrets whose hosts have to be planned.
     changed: HashSet<String>,
@@ -87,6 +92,9 @@ impl Controller {
             running,
             orders,
             hosts,
+            version: 0,
+            private_hosts: 0,
+            has_address: false,
             by_secret,
             changed,
             shared_inputs,
@@ -103,8 +111,8 @@ impl Controller {
             }
             self.changed.extend(changes.take().into_iter().map(|change| change.name));
             let (started, now) = (Instant::now(), issuer::now());
-            let current = wanted.borrow_and_update().clone();
-            let next = current.map_or(i64::MAX, |wanted| self.reconcile(&wanted, now));
+            let compared = wanted.borrow_and_update().as_ref().map(|wanted| self.update_hosts(wanted));
+            let next = compared.map_or(i64::MAX, |_| self.reconcile(now));
             // With thousands of hosts, changes are handled in batches.
             sleep((started.elapsed() * 20).min(Duration::from_secs(2))).await;
             tokio::select! {
@@ -123,7 +131,7 @@ impl Controller {
     }
 
     /// Returns when the next step is due.
-    fn reconcile(&mut self, wanted: &Wanted, now: i64) -> i64 {
+    fn reconcile(&mut self, now: i64) -> i64 {
         let busy: HashSet<String> = self.running.values().cloned().collect();
         let (cache, issuer) = (self.reflector.cache::<Secret>(), self.issuer.clone());
         let ca = cache.get(NAMESPACE, LOCAL_CA_NAME).filter(|secret| !secret.data.is_empty());
@@ -131,17 +139,16 @@ impl Controller {
             now,
             directory: issuer.options.accept_terms.then_some(issuer.options.directory.as_str()),
             local_ca: ca.as_ref().map(|secret| secrets::text(secret, LOCAL_CA_KEY)),
-            has_address: !wanted.addresses.is_empty(),
+            has_address: self.has_address,
         };
         let published = self.reflector.cache::<ConfigMap>().get(LOCAL_CA_NAMESPACE, LOCAL_CA_NAME);
         let has_ca = published
             .is_some_and(|map| map.data.get(LOCAL_CA_KEY).is_some_and(|pem| Some(pem.as_str()) == snapshot.local_ca));
-        if !has_ca && !busy.contains(CA_JOB) && wanted.hosts.keys().any(|host| plan::is_private(host)) {
+        if !has_ca && !busy.contains(CA_JOB) && self.private_hosts > 0 {
             let client = issuer.client.clone();
             self.start(CA_JOB.to_owned(), async move { local_ca::ensure(&client).await });
         }
 
-        self.update_hosts(wanted);
         let inputs = (snapshot.local_ca.map(str::to_owned), has_ca, snapshot.has_address);
         // Plans also become invalid when the clock is set back.
         if self.reconciled_at.replace(now).is_none_or(|last| now < last) || inputs != self.shared_inputs {
@@ -162,12 +169,11 @@ impl Controller {
         // Busy namespaces and hosts that keep failing must not use up the orders of the others.
         let mut records: Vec<_> = records.into_iter().filter(|(host, _)| !busy.contains(host)).collect();
         records.sort_by_cached_key(|(host, record)| {
-            (wanted.hosts.get(host).map(|namespace| self.orders.count(namespace)), record.attempts)
+            (self.hosts.get(host).map(|namespace| self.orders.count(namespace)), record.attempts)
         });
         let mut next = now + HOUR;
         for (host, record) in records {
-            let step = match wanted.hosts.get(&host).map(|namespace| (namespace, plan::plan(&snapshot, &host, &record)))
-            {
+            let step = match self.hosts.get(&host).map(|namespace| (namespace, plan::plan(&snapshot, &host, &record))) {
                 None => plan::plan_unused(now, &record),
                 Some((_, Step::SignLocally)) if !has_ca => continue,
                 Some((namespace, Step::Order)) if !self.orders.admit(now, namespace, record.expires > 0) => {
@@ -188,18 +194,27 @@ impl Controller {
         self.timers.first().map_or(next, |(time, _)| next.min(*time))
     }
 
-    fn update_hosts(&mut self, wanted: &Wanted) {
-        if self.hosts == wanted.hosts {
-            return;
-        }
-        let before = std::mem::replace(&mut self.hosts, wanted.hosts.clone());
-        for host in before.keys().chain(wanted.hosts.keys()).filter(|host| before.get(*host) != wanted.hosts.get(*host))
-        {
-            let name = secret_name(host);
-            self.by_secret.remove(&name);
-            self.by_secret.extend(wanted.hosts.contains_key(host).then(|| (name.clone(), host.clone())));
+    /// Copies the changes of `wanted`, and returns the number of hosts compared.
+    fn update_hosts(&mut self, wanted: &Wanted) -> usize {
+        let hosts = wanted.changed_since(self.version, &self.hosts);
+        (self.version, self.has_address) = (wanted.version, !wanted.addresses.is_empty());
+        for host in &hosts {
+            if self.hosts.get(host) == wanted.hosts.get(host) {
+                continue;
+            }
+            let (name, private) = (secret_name(host), usize::from(plan::is_private(host)));
+            if self.hosts.remove(host).is_some() {
+                self.by_secret.remove(&name);
+                self.private_hosts -= private;
+            }
+            if let Some(namespace) = wanted.hosts.get(host) {
+                self.hosts.insert(host.clone(), namespace.clone());
+                self.by_secret.insert(name.clone(), host.clone());
+                self.private_hosts += private;
+            }
             self.changed.insert(name);
         }
+        hosts.len()
     }
 
     fn start(&mut self, host: String, job: impl Future<Output = Result<(), Error>> + Send + 'static) {
@@ -223,7 +238,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_changed_and_due_hosts_are_read() {
-        let mut reads = Vec::new();
+        let (mut reads, shop) = (Vec::new(), "shop".to_owned());
         for size in [100, 1000] {
             let (client, api) = client_testing::FakeApi::start().await;
             let (mut wanted, shutdown) = (Wanted::default(), Shutdown::new());
@@ -236,7 +251,7 @@ mod tests {
                     data,
                     ..Secret::default()
                 });
-                wanted.hosts.insert(host, "shop".into());
+                wanted.set(&host, Some(&shop));
             }
             let tasks = Tasks::of(&shutdown);
             let reflector = Reflector::builder(client.clone())
@@ -247,18 +262,30 @@ mod tests {
             let options = Options { accept_terms: false, email: None, directory: String::new(), ca_file: None };
             let mut controller =
                 Controller::new(Arc::new(Issuer::new(options, client, watch::channel(None).1)), reflector);
-            assert_eq!(controller.reconcile(&wanted, 5000), 6000);
+            assert_eq!(controller.update_hosts(&wanted), size);
+            assert_eq!(controller.reconcile(5000), 6000);
 
             let before = controller.reflector.reads();
-            wanted.hosts.remove("h0.example.com");
-            wanted.hosts.insert("new.example.com".into(), "shop".into());
-            assert_eq!((controller.reconcile(&wanted, 5001), controller.running.len()), (6000, 1));
-            assert_eq!((controller.reconcile(&wanted, 6000), controller.running.len()), (6000 + HOUR, 2));
-            controller.reconcile(&wanted, 6000 + HOUR);
+            wanted.set("h0.example.com", None);
+            wanted.set("new.example.com", Some(&shop));
+            assert_eq!(controller.update_hosts(&wanted), 2);
+            assert_eq!(controller.update_hosts(&wanted), 0);
+            assert_eq!((controller.reconcile(5001), controller.running.len()), (6000, 1));
+            assert_eq!((controller.reconcile(6000), controller.running.len()), (6000 + HOUR, 2));
+            controller.reconcile(6000 + HOUR);
             reads.push(controller.reflector.reads() - before);
 
-            controller.reconcile(&wanted, 60000);
+            controller.reconcile(60000);
             assert_eq!(controller.running.len(), size);
+
+            // The controller also catches up after more changes than are kept.
+            for (namespace, private_hosts) in [(Some(&shop), 2000), (None, 0)] {
+                for number in 0..2000 {
+                    wanted.set(&format!("h{number}.test"), namespace);
+                }
+                controller.update_hosts(&wanted);
+                assert_eq!((&controller.hosts, controller.private_hosts), (&wanted.hosts, private_hosts));
+            }
             shutdown.trigger();
         }
         assert_eq!(reads[0], reads[1]);

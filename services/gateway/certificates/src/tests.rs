@@ -32,7 +32,8 @@ struct Leader {
 impl Leader {
     fn start(api: &FakeApi, options: &Options, address: SocketAddr, hosts: &[&str]) -> Self {
         let hosts = hosts.iter().map(|&host| (host.to_owned(), "shop".to_owned())).collect();
-        let (wanted, receiver) = watch::channel(Some(Wanted { hosts, addresses: [address].into() }));
+        let (wanted, receiver) =
+            watch::channel(Some(Wanted { hosts, addresses: [address].into(), ..Wanted::default() }));
         let shutdown = Shutdown::new();
         tokio::spawn(crate::run(options.clone(), api.client(), receiver, shutdown.clone()));
         Self { wanted, shutdown }

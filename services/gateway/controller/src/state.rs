@@ -67,12 +67,9 @@ impl State {
                 .send_modify(|published| published.get_or_insert_default().entry(id).or_default().apply(update));
         }
         outputs.certificates.send_if_modified(|published| {
-            let published = &mut published.get_or_insert_default().hosts;
+            let published = published.get_or_insert_default();
             for host in &hosts {
-                match self.compiled.certificates.hosts.get(host) {
-                    Some(namespace) => published.insert(host.clone(), namespace.clone()),
-                    None => published.remove(host),
-                };
+                published.set(host, self.compiled.certificates.hosts.get(host));
             }
             !hosts.is_empty()
         });
@@ -96,8 +93,16 @@ impl State {
                 published.entry(id).or_default().apply(update);
             }
         });
-        if outputs.certificates.borrow().as_ref() != Some(certificates) {
-            outputs.certificates.send_replace(Some(certificates.clone()));
+        let is_current = |old: &Wanted| old.hosts == certificates.hosts && old.addresses == certificates.addresses;
+        if outputs.certificates.borrow().as_ref().is_some_and(is_current) {
+            return;
         }
+        outputs.certificates.send_modify(|published| {
+            let published = published.get_or_insert_default();
+            published.addresses.clone_from(&certificates.addresses);
+            for host in certificates.changed_since(0, &published.hosts) {
+                published.set(&host, certificates.hosts.get(&host));
+            }
+        });
     }
 }

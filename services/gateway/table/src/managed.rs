@@ -1,7 +1,7 @@
 //! Automatic certificates: what the routes request, and the Secrets in which the certificate controller responds.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     net::SocketAddr,
 };
 
@@ -19,6 +19,8 @@ pub const LOCAL_CA_NAME: &str = "forestay-local-ca";
 pub const LOCAL_CA_KEY: &str = "ca.crt";
 /// The [`Record::issuer`] of the local CA.
 pub const LOCAL_ISSUER: &str = "local";
+/// A reader that is further behind compares all hosts.
+const CHANGES_KEPT: usize = 1024;
 
 /// The certificates that the shared Gateway needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,32 @@ pub struct Wanted {
     pub hosts: BTreeMap<String, String>,
     /// The Gateway's plain HTTP addresses. No order is placed without an address.
     pub addresses: BTreeSet<SocketAddr>,
+    /// The number of changes made by [`Wanted::set`]. A published value must change its hosts only through that method.
+    pub version: usize,
+    /// The hosts of the latest changes, newest first.
+    pub recent: VecDeque<String>,
+}
+
+impl Wanted {
+    /// Sets the namespace of a host, or removes the host.
+    pub fn set(&mut self, host: &str, namespace: Option<&String>) {
+        if self.hosts.get(host) != namespace {
+            self.hosts.remove(host);
+            self.hosts.extend(namespace.map(|namespace| (host.to_owned(), namespace.clone())));
+            self.recent.truncate(CHANGES_KEPT - 1);
+            self.recent.push_front(host.to_owned());
+            self.version += 1;
+        }
+    }
+
+    /// The hosts that may differ from `known`, a copy made at `version`. For version 0, these are all hosts.
+    #[must_use]
+    pub fn changed_since(&self, version: usize, known: &BTreeMap<String, String>) -> BTreeSet<String> {
+        match self.version.checked_sub(version) {
+            Some(count) if version > 0 && count <= self.recent.len() => self.recent.range(..count).cloned().collect(),
+            _ => known.keys().chain(self.hosts.keys()).cloned().collect(),
+        }
+    }
 }
 
 /// The name of the Secret for `host`.

@@ -6,7 +6,7 @@ mod anonymous;
 use std::{
     convert::Infallible,
     future::Future,
-    pin::{Pin, pin},
+    pin::Pin,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -330,10 +330,11 @@ impl Server {
             .max_concurrent_streams(STREAMS_MAX)
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(4 << 20);
-        let serving = builder.serve_connection_with_upgrades(TokioIo::new(connection), service).into_owned();
+        // Pinning it inside the task would reserve its 3 KiB twice.
+        let mut serving =
+            Box::pin(builder.serve_connection_with_upgrades(TokioIo::new(connection), service).into_owned());
         let (clock, shutdown) = (self.api.clock.clone(), open.shutdown.clone());
         open.tasks.spawn(async move {
-            let mut serving = pin!(serving);
             let served = async {
                 tokio::select! {
                     served = &mut serving => return served,

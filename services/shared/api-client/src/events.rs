@@ -117,7 +117,8 @@ type Series = [String; 5];
 struct Writer {
     client: Client,
     source: EventSource,
-    series: HashMap<Series, Event>,
+    /// Boxed, because constant eviction grows the table to four slots per entry.
+    series: HashMap<Series, Box<Event>>,
     order: VecDeque<Series>,
     /// Token buckets by object uid and type of event: remaining tokens, and when they were counted.
     budgets: HashMap<(String, String), (f64, Instant)>,
@@ -179,7 +180,7 @@ impl Writer {
 
     /// Counts a repetition of a stored event, or creates the event.
     async fn write(&self, series: &Series, event: &Event) -> Result<Event, Error> {
-        if let Some(mut repeated) = self.series.get(series).cloned() {
+        if let Some(mut repeated) = self.series.get(series).map(Box::as_ref).cloned() {
             repeated.count += 1;
             repeated.last_timestamp = event.last_timestamp;
             repeated.meta_mut().resource_version.clear();
@@ -235,7 +236,7 @@ impl Writer {
     }
 
     fn remember(&mut self, series: Series, event: Event) {
-        if self.series.insert(series.clone(), event).is_none() {
+        if self.series.insert(series.clone(), Box::new(event)).is_none() {
             self.order.push_back(series);
         }
         if self.order.len() > SERIES_MAX

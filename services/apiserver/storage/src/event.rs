@@ -131,11 +131,11 @@ impl Event {
     /// The node of a pod after and before the change: "" for a pod without one, `None` where there was no pod.
     /// Returns `None` if either version is unknown.
     pub(super) fn node_names(&self) -> Option<[Option<&str>; 2]> {
-        fn node(object: Option<&Arc<StoredObject>>) -> Option<&str> {
-            object.map(|pod| protobuf_field::text(&pod.raw, &POD_NODE_NAME))
+        fn node(value: Option<&Bytes>) -> Option<&str> {
+            Some(protobuf_field::text(envelope::parts(value?).ok()?.2, &POD_NODE_NAME))
         }
         let is_known = !self.lacks_previous_object() && !self.is_unreadable();
-        is_known.then(|| [node(self.object()), node(self.previous_object())])
+        is_known.then(|| [node(self.value.as_ref()), node(self.previous_value.as_ref())])
     }
 
     fn decode(&self, value: &Bytes) -> Option<Arc<StoredObject>> {
@@ -179,6 +179,8 @@ impl Revision {
         let mut events = response.events.into_iter().peekable();
         std::iter::from_fn(move || {
             let mut read = Self { revision: revision_of(events.peek()?), size_bytes: 64, ..Self::default() };
+            // Most revisions have one event, and `push` would reserve four.
+            read.events.reserve_exact(1);
             while let Some(event) = events.next_if(|event| revision_of(event) == read.revision) {
                 if let Some(event) = Event::read(event, resource_lookup) {
                     read.size_bytes += event.size_bytes();

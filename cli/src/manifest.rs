@@ -167,7 +167,7 @@ async fn read_all(
     let manifests = check_all(documents, &resources, session, validate, names, warnings)?;
     if manifests.is_empty() {
         let sources = filenames.kustomize.clone().unwrap_or_else(|| filenames.filenames.join(", "));
-        bail!("no objects passed to the command: {sources} contains none");
+        bail!("no objects passed to the command: none found in {sources}");
     }
     Ok(manifests)
 }

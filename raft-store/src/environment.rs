@@ -13,7 +13,7 @@ struct Refused {
 const OFF: &[&str] = &["false", "False", "FALSE", "f", "F", "0"];
 const NAME_MEMBERS: &str = "list the members in --initial-cluster";
 const ADMITS: &str =
-    "every certificate signed by the CA in --trusted-ca-file is accepted, so use a dedicated CA for this store";
+    "any certificate signed by the CA in --trusted-ca-file is accepted, so use a dedicated CA for this store";
 const ADMITS_PEERS: &str = "every certificate signed by the CA in --peer-trusted-ca-file is accepted if it is valid for a member's host, so use a dedicated CA for this store";
 const ISSUE: &str = "create certificates and set --cert-file, --key-file and --trusted-ca-file";
 const ISSUE_FOR_PEERS: &str =

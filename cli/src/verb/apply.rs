@@ -322,7 +322,7 @@ impl Apply {
         match self.create(session, manifest, modified).await {
             Ok(created) => Ok(Applied { done: "configured", ..created }),
             Err(error) => Err(match session.create(manifest.target(), former, self.options()).await {
-                Ok(_) => error.context("the previous object was recreated"),
+                Ok(_) => error.context("cannot create the replacement, so the previous object was recreated"),
                 Err(lost) => {
                     error.context(format!("the previous object was deleted and could not be restored ({lost:#})"))
                 }

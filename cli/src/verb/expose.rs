@@ -90,7 +90,7 @@ impl Expose {
         let objects = selection.objects(session, streams, &mut failures).await?;
         if !self.host.is_empty() {
             failures.into_result()?;
-            let [object] = &objects[..] else { bail!("--host publishes exactly one object, such as deployment/shop") };
+            let [object] = &objects[..] else { bail!("--host requires exactly one object, such as deployment/shop") };
             return Box::pin(self.publish(object, session, streams)).await;
         }
         for object in objects {

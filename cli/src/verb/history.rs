@@ -75,7 +75,10 @@ impl History {
             writeln!(streams.err, "No changes found")?;
         }
         if hidden > 0 {
-            writeln!(streams.err, "Changes by controllers are not shown ({hidden}): add --controllers to see them")?;
+            writeln!(
+                streams.err,
+                "Changes made by controllers are not shown ({hidden} hidden): add --controllers to see them"
+            )?;
         }
         for mut entry in entries {
             // A deletion has the whole object, and what controllers do is seldom the question.

@@ -70,7 +70,7 @@ impl Notify {
                 let NotificationStatus { receiver, format, .. } = checked(master.configure(request).await)?;
                 writeln!(
                     streams.out,
-                    "Problems will be sent to {receiver} in {format} format. To verify, run: stay notify test"
+                    "Problems will be reported to {receiver} in {format} format. To verify, run: stay notify test"
                 )?;
             }
             Action::Test => {

@@ -112,7 +112,7 @@ impl Undo {
         let mut options = readiness::Options { program: PROGRAM, ..Default::default() };
         options.timeout = self.timeout.filter(|timeout| !timeout.is_zero()).unwrap_or(options.timeout);
         options.stable_for = self.stable_for.unwrap_or(options.stable_for);
-        writeln!(streams.out, "The objects were written. Waiting for the affected workloads.")?;
+        writeln!(streams.out, "Waiting for the affected workloads to become ready.")?;
         streams.out.flush()?;
         let progress = |line: &str| drop(writeln!(streams.out, "{line}").and_then(|()| streams.out.flush()));
         Ok(Some(readiness::wait(source, &objects, &options, progress).await))
@@ -128,7 +128,7 @@ impl Undo {
             bail!("nothing can be undone now: see the warnings above");
         }
         if plan.steps.is_empty() && self.wait && !self.dry_run {
-            bail!("there is nothing to undo, so no workloads were checked: run `stay why` to check them");
+            bail!("there is nothing to undo, so no workloads were checked: run `stay why` to check workload health");
         }
         if plan.steps.is_empty() || self.dry_run {
             writeln!(

@@ -60,7 +60,7 @@ async fn of_masters(session: &Session) -> Option<Diagnosis> {
     let object = ObjectRef { kind: "Cluster".to_owned(), name: "masters".to_owned(), ..ObjectRef::default() };
     Some(Diagnosis {
         object: object.clone(),
-        cause: format!("The control plane has an error: {what}."),
+        cause: format!("The control plane is reporting an error: {what}."),
         steps: vec![Step { object, finding: what, is_problem: true, ..Step::default() }],
         remedies: vec![Remedy {
             text: "See all errors and suggested fixes".to_owned(),

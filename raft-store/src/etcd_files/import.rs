@@ -213,7 +213,7 @@ impl Loader<'_> {
             bolt.visit(schema::LEASES, &mut |_, lease| {
                 let Lease { id, ttl, remaining_ttl } = decode("a lease", lease)?;
                 if !(0..=state_machine::MAX_LEASE_TTL).contains(&ttl) {
-                    return Err(damaged(format_args!("lease {id:x} has a TTL of {ttl} seconds")));
+                    return Err(damaged(format_args!("lease {id:x} has an out-of-range TTL of {ttl} seconds")));
                 }
                 let record = LeaseRecord { ttl_seconds: ttl, remaining_seconds: remaining_ttl };
                 rows.put(layout::lease_key(id), record.encode_to_vec().into());

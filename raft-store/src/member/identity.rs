@@ -217,7 +217,7 @@ async fn ensure_new_member(identity: &Identity, cluster: &Cluster, options: &Opt
                 && is_awaited_by(&peers, *id, peer, &options.advertise_peer_urls).await
             {
                 bail!(
-                    "{} lists this member ({}) as added but not started, but --initial-cluster-state is new: use --initial-cluster-state=existing",
+                    "{} reports that this member ({}) has been added to the cluster and has not started yet, but --initial-cluster-state is new: use --initial-cluster-state=existing",
                     peer.name,
                     options.name
                 );

@@ -202,7 +202,7 @@ impl Server {
         if let Some(audit) = &self.middleware.audit
             && tokio::time::timeout(GRACE, audit.flush()).await.is_err()
         {
-            warn!("timed out sending the last audit events to the webhook, so they were lost");
+            warn!("timed out sending the last audit events to the webhook; those events were lost");
         }
         Ok(self.tasks.check()?)
     }

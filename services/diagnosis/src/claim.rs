@@ -102,7 +102,7 @@ fn over_size(snapshot: &Snapshot, namespace: &str, name: &str, steps: &mut Steps
             .advise(
                 "Delete files, or use a larger claim. A built-in volume keeps growing until its node's disk is full",
             )
-            .run("See how it has grown", format!("stay top claims -n {namespace} --since 24h")),
+            .run("See how the claim's usage has grown", format!("stay top claims -n {namespace} --since 24h")),
     )
 }
 

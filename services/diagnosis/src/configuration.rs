@@ -87,7 +87,7 @@ pub fn of_running(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<C
     let cause = Cause::new(text).with([outdated::remedy(pod)]);
     Some(match stale.is_refreshed {
         true => cause.run(
-            "If the application does reread them, record that",
+            "If the application does reload its files, add an annotation to indicate this",
             format!("stay annotate {} {HOT_RELOAD}=true", argument(source)),
         ),
         false => cause,

@@ -79,8 +79,9 @@ fn tiny_memory_limit(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
         format!("container {:?} has the memory limit {limit}", subject.container.name),
     );
     let arguments = format!("-c {} --limits=memory={meant}", subject.container.name);
-    let text =
-        format!("The memory limit of container {subject} is {limit}, too small to start: {unit}, unlike {meant}.");
+    let text = format!(
+        "The memory limit of container {subject} is {limit}, which is too low for the container to start: {unit}. You probably meant {meant}."
+    );
     Some(Cause::new(text).with([remedies::set(subject.pod, "Correct the unit", "resources", &arguments)]))
 }
 

@@ -144,7 +144,7 @@ fn failed_hook(subject: Subject<'_>, ended: &ContainerStateTerminated) -> Option
             "Container {subject} is stopped after each start because its postStart hook fails{command}."
         ))
         .advise(format!(
-            "Correct {}; it runs without waiting for the application",
+            "Correct {}; the hook runs without waiting for the application to start",
             subject.field("lifecycle.postStart")
         )),
     )

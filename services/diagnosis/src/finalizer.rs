@@ -127,7 +127,7 @@ fn folder(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> Cause {
         Found::Present(found) if !crate::node::is_ready(found) => {
             steps.problem(reference, "is not ready");
             Cause::new(format!(
-                "{object} will remain until {node}, which stores its data, becomes ready and deletes the data."
+                "{object} will remain until {node}, which stores the volume's data, becomes ready and deletes that data."
             ))
             .run("See why the node is not ready", format!("stay why node/{node}"))
         }
@@ -197,7 +197,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
             let program = ObjectRef::of(&***program);
             steps.problem(program.clone(), "is probably the controller that removes the finalizer, but is not ready");
             Cause::new(format!(
-                "{object} still exists because {program}, which probably removes its finalizer {finalizer:?}, is not ready."
+                "{object} still exists because {program}, which is probably responsible for its finalizer {finalizer:?}, is not ready."
             ))
             .run("Find out why the controller is not ready", format!("stay why {}", argument(&program)))
         }

@@ -163,7 +163,7 @@ pub fn of_backend(
     if !has_no_endpoints(snapshot, &reference) {
         return Some(cause).filter(|cause| !cause.is_normal);
     }
-    Some(cause.followed_by(format!("{object} responds with 503 until {reference} has a ready pod.")))
+    Some(cause.followed_by(format!("{object} will respond with 503 until {reference} has a ready pod.")))
 }
 
 fn has_no_endpoints(snapshot: &Snapshot, service: &ObjectRef) -> bool {

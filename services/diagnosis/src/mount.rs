@@ -110,7 +110,7 @@ fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
         steps.problem(object.clone(), format!("is on {node}, which has been pulling an image for {time}"));
         steps.evidence(&pulling.message);
         return Cause::normal(format!(
-            "{object} will start once {node} has pulled its image; the pull began {time} ago."
+            "{object} will start once {node} has pulled the image; the pull began {time} ago."
         ));
     }
     let seconds = meta.creation_timestamp.as_ref().map_or(0, |time| snapshot.now - time.seconds).max(0);
@@ -121,7 +121,7 @@ fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
         let text =
             format!("The postStart hook of container {:?} of {object} has not finished after {time}.", container.name);
         return Cause { is_normal: seconds < START_SECONDS, ..Cause::new(text) }
-            .advise("The hook must exit before the container counts as started");
+            .advise("The hook must exit before the container is considered started");
     }
     if seconds < START_SECONDS {
         return Cause::normal(format!("{object} is starting on {node}."));

@@ -89,7 +89,7 @@ fn gates(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
         steps.problem(object.clone(), format!("{count} of {all} containers are running; the others have completed"));
         let Some(left) = left.first() else { return Cause::normal(format!("{object} is about to complete.")) };
         let text = format!(
-            "Container {done} has completed, but the pod cannot: container {:?} is still running.",
+            "Container {done} has completed, but the pod cannot finish because container {:?} is still running.",
             left.container.name
         );
         return Cause { is_normal: !running::never_exits(*left), ..Cause::new(text) }

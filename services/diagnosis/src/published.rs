@@ -109,7 +109,9 @@ fn of_dns(
     let is_certified = host.certificate == CertificateState::Ready && host.error.is_empty();
     if is_behind_router && is_certified && !others.into_iter().any(is_private) {
         steps.ok(object.clone(), format!("{name} resolves to {elsewhere}"));
-        return Some(Cause::normal(text).followed_by("This is expected if a router or proxy forwards to the gateway."));
+        return Some(
+            Cause::normal(text).followed_by("This is expected if a router or proxy forwards traffic to the gateway."),
+        );
     }
     steps.problem(object.clone(), format!("{name} resolves to {elsewhere}"));
     Some(Cause::new(text).advise(remedy).advise("If that address is your CDN or load balancer, check its target"))

@@ -46,7 +46,7 @@ impl<'a> Listeners<'a> {
     pub fn summary(self) -> String {
         let ports: Vec<String> = self.ports().iter().map(u32::to_string).collect();
         if ports.is_empty() {
-            "does not listen on any port".to_owned()
+            "is not listening on any port".to_owned()
         } else {
             format!("listens on {}", listed(&ports))
         }

@@ -213,7 +213,7 @@ pub async fn carry_out(
             ));
         }
         if plan.steps.iter().any(|step| step.write.is_none()) {
-            return Err(conflict("nothing was undone because the same fields were changed later"));
+            return Err(conflict("nothing was undone because the same fields have since been changed"));
         }
         let mut revisions = Vec::new();
         let mut stored = commit(client, &plan.steps, program, &mut revisions).await;
@@ -289,7 +289,7 @@ async fn commit(
         let rejected = some.iter().zip(&answer.results).filter(|(_, result)| result.failure.is_some());
         let rejected = Vec::from_iter(rejected.filter_map(|(step, _)| Some(id_of(step).split_once('/')?.1.to_owned())));
         let remedy = if rejected.len() < steps.len() {
-            format!("\nTo undo everything else, exclude what was rejected: --exclude {}", rejected.join(","))
+            format!("\nTo undo everything else, exclude the rejected objects: --exclude {}", rejected.join(","))
         } else {
             String::new()
         };

@@ -77,7 +77,7 @@ async fn find_leader(local: &LocalMachine, lease: &str, holder: &mut String) -> 
     let members = local.store.as_ref().and_then(|store| store.members().ok()).unwrap_or_default();
     // Another master speaks for itself: this port need not be open between masters.
     let is_master = name == own || members.iter().any(|member| member.name == name);
-    ensure!(leads.is_none() || !is_master, "{name} holds the leader lease but is not leading");
+    ensure!(leads.is_none() || !is_master, "{name} holds the leader lease but is not acting as the leader");
     let address: std::net::SocketAddr =
         address.parse().with_context(|| format!("{identity:?} holds the leader lease"))?;
     let certificates = local.certificates();

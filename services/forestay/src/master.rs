@@ -272,7 +272,7 @@ fn own_cluster(options: &raft_store::Options) -> Cluster {
 /// Asks the stores to add this one as a member, until one does or the error is permanent.
 async fn join_stores(stores: &[String], options: &raft_store::Options) -> Result<Cluster> {
     let ask = || async {
-        let mut error = Status::unavailable("no store address to join");
+        let mut error = Status::unavailable("cannot join the cluster: no store address is known");
         for store in stores {
             match membership_requests::join(store, options).await {
                 Ok(cluster) => return Ok(cluster),

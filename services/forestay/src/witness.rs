@@ -27,7 +27,7 @@ use tracing::{info, warn};
 
 use crate::role::ProcessContext;
 
-const REPLACE: &str = "remove this witness with `forestay members --remove` on a master, run `forestay reset --witness` here, and join again";
+const REPLACE: &str = "remove this witness with `forestay members --remove` on a master, run `forestay reset --witness` here, and rejoin the cluster";
 /// Certificates with their chains are the largest requests.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 
@@ -81,7 +81,7 @@ pub async fn witness(WitnessFlags { settings, joining }: WitnessFlags, shutdown:
     sd_notify::ready();
     // All that it has answered is on disk, so it need not wait for connections to close.
     tokio::select! {
-        ended = grpc::serve(listener, tls, routes, shutdown.clone()) => ended.context("cannot serve the masters"),
+        ended = grpc::serve(listener, tls, routes, shutdown.clone()) => ended.context("cannot serve requests from the masters"),
         never = announce::run(&local, &files, &voter) => match never {},
         never = upgrade::follow_as_witness(&local, context.agent_options(&[]), upgrades) => match never {},
         () = shutdown.triggered() => Ok(()),

@@ -135,7 +135,7 @@ pub async fn remove_containers(options: &Options, unreachable: UnreachableRuntim
         for summary in sandboxes {
             match runtime.remove_sandbox(&summary.id).await {
                 Err(error) if unreachable == UnreachableRuntime::LeaveContainers && runtime.calls_network_plugins() => {
-                    warn!(pod = %summary.pod, %error, "leaving a sandbox in the runtime");
+                    warn!(pod = %summary.pod, %error, "cannot remove a sandbox, leaving it in the runtime");
                 }
                 removed => removed.with_context(|| format!("cannot remove the sandbox for {}", summary.pod))?,
             }

@@ -86,7 +86,7 @@ impl Release<'_> {
     fn state(&self) -> String {
         let Stored { revisions, is_complete, is_in_doubt, is_rolling_back, .. } = &self.stored;
         let Some(undo) = revisions.first().map(|first| self.undo_command(*first)) else {
-            let doubt = "the last transaction was either stored completely or not at all: run the command again";
+            let doubt = "the outcome of the last transaction is unknown (it was stored either completely or not at all): run the command again";
             return if *is_in_doubt { doubt } else { "nothing was applied" }.to_owned();
         };
         if *is_rolling_back {

@@ -112,6 +112,10 @@ async fn force_creates_anew_what_cannot_be_patched_or_else_restores_it() {
     });
     assert!(apply(&fixture, "", &map("two")).await.contains("immutable"));
     assert_eq!(apply(&fixture, "--force", &map("two")).await, "configmap/a configured\n");
-    assert!(apply(&fixture, "--force", &map("wrong")).await.contains("the previous object was recreated"));
+    assert!(
+        apply(&fixture, "--force", &map("wrong"))
+            .await
+            .contains("cannot create the replacement, so the previous object was recreated")
+    );
     fixture.check("get cm a -o jsonpath={.data.k}", expect!["two"]).await;
 }

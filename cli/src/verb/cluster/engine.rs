@@ -65,7 +65,7 @@ impl Engine {
         let security = self.0.info().await?.security_options.unwrap_or_default();
         ensure!(
             !security.iter().any(|option| ["name=rootless", "name=userns"].contains(&option.as_str())),
-            "Docker is rootless or remaps users, but clusters need privileged containers: use a daemon that runs as root"
+            "Docker is running in rootless mode or with userns-remap, but clusters require privileged containers: use a daemon that runs as root without userns-remap"
         );
         match self.0.inspect_image(image, None::<InspectImageOptions>).await {
             Err(error) if is_not_found(&error) => bail!(

@@ -19,7 +19,7 @@ use crate::{
 pub fn host_name(text: &str) -> anyhow::Result<String> {
     let name = text.trim().trim_end_matches('.').to_ascii_lowercase();
     ensure!(name.parse::<std::net::IpAddr>().is_err(), "use a DNS name, such as shop.example.com, not an IP address");
-    ensure!(name.is_ascii(), "write an internationalized name in its xn-- form");
+    ensure!(name.is_ascii(), "use the Punycode (xn--) form of an internationalized domain name");
     ensure!(
         !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte)),
         "use a DNS name without a scheme, port, path or wildcard, such as shop.example.com"

@@ -101,7 +101,7 @@ fn progress(report: &Report, hosts: &[String], has_endpoints: bool, deadline: Ti
     let mut urls = Vec::new();
     for name in hosts {
         let Some(host) = report.hosts.iter().find(|host| host.name == *name) else {
-            return Progress::Failed(format!("no listener of the gateway accepts {name}"));
+            return Progress::Failed(format!("no gateway listener accepts {name}"));
         };
         let url = diagnosis::route::url(report, host);
         match host.certificate {

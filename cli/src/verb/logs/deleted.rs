@@ -88,7 +88,11 @@ impl Logs {
             pods.retain(|pod| !pod.logs.is_empty());
         }
         if pods.len() > 1 && !self.all_pods && self.selector.is_none() {
-            writeln!(streams.err, "Found {} deleted pods, using the most recent; --all-pods shows all", pods.len())?;
+            writeln!(
+                streams.err,
+                "Found {} deleted pods, using the most recent; pass --all-pods to show all of them",
+                pods.len()
+            )?;
             pods.truncate(1);
         }
         for record in pods.into_iter().rev() {

@@ -98,7 +98,7 @@ impl Adopt {
         });
         ensure!(
             self.replace || !may_have_files,
-            "claim {name} already has a directory: choose another claim with --claim, or pass --replace to orphan its current directory"
+            "claim {name} already has a directory: choose another claim with --claim, or pass --replace to orphan the existing directory"
         );
         Ok(())
     }

@@ -232,7 +232,7 @@ impl Writer {
         for (_, name) in backups.drain(..surplus) {
             warn!(
                 file = name,
-                "deleting the oldest audit log because its disk is over 80% full; free up space or set --audit-log-maxbackup"
+                "deleting the oldest audit log because the disk is over 80% full; free up space or set --audit-log-maxbackup"
             );
             fs::remove_file(folder.join(name))?;
         }

@@ -175,7 +175,7 @@ fn as_json(encoding: Encoding, body: &Bytes) -> Result<(Bytes, Vec<String>)> {
         [] => Ok((Bytes::from_static(b"null"), Vec::new())),
         [document] => Ok((document.value.to_string().into(), duplicate_keys(&duplicates))),
         documents => {
-            let message = format!("the body has {} YAML documents; expected exactly one", documents.len());
+            let message = format!("the request body contains {} YAML documents; expected exactly one", documents.len());
             Err(StatusError::bad_request(message))
         }
     }
@@ -366,7 +366,7 @@ mod tests {
             "application/yaml",
             "a: 1\n---\nb: 2\n",
             FieldValidation::Warn,
-            expect!["400 the body has 2 YAML documents; expected exactly one"],
+            expect!["400 the request body contains 2 YAML documents; expected exactly one"],
         );
         check_error(
             "application/yaml",

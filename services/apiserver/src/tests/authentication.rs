@@ -222,7 +222,7 @@ async fn invalid_tokens_are_unauthorized_and_say_why() {
         exp: 401 Unauthorized: the token's signature or claims are invalid: request a new one
         not yet: 401 Unauthorized: the token is not valid yet: check the clocks on the masters
         issuer: 401 Unauthorized: the token's issuer is not trusted by this cluster: request a new token
-        audience: 401 Unauthorized: the token is not valid for this API: request one for the audience https://kubernetes.default.svc.cluster.local
+        audience: 401 Unauthorized: the token is not valid for this API: request a token for the audience https://kubernetes.default.svc.cluster.local
         claims: 401 Unauthorized: the token's signature or claims are invalid: request a new one
         bootstrap: 401 Unauthorized: the bootstrap token does not exist: create a new one
     "#]]

@@ -148,8 +148,8 @@ pub fn merged(writes: &[Write]) -> Result<TxnRequest> {
     let all = TxnRequest { compare, success, failure: Vec::new() };
     if all.encoded_len() > BYTES_MAX || operations > OPERATIONS_MAX {
         let message = format!(
-            "this transaction is too large: it has {} bytes and {operations} keys including its \
-             history (the limits are {BYTES_MAX} bytes and {OPERATIONS_MAX} keys); split it",
+            "this transaction is too large: including its history, it totals {} bytes and {operations} keys (the \
+             limits are {BYTES_MAX} bytes and {OPERATIONS_MAX} keys); split it into smaller transactions",
             all.encoded_len()
         );
         return Err(StatusError::new(413, "RequestEntityTooLarge", message));

@@ -152,7 +152,7 @@ fn in_folder(folder: &Path) -> Result<Vec<Entry>> {
 
 /// The newest of sorted `entries` that is not later than `time`.
 pub fn choose(entries: &[Entry], time: Timestamp) -> Result<&Entry> {
-    let oldest = entries.first().context("no backups found: pass their directory or prefix as --from")?;
+    let oldest = entries.first().context("no backups found: pass the backup directory or prefix as --from")?;
     let earlier = &entries[..entries.partition_point(|entry| entry.name.time <= time)];
     let Some(newest) = earlier.last() else {
         bail!("no backup was taken at or before {time}: the oldest was taken at {}", oldest.name.time)

@@ -111,7 +111,7 @@ pub(crate) async fn download(local: &LocalMachine, file: &File, reserve: &Reserv
         file.write_all(&chunk.piece).await?;
         (revision, remaining) = (chunk.revision, chunk.remaining_bytes);
     }
-    ensure!(remaining == 0, "the snapshot ended {remaining} bytes too early");
+    ensure!(remaining == 0, "the snapshot is truncated: {remaining} bytes are missing");
     file.flush().await?;
     file.sync_all().await?;
     Ok(revision)

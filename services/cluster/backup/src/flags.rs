@@ -197,7 +197,7 @@ impl ScheduleFlags {
         }
         ensure!(
             !folder.iter().any(|part| part == "s3:"),
-            "--backup-dir takes a directory: pass s3://... to --backup-s3"
+            "--backup-dir must be a directory: use --backup-s3 for an s3:// URL"
         );
         if let Some(key) = self.s3.backup_key_file.as_ref().filter(|key| key.starts_with(data_dir)) {
             bail!(

@@ -86,7 +86,7 @@ pub async fn backup(options: &BackupOptions, BackupFlags { to }: BackupFlags) ->
              cluster; run `forestay recover` to recover the cluster from this master"
         ),
         Source::StoppedMaster => warn!(
-            "this master is stopped: the backup lacks any writes that other masters have accepted in the meantime, and is not recorded in the cluster"
+            "this master is stopped: the backup does not include any writes that other masters have accepted since it stopped, and is not recorded in the cluster"
         ),
     }
     manifest.check_complete().context(location.clone())?;

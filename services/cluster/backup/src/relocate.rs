@@ -130,7 +130,10 @@ async fn bound_volume(client: &Client, request: &Request<'_>) -> Result<Persiste
         client.get::<PersistentVolumeClaim>(request.namespace, request.claim).await.context("cannot get the claim")?;
     ensure!(!is_deleting(claim.meta()), "the claim is being deleted: create it again once it is gone");
     let name = claim.spec.as_ref().map_or("", |spec| &spec.volume_name);
-    ensure!(!name.is_empty(), "the claim has no volume to move: let a pod use it once, and restore without --to-node");
+    ensure!(
+        !name.is_empty(),
+        "the claim has no volume to move: run a pod that uses the claim, then restore without --to-node"
+    );
     let volume = client.get::<PersistentVolume>("", name).await.with_context(|| format!("cannot get volume {name}"))?;
     // Any claim can name any volume.
     let owner = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());

@@ -102,7 +102,7 @@ pub async fn restore(options: &BackupOptions, flags: RestoreFlags) -> Result<Str
         }
         restored += &format!("Backup used: {backup}\n");
     }
-    ensure!(failed.is_empty(), "not every claim was restored\n{restored}{}", failed.trim_end());
+    ensure!(failed.is_empty(), "some claims were not restored\n{restored}{}", failed.trim_end());
     Ok(restored)
 }
 
@@ -197,8 +197,8 @@ async fn import(
     let file = shared_directory::open(&archive.directory.join(&copy.file))
         .with_context(|| format!("cannot read {}", copy.file))?;
     let volume = inventory.claims.get(claim).cloned();
-    let volume =
-        volume.context("the claim does not exist or has no built-in volume: create it, and let a pod use it once")?;
+    let volume = volume
+        .context("the claim does not exist or has no built-in volume: create the claim, then run a pod that uses it")?;
     let mut is_sent = false;
     let upload = |first| {
         is_sent = true;

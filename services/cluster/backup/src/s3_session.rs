@@ -70,7 +70,7 @@ impl Session {
         let earned = Duration::from_secs(self.transferred_bytes.load(Ordering::Relaxed) / BYTES_PER_SECOND_MIN);
         ensure!(
             self.opened.elapsed() < TOTAL_TIMEOUT + earned,
-            "S3 at {} is too slow: check the server and the network",
+            "S3 at {} is responding too slowly: check the server and the network",
             self.server
         );
         let (runtime, mut backoff) = (Handle::current(), None);

@@ -43,7 +43,7 @@ pub async fn save(options: &BackupOptions, held: Option<&Lock>) -> Result<String
             Ok(()) => format!("Saved the previous state of this master as a backup: {}\n", to.display()),
             Err(error) => {
                 move_store(&own, &to).with_context(|| {
-                    format!("cannot back up this master ({error:#}), or move its store to {}", to.display())
+                    format!("cannot back up this master ({error:#}), and cannot move its store to {}", to.display())
                 })?;
                 format!(
                     "Could not back up this master ({error:#}). Kept its store and keys unchanged: {}\n",

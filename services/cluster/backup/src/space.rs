@@ -74,7 +74,7 @@ impl Reserve {
     pub fn check(&self, needed: u64) -> Result<()> {
         ensure!(
             self.room()? > needed,
-            "not enough space in {}, where {} MiB must remain available: free some space, use another disk, or lower \
+            "not enough space in {} ({} MiB must remain available): free some space, use another disk, or lower \
              --backup-keep or --backup-free-percent",
             self.folder.display(),
             self.bytes >> 20

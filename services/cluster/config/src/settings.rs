@@ -441,7 +441,7 @@ impl Settings {
         for family in Family::ALL.into_iter().filter(|family| services.of(*family).is_none()) {
             if self.load_balancer_addresses.iter().any(|range| range.family() == family) {
                 warn!(
-                    "Services cannot use the {family} addresses in --load-balancer-addresses: --service-cidr has none"
+                    "Services cannot use the {family} addresses in --load-balancer-addresses: --service-cidr has no range in that IP family"
                 );
             }
         }

@@ -70,11 +70,13 @@ pub enum Error {
     UnknownFormat(u32, u32),
     #[error("invalid build {0:?}: expected a SHA-256 digest")]
     InvalidDigest(String),
-    #[error("other users can write to {0} or a directory above it: make these directories writable only by this user")]
+    #[error(
+        "other users can write to {0} or one of its parent directories: make these directories writable only by the current user"
+    )]
     WritableByOthers(PathBuf),
     #[error("{0} is mounted with noexec: upgrade by installing a package")]
     NoExec(PathBuf),
-    #[error("{0} has {1} MiB free, but needs {2} MiB")]
+    #[error("{0} has only {1} MiB free, but {2} MiB is required")]
     NoSpace(PathBuf, u64, u64),
     #[error("user {0} is neither root nor the user running this master")]
     ForeignUser(u32),

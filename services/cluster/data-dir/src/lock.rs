@@ -18,7 +18,7 @@ use crate::error::{Error, Result, cannot, failed};
 pub fn lock_data_dir(data_dir: &Path) -> Result<Flock<File>> {
     let path = Directories::below(data_dir).lock();
     make_private(data_dir, &path)
-        .map_err(failed(format!("cannot restrict access to {} to this user", data_dir.display())))?;
+        .map_err(failed(format!("cannot make {} accessible only to the current user", data_dir.display())))?;
     let file = File::options().create(true).append(true).open(&path).map_err(cannot("open", &path))?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| Error::Locked(data_dir.into()))
 }

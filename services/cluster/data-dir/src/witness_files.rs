@@ -64,7 +64,7 @@ impl Files {
             // First, so that an interrupted removal leaves no vote without a certificate.
             fs::remove_file(self.vote().0).map_err(cannot("remove the vote in", &self.0))?;
             warn!(
-                "a witness cannot remove itself from the cluster: if `forestay members` on a master lists this witness, run that command again with --remove"
+                "a witness cannot remove itself from the cluster: if `forestay members` on a master still lists this witness, remove it with `forestay members --remove`"
             );
         }
         files::file_tree::remove(&self.0).map_err(cannot("remove", &self.0))

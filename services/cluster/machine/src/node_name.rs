@@ -38,7 +38,7 @@ pub fn settle(directories: &Directories, given: &mut Option<String>) -> Result<(
         info!(
             node = name,
             host = host::host_name(),
-            "this machine is keeping its node name although its host name differs"
+            "this machine is keeping its existing node name, which differs from its host name"
         );
     }
     *given = Some(name);

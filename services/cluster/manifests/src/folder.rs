@@ -81,7 +81,7 @@ fn list_one(root: &Path, folder: &Path, listing: &mut Listing, entries_left: &mu
     for entry in fs::read_dir(root.join(folder))? {
         if *entries_left == 0 || folder.components().count() > DEPTH_MAX {
             return Err(io::Error::other(format!(
-                "the directory has more than {ENTRIES_MAX} entries or {DEPTH_MAX} levels"
+                "the directory has more than {ENTRIES_MAX} entries or is more than {DEPTH_MAX} levels deep"
             )));
         }
         *entries_left -= 1;

@@ -346,7 +346,7 @@ impl Cluster for ClusterService {
         let store = self.local.store.as_ref().filter(|store| store.options().peering.is_some());
         store.ok_or_else(|| {
             Status::unimplemented(
-                "this cluster has a single master without a peer port: stop `forestay up`, and start it as `forestay master`",
+                "this cluster has a single master without a peer port: stop `forestay up`, and restart that master with `forestay master`",
             )
         })?;
         let mut stores = vec![self.local.peer_url()];

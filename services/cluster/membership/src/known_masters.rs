@@ -202,7 +202,7 @@ impl KnownMasters {
                     revision,
                     seen = self.trust.revision,
                     file = %self.trust_file().display(),
-                    "rejecting a master that predates the cluster's recovery or restore: reset that master; to use it anyway, stop this node and delete the indicated file"
+                    "rejecting a master that predates the cluster's recovery or restore: reset that master; to use it anyway, stop this node and delete the file named in this message"
                 );
                 self.reported.push(master);
             }

@@ -150,7 +150,7 @@ pub async fn has_foreign_ca(local: &LocalMachine, url: &str) -> bool {
 /// Where a port is in use, or certificates are missing.
 pub async fn serve(local: &LocalMachine, successor: Successor, shutdown: &Shutdown) -> Result<()> {
     let text = format!(
-        "{} is an old master and is not serving: the cluster was recovered or restored and is now running on {} ({}); stop this master, run `forestay reset --master-only`, and join it again",
+        "{} is an old master and is not serving requests: the cluster was recovered or restored and is now running on {} ({}); stop this master, run `forestay reset --master-only`, and rejoin the cluster",
         local.node_name(),
         successor.name,
         successor.peer_url

@@ -168,7 +168,7 @@ fn copy_encryption_config(file: &Path, data_dir: &Path) -> Result<PathBuf> {
     let copy = data_dir.join(ENCRYPTION_CONFIG);
     ensure!(
         !copy.exists() || fs::read_to_string(&copy).is_ok_and(|existing| existing == text),
-        "{} already exists with different contents: move it and run the import again",
+        "{} already exists with different contents: move it elsewhere and run the import again",
         copy.display()
     );
     write_private(&copy, &text)?;

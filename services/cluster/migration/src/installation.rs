@@ -69,7 +69,7 @@ impl Keys {
             .map_err(|error| anyhow!("{}: {error}", using(files.signing_key)))?;
         if read(folder, files.verifying_keys).is_ok_and(|keys| keys.matches("-----BEGIN").count() > 1) {
             let (file, signer) = (files.verifying_keys, files.signing_key);
-            warn!("{file} has several keys: only tokens signed with the first key in {signer} remain valid");
+            warn!("{file} contains multiple keys: only tokens signed with the first key in {signer} remain valid");
         }
         let api = PeerCertificate::from_pem(&read(folder, files.api_certificate)?);
         let mut names = api.with_context(|| using(files.api_certificate))?.names().unwrap_or_default();

@@ -89,7 +89,11 @@ fn text(news: &News, escape: fn(&str) -> String) -> String {
     if omitted > 0 {
         paragraphs.push(format!("{omitted} more are not shown. To list all open problems, run: stay notify status"));
     }
-    if paragraphs.is_empty() { "Notifications from this cluster work.".to_owned() } else { paragraphs.join("\n\n") }
+    if paragraphs.is_empty() {
+        "Notifications from this cluster are working.".to_owned()
+    } else {
+        paragraphs.join("\n\n")
+    }
 }
 
 /// Mentions and links are written in angle brackets.

@@ -138,7 +138,8 @@ pub async fn run(flags: SandboxFlags) -> Result<u8> {
 }
 
 async fn create(flags: &SandboxFlags, folder: &Path, kubeconfig: &Path) -> Result<Cluster> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("cannot listen on loopback")?;
+    let listener =
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("cannot listen on the loopback interface")?;
     let (authority, server) = (Ca::create("forestay-sandbox")?, format!("https://{}", listener.local_addr()?));
     let admin = issue(&authority, &Holder::Admin)?;
     write_private(kubeconfig, &kubeconfig::render(&server, &[], authority.cert_pem(), &admin))?;

@@ -91,7 +91,7 @@ impl Cluster {
     /// The nodes that should serve the Service, or why there are none.
     fn candidates(&self, service: &Service) -> Result<Vec<&Candidate>, String> {
         if ports(service).len() > PORTS_MAX {
-            return Err(format!("a Service on node addresses can have at most {PORTS_MAX} ports"));
+            return Err(format!("a Service exposed on node addresses can have at most {PORTS_MAX} ports"));
         }
         let gateway = service.meta().labels.get(GATEWAY_LABEL);
         let mut nodes: Vec<&Candidate> = self.nodes.iter().filter(|node| !node.is_excluded).collect();

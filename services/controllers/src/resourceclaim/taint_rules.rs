@@ -86,7 +86,7 @@ impl Controller for DeviceTaintRuleStatuses {
             (NO_EFFECT, None) => (
                 "NoEffect",
                 format!(
-                    "Selected devices: {devices}. Pods that NoExecute would evict: {pods}. Recreate the rule to count again."
+                    "Selected devices: {devices}. Pods that NoExecute would evict: {pods}. Recreate the rule to refresh these counts."
                 ),
             ),
             _ => ("OtherEffect", "This effect does not evict pods.".to_owned()),

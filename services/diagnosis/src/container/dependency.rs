@@ -243,7 +243,7 @@ fn loopback(subject: Subject<'_>, port: i32) -> Verdict {
     }
     if spec(pod).init_containers.contains(container) {
         let text = format!(
-            "Nothing is listening on localhost:{port}: the pod's containers start only after its init containers."
+            "Nothing is listening on localhost:{port}: the pod's containers start only after its init containers have finished."
         );
         return Verdict::Broken(
             Cause::new(text).advise("Run the server as an earlier init container with restartPolicy: Always"),
@@ -268,7 +268,12 @@ fn through(
     if service::selects(service, subject.pod) && spec(subject.pod).init_containers.contains(subject.container) {
         let is_alone = service::selected(snapshot, service).is_some_and(|pods| !pods.iter().any(|pod| is_ready(pod)));
         let text = format!("{object} has no ready pods: it selects this pod itself, which waits for it.");
-        return is_alone.then(|| Cause::new(text).advise("Remove the wait, or correct its address")).into();
+        return is_alone
+            .then(|| {
+                Cause::new(text)
+                    .advise("Remove the wait from the init container, or correct the address that it waits for")
+            })
+            .into();
     }
     if steps.has(&object) || steps.count(Service::KIND) >= DEPTH_MAX {
         return Verdict::Unknown;
@@ -346,11 +351,11 @@ fn direct(subject: Subject<'_>, address: &Address, steps: &mut Steps) -> Option<
         steps.problem(object.clone(), ABSENT);
         return Some(Cause::new(format!("{host} was the address of {object}, which no longer exists.")));
     }
-    steps.problem(object.clone(), "was recreated with another address");
+    steps.problem(object.clone(), "was recreated with a different address");
     let cause = Cause::new(format!("{host} is the old address of {object}, which was deleted and recreated."));
     Some(
         cause
             .with([outdated::remedy(subject.pod)])
-            .advise("If the address is configured, use the Service's name instead"),
+            .advise("If the address is hard-coded in the configuration, use the Service's name instead"),
     )
 }

@@ -36,8 +36,10 @@ pub fn unexpanded(subject: Subject<'_>, error: &str) -> Option<Cause> {
         Some(match opening {
             "(" => Cause::new(format!("$({name}) was not expanded because {name} is not defined before its use."))
                 .advise(format!("Define {name} earlier in {}", subject.field("env"))),
-            _ => Cause::new(format!("${name} was not expanded: without a shell, only the form $({name}) is."))
-                .advise(format!("Write $({name}) in the container's command, args and env")),
+            _ => Cause::new(format!(
+                "${name} was not expanded: without a shell, only the $({name}) syntax is supported."
+            ))
+            .advise(format!("Write $({name}) in the container's command, args and env")),
         })
     })
 }
@@ -150,7 +152,7 @@ pub fn rejected(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Option<C
         Some((pod, other)) => {
             format!("{} differs from {} in {}.", described(first), described(other), ObjectRef::of(pod))
         }
-        None => format!("A login was rejected; the container has credentials in {}.", described(first)),
+        None => format!("A login attempt was rejected; the container has credentials in {}.", described(first)),
     };
     Some(match &first.source {
         Some((source, _)) => Cause::new(text).run("Check the credentials", format!("stay edit {}", argument(source))),
@@ -180,5 +182,5 @@ pub fn arguments(subject: Subject<'_>, error: &str) -> Option<Cause> {
         }
         _ => return None,
     };
-    Some(Cause::new(text).advise(format!("Correct {}, or its args", subject.field("command"))))
+    Some(Cause::new(text).advise(format!("Correct {}, or the container's args", subject.field("command"))))
 }

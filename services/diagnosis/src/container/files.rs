@@ -45,14 +45,15 @@ pub fn read_only(subject: Subject<'_>, line: &str) -> Option<Cause> {
         let path = path.unwrap_or("The container's file system");
         return is_root_read_only.then(|| {
             Cause::new(format!("{path} is not writable because readOnlyRootFilesystem is set."))
-                .advise(format!("Mount an emptyDir volume at the directory, in {}", subject.field("volumeMounts")))
+                .advise(format!("Add an emptyDir mount for that directory to {}", subject.field("volumeMounts")))
         });
     };
     let at = &mount.at.mount_path;
     if mount.source.is_some() || mount.volume.projected.is_some() {
         let text = format!("{at} is mounted from {mount}, and such volumes are always read-only.");
         return Some(
-            Cause::new(text).advise("Copy the files to an emptyDir volume in an init container, and mount that"),
+            Cause::new(text)
+                .advise("Copy the files to an emptyDir volume in an init container, and mount that volume instead"),
         );
     }
     is_read_only(&mount).then(|| {
@@ -96,7 +97,7 @@ pub fn denied(subject: Subject<'_>, line: &str) -> Option<Cause> {
                 "The container runs as {user}, which lacks permissions for {}.",
                 path.unwrap_or("an operation")
             ))
-            .advise("Run it as the user that the image expects, or mount emptyDir volumes where it writes"),
+            .advise("Run the container as the user that the image expects, or mount emptyDir volumes at the paths it writes to"),
         ),
         (None, mount) => capability(subject, line).or_else(|| {
             let text = format!("The owner or mode of {}, in {}, does not allow the access.", path?, mount?);
@@ -150,7 +151,10 @@ pub fn missing(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Option<Ca
             "{path} does not exist: {mount} is mounted at {at}, hides the image's files there, and has {names}."
         ),
     };
-    Some(Cause::new(text).advise(format!("Correct the key or the path, or mount single files with subPath in {field}")))
+    Some(
+        Cause::new(text)
+            .advise(format!("Correct the key or the path, or mount individual files with subPath in {field}")),
+    )
 }
 
 /// The path is outside all mounts.
@@ -189,7 +193,7 @@ pub fn no_space(subject: Subject<'_>, line: &str) -> Option<Cause> {
     };
     let limit = size(&mount).map_or_else(String::new, |size| format!(": its sizeLimit is {size}"));
     let text = format!("At {}, {mount} is full{limit}.", mount.at.mount_path);
-    Some(Cause::new(text).advise("Enlarge the volume, or delete files from it"))
+    Some(Cause::new(text).advise("Expand the volume, or delete files from it"))
 }
 
 /// The kubelet mounts an empty directory for a subPath that a ConfigMap or Secret lacks.
@@ -231,7 +235,7 @@ pub fn origin(subject: Subject<'_>, error: &str) -> Option<Cause> {
                 format!("The script {path} from {mount} has no shebang (#!) line.")
             }
             _ if logged.contains(&path) || error.to_lowercase().contains("config") => {
-                format!("The error concerns {path}, which comes from {mount}.")
+                format!("The error refers to {path}, which comes from {mount}.")
             }
             _ => return None,
         };

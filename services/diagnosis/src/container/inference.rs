@@ -49,7 +49,7 @@ fn of_line(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Option<Cause>
         Fault::AddressInUse => port_in_use(subject, line),
         Fault::AddressNotAvailable => lower.contains("bind").then(|| {
             Cause::new("The application binds an IP address that the pod does not have.")
-                .advise("Make it listen on 0.0.0.0")
+                .advise("Configure the application to listen on 0.0.0.0")
         }),
         Fault::ReadOnly => files::read_only(subject, line),
         Fault::NoSpace => files::no_space(subject, line),

@@ -103,7 +103,7 @@ pub fn unfinished(subject: Subject<'_>, steps: &mut Steps) -> Cause {
         .or_else(|| {
             never_exits(subject).then(|| {
                 Cause::new(
-                    "An init container seems to run a server or an endless command, but must exit before the pod can start.",
+                    "An init container seems to be running a server or a command that never finishes, but it must exit before the pod can start.",
                 )
                 .advise(format!("To run it as a sidecar, set {} to Always", subject.field("restartPolicy")))
             })
@@ -147,7 +147,7 @@ pub fn oom_kills(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
         return None;
     }
     let arguments = format!("-c {} --limits=memory=AMOUNT", subject.container.name);
-    Some(Cause::new(text).with([remedies::set(subject.pod, "Give it more memory", "resources", &arguments)]))
+    Some(Cause::new(text).with([remedies::set(subject.pod, "Give the container more memory", "resources", &arguments)]))
 }
 
 /// An error in the log that the cluster's state confirms, or that persists and is not the fault of a client.

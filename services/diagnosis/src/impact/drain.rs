@@ -102,7 +102,7 @@ fn note_refusals(trial: &mut Trial<'_>, budgets: &[Budget<'_>], left: &[&Pod]) {
             Some(1) => {
                 format!("{} would be healthy, but the minimum is {}", status.current_healthy, status.desired_healthy)
             }
-            Some(_) => "a pod covered by multiple budgets cannot be evicted".to_owned(),
+            Some(_) => "a pod covered by multiple PodDisruptionBudgets cannot be evicted".to_owned(),
         };
         trial.add(
             ObjectRef::of(*object),

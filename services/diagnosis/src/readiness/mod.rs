@@ -123,7 +123,7 @@ fn hints(snapshot: &Snapshot, objects: &[ObjectRef], changes: &[Change]) -> Vec<
         }
     }
     let lines = groups.iter().map(|((_, source, remedy), pods)| {
-        format!("{} started with another version of {source}. {remedy}", listed(pods))
+        format!("{} started with a different version of {source}. {remedy}", listed(pods))
     });
     lines.collect()
 }
@@ -246,7 +246,7 @@ async fn execute(client: &Client, action: Action, options: &Options) -> String {
                 force: false,
             };
             match retried(|| send_patch(client, options.request(request.clone()))).await {
-                Ok(()) => format!("Restarting {workload}, whose pods started with another version of {source}."),
+                Ok(()) => format!("Restarting {workload}, whose pods started with a different version of {source}."),
                 Err(error) => format!("Cannot restart {workload}: {error}"),
             }
         }

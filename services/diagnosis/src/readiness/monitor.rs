@@ -202,7 +202,7 @@ impl Memory {
             if let Some(cause) = configuration::explain(snapshot, pod, &mut Steps::default()) {
                 return State::Failed(format!("can no longer start pods. {}", cause.text.trim_end_matches('.')));
             }
-            let uses = format!("still uses another version of {source}");
+            let uses = format!("is still using a different version of {source}");
             if rollout.is_automatic && !self.is_restarted {
                 self.is_restarted = true;
                 actions.push(Action::Restart { workload: ObjectRef::clone(workload), source });

@@ -98,7 +98,7 @@ pub fn explain_address(snapshot: &Snapshot, namespace: &str, address: &Address) 
             steps.evidence(&format!("Hosts with routes: {}", distinct(others.iter().map(|rule| rule.host))));
         }
         let place = if scope.is_empty() { String::new() } else { format!(" in the namespace {scope}") };
-        let cause = Cause::new(format!("No route or Ingress{place} has the host {host}."))
+        let cause = Cause::new(format!("No route or Ingress{place} matches the host {host}."))
             .followed_by("A gateway responds to unknown hosts with 404 or a TLS error.")
             .run("Publish an application", format!("stay expose deployment/NAME -n {namespace} --host {host}"));
         return steps.into_diagnosis(object, Some(cause));
@@ -124,7 +124,7 @@ pub fn explain_address(snapshot: &Snapshot, namespace: &str, address: &Address) 
             "{object} serves this URL only for certain methods, headers or query parameters; other requests get a 404."
         ),
         (false, false) => {
-            format!("{object} serves this URL if it matches {}; otherwise the response is 404.", best.path)
+            format!("{object} serves this URL if the path matches {}; otherwise the response is 404.", best.path)
         }
         (false, true) => format!("{object} serves this URL, so a 404 comes from the application."),
     });

@@ -113,7 +113,7 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
             vec![advice("Add a node, or remove pods with volumes that use this driver")],
         ),
         Reason::NotEnoughStorage => (
-            format!("{nodes} {have} too little storage left for its claims"),
+            format!("{nodes} {have} insufficient storage for its claims"),
             vec![advice("Request less storage, or add capacity to the driver's pool")],
         ),
         Reason::VolumeZone => (

@@ -53,7 +53,7 @@ pub fn explain(
     of_workload!(DaemonSet, daemon_set::explain);
     if let Some(workload) = gone {
         steps.problem(workload, ABSENT);
-        return Cause::new(format!("{object} has no pods without it."));
+        return Cause::new(format!("{object} has no pods because its workload no longer exists."));
     }
     let cause = Cause::new(format!("{object} has no pods: none in {namespace} matches its selector, {wanted}."));
     let edit = format!("stay edit {}", argument(object));

@@ -107,8 +107,8 @@ fn a_budget_lets_the_next_pod_go_once_a_replacement_runs() {
         &cluster(&pods, &(budget("one", 2, 0) + &budget("two", 2, 0))),
         &drain("n2"),
         expect![[r#"
-        ! poddisruptionbudget/one in shop: blocks the eviction of web-1, web-2, so the drain would not finish: a pod covered by multiple budgets cannot be evicted
-        ! poddisruptionbudget/two in shop: blocks the eviction of web-1, web-2, so the drain would not finish: a pod covered by multiple budgets cannot be evicted
+        ! poddisruptionbudget/one in shop: blocks the eviction of web-1, web-2, so the drain would not finish: a pod covered by multiple PodDisruptionBudgets cannot be evicted
+        ! poddisruptionbudget/two in shop: blocks the eviction of web-1, web-2, so the drain would not finish: a pod covered by multiple PodDisruptionBudgets cannot be evicted
 
         No pods would be replaced. Nothing was changed.
     "#]],

@@ -17,7 +17,7 @@ pub async fn import(WithSettings { settings, flags }: WithSettings<ImportFlags>)
         !settings.keys.secrets_encryption
             && settings.keys.cluster_ca_file.is_none()
             && settings.keys.store_ca_file.is_none(),
-        "an import keeps the cluster's keys: pass --secrets-encryption to `forestay master`, and new CAs to `forestay keys rotate-authorities`"
+        "an import keeps the cluster's existing keys: after the import, pass --secrets-encryption to `forestay master`, or pass new CAs to `forestay keys rotate-authorities`"
     );
     let providers = settings.requests.encryption_provider_config.clone();
     forestay_migration::import(settings, flags, providers).await

@@ -91,7 +91,7 @@ impl Supervisor {
         let ChildProcess { spec, ended, .. } = &self.children[index];
         let how = ended.map(|ended| ended.to_string()).unwrap_or_default();
         let (kind, name, all) = (spec.kind, &spec.name, self.of_kind(spec.kind).count());
-        error!(%kind, name, how, "exited and will not be restarted automatically");
+        error!(%kind, name, how, "process exited and will not be restarted automatically");
         let left = self.of_kind(kind).filter(|process| process.ended.is_none()).count();
         if !can_continue(kind, left, all) {
             bail!("{kind} {name} exited ({how}), and the remaining {left} of {all} are too few to continue");

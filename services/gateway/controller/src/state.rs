@@ -37,12 +37,14 @@ impl State {
             match self.snapshot.apply(kind, object, event.r#type() == watch_event::Type::Deleted) {
                 Ok(change) => {
                     if let Some(error) = &change.error {
-                        warn!(object = %change.key, %error, "the gateway cannot decode an object, ignoring it");
+                        warn!(object = %change.key, %error, "ignoring an object that the gateway controller cannot decode");
                     }
                     self.compiled.invalidate(&change);
                     self.changed.push(change.key);
                 }
-                Err(error) => warn!(kind = kind.name(), %error, "the gateway cannot decode an object, ignoring it"),
+                Err(error) => {
+                    warn!(kind = kind.name(), %error, "ignoring an object that the gateway controller cannot decode")
+                }
             }
         }
     }

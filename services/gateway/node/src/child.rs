@@ -33,7 +33,7 @@ fn run() -> Result<()> {
     let memory_bytes_max = memory.parse().context("invalid memory limit")?;
     setsid().context("cannot start a session")?;
     prctl::set_name(c"gateway-proxy")?;
-    instance::register(&id, memory_bytes_max).context("cannot record the process")?;
+    instance::register(&id, memory_bytes_max).context("cannot register the proxy process")?;
     if let Err(error) = cgroup::enter(&id, memory_bytes_max) {
         eprintln!("warning: the kernel does not enforce the memory limit: cannot create a memory cgroup: {error}");
     }

@@ -56,7 +56,7 @@ pub struct Instance {
 /// Records the calling process in its working directory. The process does this itself, because its parent may crash first.
 pub fn register(id: &str, memory_bytes_max: u64) -> Result<()> {
     let pid = Pid::this().as_raw();
-    let started = started(pid).context("cannot read the start time from /proc")?;
+    let started = started(pid).context("cannot read the process start time from /proc")?;
     let record = serde_json::to_string(&Record { pid, started, configuration: configuration(memory_bytes_max)? })?;
     let path = std::env::current_dir()?.join(format!("{id}.json"));
     Ok(files::write(&path, record, 0o600, files::Durability::Intact)?)
@@ -120,7 +120,7 @@ impl Instance {
         let began = Instant::now();
         self.drain();
         while !self.remove_if_exited() {
-            ensure!(began.elapsed() < grace + KILL_TIMEOUT, "the proxy in {} does not exit", self.directory.display());
+            ensure!(began.elapsed() < grace + KILL_TIMEOUT, "the proxy in {} did not exit", self.directory.display());
             if began.elapsed() >= grace {
                 self.signal(Signal::SIGKILL);
             }

@@ -96,7 +96,7 @@ impl Supervisor {
             if backoff.failures() == 5 {
                 warn!(error, "cannot receive Gateway configuration; proxies keep their current routes");
             }
-            debug!(error, "reconnecting for Gateway configuration");
+            debug!(error, "reconnecting to the Gateway configuration stream");
             sleep(backoff.wait()).await;
         }
     }

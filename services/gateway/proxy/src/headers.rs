@@ -13,7 +13,7 @@ pub const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port
 pub const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
-pub const INVALID_HOST: Failure = Failure::BadRequest("the Host header is missing, repeated or invalid");
+pub const INVALID_HOST: Failure = Failure::BadRequest("the Host header is missing, duplicated or invalid");
 
 /// The request's only authority.
 pub fn authority(request: &Parts) -> Result<HeaderValue, Failure> {

@@ -9,13 +9,13 @@ use std::{
 const PREFIX: &str = "forestay_gateway_";
 const FAMILIES: &[(&str, &str, &str)] = &[
     ("requests_total", "counter", "Requests by route and status class."),
-    ("response_bytes_total", "counter", "Bytes of response bodies by route."),
-    ("request_duration_seconds", "histogram", "Time from the request's headers to the end of the response."),
+    ("response_bytes_total", "counter", "Response body bytes by route."),
+    ("request_duration_seconds", "histogram", "Time from receiving the request headers to the end of the response."),
     ("connections", "gauge", "Open client connections."),
     ("buffer_reserved_bytes", "gauge", "Memory reserved by connections and requests."),
     ("buffer_limit_bytes", "gauge", "Memory that connections and requests may reserve."),
-    ("evictions_total", "counter", "Connections closed because memory was scarce."),
-    ("retries_total", "counter", "Repeated attempts to reach a backend."),
+    ("evictions_total", "counter", "Connections closed because of memory pressure."),
+    ("retries_total", "counter", "Backend request retries."),
     ("tls_handshake_failures_total", "counter", "Failed TLS handshakes with clients."),
     ("access_log_dropped_total", "counter", "Access log entries that could not be written."),
 ];

@@ -64,6 +64,6 @@ fn validate(pair: &KeyPair) -> Result<i64, &'static str> {
         Ok(_) => Ok(expiry),
         Err(rustls::Error::InconsistentKeys(_)) => Err("tls.key does not match tls.crt"),
         Err(rustls::Error::InvalidCertificate(_)) => Err("tls.crt is not a valid X.509 v3 certificate"),
-        Err(_) => Err("tls.key must be RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519"),
+        Err(_) => Err("tls.key must be an RSA (2048 to 4096 bits), P-256, P-384 or Ed25519 key"),
     }
 }

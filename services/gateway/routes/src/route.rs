@@ -190,7 +190,9 @@ impl Route {
                 other => {
                     // The filter may authenticate, so requests must neither skip it nor fall through to another rule.
                     *status = 500;
-                    let message = format!("filters of type {other} are not supported, so their rule responds with 500");
+                    let message = format!(
+                        "filters of type {other} are not supported, so rules that use them respond with status 500"
+                    );
                     self.unresolved.get_or_insert(Problem::new("InvalidKind", message));
                 }
             }

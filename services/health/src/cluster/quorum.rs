@@ -30,7 +30,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
     if cluster.masters.len() > 1 && cluster.masters.len().is_multiple_of(2) && cluster.witness().is_none() {
         let (count, less) = (cluster.masters.len(), cluster.masters.len() - 1);
         problems.push(warning(
-            format!("{count} masters are no more fault-tolerant than {less}"),
+            format!("{count} masters provide no more fault tolerance than {less}"),
             "add another master: run `forestay token create --for master --print-join-command` on a master to get the join command; alternatively, use `--for witness` to add a witness, which stores no data and can run on a small machine",
         ));
     }

@@ -184,7 +184,7 @@ pub fn problems(paths: &[NodePath]) -> Vec<Problem> {
             let (sent, less) = (large.packet_bytes, large.packet_bytes - passes_bytes);
             (
                 format!(
-                    "packets of {sent} bytes to pods on {name} are lost, but packets of {passes_bytes} bytes get through"
+                    "packets of {sent} bytes to pods on {name} are being dropped, but packets of {passes_bytes} bytes get through"
                 ),
                 format!(
                     "allow larger packets between the nodes, or lower the MTU of the nodes' interfaces by \
@@ -258,7 +258,7 @@ mod tests {
         let told = problems(&paths).into_iter().map(|problem| format!("{}\n", problem.what)).collect::<String>();
         expect![[r#"
             from n1, n2: n3 is unreachable at 10.0.0.9: no answer
-            from n3: packets of 1450 bytes to pods on n2 are lost, but packets of 1380 bytes get through
+            from n3: packets of 1450 bytes to pods on n2 are being dropped, but packets of 1380 bytes get through
             from n2: pods on n1 are unreachable, although the node is reachable: no answer
         "#]]
         .assert_eq(&told);

@@ -182,7 +182,7 @@ pub fn add_largest(inventory: &Inventory, node: &str, problem: &mut Problem) {
     }
     if let Some(deleted) = largest.iter().find(|(_, directory)| directory.deleted_seconds.is_some()) {
         problem.remedy += &format!(
-            ". `stay volume list` shows deleted volumes that are kept for undo; to free {} now, run `{}`",
+            ". `stay volume list` shows deleted volumes that are kept so that they can be restored; to free {} now, run `{}`",
             size(deleted.1),
             purge(*deleted)
         );
@@ -314,7 +314,7 @@ mod tests {
         cluster.examined.nodes.insert("w1".into(), Ok(inspection));
         expect![[r#"
             error: the disk on w1 is full: / has 0 of 100 MiB free; its largest volumes are claim shop/db (60Mi), directory shop_deleted_pv (30Mi)
-              delete files or unused images on that machine, or expand the disk; running processes will recover without a restart. `stay volume list` shows deleted volumes that are kept for undo; to free 30Mi now, run `stay volume purge shop_deleted_pv --node w1 --delete-files`
+              delete files or unused images on that machine, or expand the disk; running processes will recover without a restart. `stay volume list` shows deleted volumes that are kept so that they can be restored; to free 30Mi now, run `stay volume purge shop_deleted_pv --node w1 --delete-files`
             warning: claim shop/db uses 60Mi on node w1, more than its size of 10Mi
               claim sizes are not enforced, so the volume can fill the disk; delete files from the volume, or run `stay patch pvc db -n shop -p '{"spec":{"resources":{"requests":{"storage":"120Mi"}}}}'`
         "#]].assert_eq(&report(&cluster));

@@ -91,7 +91,9 @@ impl Archive {
             location => location,
         };
         let Some(Location::At { offset, size }) = location else {
-            return Err(Error(format!("the archive does not contain {name:?}: create it with `docker save NAME`")));
+            return Err(Error(format!(
+                "the archive does not contain {name:?}: create the archive with `docker save NAME`"
+            )));
         };
         (&self.file).seek(SeekFrom::Start(*offset)).map_err(unreadable)?;
         Ok((&self.file).take(*size))
@@ -147,7 +149,7 @@ impl Store {
                         continue;
                     }
                     return Err(Error(format!(
-                        "layer {layer} is neither in the archive nor on this node: repeat the import"
+                        "layer {layer} is neither in the archive nor on this node: import the image again"
                     )));
                 }
                 let content = archive.entry(name)?;

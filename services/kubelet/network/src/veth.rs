@@ -304,7 +304,7 @@ impl VethPairs {
     /// Connects a pod. Does nothing if it is already connected.
     pub async fn attach(&self, uid: &str, namespace: &NetworkNamespace, ips: &[IpAddr]) -> Result<(), Error> {
         let node_end = interface_name(uid);
-        let file = namespace.open().map_err(io_error("cannot connect the pod"))?;
+        let file = namespace.open().map_err(io_error("cannot connect the pod to the network"))?;
         let inside = connect_in(namespace, ips.iter().any(IpAddr::is_ipv6)).await?;
         if let Some(link) = link(&self.handle, &node_end).await? {
             let is_complete = alias(&link) == Some(self.alias(uid).as_str());

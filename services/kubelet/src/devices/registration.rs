@@ -35,7 +35,8 @@ pub async fn serve(folder: PathBuf, devices: Arc<DeviceManager>, beside: impl Fu
     let (_lock, listener) = match listen(&folder) {
         Ok(Some(listening)) => listening,
         Ok(None) => {
-            let message = "device plugins are disabled because another kubelet on this machine owns their socket";
+            let message =
+                "device plugins are disabled because another kubelet on this machine owns the registration socket";
             return warn!(folder = %folder.display(), message);
         }
         Err(error) => return warn!(folder = %folder.display(), %error, "device plugins cannot register"),

@@ -274,7 +274,7 @@ impl Profile {
             let flags = ignored.join(" ");
             warn!(
                 flags,
-                "these flags apply only when a Node is first registered: change the existing Node with `stay label`, `taint` or `edit`"
+                "these flags apply only when a Node is first registered: update the existing Node with `stay label`, `stay taint` or `stay edit`"
             );
         }
         if *known.meta() == before {

@@ -73,7 +73,7 @@ impl ShutdownManager {
             let is_shutting_down = logind::is_shutting_down().await?;
             let was_shutting_down = self.is_shutting_down.send_replace(is_shutting_down);
             if is_shutting_down && !was_shutting_down {
-                info!("the machine is shutting down, terminating its pods");
+                info!("the machine is shutting down; terminating pods");
                 self.end_pods(false, self.grace.total.saturating_sub(self.grace.critical_pods)).await;
                 self.end_pods(true, self.grace.critical_pods).await;
                 delay = None;

@@ -152,7 +152,7 @@ pub enum ConfigError {
     AppArmorProfile(String),
     #[error("seccompProfile.localhostProfile {0:?} must be a relative path and must not contain \"..\"")]
     SeccompProfile(String),
-    #[error("command and args total {0}: mount large values as a volume")]
+    #[error("the combined size of command and args is {0}: mount large values as a volume")]
     Command(#[source] TooLarge),
     #[error("volumeMounts \"{0}\": subPathExpr is {1}: use a shorter path")]
     SubPath(String, TooLarge),

@@ -224,7 +224,7 @@ impl PluginHandler for DraPluginHandler {
         let Some(service) = SERVICES.into_iter().find(is_offered) else {
             let (offered, needed) = (plugin.versions.join(" "), SERVICES.join(" or "));
             return Err(Rejection::Unsupported(format!(
-                "none of the offered services [{offered}] is supported: the driver must implement {needed}"
+                "none of the driver's advertised services [{offered}] is supported: the driver must implement {needed}"
             )));
         };
         let (manager, ended) = (&self.0, self.0.shutdown.child());

@@ -89,7 +89,7 @@ fn read_log(store: &DeletedPods, request: &LogsRequest) -> Result<Bytes, Status>
     let previous = request.previous && state.is_none_or(|state| state.waiting.is_none());
     let index = record.logs.iter().position(|log| log.container == container && log.previous == previous);
     let index = index.ok_or_else(|| {
-        let why = if previous { "has no previous run" } else { "never started, or its log was removed earlier" };
+        let why = if previous { "has no previous run" } else { "never started, or its log has already been removed" };
         Status::failed_precondition(format!("container {container:?} in deleted pod {:?} {why}", target.pod))
     })?;
     let text = store.log(&pod.meta().uid, index).map_err(|_| gone())?;

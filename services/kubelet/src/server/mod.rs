@@ -194,10 +194,12 @@ impl NodeService {
         match peer {
             Some(peer) if peer.organizations.iter().any(|organization| organization == SYSTEM_MASTERS) => Ok(()),
             Some(peer) => Err(Status::permission_denied(format!(
-                "\"{}\" is not allowed to access the kubelet: use the API server",
+                "\"{}\" is not allowed to access the kubelet directly: connect through the API server",
                 peer.common_name
             ))),
-            None => Err(Status::unauthenticated("an API server or administrator client certificate is required")),
+            None => {
+                Err(Status::unauthenticated("a client certificate for an API server or an administrator is required"))
+            }
         }
     }
 

@@ -143,7 +143,7 @@ pub fn start_static_pods(context: &Context) -> mpsc::UnboundedReceiver<Change> {
     match &options.manifests {
         Some(path) => {
             let folder = ManifestFolder::new(path.clone(), options.node_name.clone());
-            tasks.spawn("manifests of static pods", folder.follow(pods.clone(), sender, shutdown.clone()));
+            tasks.spawn("static pod manifests", folder.follow(pods.clone(), sender, shutdown.clone()));
         }
         // There may be mirrors of earlier ones.
         None => _ = pods.replace(Vec::new()),

@@ -278,7 +278,7 @@ async fn open_builtin(
     shutdown: &Shutdown,
 ) -> anyhow::Result<Arc<dyn Runtime>> {
     let builtin =
-        options.open_builtin(setup.pod_network, &setup.cni).await.context("cannot open the built-in runtime")?;
+        options.open_builtin(setup.pod_network, &setup.cni).await.context("cannot initialize the built-in runtime")?;
     setup.adopt(options).await?;
     tasks.spawn("log rotation", rotate_logs(builtin.clone(), options.relist_interval, shutdown.clone()));
     Ok(Arc::new(builtin))

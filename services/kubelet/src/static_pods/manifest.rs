@@ -160,7 +160,7 @@ fn check_containers(spec: &PodSpec, refuse: &mut impl FnMut(&str, &str)) {
     for (path, container) in containers(spec) {
         validate::dns_label(&container.name).iter().for_each(|problem| refuse(&format!("{path}.name"), problem));
         if !names.insert(container.name.as_str()) {
-            refuse(&format!("{path}.name"), "another container in the pod has this name");
+            refuse(&format!("{path}.name"), "another container in the pod has the same name");
         }
         if container.image.is_empty() {
             refuse(&format!("{path}.image"), "this field is required");

@@ -108,7 +108,7 @@ impl MirrorPods {
                 Ok(()) => _ = retry.reset(),
                 Err(error) => {
                     if retry.should_log(&error) {
-                        warn!(error, "cannot update all mirror pods, retrying");
+                        warn!(error, "cannot update one or more mirror pods, retrying");
                     }
                     pause = retry.wait();
                 }
@@ -192,7 +192,7 @@ impl MirrorPods {
             Action::Blocked(pod) => {
                 let (namespace, name) = name_of(&pod);
                 return Err(format!(
-                    "{namespace}/{name} has the same name as a static pod: delete it, or rename the static pod"
+                    "{namespace}/{name} has the same name as a static pod: delete the conflicting pod, or rename the static pod"
                 ));
             }
         }

@@ -32,7 +32,7 @@ const RETRY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("spec.local.path does not name a volume directory")]
+    #[error("spec.local.path does not refer to a volume directory")]
     InvalidPath,
     #[error("{0:#}")]
     Unavailable(anyhow::Error),

@@ -75,7 +75,7 @@ impl SubPathMount {
 impl Drop for SubPathMount {
     fn drop(&mut self) {
         if let Err(error) = self.remove() {
-            tracing::warn!(path = %self.target.display(), %error, "cannot unmount a subPath; it remains until the pod is removed");
+            tracing::warn!(path = %self.target.display(), %error, "cannot unmount a subPath; it will remain mounted until the pod is removed");
         }
     }
 }

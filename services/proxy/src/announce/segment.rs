@@ -61,7 +61,7 @@ impl Interface {
             ipv4.or_else(|| Some(IpAddr::V6(found.as_sockaddr_in6()?.ip()))) == Some(address)
         };
         let found = interfaces.iter().find(has_address);
-        let found = found.with_context(|| format!("no interface has this node's address {address}"))?;
+        let found = found.with_context(|| format!("this node's address {address} is not assigned to any interface"))?;
         // An address with a label has it as its interface's name, as in eth0:1.
         let name = found.interface_name.split(':').next().unwrap_or_default().to_owned();
         ensure!(

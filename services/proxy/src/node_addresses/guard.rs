@@ -51,7 +51,7 @@ impl Guard {
         {
             warn!(
                 error = format!("{error:#}"),
-                "cannot use the nftables socket match: host programs reclaim load balancer ports only while Forestay is running"
+                "cannot use the nftables socket match: host processes can reclaim load balancer ports only while Forestay is running"
             );
         }
         self.written_at = (!frontends.is_empty()).then(Instant::now);

@@ -107,7 +107,7 @@ impl Configuration {
             let path = format!("profiles[{at}]");
             let profile = profile(&file, &path, value, percentage, fields.profiles.len())?;
             if profiles.iter().any(|other| other.scheduler_name == profile.scheduler_name) {
-                let why = format!("duplicate profile name {:?}: rename one profile", profile.scheduler_name);
+                let why = format!("duplicate profile name {:?}: rename one of the profiles", profile.scheduler_name);
                 return Err(file.wrong(&format!("{path}.schedulerName"), why));
             }
             profiles.push(Arc::new(profile));

@@ -160,7 +160,7 @@ fn what_is_wrong_is_named_with_its_position() {
     );
     refused(
         "profiles: [{schedulerName: a}, {schedulerName: a}]",
-        expect![[r#"s.yaml:3:33: profiles[1].schedulerName: duplicate profile name "a": rename one profile"#]],
+        expect![[r#"s.yaml:3:33: profiles[1].schedulerName: duplicate profile name "a": rename one of the profiles"#]],
     );
     refused(
         "profiles: [{schedulerName: a}, {}]",

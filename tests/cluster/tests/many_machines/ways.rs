@@ -79,7 +79,8 @@ fn what_is_in_the_way_between_nodes_is_named() {
 
         // A network that passes less than the interfaces say. The tunnel adds 50 bytes.
         close(&cluster, "w2", "udp dport 8472 meta length gt 1400");
-        let told = ["from w1: packets of 1450 bytes to pods on w2 are lost, but packets of 1350 bytes get through"];
+        let told =
+            ["from w1: packets of 1450 bytes to pods on w2 are being dropped, but packets of 1350 bytes get through"];
         until_stay_says(&cluster, "doctor", &told).await;
         open(&cluster, "w2");
 

@@ -81,7 +81,9 @@ impl Release<'_> {
         }
         if stages.iter().filter(|stage| stage.iter().any(|index| self.is_changed(*index))).count() > 1 {
             let history = keeps_secret_values(&self.session.client()?, &self.namespace).await;
-            history.context("this release needs several stages, and rolling them back requires the change history")?;
+            history.context(
+                "this release must be applied in several stages, and rolling them back requires the change history",
+            )?;
         }
         let mut at = 0;
         while at < stages.len() {

@@ -48,7 +48,7 @@ impl Release<'_> {
         let (true, Ok(source)) = (self.apply.deletion_flags.wait, self.session.diagnosis_source()) else {
             return anyhow!(undone);
         };
-        note(streams, "Waiting for the previous version.");
+        note(streams, "Waiting for the previous version to become ready.");
         let objects = Vec::from_iter(plan.steps.into_iter().map(|step| step.object).chain(workloads));
         let (timeout, stable_for) = (self.options.timeout.max(TIMEOUT_MIN), self.options.stable_for);
         let options = Options { timeout, stable_for, program: PROGRAM, session: None };

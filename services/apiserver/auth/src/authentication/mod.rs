@@ -139,7 +139,8 @@ impl Authentication {
         let verified = self.verify_token(&token, labels).await?;
         let own = &self.options.audiences;
         if verified.accepted_by(own, own).is_empty() {
-            let why = format!("the token is not valid for this API: request one for the audience {}", own.join(" or "));
+            let why =
+                format!("the token is not valid for this API: request a token for the audience {}", own.join(" or "));
             return Err(unauthorized(&why));
         }
         Ok(Some(verified.user.clone()))

@@ -64,7 +64,7 @@ impl Index {
     /// Stores a role or binding, or removes it if there is no message.
     pub fn set(&mut self, plural: &str, namespace: &str, name: &str, raw: Option<&[u8]>) {
         if let Err(error) = self.try_set(plural, namespace, name, raw) {
-            warn!(plural, namespace, name, %error, "cannot decode an object, ignoring the permissions it grants");
+            warn!(plural, namespace, name, %error, "cannot decode an RBAC object; ignoring the permissions it grants");
             self.remove(plural, namespace, name);
         }
     }

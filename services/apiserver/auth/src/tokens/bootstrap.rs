@@ -68,7 +68,9 @@ impl<'a> BootstrapToken<'a> {
         let mut groups = BTreeSet::from([GROUP]);
         for group in text("auth-extra-groups").split(',').filter(|group| !group.is_empty()) {
             if !is_group(group) {
-                return Err("auth-extra-groups in the bootstrap token's Secret must begin with system:bootstrappers:");
+                return Err(
+                    "each group listed in auth-extra-groups in the bootstrap token's Secret must begin with system:bootstrappers:",
+                );
             }
             groups.insert(group);
         }

@@ -141,7 +141,7 @@ impl OidcOptions {
         }
         if !texts(claims.get("aud")).contains(&self.client_id.as_str()) {
             return Err(unauthorized(
-                "the token was issued for another client: request one for this cluster's client ID",
+                "the token was issued for a different client: request a token for this cluster's client ID",
             ));
         }
         for (claim, value) in &self.required_claims {
@@ -253,7 +253,7 @@ impl OidcIssuer {
         let configuration: Value = self.fetch(&configuration).await?;
         let named = configuration["issuer"].as_str().unwrap_or_default();
         ensure!(named == issuer, "the issuer identifies itself as {named:?}: correct --oidc-issuer-url");
-        let keys = configuration["jwks_uri"].as_str().context("the issuer's configuration has no jwks_uri")?;
+        let keys = configuration["jwks_uri"].as_str().context("the issuer's discovery document has no jwks_uri")?;
         self.fetch(keys).await
     }
 

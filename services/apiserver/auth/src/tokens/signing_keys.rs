@@ -78,7 +78,7 @@ impl SigningKey {
     }
 
     fn of(private: Vec<u8>, created: Timestamp, is_imported: bool) -> Result<Self> {
-        let why = "a service account signing key is neither ECDSA on P-256 nor RSA with 2048 to 4096 bits";
+        let why = "a service account signing key is neither an ECDSA P-256 key nor an RSA key of 2048 to 4096 bits";
         let public = PublicKey::of(&private).ok_or_else(|| StatusError::internal(why))?;
         let hash = if is_imported { Sha256::digest(public.to_der()) } else { Sha256::digest(public.bytes()) };
         Ok(Self { id: URL_SAFE_NO_PAD.encode(hash), created, private, public, is_imported })

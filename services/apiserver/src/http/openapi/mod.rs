@@ -149,6 +149,6 @@ fn info() -> Value {
 }
 
 fn security() -> Value {
-    let description = "A service account token: \"Bearer\", a space, and the token.";
+    let description = "A service account token, in the form \"Bearer TOKEN\".";
     json!({ "BearerToken": { "type": "apiKey", "in": "header", "name": "authorization", "description": description } })
 }

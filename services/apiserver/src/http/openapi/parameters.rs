@@ -18,7 +18,7 @@ pub const LOG: &[&str] = &[
 
 const UNSAFE_DELETE: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
 /// Generated clients have these parameters all the same.
-const ALPHA: &str = "Has no effect: its Kubernetes feature gate is disabled.";
+const ALPHA: &str = "Has no effect: the corresponding Kubernetes feature gate is disabled.";
 
 /// Name, type and description.
 #[rustfmt::skip]

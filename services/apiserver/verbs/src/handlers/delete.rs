@@ -132,7 +132,9 @@ impl Api {
                     Outcome::Conflict(Some(newer)) => entry = self.in_version(registered, newer).await?,
                     Outcome::Conflict(None) => return Err(StatusError::not_found(info, name)),
                     Outcome::NamespaceMissing | Outcome::AlreadyAllocated(_) | Outcome::RelatedConflict => {
-                        return Err(StatusError::internal("a deletion allocates nothing and checks no other object"));
+                        return Err(StatusError::internal(
+                            "unexpected allocation, namespace or related-object conflict during a deletion",
+                        ));
                     }
                 }
             }

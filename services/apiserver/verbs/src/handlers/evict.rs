@@ -112,7 +112,9 @@ impl Api {
                 // The budget has changed: the next attempt reads it again.
                 Outcome::RelatedConflict => {}
                 Outcome::NamespaceMissing | Outcome::AlreadyAllocated(_) => {
-                    return Err(StatusError::internal("an eviction allocates nothing and checks no namespace"));
+                    return Err(StatusError::internal(
+                        "unexpected allocation conflict or missing namespace during an eviction",
+                    ));
                 }
             }
         }

@@ -121,8 +121,9 @@ impl Api {
             };
             bytes += result.as_ref().map_or(0, |written| written.object.raw.len());
             if bytes > OBJECTS_BYTES_MAX {
-                let message =
-                    format!("the objects in this transaction total more than {OBJECTS_BYTES_MAX} bytes: split it");
+                let message = format!(
+                    "the objects in this transaction total more than {OBJECTS_BYTES_MAX} bytes: split the transaction"
+                );
                 return Err(StatusError::new(413, "RequestEntityTooLarge", message));
             }
             results.push((index, result));

@@ -174,7 +174,7 @@ pub fn undo(all: &[Operation], wanted: &Operation) -> Result<(Vec<Row>, Vec<Stri
     let previous = related().rfind(|other| other.begin.revision < wanted.begin.revision);
     if let Some(failed) = previous.filter(|other| matches!(other.end, Some((Role::Failed, _)))) {
         warnings.push(format!(
-            "this returns to the {}, which failed: to undo that too, undo change {}",
+            "this rolls back to the {}, which failed: to revert that operation too, undo change {}",
             failed.title(),
             failed.begin.revision
         ));

@@ -101,7 +101,9 @@ pub fn unbind(claim: &mut Value, volume: &Volume) -> String {
             )
         }
         Volume::Abandoned => {
-            format!("gets an empty volume: the files in volume {name} stay in place because of its reclaim policy")
+            format!(
+                "gets an empty volume: the files in volume {name} are left in place because of that volume's reclaim policy"
+            )
         }
         Volume::Lost => format!("gets an empty volume: the files in volume {name} cannot be restored"),
     }

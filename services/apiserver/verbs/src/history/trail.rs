@@ -63,7 +63,7 @@ impl Api {
     ) -> Result<Vec<Trail>> {
         if scope.namespace.is_empty() && scope.name.is_empty() {
             return Err(StatusError::bad_request(
-                "rolling back to a time requires a namespace or an object: to roll back the whole cluster, restore a backup",
+                "rolling back to a point in time requires a namespace or an object: to roll back the whole cluster, restore a backup",
             ));
         }
         let rows = self

@@ -327,7 +327,7 @@ impl Planner<'_> {
         }
         if let Some(user) = maintainer.filter(|_| !is_storage(key)) {
             self.plan.left_alone.push(format!(
-                "{}: the changes by {user} are left alone because they look like autoscaling or an application's runtime state. To revert one, undo it by its number",
+                "{}: the changes by {user} are not reverted because they appear to reflect autoscaling or an application's runtime state. To revert one, undo it by its change number",
                 shown(key)
             ));
         }

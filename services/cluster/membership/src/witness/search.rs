@@ -50,8 +50,9 @@ pub async fn run(options: &WitnessOptions, store: &Member, witness: &WitnessMemb
         let there = WitnessMember { url: format!("https://{address}"), ..witness.clone() };
         let described =
             describe(&options.local, &there, Expect::Member(witness.id), DescribeWitnessRequest::default()).await;
-        let described =
-            described.inspect_err(|error| debug!(%address, error = format!("{error:#}"), "no witness at that address"));
+        let described = described.inspect_err(
+            |error| debug!(%address, error = format!("{error:#}"), "no witness was found at that address"),
+        );
         Some((there, described.ok()?))
     });
     let (found, (mut client, described)) = join_all(looks)

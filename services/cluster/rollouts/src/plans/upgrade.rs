@@ -48,7 +48,7 @@ pub fn validate(spec: &UpgradeSpec) -> Result<()> {
         validate_file(&build.program_sha256, build.program_bytes)?;
     }
     ensure!((1..=3600).contains(timeout), "timeout: {timeout}s must be between 1s and 1h");
-    ensure!(ready < timeout, "min-ready: {ready}s must be less than the timeout, {timeout}s");
+    ensure!(ready < timeout, "min-ready: {ready}s must be less than the timeout ({timeout}s)");
     ensure!(spec.checksums.len() <= build_files::CHECKSUMS_BYTES_MAX, "checksums: the list is too long");
     ensure!(
         matches!(spec.signature.len(), 0 | 64),
@@ -64,7 +64,7 @@ pub fn validate_file(sha256: &str, bytes: u64) -> Result<()> {
     ensure!(build_files::is_sha256(sha256), "builds: a SHA-256 digest must be 64 lowercase hexadecimal digits");
     ensure!(
         bytes <= build_files::BYTES_MAX,
-        "builds: {bytes} bytes exceeds the limit of {} MiB",
+        "builds: a file is {bytes} bytes, which exceeds the limit of {} MiB",
         build_files::BYTES_MAX >> 20
     );
     Ok(())

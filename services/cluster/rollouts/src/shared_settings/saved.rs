@@ -149,5 +149,5 @@ fn write(path: &Path, state: &State) -> Result<()> {
 }
 
 fn unreadable(path: &Path) -> String {
-    format!("cannot read {}; if you delete the file, the cluster will resend its settings", path.display())
+    format!("cannot read {}; if you delete the file, the cluster will resend the settings", path.display())
 }

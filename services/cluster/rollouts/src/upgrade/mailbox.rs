@@ -62,7 +62,7 @@ impl Mailbox {
 
     pub(super) async fn check_health(&self) -> Result<()> {
         ensure!(self.voter.has_heard_leader(LEADER_SILENCE_MAX), "the witness has no leader");
-        self.voter.check_disk().await.context("cannot store its vote")
+        self.voter.check_disk().await.context("the witness cannot store its vote")
     }
 }
 

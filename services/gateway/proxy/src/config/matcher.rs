@@ -59,9 +59,10 @@ impl Expressions {
             if self.compiled.len() >= self.count_max {
                 self.refusals += 1;
                 let count = self.count_max;
-                return Err(
-                    format!("the Gateway already has {count} regular expressions; raise gateway-memory-limit").into()
-                );
+                return Err(format!(
+                    "the Gateway has reached its limit of {count} regular expressions; raise gateway-memory-limit"
+                )
+                .into());
             }
             self.compiled.insert(pattern.to_owned(), Arc::new(table::compile_regex(pattern)?));
         }

@@ -160,5 +160,5 @@ fn missing<T>(names: impl Iterator<Item = impl AsRef<str>>, entries: &BTreeMap<S
 
 fn networks(texts: &[String]) -> Result<Vec<IpNet>, Invalid> {
     let parse = |text: &String| text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    texts.iter().map(|text| parse(text).map_err(|_| format!("{text:?} is not an address or CIDR").into())).collect()
+    texts.iter().map(|text| parse(text).map_err(|_| format!("{text:?} is not an IP address or CIDR").into())).collect()
 }

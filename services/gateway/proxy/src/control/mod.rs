@@ -113,7 +113,7 @@ pub fn split(sockets: &[Socket]) -> (Ports, Vec<BorrowedFd<'_>>) {
 
 pub fn join(ports: &Ports, descriptors: Vec<OwnedFd>) -> io::Result<Vec<Socket>> {
     if ports.ports.len() != descriptors.len() {
-        return Err(io::Error::other("not all sockets arrived; the limit on open files may be too low"));
+        return Err(io::Error::other("not all sockets were received; the open file limit may be too low"));
     }
     let socket = |(&port, descriptor): (&u32, OwnedFd)| {
         let listener = TcpListener::from(descriptor);

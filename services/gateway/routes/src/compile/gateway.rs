@@ -151,7 +151,7 @@ impl<'a> Gateway<'a> {
             Some(problem) => Err(Problem::new("Invalid", &problem.message)),
             None if *slots == 0 => Err(Problem::new(
                 "NoResources",
-                "the cluster has too many Gateways; delete one, or raise the setting max-gateways",
+                "the cluster has too many Gateways; delete one, or raise the max-gateways setting",
             )),
             None => service::requested_address(self.spec),
         };

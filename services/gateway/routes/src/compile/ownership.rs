@@ -96,7 +96,7 @@ impl<'a> Owners<'a> {
     pub fn check(&self, host: &str, namespace: &str) -> Result<(), Problem> {
         if let Some(reason) = self.refused.get(namespace).and_then(|hosts| hosts.get(host)) {
             let message = format!(
-                "host {host} {reason}; an administrator can reserve it with the Namespace annotation {HOSTS_ANNOTATION}"
+                "host {host} {reason}; an administrator can reserve the host with the Namespace annotation {HOSTS_ANNOTATION}"
             );
             return Err(Problem::new("HostnameConflict", message));
         }

@@ -102,7 +102,7 @@ impl<'a> Resolver<'a> {
     pub fn credentials(&self, key: &Key, reason: &'static str) -> Result<&'a Credentials, Problem> {
         match self.get(key) {
             Some(Content::Credentials(credentials)) => Ok(credentials),
-            Some(_) => Err(Problem::new(reason, format!("{key} is managed by the gateway, and cannot be referenced"))),
+            Some(_) => Err(Problem::new(reason, format!("{key} is managed by the gateway and cannot be referenced"))),
             None => Err(Problem::new(reason, format!("{key} does not exist"))),
         }
     }

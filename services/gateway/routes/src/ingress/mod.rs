@@ -168,7 +168,10 @@ impl Ingress {
 
     fn targets(&mut self, key: &Key, backend: Option<&IngressBackend>, reader: &mut Reader<'_>) -> Vec<Target> {
         let Some(service) = backend.and_then(|backend| backend.service.as_ref()) else {
-            reader.warnings.push("resource backends are not supported, and respond with 500; use a Service".to_owned());
+            reader.warnings.push(
+                "resource backends are not supported, so requests to them fail with status 500; use a Service"
+                    .to_owned(),
+            );
             return Vec::new();
         };
         let port = service.port.clone().unwrap_or_default();

@@ -109,7 +109,8 @@ impl<'a> Reader<'a> {
 
     fn report(&mut self, key: &str, problem: &str) {
         if restricts_access(key) {
-            self.errors.push(format!("annotation {key} may restrict access, and {problem}"));
+            self.errors
+                .push(format!("annotation {key} cannot be ignored because it may restrict access, but it {problem}"));
         } else {
             self.warnings.push(format!("annotation {key} is ignored: it {problem}"));
         }

@@ -50,7 +50,7 @@ impl Cri {
         let names: Vec<String> = String::from_utf8_lossy(&output.stdout).lines().filter_map(name).collect();
         if names.is_empty() {
             return Err(Error::Refused(
-                "the archive contains no tagged image: create it with `docker save NAME`".into(),
+                "the archive contains no tagged image: create the archive with `docker save NAME`".into(),
             ));
         }
         Ok(names)

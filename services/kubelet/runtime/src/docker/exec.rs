@@ -95,7 +95,8 @@ pub async fn collect(engine: &Engine, session: &mut Session, exec: &str, limit: 
         () = overdue(Box::pin(started(engine, exec)), limit) => return Err(Error::Timeout { what: "the command", limit }),
     };
     let code = timeout(DELAY_MAX, control.exit_code()).await;
-    let code = code.map_err(|_| Error::Unavailable(format!("no exit code within {DELAY_MAX:?}")))??;
+    let code =
+        code.map_err(|_| Error::Unavailable(format!("the command did not return an exit code within {DELAY_MAX:?}")))??;
     Ok(ExecResult { exit_code: code, output })
 }
 

@@ -500,7 +500,7 @@ impl Runtime for Docker {
         }
         let is_recursive = |mount: &Mount| mount.recursive_read_only == RecursiveReadOnly::Enabled;
         if config.mounts.iter().any(is_recursive) && version < RECURSIVE_READ_ONLY_SINCE {
-            let message = "volumeMounts: recursiveReadOnly: Enabled needs Docker 25 or newer: use IfPossible";
+            let message = "volumeMounts: recursiveReadOnly: Enabled requires Docker 25 or newer: use IfPossible";
             return Err(Error::Refused(message.to_owned()));
         }
         let labels = labels::container_labels(&self.node, config);
@@ -612,7 +612,9 @@ impl Runtime for Docker {
         let names: Vec<String> =
             steps.iter().filter_map(|step| convert::loaded_image(step.stream.as_deref()?)).collect();
         if names.is_empty() {
-            return Err(Error::Refused("the archive contains no image: create it with `docker save`".to_owned()));
+            return Err(Error::Refused(
+                "the archive contains no image: create the archive with `docker save`".to_owned(),
+            ));
         }
         Ok(names)
     }

@@ -38,7 +38,7 @@ pub fn read(text: &str, file: &str, providers: &mut Vec<ProviderConfig>) -> Resu
     for item in root.get("providers").items()? {
         let next = provider(&item)?;
         if providers.iter().any(|earlier| earlier.name == next.name) {
-            return Err(item.get("name").invalid("duplicate provider name: list each plugin once"));
+            return Err(item.get("name").invalid("duplicate provider name: list each plugin only once"));
         }
         providers.push(next);
     }

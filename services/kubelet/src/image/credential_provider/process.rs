@@ -36,7 +36,7 @@ async fn converse(child: &mut Child, request: &str) -> io::Result<Vec<u8>> {
     }
     if output.len() as u64 > OUTPUT_BYTES_MAX {
         return Err(io::Error::other(format!(
-            "killed: the plugin produced more than {OUTPUT_BYTES_MAX} bytes of output"
+            "the plugin was killed because it produced more than {OUTPUT_BYTES_MAX} bytes of output"
         )));
     }
     let status = child.wait().await?;

@@ -126,7 +126,7 @@ impl VolumesInUse {
                     && let Err(error) = self.report(&used).await
                 {
                     if retry.should_log(&error) {
-                        warn!(error, "cannot list the volumes in use, retrying");
+                        warn!(error, "cannot report the volumes in use, retrying");
                     }
                     pause = retry.wait();
                 }

@@ -118,7 +118,7 @@ impl VolumeData {
             let (found, name) = (inventory(root)?, &directory.name);
             ensure!(found.directories.contains(&directory), "directory {name:?} does not exist");
             if let Some(owner) = found.owner(&directory, &volumes) {
-                bail!("directory {name} belongs to volume {}: delete its claim first", owner.meta().name);
+                bail!("directory {name} belongs to volume {}: delete that volume's claim first", owner.meta().name);
             }
             mark_purged(root, &directory)
         })

@@ -321,8 +321,9 @@ impl Opening {
         let position = self.selectors.iter().map(|set| set.from).min().unwrap_or(0);
         // Another apiserver may be ahead of this one's cache. But a revision that the store has not reached means that the
         // store was restored from a backup.
-        if position > self.watch_cache.head() && position > self.objects.revision().await?.unsigned_abs() {
-            let message = format!("too large resource version: {position} is newer than the store's current revision");
+        let newest = self.selectors.iter().map(|set| set.from).max().unwrap_or(0);
+        if newest > self.watch_cache.head() && newest > self.objects.revision().await?.unsigned_abs() {
+            let message = format!("too large resource version: {newest} is newer than the store's current revision");
             return Err(StatusError::expired(message));
         }
         let interests = self.selectors.iter().map(Selector::interest).collect();

@@ -257,6 +257,14 @@ async fn large_objects_come_in_small_messages() {
 }
 
 #[tokio::test]
+async fn a_watch_expires_if_any_set_starts_after_the_stores_revision() {
+    let cluster = cluster().await;
+    let now = cluster.store.revision().unsigned_abs();
+    let sets = vec![set::<Pod>(&cluster, "", now), set::<Secret>(&cluster, "", now + 1000)];
+    assert_eq!(watch(&cluster, sets).await.next().await.unwrap().unwrap_err().code(), 410);
+}
+
+#[tokio::test]
 async fn a_watch_from_a_compacted_revision_expires() {
     let cluster = cluster().await;
     cluster.create(&map("a", "yes")).await.unwrap();

@@ -91,7 +91,7 @@ fn refuse_plugins_in(data_dir: &Path, files: &Kubeconfig) -> anyhow::Result<()> 
     for (name, (path, entry)) in files.entries("users") {
         if !entry["user"]["exec"].is_null() && std::path::absolute(path)?.starts_with(data_dir) {
             bail!(
-                "{}: the user {name:?} runs a command, but Forestay never writes such an entry to this file; if you added the entry, move it to a separate kubeconfig",
+                "{}: the user {name:?} uses an exec credential plugin, but Forestay never writes such an entry to this file; if you added the entry, move it to a separate kubeconfig",
                 path.display()
             );
         }

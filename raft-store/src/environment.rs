@@ -14,7 +14,7 @@ const OFF: &[&str] = &["false", "False", "FALSE", "f", "F", "0"];
 const NAME_MEMBERS: &str = "list the members in --initial-cluster";
 const ADMITS: &str =
     "any certificate signed by the CA in --trusted-ca-file is accepted, so use a dedicated CA for this store";
-const ADMITS_PEERS: &str = "every certificate signed by the CA in --peer-trusted-ca-file is accepted if it is valid for a member's host, so use a dedicated CA for this store";
+const ADMITS_PEERS: &str = "any certificate that is signed by the CA in --peer-trusted-ca-file and valid for a member's host is accepted, so use a dedicated CA for this store";
 const ISSUE: &str = "create certificates and set --cert-file, --key-file and --trusted-ca-file";
 const ISSUE_FOR_PEERS: &str =
     "create certificates and set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file";

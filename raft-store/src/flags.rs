@@ -444,14 +444,14 @@ impl Flags {
             (_, Ok(0)) => return Ok(None),
             (CompactionMode::Revision, Ok(revisions)) => AutoCompaction::Revision(i64::try_from(revisions)?),
             (CompactionMode::Revision, Err(_)) => bail!(
-                "--auto-compaction-retention is {retention:?}, but --auto-compaction-mode is revision: use a number of revisions"
+                "--auto-compaction-retention is {retention:?}, but --auto-compaction-mode is revision: specify the number of revisions to keep"
             ),
             (CompactionMode::Periodic, Ok(hours)) => {
                 AutoCompaction::Periodic(Duration::from_secs(hours.saturating_mul(3_600)))
             }
             (CompactionMode::Periodic, Err(_)) => {
                 let period = duration::parse(retention).with_context(|| {
-                    format!("--auto-compaction-retention is {retention:?}: use a duration such as 30m or 1h30m, or a number of hours")
+                    format!("invalid --auto-compaction-retention value {retention:?}: use a duration such as 30m or 1h30m, or a number of hours")
                 })?;
                 AutoCompaction::Periodic(period)
             }
@@ -623,7 +623,7 @@ fn required_path<'flag>(path: &'flag Option<PathBuf>, flag: &str) -> anyhow::Res
 /// Parses an interval; `None` for 0.
 fn parse_interval(text: &str, flag: &str) -> anyhow::Result<Option<Duration>> {
     let period = duration::parse(text)
-        .with_context(|| format!("{flag} is {text:?}: use a duration such as 30m or 1h30m, or 0"))?;
+        .with_context(|| format!("invalid {flag} value {text:?}: use 0 or a duration such as 30m or 1h30m"))?;
     Ok(Some(period).filter(|period| !period.is_zero()))
 }
 
@@ -680,7 +680,7 @@ mod tests {
         assert_eq!(rule("periodic", "5m").unwrap(), Some(AutoCompaction::Periodic(Duration::from_secs(300))));
         assert_eq!(rule("periodic", "1d").unwrap(), rule("periodic", "24").unwrap());
         assert_eq!(rule("revision", "1000").unwrap(), Some(AutoCompaction::Revision(1_000)));
-        assert!(rule("revision", "5m").unwrap_err().to_string().contains("use a number of revisions"));
+        assert!(rule("revision", "5m").unwrap_err().to_string().contains("specify the number of revisions"));
         assert!(rule("periodic", "soon").unwrap_err().to_string().contains("use a duration such as 30m"));
         assert!(rule("daily", "1").is_err());
     }

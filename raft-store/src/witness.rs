@@ -153,7 +153,7 @@ fn decode(stored: &[u8]) -> io::Result<WitnessState> {
             "the file has format {}, but this build supports format {FORMAT}",
             state.format
         ))),
-        None => Err(io::Error::new(io::ErrorKind::InvalidData, "the file is damaged")),
+        None => Err(io::Error::new(io::ErrorKind::InvalidData, "the file is corrupt")),
     }
 }
 

@@ -181,7 +181,7 @@ async fn a_damaged_file_and_a_directory_in_use_are_refused_and_left_alone() {
     spoiled[middle] ^= 1;
     let damaged = cluster.dir.path().join("damaged");
     fs::write(&damaged, &spoiled).unwrap();
-    assert!(refused(&damaged, &[]).contains("SHA-256 mismatch"));
+    assert!(refused(&damaged, &[]).contains("SHA-256 checksum mismatch"));
     fs::write(&damaged, &spoiled[..middle]).unwrap();
     assert!(refused(&damaged, &[]).contains("is truncated"));
     assert!(refused(Path::new("/nowhere"), &[]).contains("read the snapshot /nowhere"));

@@ -796,7 +796,7 @@ async fn a_certificate_speaks_for_the_member_at_its_host_and_for_no_other() {
     says(&first, 1, "answered").await;
     says(&first, 2, "PermissionDenied the certificate is valid for https://127.0.0.1").await;
     let (_, client) = certified(&cluster, &ca, &Subject::client("client", &[]));
-    says(&client, 1, "PermissionDenied a client certificate was presented").await;
+    says(&client, 1, "PermissionDenied the certificate presented is only a client certificate").await;
     let stranger = Subject { usage: Usage::Both, ..Subject::server("elsewhere", ["127.0.0.9"]) };
     let (_, stranger) = certified(&cluster, &ca, &stranger);
     says(&stranger, 1, "PermissionDenied the certificate is not valid for any member").await;

@@ -161,7 +161,7 @@ def test_undo_returns_fields_to_their_manager_and_warns_of_gitops(ns: Namespace)
     sync("red")
     sync("blue")
     assert re.search("Argo CD.*revert the change in Git", ns.stay("undo", "configmap/tracked", "--yes").out)
-    assert "this undoes an undo" in ns.stay("undo", "configmap/tracked", "--dry-run").out
+    assert "this reverts an earlier undo" in ns.stay("undo", "configmap/tracked", "--dry-run").out
     sync("green")
     ns.kubectl("delete", "configmap/tracked")
     ns.stay("undo", "configmap/tracked", "--yes")
@@ -236,7 +236,7 @@ def test_one_undo_restores_a_definition_with_its_objects(ns: Namespace) -> None:
 
     eventually(lambda: apply("a"))
     ns.kubectl("delete", definition)
-    assert f"db/one in {ns.name} will be created after its definition" in ns.stay("undo", definition, "--yes").out
+    assert f"db/one in {ns.name} will be created after its CRD" in ns.stay("undo", definition, "--yes").out
     ns.stay("get", f"dbs.{group}/one")
     apply("b")
     ns.kubectl("delete", definition)

@@ -99,6 +99,6 @@ def test_overfull_and_deleted_claims_are_reported_for_their_workload(ns: Namespa
     app["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
     ns.apply(app)
     for target in ["pvc/data-app-0", "sts/app"]:
-        why(ns, r'^The claim "data-app-0" is full: it holds \dMi, and its size is 1Mi', target)
+        why(ns, r'^The claim "data-app-0" is full: it is using \dMi of 1Mi', target)
     ns.kubectl("delete", "pvc/data-app-0", "--wait=false")
-    assert "Undo: " not in why(ns, r'(?s)^The claim "data-app-0" was deleted.*To keep its data', "sts/app")
+    assert "Undo: " not in why(ns, r'(?s)^The claim "data-app-0" is marked for deletion.*To keep its data', "sts/app")

@@ -128,7 +128,7 @@ fn progress(meta: &ObjectMeta, replicas: &Replicas) -> (String, Health) {
     } else if replicas.is_paused {
         ("Paused".to_owned(), Health::Progressing)
     } else if replicas.observed_generation < meta.generation {
-        ("Waiting for its controller".to_owned(), Health::Progressing)
+        ("Waiting for the controller".to_owned(), Health::Progressing)
     } else if updated < desired {
         (format!("{updated} of {desired} pods are running the new revision"), Health::Progressing)
     } else if old > 0 {
@@ -225,7 +225,7 @@ mod tests {
             format!("{}/{} {:?}: {}", rollout.ready, rollout.desired, rollout.health, rollout.text)
         });
         expect![[r#"
-            3/3 Progressing: Waiting for its controller
+            3/3 Progressing: Waiting for the controller
             3/3 Progressing: 1 of 3 pods are running the new revision
             3/3 Progressing: 1 pods from old revisions remain
             2/3 Progressing: 1 of 3 pods are not ready

@@ -95,7 +95,7 @@ struct CreateCluster {
 fn parse_name(text: &str) -> Result<String> {
     ensure!(
         text.len() <= NAME_LENGTH_MAX && objects::validate::dns_label(text).is_empty(),
-        "use at most {NAME_LENGTH_MAX} lowercase letters, digits and inner hyphens"
+        "use at most {NAME_LENGTH_MAX} lowercase letters, digits or hyphens, and do not start or end with a hyphen"
     );
     Ok(text.to_owned())
 }
@@ -202,7 +202,10 @@ fn ports(cluster: &Topology, port: u16) -> String {
 fn print_ready(cluster: &Topology, streams: &mut Streams<'_>) -> Result<()> {
     let (name, http, https) = (&cluster.name, ports(cluster, HTTP_PORT), ports(cluster, HTTPS_PORT));
     writeln!(streams.out, "Cluster {name:?} is ready. The current context is now {:?}.", qualified(name))?;
-    Ok(writeln!(streams.out, "Its gateway is published on 127.0.0.1, ports {http} (HTTP) and {https} (HTTPS).")?)
+    Ok(writeln!(
+        streams.out,
+        "The cluster's gateway is published on 127.0.0.1, ports {http} (HTTP) and {https} (HTTPS)."
+    )?)
 }
 
 fn rows(clusters: &[Topology]) -> Vec<Vec<String>> {

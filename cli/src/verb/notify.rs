@@ -94,7 +94,7 @@ impl Webhook {
         let read =
             |path: PathBuf| std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()));
         let url = match self.url.as_str() {
-            "-" => std::io::stdin().lines().next().context("standard input has no URL")??,
+            "-" => std::io::stdin().lines().next().context("no URL was provided on standard input")??,
             _ => self.url,
         };
         let settings = [

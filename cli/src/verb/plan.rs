@@ -178,13 +178,13 @@ status: {conditions: [{type: Ready, status: 'True'}], allocatable: {cpu: '1', me
             deployment/web  would be created
               n1: 2 pods
               n2: 1 pod
-            ! 1 pod would not run. No node fits a pod of deployment/web: n1 and n2 have too little cpu left: it requests 0.8, and n1 has the most, 0.4.
+            ! 1 pod would not run. No node fits a pod of deployment/web: n1 and n2 have insufficient cpu: the pod requests 0.8, but the node with the most available, n1, has only 0.4.
 
             1 of 4 new pods would not run. Nothing was changed.
             exit code 1
         "#]]).await;
         fixture.check(&format!("plan -f {file} -o jsonpath={{.objects[0].pods[3].problem}}"), expect![[r#"
-            No node fits a pod of deployment/web: n1 and n2 have too little cpu left: it requests 0.8, and n1 has the most, 0.4.exit code 1
+            No node fits a pod of deployment/web: n1 and n2 have insufficient cpu: the pod requests 0.8, but the node with the most available, n1, has only 0.4.exit code 1
         "#]]).await;
         assert_eq!(fixture.fake.revision(), before);
     }

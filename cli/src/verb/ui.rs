@@ -175,7 +175,7 @@ impl Proxy {
         let request = Request::get("/ui/").body(Body::empty())?;
         let answer = self.channel.clone().oneshot(request).await.context("cannot connect to the server")?;
         if !answer.status().is_success() {
-            bail!("the server does not serve the console: it returned {} at /ui/", answer.status());
+            bail!("the server is not serving the console: a request for /ui/ returned {}", answer.status());
         }
         Ok(())
     }
@@ -186,9 +186,10 @@ impl Proxy {
         if request.method() == Method::POST && path == "/ui/login" {
             return match self.login.redeem(&token.unwrap_or_default(), Instant::now()) {
                 Some(token) => answer(StatusCode::OK, &json!({ "token": token })),
-                None => {
-                    refuse(StatusCode::UNAUTHORIZED, "this link was already used or has expired: run `stay ui` again")
-                }
+                None => refuse(
+                    StatusCode::UNAUTHORIZED,
+                    "this link has already been used or has expired: run `stay ui` again",
+                ),
             };
         }
         let is_forward = request.method() == Method::POST && path == "/ui/forward";

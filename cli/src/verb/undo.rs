@@ -103,7 +103,7 @@ impl Undo {
             let sets = plan.steps.iter().filter(|step| step.object.kind == StatefulSet::KIND && step.verb == "changed");
             for set in sets.map(|step| &step.object) {
                 session.warn(format!(
-                    "without --wait, a pod of {set} that is not ready may keep the reverted template: check with `stay why {set} -n {}`",
+                    "without --wait, an unready pod of {set} may keep using the template from before the rollback: check with `stay why {set} -n {}`",
                     set.namespace
                 ));
             }

@@ -88,7 +88,7 @@ impl Why {
         if let [url] = &self.words[..]
             && url.contains("://")
         {
-            anyhow::ensure!(self.from.is_none(), "--from cannot be used with a URL: name a Service instead");
+            anyhow::ensure!(self.from.is_none(), "--from cannot be used with a URL: specify a Service instead");
             let mut found = Box::pin(diagnose_address(source, &session.namespace(), &address_of(url)?)).await?;
             Box::pin(diagnosis::add_changes(&session.client()?, &mut found)).await;
             output::print_result(streams.out, self.output.as_ref(), &found)?;
@@ -163,7 +163,7 @@ spec: {selector: {app: web}, clusterIP: 10.96.0.9, ports: [{port: 80}]}
             .check(
                 "why pod/web",
                 expect![[r#"
-                    Container "web" of pod/web was killed because it used more memory than its limit, 64Mi.
+                    Container "web" of pod/web was killed because it exceeded its memory limit of 64Mi.
 
                     ! pod/web  container "web" terminated: OOMKilled, exit code 137, 4 restarts
 
@@ -178,7 +178,7 @@ spec: {selector: {app: web}, clusterIP: 10.96.0.9, ports: [{port: 80}]}
             .check(
                 "why pod/web -o jsonpath={.cause}",
                 expect![[r#"
-                    Container "web" of pod/web was killed because it used more memory than its limit, 64Mi.exit code 1
+                    Container "web" of pod/web was killed because it exceeded its memory limit of 64Mi.exit code 1
                 "#]],
             )
             .await;
@@ -210,7 +210,7 @@ spec: {selector: {app: web}, clusterIP: 10.96.0.9, ports: [{port: 80}]}
                 "why --all",
                 expect![[r#"
                     pod/web -n default
-                      Container "web" of pod/web was killed because it used more memory than its limit, 64Mi.
+                      Container "web" of pod/web was killed because it exceeded its memory limit of 64Mi.
                       Raise the limit in the manifest of pod/web, and recreate it: stay replace --force -f FILE
                     exit code 1
                 "#]],
@@ -246,14 +246,14 @@ ports: [{port: 80}]
                       service/web          name web.default, address 10.96.0.9
                       endpointslice/web-1  nodes forward to 10.1.0.7
                       pod/web              accepts connections on port 80
-                      pod/web              resolves the name, and connects to port 80 of 10.96.0.9
+                      pod/web              can resolve the name and connect to port 80 of 10.96.0.9
                 "#]],
             )
             .await;
         let from = "kind: Pod\napiVersion: v1\nmetadata: {name: client}\nspec: {nodeName: n1, containers: [{name: a, image: b}]}\n";
         fixture.create(from).await;
         let tried = fixture.run("why svc web --from=pod/client").await;
-        assert!(tried.contains("pod/client           resolves the name"), "{tried}");
+        assert!(tried.contains("pod/client           can resolve the name"), "{tried}");
         assert!(fixture.run("why svc web --from=other/client").await.contains("pods \"client\" not found"));
     }
 

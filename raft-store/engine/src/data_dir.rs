@@ -436,7 +436,7 @@ impl DataDir for RocksDataDir {
     fn mark_corrupt(&self) {
         let state = data_dir_check::linked_state(&self.dir).unwrap_or_default();
         if let Err(error) = fs::write(self.dir.join(CONDEMNED), name_of(&state)) {
-            tracing::warn!(%error, "cannot record that the state is corrupt; it will not be rebuilt at the next startup");
+            tracing::warn!(%error, "cannot mark the state as corrupt, so the state will not be rebuilt at the next startup");
         }
     }
 

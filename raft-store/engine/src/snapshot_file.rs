@@ -224,7 +224,7 @@ pub fn open_snapshot_file(path: &Path, dir: &Path, checksum: Checksum) -> io::Re
         let mut announced = [0; CHECKSUM_BYTES];
         file.read_exact(&mut announced)?;
         if announced != found {
-            return Err(invalid("SHA-256 mismatch: the file is damaged".to_owned()));
+            return Err(invalid("SHA-256 checksum mismatch: the file is corrupt".to_owned()));
         }
     }
     fs::create_dir(dir)?;
@@ -355,7 +355,7 @@ mod tests {
         };
         let mut flipped = whole.clone();
         flipped[2_000] ^= 1;
-        assert!(refused(&flipped, Checksum::Required).contains("SHA-256 mismatch"));
+        assert!(refused(&flipped, Checksum::Required).contains("SHA-256 checksum mismatch"));
         assert!(refused(&whole[..whole.len() - 100], Checksum::Required).contains("is truncated"));
         assert!(refused(&whole[..2_048], Checksum::Skipped).contains("before the end of 1.sst"));
         assert!(refused(&[7; 2_048], Checksum::Skipped).contains("not a raft-store snapshot"));

@@ -260,7 +260,7 @@ impl PartialSnapshot {
                 let found = hasher.finalize();
                 if found != file.crc32 {
                     return Err(invalid(format!(
-                        "snapshot file {} was damaged during the transfer: its checksum is {found:08x} instead of {:08x}",
+                        "snapshot file {} was corrupted in transit: its checksum is {found:08x}, but {:08x} was expected",
                         file.name, file.crc32
                     )));
                 }
@@ -477,7 +477,7 @@ mod tests {
             PartialSnapshot::begin(SnapshotTarget::Directory(new_snapshot_target.clone()), &all_of(&announced))
                 .unwrap();
         let error = chunks.into_iter().find_map(|chunk| damaged.write(chunk).err()).unwrap();
-        assert!(error.to_string().contains("snapshot file 1.sst was damaged during the transfer"), "{error}");
+        assert!(error.to_string().contains("snapshot file 1.sst was corrupted in transit"), "{error}");
         drop(damaged);
         assert!(!new_snapshot_target.exists());
     }

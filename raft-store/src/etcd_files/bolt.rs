@@ -101,7 +101,7 @@ impl<R: Read + Seek> Bolt<R> {
         }
         if meta.pages > len / meta.page_bytes {
             return Err(damaged(format_args!(
-                "the database ends after {} of {} pages",
+                "the database is truncated: only {} of {} pages are present",
                 len / meta.page_bytes,
                 meta.pages
             )));
@@ -177,7 +177,7 @@ impl<R: Read + Seek> Bolt<R> {
             let [_flags, offset, key_len, value_len] = [(); 4].map(|()| element.get_u32_le() as usize);
             let (key_end, end) = (next + key_len, next + key_len + value_len);
             if at + offset != next || end > page.len() {
-                return Err(wrong("a key or value in the wrong place"));
+                return Err(wrong("a key or value at an invalid offset"));
             }
             let key = page.slice(next..key_end);
             if walk.last_key.replace(key.clone()).is_some_and(|last| last >= key) {

@@ -174,6 +174,6 @@ mod tests {
             }
         }
         assert!(refused > 300, "{refused}");
-        assert!(read(&whole[..whole.len() - 1]).unwrap_err().to_string().contains("the database ends after"));
+        assert!(read(&whole[..whole.len() - 1]).unwrap_err().to_string().contains("the database is truncated: only"));
     }
 }

@@ -110,7 +110,7 @@ fn hash(file: &File, checksum: Checksum) -> anyhow::Result<(u64, Sha256)> {
         );
         let mut announced = [0; CHECKSUM_BYTES as usize];
         file.read_exact_at(&mut announced, len)?;
-        ensure!(announced[..] == hasher.clone().finalize()[..], "SHA-256 mismatch: the file is damaged");
+        ensure!(announced[..] == hasher.clone().finalize()[..], "SHA-256 checksum mismatch: the file is corrupt");
     }
     Ok((len, hasher))
 }

@@ -14,7 +14,7 @@ pub use export::export;
 pub use import::{import, is_of_etcd};
 
 fn damaged(reason: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the file is damaged: {reason}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("the file is corrupt: {reason}"))
 }
 
 fn decode<M: prost::Message + Default>(what: &str, bytes: impl bytes::Buf) -> io::Result<M> {

@@ -85,8 +85,8 @@ impl Repair {
     pub fn run(self) -> anyhow::Result<PathBuf> {
         let log = self.dir.join("log");
         let free = (1..).map(|number| self.dir.join(format!("damaged-log-{number}"))).find(|path| !path.exists());
-        let kept = free.context("cannot find an unused name for the copy of the damaged log")?;
-        engine::copy_dir(&log, &kept).context("cannot copy the damaged log")?;
+        let kept = free.context("cannot find an unused name for the copy of the corrupt log")?;
+        engine::copy_dir(&log, &kept).context("cannot copy the corrupt log")?;
         let whole = engine::truncate_log(&log)?;
         consensus::continue_log_after(&whole, self.member_id, self.applied.as_ref())
             .context("cannot write to the raft log")?;

@@ -39,7 +39,7 @@ impl PeerIdentity {
     pub fn check_kind(&self) -> Result<(), Status> {
         match &self.certificate {
             Some(certificate) if !certificate.allows_server_auth() => Err(Status::permission_denied(
-                "a client certificate was presented, but a member's certificate must also allow server authentication",
+                "the certificate presented is only a client certificate; a member's certificate must also allow server authentication",
             )),
             _ => Ok(()),
         }

@@ -167,9 +167,9 @@ async fn a_damaged_or_newer_snapshot_is_refused_by_name_and_nothing_is_written()
     };
     let unchecked = &["--skip-hash-check"][..];
     for (bytes, flags, reason) in [
-        (replaced(b"alarm", b"alerm"), &[][..], "SHA-256 mismatch"),
+        (replaced(b"alarm", b"alerm"), &[][..], "SHA-256 checksum mismatch"),
         (whole[..whole.len() - 32].to_vec(), &[], "no trailing SHA-256"),
-        (whole[..3 * 4096].to_vec(), unchecked, "the database ends after 3 of"),
+        (whole[..3 * 4096].to_vec(), unchecked, "the database is truncated: only 3 of"),
         (replaced(b"alarm", b"alerm"), unchecked, "an unknown bucket \"alerm\""),
         (replaced(b"clusterVersion3.", b"clusterVersion3.7"), unchecked, "written by etcd \"3.7.0\""),
     ] {

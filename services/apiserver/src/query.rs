@@ -22,7 +22,7 @@ impl Query {
         let pairs = extract::Query::<Vec<(String, String)>>::try_from_uri(uri);
         pairs
             .map(|extract::Query(pairs)| Self(pairs))
-            .map_err(|error| StatusError::bad_request(format!("cannot read the query: {error}")))
+            .map_err(|error| StatusError::bad_request(format!("cannot parse the query string: {error}")))
     }
 
     /// The first value of a parameter; `None` if it is empty.

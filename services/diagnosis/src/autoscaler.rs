@@ -106,7 +106,7 @@ fn without_metrics(
         pods.iter().flatten().find_map(|pod| metrics.iter().find_map(|metric| missing_request(pod, metric)))
     {
         return Cause::new(format!(
-            "{object} cannot compute the utilization of {target}: its container {container:?} does not request any {resource}."
+            "{object} cannot compute the utilization of {target}: container {container:?} does not request any {resource}."
         ))
         .with([set_at(
             target,
@@ -124,7 +124,7 @@ fn without_metrics(
     if !needs_adapter && pods.is_some_and(|pods| pods.iter().all(|pod| !is_ready(pod) || is_new(pod))) {
         // If the pods are broken, that is the workload's problem.
         return Cause::normal(format!(
-            "{object} has no metrics for the pods of {target}: none is ready, or all are new."
+            "{object} has no metrics for the pods of {target}: either none of them is ready or they have all just started."
         ))
         .run("Check the pods", format!("stay why {}", argument(target)));
     }

@@ -32,7 +32,7 @@ use crate::{
 pub fn missing(pod: &Pod, claim: &str, steps: &mut Steps) -> Cause {
     let namespace = &pod.meta().namespace;
     steps.problem(ObjectRef::named::<PersistentVolumeClaim>(namespace, claim), ABSENT);
-    Cause::new(format!("The PersistentVolumeClaim {claim:?} does not exist, and {} needs it.", ObjectRef::of(pod)))
+    Cause::new(format!("The PersistentVolumeClaim {claim:?} does not exist, but {} needs it.", ObjectRef::of(pod)))
         .run("Create it", format!("stay apply -n {namespace} -f CLAIM.yaml"))
         .advise(format!("Or correct {}", remedies::field(pod, "volumes")))
 }
@@ -90,7 +90,9 @@ pub fn in_use(snapshot: &Snapshot, namespace: &str, name: &str, steps: &mut Step
         return over_size(snapshot, namespace, name, steps);
     }
     let cause = finalizer::explain(snapshot, &ObjectRef::of(claim), claim.meta(), steps);
-    Some(cause.after(format!("The claim {name:?} was deleted, and will be removed when its pod stops.")))
+    Some(cause.after(format!(
+        "The claim {name:?} is marked for deletion and will be removed when the pod that uses it stops."
+    )))
 }
 
 fn over_size(snapshot: &Snapshot, namespace: &str, name: &str, steps: &mut Steps) -> Option<Cause> {
@@ -98,7 +100,7 @@ fn over_size(snapshot: &Snapshot, namespace: &str, name: &str, steps: &mut Steps
     let (used, size) = (format!("{}Mi", used.div_ceil(1 << 20)), Amount::bytes(size));
     steps.problem(ObjectRef::named::<PersistentVolumeClaim>(namespace, name), format!("uses {used} of {size}"));
     Some(
-        Cause::new(format!("The claim {name:?} is full: it holds {used}, and its size is {size}."))
+        Cause::new(format!("The claim {name:?} is full: it is using {used} of {size}."))
             .advise(
                 "Delete files, or use a larger claim. A built-in volume keeps growing until its node's disk is full",
             )

@@ -130,7 +130,7 @@ fn check<K: Stored>(
             steps.problem(ObjectRef::named::<K>(namespace, name), ABSENT);
             let literals: String = keys.iter().map(|key| format!(" --from-literal={key}=VALUE")).collect();
             let literals = if literals.is_empty() { " --from-literal=KEY=VALUE" } else { &literals };
-            let text = format!("The {kind} {name:?} does not exist, and {user} of {} needs it.", ObjectRef::of(pod));
+            let text = format!("The {kind} {name:?} does not exist, but {user} of {} needs it.", ObjectRef::of(pod));
             let create = format!("stay create {word} {name} -n {namespace}{literals}");
             Some(Cause::new(text).run("Create it", create).advise(optional))
         }
@@ -145,7 +145,7 @@ fn check<K: Stored>(
             );
             let pod = ObjectRef::of(pod);
             let text =
-                format!("The {kind} {name:?} does not contain the key {missing:?}, and {user} of {pod} needs it.");
+                format!("The {kind} {name:?} does not contain the key {missing:?}, which {user} of {pod} needs.");
             let part = if reference.is_secret { "stringData" } else { "data" };
             let patch = format!(r#"'{{"{part}":{{"{missing}":"VALUE"}}}}'"#);
             let command = format!("stay patch {}/{name} -n {namespace} -p {patch}", kind.to_lowercase());

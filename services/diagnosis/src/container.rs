@@ -72,11 +72,14 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Caus
 fn tiny_memory_limit(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
     let limit = subject.limit("memory").filter(|limit| limit.value() < MEMORY_BYTES_MIN)?.to_string();
     let meant = format!("{}Mi", limit.trim_end_matches(char::is_alphabetic));
-    let unit =
-        if limit.ends_with('m') { "the suffix m means thousandths of a byte" } else { "that is a number of bytes" };
+    let unit = if limit.ends_with('m') {
+        "the suffix m means thousandths of a byte"
+    } else {
+        "a number without a suffix means bytes"
+    };
     steps.problem(
         ObjectRef::of(subject.pod),
-        format!("container {:?} has the memory limit {limit}", subject.container.name),
+        format!("container {:?} has a memory limit of {limit}", subject.container.name),
     );
     let arguments = format!("-c {} --limits=memory={meant}", subject.container.name);
     let text = format!(

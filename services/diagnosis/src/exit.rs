@@ -176,7 +176,7 @@ fn out_of_memory(pod: &Pod, container: &Container) -> Cause {
         let node = &spec(pod).node_name;
         let see = format!("stay top pods -A --field-selector=spec.nodeName={node} --sort-by=memory");
         return Cause::new(format!(
-            "Container {name:?} of {object} was killed because {node} ran out of memory. It has no memory limit."
+            "Container {name:?} of {object} was killed because {node} ran out of memory. The container has no memory limit."
         ))
         .with([remedies::set(
             pod,
@@ -189,11 +189,9 @@ fn out_of_memory(pod: &Pod, container: &Container) -> Cause {
     let mut doubled = limit;
     doubled += limit;
     let arguments = format!("-c {name} --limits=memory={doubled}");
-    Cause::new(format!(
-        "Container {name:?} of {object} was killed because it used more memory than its limit, {limit}."
-    ))
-    .with([remedies::set(pod, "Raise the limit", "resources", &arguments)])
-    .advise("Or reduce the application's memory use: many runtimes have a heap size setting")
+    Cause::new(format!("Container {name:?} of {object} was killed because it exceeded its memory limit of {limit}."))
+        .with([remedies::set(pod, "Raise the limit", "resources", &arguments)])
+        .advise("Or reduce the application's memory use: many runtimes have a heap size setting")
 }
 
 /// The runtime could not start the container's program.
@@ -226,7 +224,7 @@ fn by_start_error(pod: &Pod, container: &Container, message: &str) -> Cause {
         }
         Some(ExecError::MissingController(controller)) => {
             let node = &spec(pod).node_name;
-            cause(&format!("node {node} lacks the {controller} cgroup controller")).advise(format!(
+            cause(&format!("node {node} does not have the {controller} cgroup controller enabled")).advise(format!(
                 "Boot {node} with cgroup_enable={controller}; run `forestay check node` on it for details"
             ))
         }

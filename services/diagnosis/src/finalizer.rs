@@ -71,7 +71,7 @@ pub fn explain(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps
         }
         TRACKING_FINALIZER => Cause::normal(format!("{object} will be removed once its Job has counted it.")),
         CUSTOM_RESOURCE_CLEANUP => {
-            Cause::new(format!("{object} still exists because some of its objects have not been deleted yet."))
+            Cause::new(format!("{object} still exists because some of its custom resources have not been deleted yet."))
                 .run("List them", format!("stay get {} -A", object.name))
                 .advise("Find out why each one still exists: stay why TYPE/NAME")
         }
@@ -87,7 +87,7 @@ fn claim_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> C
     };
     let user = ObjectRef::of(&**user);
     steps.problem(user.clone(), "uses it");
-    let cause = Cause::new(format!("{object} still exists because {user} uses it."));
+    let cause = Cause::new(format!("{object} still exists because {user} is using it."));
     let claim = snapshot.get::<PersistentVolumeClaim>(&object.namespace, &object.name).present();
     let name =
         claim.and_then(|claim| claim.spec.as_ref()).map(|spec| &spec.volume_name).filter(|name| !name.is_empty());
@@ -190,7 +190,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
             Cause::new(format!(
                 "{object} will remain until its finalizer {finalizer:?} is removed, probably by {program}."
             ))
-            .run("See what it is waiting for", format!("stay logs {}", argument(&program)))
+            .run("See what the controller is waiting for", format!("stay logs {}", argument(&program)))
             .run("If the controller can no longer clean up, remove the finalizers", without_finalizers(object))
         }
         (None, Some(program)) => {

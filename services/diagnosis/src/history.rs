@@ -94,7 +94,7 @@ impl ShownChange {
             _ if change.too_large => "the change was too large to store",
             _ if is_withheld => "the values of Secrets are not kept",
             _ if change.terminating => "the object had already been deleted but was still terminating",
-            Operation::Update if change.before == "{}" && change.after == "{}" => "only field ownership changes",
+            Operation::Update if change.before == "{}" && change.after == "{}" => "only field ownership changed",
             _ => "",
         };
         let kind = if change.kind.is_empty() { resource } else { change.kind.clone() };

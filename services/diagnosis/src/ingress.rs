@@ -152,7 +152,7 @@ pub fn of_backend(
         steps.problem(object.clone(), format!("routes to port {wanted} of {reference}"));
         steps.problem(reference.clone(), format!("has {ports}"));
         return Some(
-            Cause::new(format!("{object} routes to port {wanted} of {reference}, which has {ports}."))
+            Cause::new(format!("{object} routes to port {wanted} of {reference}, which exposes {ports}."))
                 .run("Correct the port", format!("stay edit {}", argument(object))),
         );
     }

@@ -118,7 +118,7 @@ fn silent(snapshot: &Snapshot, object: ObjectRef, ready: Option<&NodeCondition>,
     }
     cause
         .followed_by(format!(
-            "It stores the files for {}, whose pods cannot run elsewhere: {}.",
+            "The node stores the files for {}, whose pods cannot run elsewhere: {}.",
             counted(claims.len(), "claim"),
             claims.join(", ")
         ))

@@ -93,7 +93,7 @@ fn gates(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
             left.container.name
         );
         return Cause { is_normal: !running::never_exits(*left), ..Cause::new(text) }
-            .advise("If that is a sidecar, move it to initContainers with restartPolicy: Always");
+            .advise("If the running container is a sidecar, move it to initContainers with restartPolicy: Always");
     }
     if missing.is_empty() {
         steps.problem(object.clone(), "all its containers are ready");
@@ -139,7 +139,7 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
             if is_named { cause } else { cause.run(next.0, next.1) }
         }
         reason::DEADLINE_EXCEEDED => {
-            steps.problem(object.clone(), "ran longer than its deadline");
+            steps.problem(object.clone(), "exceeded its deadline");
             steps.evidence(&reported.message);
             Cause::new(format!("{object} was terminated because it ran longer than its activeDeadlineSeconds."))
                 .advise(format!("Raise {}", remedies::field(pod, "activeDeadlineSeconds")))

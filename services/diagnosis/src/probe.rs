@@ -79,7 +79,7 @@ pub fn explain(subject: Subject<'_>, status: &ContainerStatus, steps: &mut Steps
     };
     steps.evidence(&failure.message);
     let why = reason(subject, probe, failure);
-    let cause = Cause::new(format!("Container {subject} is running, but its {kind} probe fails: {why}."))
+    let cause = Cause::new(format!("Container {subject} is running, but its {kind} probe is failing: {why}."))
         .run("Read its log", subject.logs_command())
         .advise(format!("If the application is healthy, correct {field}"));
     let lines = Vec::from_iter(snapshot.recent_log(pod, name).into_iter().map(|(_, line)| line));
@@ -110,7 +110,9 @@ fn with_reason(
         .or_else(|| configuration::of_running(subject.snapshot, subject.pod, steps));
     let is_throttled = subject.counters().is_some_and(|it| it.cpu_throttled_periods > it.cpu_periods / 2);
     let cause = match subject.limit("cpu").filter(|_| is_throttled) {
-        Some(limit) => cause.followed_by(format!("It is throttled by its CPU limit of {limit} most of the time.")),
+        Some(limit) => {
+            cause.followed_by(format!("The container is being throttled most of the time by its CPU limit of {limit}."))
+        }
         None => cause,
     };
     match error {
@@ -142,7 +144,7 @@ pub fn not_alive(subject: Subject<'_>, kind: ProbeType, log: Option<&str>, steps
     let mut cause =
         Cause::new(format!("Container {subject} keeps restarting because its {kind} probe is failing{why}."))
             .advise(advice)
-            .run("Read the log from its previous run", format!("{} --previous", subject.logs_command()));
+            .run("Read the log from the container's previous run", format!("{} --previous", subject.logs_command()));
     let is_refused = failure.is_some_and(|event| ConnectError::of(&event.message) == Some(ConnectError::Refused));
     if let Some(probe) = probe.as_ref().filter(|_| is_startup || (is_refused && container.startup_probe.is_none())) {
         let seconds = allowed_seconds(probe);
@@ -204,7 +206,7 @@ fn reason(subject: Subject<'_>, probe: &Probe, event: &Event) -> String {
     match (failure, ConnectError::of(message)) {
         (ProbeFailure::HttpStatus(code), _) => format!("{asked} responds with status {code}"),
         (ProbeFailure::Timeout, _) | (_, Some(ConnectError::TimedOut)) => {
-            format!("{asked} does not respond within {timeout} s (timeoutSeconds)")
+            format!("{asked} timed out after {timeout} s (timeoutSeconds)")
         }
         (_, Some(ConnectError::Refused)) if handler.http_get.as_ref().is_some_and(|http| !http.host.is_empty()) => {
             format!("{asked} refuses connections")

@@ -28,7 +28,7 @@ pub fn report(meta: &ObjectMeta, focus: Option<&Focus<'_>>) -> Option<Report> {
     report.hosts.retain(|host| focus.is_none_or(|focus| focus.host == host.name));
     if report.observed_generation != meta.generation {
         report.programmed = false;
-        report.errors = vec!["it has not processed the latest change, and may be disabled".to_owned()];
+        report.errors = vec!["the gateway has not processed the latest change and may be disabled".to_owned()];
     }
     Some(report)
 }
@@ -105,7 +105,7 @@ fn of_dns(
         return None;
     }
     let elsewhere = listed(&others.iter().map(ToString::to_string).collect::<Vec<_>>());
-    let text = format!("DNS points {name} to {elsewhere}, but the gateway is at {addresses}.");
+    let text = format!("{name} resolves to {elsewhere}, but the gateway is at {addresses}.");
     let is_certified = host.certificate == CertificateState::Ready && host.error.is_empty();
     if is_behind_router && is_certified && !others.into_iter().any(is_private) {
         steps.ok(object.clone(), format!("{name} resolves to {elsewhere}"));
@@ -147,7 +147,7 @@ fn of_certificate(
             steps.ok(object.clone(), format!("serves {}, with a certificate valid until {expires}", url(report, host)));
             return None;
         }
-        CertificateState::Ready => format!("the certificate for {name} expires at {expires} and was not renewed"),
+        CertificateState::Ready => format!("the certificate for {name} expires at {expires} and has not been renewed"),
         CertificateState::Pending | CertificateState::Failed => format!("there is no certificate for {name}"),
     };
     steps.problem(object.clone(), &finding);
@@ -192,7 +192,7 @@ mod tests {
         let text = |now| {
             of_certificate(now, &ObjectRef::default(), &Report::default(), &host, &mut Steps::default()).unwrap().text
         };
-        assert!(text(59).ends_with("was not renewed: rate limited."));
+        assert!(text(59).ends_with("has not been renewed: rate limited."));
         assert!(text(60).contains("expired at"));
     }
 }

@@ -89,7 +89,7 @@ pub fn on_nodes(snapshot: &Snapshot, cluster: &SchedulerSnapshot, pod: &Pod, ste
     if verdicts.is_empty() {
         steps.problem(object.clone(), "the cluster has no nodes");
         return Cause::new(format!("{object} cannot be scheduled because the cluster has no nodes."))
-            .run("On a master, print the command to join a node", "forestay token create --print-join-command");
+            .run("On a master, print the join command for a new node", "forestay token create --print-join-command");
     }
     let pinned = pinned_to(pod);
     if let Some(pinned) = pinned {

@@ -77,7 +77,7 @@ pub fn missing(snapshot: &Snapshot, namespace: &str, name: &str, steps: &mut Ste
     let hint = near.map_or_else(String::new, |near| format!(" (there is a service/{near})"));
     match others.first() {
         Some(other) => Cause::new(format!("{text}{hint}, only in {}.", listed(&others)))
-            .advise(format!("Correct the host name; a Service in another namespace is called {name}.{other}")),
+            .advise(format!("Correct the host name; to reach the Service in {other}, use {name}.{other}")),
         None => Cause::new(format!("{text}{hint}.")).advise("Correct the host name, or create the Service"),
     }
 }
@@ -310,7 +310,7 @@ fn from_outside(
     steps.evidence(said.unwrap_or_default());
     let cause = Cause::new(format!("{object} has no external address: {why}."));
     Some(match spec.ports.first().map(|port| port.node_port).filter(|port| *port > 0) {
-        Some(port) => cause.advise(format!("Until then, use port {port} on any node")),
+        Some(port) => cause.advise(format!("In the meantime, use port {port} on any node")),
         None => cause,
     })
 }

@@ -168,7 +168,7 @@ impl fmt::Display for ShownPlan {
             }
         }
         for object in &self.deferred {
-            writeln!(out, "{} will be created after its definition", named(object))?;
+            writeln!(out, "{} will be created after its CRD", named(object))?;
         }
         self.warnings.iter().try_for_each(|warning| writeln!(out, "Warning: {warning}"))?;
         self.conflicts.iter().try_for_each(|conflict| writeln!(out, "Conflict: {conflict}"))

@@ -79,7 +79,7 @@ impl DeviceReserver {
                 if name_claim(&self.client, pod, Some(status)).await.map_err(|error| error.to_string())?
                     != Found::Pending
                 {
-                    return Err("the pod was deleted or bound in the meantime".to_owned());
+                    return Err("the pod has already been deleted or bound".to_owned());
                 }
             }
         }

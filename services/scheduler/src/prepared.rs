@@ -157,7 +157,10 @@ impl PreparedPods {
         let mut kept = self.0.lock();
         kept.clock += 1;
         prepared.kept_at = kept.clock;
-        debug_assert!(Arc::ptr_eq(&prepared.template, &pod.template), "kept for another template");
+        debug_assert!(
+            Arc::ptr_eq(&prepared.template, &pod.template),
+            "the prepared state belongs to a different pod template"
+        );
         kept.pods.insert(key(pod), prepared);
         if kept.pods.len() > KEPT_MAX {
             let oldest = kept.pods.iter().min_by_key(|(_, prepared)| prepared.kept_at).map(|(key, _)| *key);

@@ -61,7 +61,7 @@ test("stay ui logs one browser in, with the rights of the kubeconfig", async () 
   await picture("overview");
   const second = await open();
   await second.goto(address);
-  await see("this link was already used or has expired", second);
+  await see("this link has already been used or has expired", second);
   await second.context().close();
 });
 

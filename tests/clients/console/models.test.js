@@ -58,7 +58,7 @@ test("a rollout says what is missing", () => {
   assert.equal(text(DEPLOYMENTS, { replicas: 3 }, counts), "All pods are ready (good)");
   assert.equal(text(DEPLOYMENTS, { replicas: 3 }, { ...counts, updatedReplicas: 1 }), "1 of 3 pods are updated (busy)");
   assert.equal(text(DEPLOYMENTS, { replicas: 3 }, { ...counts, replicas: 4 }), "1 old pods remain (busy)");
-  assert.equal(text(DEPLOYMENTS, { replicas: 3 }, { ...counts, observedGeneration: 1 }), "Waiting for its controller (busy)");
+  assert.equal(text(DEPLOYMENTS, { replicas: 3 }, { ...counts, observedGeneration: 1 }), "Waiting for the controller (busy)");
   assert.equal(text(DEPLOYMENTS, { replicas: 3, paused: true }, counts), "Paused (busy)");
   const daemon = { desiredNumberScheduled: 2, numberReady: 1, updatedNumberScheduled: 2 };
   assert.equal(text(DAEMON_SETS, {}, daemon), "1 of 2 pods are not ready (busy)");

@@ -142,7 +142,7 @@ fn one_machine_follows_its_names_and_its_address() {
         api_at(bed, "10.88.9.9").await;
         let node = join_line(bed, "node").await;
         start(bed, "w1", &node);
-        until_logged(bed, "w1", "10.88.1.2 is an address of the API").await;
+        until_logged(bed, "w1", "10.88.1.2 is an API server address").await;
         forestay(bed, "m1", "settings unset tls-san").await;
         eventually("the name is gone", || {
             ready((!is_certified(bed, "m1", "pki/apiserver.crt", "k8s.example")).then_some(()))
@@ -329,7 +329,7 @@ fn the_virtual_address_leaves_a_master_that_is_cut_off_or_killed() {
         };
         let node = join_line(bed, "node").await;
         start(bed, "w1", &format!("{node} --advertise-address={VIRTUAL}"));
-        until_logged(bed, "w1", "is an address of the API").await;
+        until_logged(bed, "w1", "is an API server address").await;
         let [first] = eventually("one master holds it", || ready(<[&str; 1]>::try_from(holders(bed)).ok())).await;
         eventually("the address of a master is refused", || {
             let said = output(bed, "m1", "forestay", "settings set virtual-address=10.88.1.2");

@@ -144,7 +144,7 @@ async fn a_setting_reaches_all_machines_and_never_costs_the_quorum() {
     m1.run(&["settings", "set", "node-grace-seconds=50", "store-election-timeout=1s"]);
     let list = || printed(&mut m1.command(&["settings", "list"]));
     until_has("master m1 is pending: waiting for m3", list).await;
-    until_has("master m2 keeps its earlier settings: a restart would fail", list).await;
+    until_has("master m2 is keeping its previous settings: a restart would fail", list).await;
     assert_has(&m1.stay(&["doctor"]).0, "master m2 is not running with the cluster's settings");
     assert_has(&fs::read_to_string(path("audit")).unwrap(), "/apis/forestay.dev/v1/settings/node-grace-seconds");
     let _node = start_node();

@@ -86,7 +86,7 @@ fn active_key(master: &Master) -> String {
 }
 
 async fn until_encrypted(master: &Master) {
-    let is_on = || active_key(master) != "none" && !master.run(&["keys", "status"]).contains("Unfinished");
+    let is_on = || active_key(master) != "none" && !master.run(&["keys", "status"]).contains("is unfinished");
     eventually("encryption is on", || async { is_on().then_some(()) }).await;
 }
 
@@ -321,7 +321,7 @@ async fn an_operator_gives_authorities_and_unfit_ones_are_refused_by_name() {
     running_pod(&m1, &client).await;
     assert!(m1.run(&["keys", "rotate-authorities", "--keep-old"]).contains("also trusted"));
     node.kill();
-    stops_for(&m1, "rotate-authorities", "pod default/web may have read only the old CA").await;
+    stops_for(&m1, "rotate-authorities", "pod default/web may have loaded only the old CA").await;
     assert!(verifies(&m1, folder, "last.crt"));
     let force = || m1.command(&["keys", "rotate-authorities", "--force", "--timeout=2s"]).output().unwrap();
     eventually("the old authority is dropped", || async {

@@ -191,7 +191,12 @@ async fn a_single_master_goes_back_however_the_new_build_fails() {
     let mut machine = Machine::start(&["--config", config.path().to_str().unwrap()]).await;
     let (settings, sound) = (&machine.settings.clone(), Build::sound("one"));
     upgrade(settings, &[&Build::faulty("--upgrade-probe", "return 127").archive], 1, "the new build failed to start");
-    upgrade(settings, &[&Build::faulty("up", "pause()").archive, AT_ONCE, "--timeout=1s"], 1, "not healthy within 1s");
+    upgrade(
+        settings,
+        &[&Build::faulty("up", "pause()").archive, AT_ONCE, "--timeout=1s"],
+        1,
+        "did not become healthy within 1s",
+    );
 
     machine.begin_trial(&sound).await;
     upgrade(settings, &[&sound.archive], 1, "is in progress");
@@ -213,7 +218,7 @@ async fn a_single_master_goes_back_however_the_new_build_fails() {
 
     machine.begin_trial(&sound).await;
     machine.kill_and_start(&[]).await;
-    upgrade(settings, &["--resume"], 1, "stopped before the new build was healthy");
+    upgrade(settings, &["--resume"], 1, "stopped before the new build became healthy");
     assert_eq!((build_of(machine.process.id()), machine.stored_programs()), (None, 0));
     let diagnosis = String::from_utf8(stay(settings).arg("doctor").output().unwrap().stdout).unwrap();
     assert!(diagnosis.contains("the last upgrade failed: master/n1"), "{diagnosis}");
@@ -248,7 +253,7 @@ async fn long_proof_a_machine_goes_back_from_a_build_under_which_a_pod_restarts(
     // The fake runtime begins empty. Once it has the container again, another image restarts that.
     until_done(&["logs", "web"]).await;
     until_done(&["set", "image", "pod/web", "web=web:2"]).await;
-    upgrade(settings, &["--resume"], 1, "not healthy within 20s: pod default/web has restarted");
+    upgrade(settings, &["--resume"], 1, "did not become healthy within 20s: pod default/web has restarted");
     assert_eq!(build_of(machine.process.id()), None);
 
     until_done(&["run", "other", "--image=web:1"]).await;
@@ -272,7 +277,7 @@ async fn a_build_runs_until_another_program_is_installed() {
         0,
         "succeeded\n",
     );
-    upgrade(settings, &[&build.archive], 0, "master/n1 already runs this build");
+    upgrade(settings, &[&build.archive], 0, "master/n1 is already running this build");
 
     machine.command("members", &["--of-the-new-build"], 42, "");
 
@@ -305,7 +310,7 @@ async fn a_machine_takes_only_what_its_flags_allow_and_only_from_administrators(
     upgrade(settings, &[archive], 1, "master/n1: --upgrade-public-key is set, but the build is not signed");
     build.sign(&theirs);
     upgrade(settings, &[archive, "--public-key", &key], 1, "is not a valid signature of");
-    upgrade(settings, &[archive], 1, "any key in its --upgrade-public-key");
+    upgrade(settings, &[archive], 1, "any key in the machine's --upgrade-public-key");
     build.sign(&ours);
     upgrade(settings, &[archive, "--public-key", &key, "--dry-run"], 0, "can start");
     fs::write(&policy, sound.replace("None", "Nine")).unwrap();
@@ -351,6 +356,6 @@ async fn a_build_that_was_taken_without_capabilities_never_runs_with_them() {
     assert_eq!(machine.process.terminate(), Some(0));
 
     machine.command("members", &["-v", "--of-the-new-build"], 2, "unexpected argument");
-    machine.command("up", &["-v"], 1, "written without root's capabilities");
-    machine.command("reset", &["-v"], 0, "runs only in its sandbox");
+    machine.command("up", &["-v"], 1, "written by a process without root capabilities");
+    machine.command("reset", &["-v"], 0, "runs only in the master's sandbox");
 }

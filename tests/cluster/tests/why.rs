@@ -12,7 +12,7 @@ use tokio::process::Command;
 const CASES: &[(&str, &[&str])] = &[
     ("pod/large", &["it requests cpu 9000, but hollow-0 has only"]),
     // Who may not read nodes has only the scheduler's Event.
-    ("pod/large --as ann", &["1 node has too little cpu left", "1 node has the taint team=db"]),
+    ("pod/large --as ann", &["1 node has insufficient cpu", "1 node has the taint team=db"]),
     ("pod/picky", &["no node has the label disk=ssd"]),
     ("pod/intolerant", &["n1 has the taint team=db:NoSchedule", "stay taint nodes n1 team:NoSchedule-"]),
     ("pod/crashing", &["exited with code 1", "--previous"]),
@@ -20,7 +20,7 @@ const CASES: &[(&str, &[&str])] = &[
     ("pod/keyless", &["The Secret \"login\" does not exist"]),
     ("pod/stateful", &["needs the StorageClass \"fast\", which does not exist"]),
     ("service/lonely", &["has no pods", "role=none"]),
-    ("hpa/scaled", &["its container \"c\" does not request any cpu"]),
+    ("hpa/scaled", &[": container \"c\" does not request any cpu"]),
     ("deployment/anonymous", &["their ServiceAccount \"robot\" does not exist"]),
     ("deployment/rollout", &["No node fits pod/rollout-", "has exceeded its deadline: stay rollout undo"]),
     ("deployment/web -n quota", &["the quota \"small\" allows pods=1, of which pods=1 is in use"]),

@@ -227,7 +227,7 @@ async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
     assert!(refusal(&a, &["recover"]).contains("still has a quorum"));
     a.process.kill();
     eventually("the master that missed writes is not recovered", || async {
-        refusal(&b, &["recover"]).contains("lacks writes").then_some(())
+        refusal(&b, &["recover"]).contains("is missing writes").then_some(())
     })
     .await;
     restart("master", &mut a);

@@ -142,7 +142,9 @@ impl Release<'_> {
         }
         Err(match (outcome.verdict, self.stored.revisions.first().copied()) {
             (Verdict::Ready, _) => return Ok(()),
-            (_, None) => anyhow!("the release is not ready, and was applied earlier: find it with `stay history`"),
+            (_, None) => anyhow!(
+                "the release was applied earlier and is not ready: run `stay history` to find the change that applied it"
+            ),
             (Verdict::Unverified, Some(_)) => anyhow!(self.state()),
             (Verdict::NotReady, Some(revision)) => self.roll_back(revision, outcome.workloads, streams).await,
         })

@@ -45,7 +45,9 @@ impl Engine {
 
     pub async fn cluster(&self, name: &str) -> Result<Topology> {
         let found = self.clusters().await?.into_iter().find(|cluster| cluster.name == name);
-        found.with_context(|| format!("cluster {name:?} does not exist; `stay cluster list` shows the clusters"))
+        found.with_context(|| {
+            format!("cluster {name:?} does not exist; run `stay cluster list` to see the available clusters")
+        })
     }
 
     async fn resources(&self, cluster: &str) -> Result<Resources> {
@@ -69,7 +71,7 @@ impl Engine {
         );
         match self.0.inspect_image(image, None::<InspectImageOptions>).await {
             Err(error) if is_not_found(&error) => bail!(
-                "Docker has no image {image:?}: load it with `docker load -i forestay-cluster-image-VERSION-ARCHITECTURE.tar`, or pass --image"
+                "Docker image {image:?} was not found locally: load it with `docker load -i forestay-cluster-image-VERSION-ARCHITECTURE.tar`, or pass --image"
             ),
             found => Ok(found.map(drop)?),
         }
@@ -110,13 +112,13 @@ impl Engine {
             self.remove_container(name).await?;
             outcome = attempt(plan::without_sys_resource(container)).await;
         }
-        let remedy = "choose another with --api-port, --http-port or --https-port (0 picks a free port)";
+        let remedy = "choose a different port with --api-port, --http-port or --https-port (0 picks a free port)";
         outcome.map_err(|error| start_error(name, error, remedy))
     }
 
     pub async fn start(&self, name: &str) -> Result<()> {
         let started = self.0.start_container(name, None).await.map(drop);
-        started.map_err(|error| start_error(name, error, "stop the program or cluster that uses it"))
+        started.map_err(|error| start_error(name, error, "stop the process or cluster that is using the port"))
     }
 
     pub async fn stop(&self, name: &str) -> Result<()> {

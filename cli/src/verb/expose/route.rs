@@ -35,7 +35,7 @@ impl Expose {
         streams: &mut Streams<'_>,
     ) -> anyhow::Result<()> {
         let info = session.resources().await?.of_kind(gateway::API_VERSION, "HTTPRoute");
-        let info = info.with_context(|| format!("the cluster has no HTTPRoute API. {}", wait::ENABLE))?;
+        let info = info.with_context(|| format!("the cluster does not serve the HTTPRoute API. {}", wait::ENABLE))?;
         let (service, is_new) = self.backend(object, session).await?;
         let port = self.http_port(&service.value, &object.value()?)?;
         let (namespace, name) = (service.namespace.clone(), self.name.clone().unwrap_or_else(|| service.name.clone()));

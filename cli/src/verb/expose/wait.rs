@@ -75,7 +75,10 @@ pub async fn until_served(
         ),
     };
     if report.hosts.iter().any(|host| host.issuer == "local" && hosts.contains(&host.name)) {
-        writeln!(streams.err, "The certificate is from the cluster's local CA. To get that CA for your clients, run:")?;
+        writeln!(
+            streams.err,
+            "The certificate was issued by the cluster's local CA. To get the CA certificate for your clients, run:"
+        )?;
         writeln!(
             streams.err,
             r"    stay get -n kube-public configmap/forestay-local-ca -o jsonpath='{{.data.ca\.crt}}' > ca.crt"

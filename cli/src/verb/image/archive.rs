@@ -76,7 +76,10 @@ impl Archive {
             Ok(if has_manifest { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         if has_manifest {
-            ensure!(name.is_none(), "--name applies only to images in the OCI layout; these images already have names");
+            ensure!(
+                name.is_none(),
+                "--name applies only to images in OCI layout format; the images in this archive already have names"
+            );
             return Ok(Self::Saved { path: path.to_owned(), _temporary: temporary });
         }
         ensure!(has_index, "no image found: the archive has neither manifest.json nor index.json");

@@ -25,7 +25,10 @@ impl Logs {
     pub(super) async fn run_deleted(&self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let pods = self.find_deleted(session).await?;
         if self.target.is_some() || self.selector.is_some() || self.uid.is_some() {
-            ensure!(!pods.is_empty(), "no matching deleted pod is retained: run `stay logs --deleted` to list them");
+            ensure!(
+                !pods.is_empty(),
+                "no matching deleted pod found: run `stay logs --deleted` to list the retained pods"
+            );
             return self.print_deleted(session, pods, streams).await;
         }
         if pods.is_empty() {

@@ -32,7 +32,7 @@ type Row = Vec<(&'static str, String)>;
 
 pub fn period(text: &str) -> anyhow::Result<u32> {
     let seconds = duration::seconds(text)?;
-    ensure!((1..=7 * 24 * 3600).contains(&seconds), "the period must be positive, and at most 7d");
+    ensure!((1..=7 * 24 * 3600).contains(&seconds), "the period must be greater than 0 and at most 7d");
     Ok(seconds.try_into()?)
 }
 

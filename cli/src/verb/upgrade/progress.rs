@@ -19,7 +19,7 @@ pub fn lines(upgrade: &Upgrade) -> Vec<String> {
         let Some(report) = upgrade.reports.iter().find(|report| report.machine == *machine) else { continue };
         let text = match phase {
             _ if report.state() == State::Failed => continue,
-            Phase::Rolling | Phase::Succeeded if report.up_to_date => "already runs this build".to_owned(),
+            Phase::Rolling | Phase::Succeeded if report.up_to_date => "is already running this build".to_owned(),
             Phase::Succeeded if is_dry_run => format!("would be upgraded from {}", report.version),
             Phase::Rolling | Phase::Succeeded if turn <= upgrade.accepted => {
                 format!("is healthy and running {}", report.version)

@@ -101,7 +101,7 @@ impl Tunnels {
             }
         };
         tokio::time::timeout(WAIT_MAX, waiting).await.map_err(|_| {
-            let why = "the node is behind NAT and has no tunnel to this master: check that it is running and can reach every master";
+            let why = "the node is behind NAT and has no tunnel to this master: check that the node is running and can reach every master";
             io::Error::new(io::ErrorKind::NotConnected, why)
         })
     }

@@ -161,7 +161,7 @@ pub(crate) async fn read(api: &Api, request: &mut Request<Body>, user: &RequestC
 /// As [`read`], for a message of `size_bytes` that is passed without encoding. The same limits apply.
 pub(crate) fn typed(mut infos: Vec<RequestInfo>, size_bytes: usize) -> Result<Vec<RequestInfo>> {
     if size_bytes > BODY_BYTES_MAX {
-        let message = format!("the request has {size_bytes} bytes, but the limit is {BODY_BYTES_MAX}");
+        let message = format!("the request is {size_bytes} bytes, but the limit is {BODY_BYTES_MAX} bytes");
         return Err(StatusError::new(413, "RequestEntityTooLarge", message));
     }
     check_entries(infos.len())?;

@@ -132,7 +132,7 @@ fn find(api: &Api, target: &wire::Target) -> Result<&'static ResourceInfo> {
         StatusError::new(
             404,
             "NotFound",
-            format!("the server has no resource {shown:?}: use a plural name, such as \"pods\", and create a custom resource's CRD in an earlier request"),
+            format!("the server has no resource {shown:?}: use a plural name, such as \"pods\"; for a custom resource, first create the CRD in a separate request"),
         )
     })
 }

@@ -114,7 +114,7 @@ async fn a_pods_token_logs_in_until_the_pod_is_gone() {
 
     assert!(cluster.delete::<Pod>("default", "web-1", DeleteOptions::default()).await.unwrap());
     catch_up(&cluster).await;
-    let ended = "401 Unauthorized: the token is bound to Pod web-1, which no longer exists: request a new one";
+    let ended = "401 Unauthorized: the token is bound to Pod web-1, which no longer exists: request a new token";
     assert_eq!(nobody.bearer(&token).await.unwrap_err(), ended);
     // Another pod with that name does not revive it.
     cluster.create(&pod_of_web()).await.unwrap();
@@ -135,7 +135,7 @@ async fn check_token_ends_with<K: Resource>(object: &K) {
     assert!(cluster.delete::<K>(namespace, name, DeleteOptions::default()).await.unwrap());
     catch_up(&cluster).await;
     let ended =
-        format!("401 Unauthorized: the token is bound to {kind} {name}, which no longer exists: request a new one");
+        format!("401 Unauthorized: the token is bound to {kind} {name}, which no longer exists: request a new token");
     assert_eq!(nobody.bearer(&token).await.unwrap_err(), ended);
     // Another object with that name does not revive it.
     cluster.create(object).await.unwrap();
@@ -215,15 +215,15 @@ async fn invalid_tokens_are_unauthorized_and_say_why() {
     expect![[r#"
         no token: 401 Unauthorized: the token's issuer is not trusted by this cluster: request a new token
         none: 401 Unauthorized: the token's issuer is not trusted by this cluster: request a new token
-        HS256: 401 Unauthorized: the token was not signed by this cluster: request a new one
-        signature: 401 Unauthorized: the token's signature or claims are invalid: request a new one
+        HS256: 401 Unauthorized: the token was not signed by this cluster: request a new token
+        signature: 401 Unauthorized: the token's signature or claims are invalid: request a new token
         cut off: 401 Unauthorized: the token's issuer is not trusted by this cluster: request a new token
         expired: 401 Unauthorized: the token has expired: request a new one
-        exp: 401 Unauthorized: the token's signature or claims are invalid: request a new one
+        exp: 401 Unauthorized: the token's signature or claims are invalid: request a new token
         not yet: 401 Unauthorized: the token is not valid yet: check the clocks on the masters
         issuer: 401 Unauthorized: the token's issuer is not trusted by this cluster: request a new token
         audience: 401 Unauthorized: the token is not valid for this API: request a token for the audience https://kubernetes.default.svc.cluster.local
-        claims: 401 Unauthorized: the token's signature or claims are invalid: request a new one
+        claims: 401 Unauthorized: the token's signature or claims are invalid: request a new token
         bootstrap: 401 Unauthorized: the bootstrap token does not exist: create a new one
     "#]]
     .assert_eq(&answers);

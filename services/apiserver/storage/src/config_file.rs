@@ -29,7 +29,7 @@ pub fn parse<T: DeserializeOwned>(
     let found = |field: &str| document.value.get(field).and_then(|value| value.as_str()).unwrap_or_default();
     ensure!(
         api_versions.contains(&found("apiVersion")) && found("kind") == kind,
-        "{source} holds a {:?} of {:?}: write `apiVersion: {}` and `kind: {kind}`",
+        "{source} has kind {:?} and apiVersion {:?}: use `apiVersion: {}` and `kind: {kind}`",
         found("kind"),
         found("apiVersion"),
         api_versions[0]

@@ -189,7 +189,7 @@ impl ScheduleFlags {
         let folder = self.folder(data_dir);
         ensure!(
             !folder.starts_with(data_dir) || folder.starts_with(data_dir.join(DEFAULT_FOLDER)),
-            "--backup-dir {} is in the data directory, where `forestay reset` would delete it: choose another directory, or omit the flag",
+            "--backup-dir {} is inside the data directory and would be deleted by `forestay reset`: choose another directory, or omit the flag",
             folder.display()
         );
         if self.backup_claims_timeout.is_some() && !self.backup_claims {

@@ -103,8 +103,7 @@ impl Required {
         match self {
             Self::UpTo(required) => ensure!(
                 applied.map(|id| (id.term, id.index)) >= required.map(|id| (id.term, id.index)),
-                "this master lacks writes that another master has committed with the witness: start that master, or \
-                 run the recovery on it; use --force to continue without those writes"
+                "this master is missing writes that another master has committed with the witness: start that master, or run the recovery on it; use --force to continue without those writes"
             ),
             Self::Unknown => ensure!(
                 !has_witness,
@@ -188,9 +187,7 @@ impl Others {
         let running = running.collect::<Vec<_>>().join(", ");
         (!running.is_empty()).then(|| {
             format!(
-                "other masters are responding ({running}), and may have writes that this one lacks: if they form a \
-             majority with this master, start it and remove the lost masters with `forestay members --remove`; otherwise \
-             run `forestay recover --force` on the master with the highest revision"
+                "other masters are responding ({running}), and may have writes that this one is missing: if they form a majority with this master, start this master and remove the lost masters with `forestay members --remove`; otherwise run `forestay recover --force` on the master with the highest revision"
             )
         })
     }

@@ -128,7 +128,7 @@ async fn finish(local: &LocalMachine, client: &Client, request: &Request<'_>, pl
 async fn bound_volume(client: &Client, request: &Request<'_>) -> Result<PersistentVolume> {
     let claim =
         client.get::<PersistentVolumeClaim>(request.namespace, request.claim).await.context("cannot get the claim")?;
-    ensure!(!is_deleting(claim.meta()), "the claim is being deleted: create it again once it is gone");
+    ensure!(!is_deleting(claim.meta()), "the claim is being deleted: recreate it after the deletion finishes");
     let name = claim.spec.as_ref().map_or("", |spec| &spec.volume_name);
     ensure!(
         !name.is_empty(),

@@ -49,7 +49,9 @@ impl Remote {
         self.write(folder, manifest, &object)?;
         let read = self.read_back(&object, manifest);
         if read.as_ref().is_err_and(is_download_error) {
-            return read.map(|()| object).context("the upload finished and was kept, but could not be verified");
+            return read
+                .map(|()| object)
+                .context("the backup was uploaded and remains in S3, but could not be verified");
         }
         if read.is_err() && self.bucket.delete(&object.key).is_err() {
             warn!(%object, "a backup that could not be read back remains in S3");

@@ -293,7 +293,7 @@ async fn upload_that_cannot_be_read_back_is_kept_and_replaces_nothing() {
     Fixture::run(|fixture| {
         let (old, new) = (fixture.upload(copied(1, "a")), fixture.backup(copied(2, "a")));
         fixture.s3().refused = Some(Method::GET);
-        assert!(fixture.mirror(&new).unwrap_err().to_string().contains("was kept"));
+        assert!(fixture.mirror(&new).unwrap_err().to_string().contains("remains in S3"));
         assert!(fixture.has(&old) && fixture.has(&new));
     })
     .await;

@@ -248,7 +248,7 @@ impl AuthenticationFlags {
         let is_complete = has("Node") && has("RBAC") && names.len() == 2 + usize::from(has_webhook);
         ensure!(
             is_complete,
-            "--authorization-mode={}: cluster components need Node and RBAC; the only other mode is Webhook, and no mode may be repeated",
+            "--authorization-mode={}: cluster components require Node and RBAC; the only other supported mode is Webhook, and each mode may appear only once",
             names.join(",")
         );
         let mode = |name: &String| {
@@ -366,8 +366,8 @@ mod tests {
         assert_eq!(modes(&[]).unwrap(), "[Node, Rbac]");
         assert_eq!(modes(&["--authorization-mode=RBAC,Node"]).unwrap(), "[Rbac, Node]");
         for (flags, expected) in [
-            (&["--authorization-mode=RBAC"][..], "need Node and RBAC"),
-            (&["--authorization-mode=Node,RBAC,AlwaysAllow"], "the only other mode is Webhook"),
+            (&["--authorization-mode=RBAC"][..], "require Node and RBAC"),
+            (&["--authorization-mode=Node,RBAC,AlwaysAllow"], "the only other supported mode is Webhook"),
             (&["--authorization-mode=Node,RBAC,Webhook"], "needs --authorization-webhook-config-file"),
             (&["--authorization-webhook-config-file=/x"], "set --authorization-mode=Node,RBAC,Webhook"),
         ] {

@@ -190,7 +190,7 @@ impl Settings {
                 self.apply_cluster_flags(flags.lines()).with_context(|| format!("cannot read {}", path.display()))?;
                 for (flag, used) in replaced(&given, &default_flags(), &self.cluster_flags()) {
                     let file = path.display();
-                    warn!(%file, flag, used, "a flag has no effect because the cluster has a different value: change it with `forestay settings set`");
+                    warn!(%file, flag, used, "a flag has no effect because the cluster has a different value: change the cluster's value with `forestay settings set`");
                 }
                 for flag in added(&given, &flags) {
                     warn!(

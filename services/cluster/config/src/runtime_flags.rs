@@ -93,7 +93,7 @@ impl RuntimeFlags {
         );
         ensure!(
             (self.cni_bin_dir.is_empty() && self.cni_conf_dir.is_none()) || (is_cni && !beside.is_cri),
-            "--cni-bin-dir and --cni-conf-dir apply only to --pod-network cni on Docker: for containerd, set bin_dir and conf_dir in its own configuration"
+            "--cni-bin-dir and --cni-conf-dir apply only to --pod-network cni on Docker: for containerd, set bin_dir and conf_dir in the containerd configuration"
         );
         let (for_docker, for_builtin) = (beside.only_for_docker.join(", "), beside.only_for_builtin_network.join(", "));
         let runtime = if beside.is_cri { "cri" } else { "builtin" };

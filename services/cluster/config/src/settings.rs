@@ -404,7 +404,7 @@ impl Settings {
         for network in pods.iter().filter(|network| network.addr().is_ipv6()) {
             ensure!(
                 network.prefix_len() <= 64,
-                "--pod-cidr {network} is too small: each node gets a /64 of it, so use a /56 or larger"
+                "--pod-cidr {network} is too small: each node is allocated a /64, so use a /56 or larger"
             );
         }
         let mask_size = self.node_cidr_mask_size;
@@ -603,7 +603,7 @@ pub mod tests {
         assert_eq!(ipv6_first.local().advertise_address(), given[1]);
         assert!(ipv6_first.check(&[]).is_ok());
         let same = "192.0.2.8,192.0.2.9".parse::<NodeAddresses>().unwrap_err();
-        assert!(same.to_string().contains("use one of each"), "{same}");
+        assert!(same.to_string().contains("at most one IPv4 and one IPv6 address"), "{same}");
     }
 
     #[test]
@@ -630,7 +630,7 @@ pub mod tests {
             (&[only[0], only[1], "--node-cidr-mask-size=23"][..], "only to IPv4"),
             (&both[..1], "--pod-cidr 10.244.0.0/16 has none"),
             (&["--service-cidr=fd00::/48", "--pod-cidr=fd01::/56"][..], "fd00::/48 is too large: use a /64"),
-            (&["--service-cidr=fd00::/112", "--pod-cidr=fd01::/72"][..], "each node gets a /64"),
+            (&["--service-cidr=fd00::/112", "--pod-cidr=fd01::/72"][..], "each node is allocated a /64"),
             (&["--service-cidr=fd00::/112", "--pod-cidr=fd00::/56"][..], "overlap"),
         ] {
             let error = checked(flags).unwrap_err();

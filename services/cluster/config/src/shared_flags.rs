@@ -221,7 +221,7 @@ mod tests {
             ("token-auth-file=tokens", "absolute path"),
             ("token-auth-file=/none/tokens", "every master needs"),
             ("oidc-client-id=a", "--oidc-issuer-url"),
-            ("authorization-mode=RBAC", "need Node and RBAC"),
+            ("authorization-mode=RBAC", "require Node and RBAC"),
             ("load-balancer-addresses=10.96.0.0/28", "overlap"),
         ] {
             let error = format!("{:#}", check(pairs).unwrap_err());

@@ -26,11 +26,13 @@ pub enum Error {
     Task(#[from] tokio::task::JoinError),
     #[error("{0:#}")]
     Store(anyhow::Error),
-    #[error("{0} is in use by another forestay process: stop it, or choose another --data-dir")]
+    #[error("{0} is in use by another forestay process: stop that process, or choose another --data-dir")]
     Locked(PathBuf),
     #[error("{0} is in use: stop the process that is running the store")]
     StoreInUse(PathBuf),
-    #[error("a restore, recovery or import did not finish in {0}: start the master, or run that command again")]
+    #[error(
+        "a restore, recovery or import in {0} did not finish: start the master, or run the interrupted command again"
+    )]
     SwapPending(PathBuf),
     #[error("{0} exists and is not an empty directory: move it elsewhere, or choose another --data-dir")]
     StoreExists(PathBuf),
@@ -42,7 +44,7 @@ pub enum Error {
         "cannot exchange {0} with the new store on this file system: run `forestay backup`, then `forestay restore --replace`"
     )]
     CannotExchange(PathBuf),
-    #[error("the staged file {0} would not be installed")]
+    #[error("the staged file {0} is not recognized and cannot be installed")]
     UnknownFile(PathBuf),
     #[error("{0} was created while the cluster's data was in {1}: move one of the two out of the data directory")]
     TwoStores(PathBuf, PathBuf),
@@ -54,7 +56,7 @@ pub enum Error {
         "{0} belonged to a node, or to a master whose store is gone: restore a backup with `forestay restore`, or run `forestay reset` before you join or create a cluster"
     )]
     StoreLost(PathBuf),
-    #[error("another forestay process is using {0}: wait for it to finish")]
+    #[error("another forestay process is using {0}: wait for that process to finish")]
     ScratchInUse(PathBuf),
     #[error("{0} is a symbolic link: remove it")]
     SymbolicLink(PathBuf),

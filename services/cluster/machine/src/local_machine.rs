@@ -56,7 +56,7 @@ pub struct NodeAddresses(pub Vec<IpAddr>);
 pub enum AddressesError {
     #[error("invalid address {part:?}: expected an IP address such as 10.0.0.7")]
     Invalid { part: String },
-    #[error("{other} and {address} are in the same IP family: use one of each")]
+    #[error("{other} and {address} are in the same IP family: specify at most one IPv4 and one IPv6 address")]
     SameFamily { other: IpAddr, address: IpAddr },
 }
 

@@ -39,7 +39,7 @@ impl DigestKey {
         };
         match stored.data.get(FIELD).and_then(|key| key[..].try_into().ok()) {
             Some(key) => self.0 = key,
-            None => warn!("the Secret {NAMESPACE}/{NAME} has no valid key; delete it so that it is recreated"),
+            None => warn!("the Secret {NAMESPACE}/{NAME} has no valid key; delete the Secret so that it is recreated"),
         }
         Ok(())
     }

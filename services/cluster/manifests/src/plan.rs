@@ -98,7 +98,7 @@ pub(super) fn plan<'content>(
                 Some(format!("differs from the version on master {master}, which takes precedence"))
             }
             None if was_outdated => {
-                Some("is older than an edit that another master has applied: edit or remove it".to_owned())
+                Some("is older than an edit that another master has applied: edit or remove this manifest".to_owned())
             }
             _ => None,
         };

@@ -177,7 +177,7 @@ impl ClusterService {
             return Ok(());
         }
         Err(Status::permission_denied(format!(
-            "{address} is an address of the API (--tls-san, --virtual-address) and cannot be in a node's certificate: pass another address with --advertise-address"
+            "{address} is an API server address (--tls-san, --virtual-address) and cannot be included in a node's certificate: pass another address with --advertise-address"
         )))
     }
 
@@ -257,7 +257,7 @@ async fn check_name_is_free(client: &Client, name: &str) -> Result<(), Status> {
         .any(|condition| condition.r#type == condition::READY && condition.status == condition::TRUE)
     {
         return Err(Status::already_exists(format!(
-            "a node named {name} exists and is ready: choose another --node-name; if it is this machine, delete the node first"
+            "a node named {name} already exists and is ready: choose another --node-name; if that node is this machine, delete the node first"
         )));
     }
     Ok(())

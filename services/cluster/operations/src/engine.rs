@@ -183,5 +183,5 @@ fn new_record(view: &View, name: &str) -> Record {
 
 fn lock_reason(view: &View) -> Option<String> {
     let (_, name) = view.lock_holder()?;
-    Some(format!("master {name} is restarting; if it is lost, run `forestay members --remove {name}`"))
+    Some(format!("master {name} is restarting; if it is permanently lost, run `forestay members --remove {name}`"))
 }

@@ -35,7 +35,7 @@ const ADMIN_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 const AUTHORITIES: [&str; 4] = ["ca.key", "ca.crt", "store-ca.key", "store-ca.crt"];
 /// On a node: the authorities that it has trusted before. Its flags may still have a token of one.
 const FORMER_AUTHORITIES: &str = "former-ca.crt";
-const HOW_TO_MAKE: &str = "a certificate is missing: run `forestay init` on a master, or, on a node, join a cluster";
+const HOW_TO_MAKE: &str = "a certificate is missing: on a master, run `forestay init`; on a node, join a cluster";
 const END_OF_CERTIFICATE: &str = "-----END CERTIFICATE-----";
 const BUNDLE_HEAD: &str = "forestay master bundle 1";
 const BUNDLE_FILE: &str = "file: ";

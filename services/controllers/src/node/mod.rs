@@ -132,7 +132,7 @@ impl Controller for Nodes {
                 self.confirmations.lock().record_read(&key.name, leases.first().and_then(renew_time), Instant::now());
             }
             Err(error) => {
-                warn!(%error, "cannot read the Lease of a silent node; not marking the node unreachable yet");
+                warn!(%error, "cannot read the Lease of an unresponsive node; not marking the node unreachable yet");
                 self.confirmations.lock().record_outage(Instant::now());
             }
         }

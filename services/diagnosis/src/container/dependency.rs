@@ -237,7 +237,7 @@ fn loopback(subject: Subject<'_>, port: i32) -> Verdict {
     if let Some(meant) = services.into_iter().find(has_port) {
         let name = &meant.meta().name;
         let text = format!(
-            "localhost is the pod itself, where nothing is listening on port {port}; service/{name} has that port."
+            "localhost refers to the pod itself, where nothing is listening on port {port}; service/{name} exposes that port."
         );
         return Verdict::Broken(Cause::new(text).advise(format!("Connect to {name}:{port} instead")));
     }
@@ -267,7 +267,9 @@ fn through(
     let (snapshot, object) = (subject.snapshot, ObjectRef::of(service));
     if service::selects(service, subject.pod) && spec(subject.pod).init_containers.contains(subject.container) {
         let is_alone = service::selected(snapshot, service).is_some_and(|pods| !pods.iter().any(|pod| is_ready(pod)));
-        let text = format!("{object} has no ready pods: it selects this pod itself, which waits for it.");
+        let text = format!(
+            "{object} has no ready pods: the Service selects this pod, which is itself waiting for the Service."
+        );
         return is_alone
             .then(|| {
                 Cause::new(text)
@@ -298,7 +300,7 @@ fn through(
         let note = if is_target { format!(" ({number} is its targetPort)") } else { String::new() };
         steps.problem(object.clone(), format!("has no port {number}"));
         let cause = Cause::new(format!("{object} has no port {number}, only {offered}{note}."));
-        return Verdict::Broken(cause.advise("Connect to a port of the Service, or add this port to it"));
+        return Verdict::Broken(cause.advise("Connect to one of the Service's ports, or add this port to the Service"));
     }
     let pods = service::selected(snapshot, service).unwrap_or_default();
     let ready = pods.iter().find(|pod| is_ready(pod));
@@ -339,7 +341,7 @@ fn direct(subject: Subject<'_>, address: &Address, steps: &mut Steps) -> Option<
             let listeners = Listeners::of(snapshot, pod, "TCP").filter(|listeners| !listeners.accepts(port))?;
             let state = if listeners.has(port) { "listens only on 127.0.0.1".to_owned() } else { listeners.summary() };
             steps.problem(object.clone(), &state);
-            Some(Cause::new(format!("{object} does not accept connections on port {port}: it {state}.")))
+            Some(Cause::new(format!("{object} is not accepting connections on port {port}: it {state}.")))
         });
     }
     let had_address = |old: &Service| old.spec.as_ref().is_some_and(|spec| spec.cluster_ip == *host);

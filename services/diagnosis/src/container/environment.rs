@@ -34,8 +34,10 @@ pub fn unexpanded(subject: Subject<'_>, error: &str) -> Option<Cause> {
         let values = subject.container.env.iter().map(|variable| variable.value.as_str());
         subject.arguments().chain(values).find(|text| text.contains(&format!("${opening}{name}")))?;
         Some(match opening {
-            "(" => Cause::new(format!("$({name}) was not expanded because {name} is not defined before its use."))
-                .advise(format!("Define {name} earlier in {}", subject.field("env"))),
+            "(" => {
+                Cause::new(format!("$({name}) was not expanded because {name} is not defined before it is referenced."))
+                    .advise(format!("Define {name} earlier in {}", subject.field("env")))
+            }
             _ => Cause::new(format!(
                 "${name} was not expanded: without a shell, only the $({name}) syntax is supported."
             ))
@@ -136,7 +138,7 @@ pub fn rejected(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Option<C
         let Some(change) = changes.iter().find(is_new_value) else { continue };
         steps.problem(source.clone(), "has changed");
         let cause = Cause::new(deleted::sentence(snapshot, change));
-        let stored = "If the server stores the password with its data, change it there too, or undo the change";
+        let stored = "If the server stores the password with its data, change the password on the server too, or undo the change";
         return Some(match stale {
             Some(pod) => cause
                 .followed_by(format!("{} still uses the previous value.", ObjectRef::of(pod)))

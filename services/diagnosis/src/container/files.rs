@@ -100,7 +100,7 @@ pub fn denied(subject: Subject<'_>, line: &str) -> Option<Cause> {
             .advise("Run the container as the user that the image expects, or mount emptyDir volumes at the paths it writes to"),
         ),
         (None, mount) => capability(subject, line).or_else(|| {
-            let text = format!("The owner or mode of {}, in {}, does not allow the access.", path?, mount?);
+            let text = format!("The owner or mode of {} in {} does not allow access.", path?, mount?);
             Some(Cause::new(text).advise("Correct the owner and mode of the files, for example in an init container"))
         }),
     }
@@ -146,9 +146,9 @@ pub fn missing(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Option<Ca
         format!("only {}", listed(&Vec::from_iter(files.keys())))
     };
     let text = match inner.as_str() {
-        "" => format!("{at} is a directory with {names}, because {mount} is mounted there without subPath."),
+        "" => format!("{at} is a directory containing {names}, because {mount} is mounted there without subPath."),
         _ => format!(
-            "{path} does not exist: {mount} is mounted at {at}, hides the image's files there, and has {names}."
+            "{path} does not exist: {mount} is mounted at {at}, hides the image's files there, and contains {names}."
         ),
     };
     Some(
@@ -168,7 +168,7 @@ fn unmounted(subject: Subject<'_>, path: &str) -> Option<Cause> {
     let elsewhere = subject.mounts().find(|mount| subject.files(mount).is_some_and(|files| files.contains_key(name)));
     let text = match elsewhere {
         Some(mount) => {
-            format!("{path} does not exist: {mount}, which has {name}, is mounted at {}.", mount.at.mount_path)
+            format!("{path} does not exist: {mount}, which contains {name}, is mounted at {}.", mount.at.mount_path)
         }
         None => containers(subject.pod).find_map(|container| {
             let mount = Subject { container, ..subject }.mount_of(path)?;
@@ -205,7 +205,7 @@ pub fn wrong_sub_path(subject: Subject<'_>, error: &str) -> Option<Cause> {
         (!files.keys().any(|file| Path::new(file).starts_with(wanted))).then(|| {
             let (names, at) = (listed(&Vec::from_iter(files.keys())), &mount.at.mount_path);
             Cause::new(format!(
-                "The subPath {wanted:?} is not a key of {mount} (it has {names}), so a directory is mounted at {at}."
+                "The subPath {wanted:?} is not a key in {mount} (which contains {names}), so a directory is mounted at {at}."
             ))
             .advise(format!("Correct subPath in {}", subject.field("volumeMounts")))
         })

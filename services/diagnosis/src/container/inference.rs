@@ -48,7 +48,7 @@ fn of_line(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Option<Cause>
         Fault::Credentials => environment::rejected(subject, line, steps),
         Fault::AddressInUse => port_in_use(subject, line),
         Fault::AddressNotAvailable => lower.contains("bind").then(|| {
-            Cause::new("The application binds an IP address that the pod does not have.")
+            Cause::new("The application is trying to bind to an IP address that is not assigned to the pod.")
                 .advise("Configure the application to listen on 0.0.0.0")
         }),
         Fault::ReadOnly => files::read_only(subject, line),

@@ -82,7 +82,8 @@ pub fn alias(subject: Subject<'_>, address: &Address) -> Option<Cause> {
     let mut aliases = spec(subject.pod).host_aliases.iter();
     let alias = aliases.find(|alias| alias.ip == address.host || alias.hostnames.contains(&address.host))?;
     let hidden = alias.hostnames.iter().find_map(|name| service(subject, &Address::parse(name)?))?;
-    let text = format!("hostAliases overrides the name of {} with {}.", ObjectRef::of(hidden), alias.ip);
+    let text =
+        format!("hostAliases overrides the DNS name of {} so that it resolves to {}.", ObjectRef::of(hidden), alias.ip);
     Some(Cause::new(text).advise(format!("Correct {}", remedies::field(subject.pod, "hostAliases"))))
 }
 

@@ -141,7 +141,7 @@ fn of_claim(trial: &mut Trial<'_>, object: &ObjectRef) {
         }
         (None, _) => format!("the files in its volume {name} would be deleted, unless its reclaim policy is Retain"),
         (Some(_), true) => {
-            "its files would be deleted; `stay undo` can restore them while the node retains them".to_owned()
+            "its files would be deleted; `stay undo` can restore them for as long as the node retains them".to_owned()
         }
         (Some(_), false) => format!("its volume {name} and its files would be permanently deleted"),
     };

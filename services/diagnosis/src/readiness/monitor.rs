@@ -214,7 +214,7 @@ impl Memory {
         if self.last_ready.is_none() && rollout.held_back > 0 {
             let pods = counted(rollout.held_back, "pod");
             actions.push(Action::Report(format!(
-                "The update settings of {workload} leave {pods} on an earlier template."
+                "The update strategy of {workload} keeps {pods} on an earlier template."
             )));
         }
         let run = |pod: &&Pod| {
@@ -250,7 +250,7 @@ impl Memory {
             let first_unready = seen.pods.iter().find(|other| !pod::is_ready(other));
             let is_next = first_unready.is_some_and(|first| first.meta().uid == pod.meta().uid);
             let is_stuck = !has_revision(pod, current) || (seen.rollout.is_automatic && is_next && !is_suspect);
-            return is_stuck.then_some("is stuck on another revision");
+            return is_stuck.then_some("is stuck on a different revision");
         }
         if !seen.rollout.is_automatic {
             return None;

@@ -105,7 +105,7 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
         Reason::NoVolume => {
             let (claims, namespace) = (claims_of(pod), &pod.meta().namespace);
             let claim = claims.first().map_or("CLAIM", |used| &used.claim);
-            let see = command("Find out why it is not ready", format!("stay why pvc/{claim} -n {namespace}"));
+            let see = command("Find out why the claim is not ready", format!("stay why pvc/{claim} -n {namespace}"));
             (format!("{nodes} {have} no volume for its claims"), vec![see])
         }
         Reason::TooManyVolumes => (
@@ -168,7 +168,7 @@ fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement
     let by_node = || unfit.nodes.iter().zip(&unfit.shortages);
     let Some((largest, whole)) = by_node().max_by_key(|(_, shortage)| shortage.allocatable) else {
         let wanted = pod_requests(pod).get(resource);
-        let text = format!("{nodes} {have} too little {resource} left: it requests {wanted}");
+        let text = format!("{nodes} {have} insufficient {resource}: the pod requests {wanted}");
         return (text, vec![lower, advice("Or add a node, or remove pods that are not needed")]);
     };
     let wanted = shown(resource, whole.requested);
@@ -188,10 +188,10 @@ fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement
     let most = by_node().max_by_key(|(_, shortage)| left(shortage));
     let most = most.map(|(node, shortage)| (node, shown(resource, left(shortage)))).unwrap_or((largest, "0".into()));
     let text = match unfit.count {
-        _ if most.1 == "0" => format!("{nodes} {have} no {resource} left: it requests {wanted}"),
-        1 => format!("{nodes} has too little {resource} left: it requests {wanted}, and {} is free", most.1),
+        _ if most.1 == "0" => format!("{nodes} {have} no {resource} left: the pod requests {wanted}"),
+        1 => format!("{nodes} has insufficient {resource}: the pod requests {wanted}, but only {} is free", most.1),
         _ => format!(
-            "{nodes} have too little {resource} left: it requests {wanted}, and {} has the most, {}",
+            "{nodes} have insufficient {resource}: the pod requests {wanted}, but the node with the most available, {}, has only {}",
             most.0, most.1
         ),
     };
@@ -201,7 +201,7 @@ fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement
 fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str, value: &str) -> Judgement {
     let (is, have) = if unfit.count == 1 { ("is", "has") } else { ("are", "have") };
     let node = unfit.nodes.first().map_or("NODE", String::as_str);
-    let see = || vec![command("Find out why it is not ready", format!("stay why node/{node}"))];
+    let see = || vec![command("Find out why the node is not ready", format!("stay why node/{node}"))];
     match key {
         taint::NOT_READY | taint::UNREACHABLE => {
             return (format!("{nodes} {is} not ready"), see());
@@ -225,7 +225,7 @@ fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str,
         value => (format!("{key}={value}:{effect}"), format!("{{key: {key}, value: {value:?}, effect: {effect}}}")),
     };
     (
-        format!("{nodes} {have} the taint {shown}, which it does not tolerate"),
+        format!("{nodes} {have} the taint {shown}, which the pod does not tolerate"),
         vec![
             advice(format!("Tolerate the taint: add {toleration} to {}", remedies::field(pod, "tolerations"))),
             command("Or remove the taint", format!("stay taint nodes {node} {key}:{effect}-")),

@@ -58,7 +58,7 @@ pub fn explain(
     let cause = Cause::new(format!("{object} has no pods: none in {namespace} matches its selector, {wanted}."));
     let edit = format!("stay edit {}", argument(object));
     let Some(near) = nearest(object, selector, pods) else {
-        return cause.run("Correct spec.selector, or start its pods", edit);
+        return cause.run("Correct spec.selector, or start pods that match it", edit);
     };
     let labels: Labels = near.meta().labels.iter().filter(|(key, _)| !key.ends_with("-hash")).map(cloned).collect();
     steps.problem(ObjectRef::of(&**near), format!("has the labels {}", text(&labels)));

@@ -109,7 +109,7 @@ pub fn connect(
         match answer {
             Ok(()) => steps.ok(ObjectRef::of(&**pod), format!("accepts connections on port {number}")),
             Err(_) if working.as_ref().is_some_and(|owner| *owner != template_owner(pod)) => {
-                steps.problem(ObjectRef::of(&**pod), format!("does not accept connections on port {number}"));
+                steps.problem(ObjectRef::of(&**pod), format!("is not accepting connections on port {number}"));
                 let text = format!(
                     "The selector of {object} also matches {}, which is not listening on port {number}, so some requests fail.",
                     template_owner(pod)
@@ -132,7 +132,7 @@ fn refused(
     steps: &mut Steps,
 ) -> Cause {
     let reference = ObjectRef::of(pod);
-    steps.problem(reference.clone(), format!("does not accept connections on port {number}"));
+    steps.problem(reference.clone(), format!("is not accepting connections on port {number}"));
     steps.evidence(why);
     let (used, other) = (protocol(port), if protocol(port) == "TCP" { "UDP" } else { "TCP" });
     let listeners = Listeners::of(snapshot, pod, used);

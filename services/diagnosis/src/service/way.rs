@@ -52,7 +52,7 @@ pub fn explain(
         );
     }
     let Err(why) = connected else {
-        steps.ok(from, format!("resolves the name, and connects to port {number} of {address}"));
+        steps.ok(from, format!("can resolve the name and connect to port {number} of {address}"));
         return None;
     };
     if let Some((policy, _)) = network_policy::refusal(snapshot, client, ready[0], (target, "TCP")) {
@@ -86,7 +86,7 @@ fn broken(
         if tried.is_empty() {
             return None;
         }
-        steps.problem(from.clone(), "connects to the pods, but not to the Service");
+        steps.problem(from.clone(), "can connect to the pods, but not to the Service");
         steps.evidence(why);
         return Some(
             Cause::new(format!(
@@ -106,8 +106,7 @@ fn broken(
         .run(format!("On {node}, look for rules that drop forwarded packets"), "nft list ruleset")
     } else {
         Cause::new(format!(
-            "{from} on {node} cannot reach {to}, which accepts connections on {there}. Packets between these nodes are \
-             being lost."
+            "{from} on {node} cannot reach {to}, which is running on {there} and accepting connections. Packets between these nodes are being lost."
         ))
         .run("Check the network between the nodes", "stay doctor")
     })

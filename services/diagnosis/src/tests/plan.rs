@@ -40,7 +40,7 @@ fn pods_are_spread_until_the_cluster_is_full() {
               n1: 2 pods
               n2: 4 pods
               n3: 1 pod
-            ! 2 pods would not run. No node fits a pod of deployment/web: n1, n2 and n3 have no cpu left: it requests 1.
+            ! 2 pods would not run. No node fits a pod of deployment/web: n1, n2 and n3 have no cpu left: the pod requests 1.
 
             2 of 9 new pods would not run. Nothing was changed.
         "#]],
@@ -90,7 +90,7 @@ Deployment/web:
         new,
         expect![[r#"
             deployment/web  would be changed
-            ! 1 pod would not run. No node fits a pod of deployment/web: n1 has too little cpu left: it requests 1.5, and 0.5 is free.
+            ! 1 pod would not run. No node fits a pod of deployment/web: n1 has insufficient cpu: the pod requests 1.5, but only 0.5 is free.
 
             1 of 1 new pods would not run. Nothing was changed.
         "#]],

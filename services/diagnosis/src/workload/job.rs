@@ -70,7 +70,7 @@ pub fn explain(snapshot: &Snapshot, job: &Job, steps: &mut Steps) -> Option<Caus
             Some(cause.followed_by(format!("{object} will retry after a delay.")))
         }
         None if spec.parallelism == Some(0) => Some(
-            Cause::new(format!("{object} starts no pods because its parallelism is 0."))
+            Cause::new(format!("{object} is not starting pods because its parallelism is 0."))
                 .advise("Raise spec.parallelism"),
         ),
         None => unready(snapshot, &live, steps).or_else(|| Some(Cause::normal(format!("{object} is running.")))),
@@ -99,7 +99,7 @@ fn ended(snapshot: &Snapshot, job: &Job, reason: &str, message: &str, steps: &mu
         }
         reason => format!("{object} has failed: {reason}."),
     };
-    let again = ("Then run it again", "stay replace --force -f FILE");
+    let again = ("Then run the Job again", "stay replace --force -f FILE");
     let pods = pods_of(snapshot, job).unwrap_or_default();
     let failure = latest_failed(&pods)
         .filter(|pod| !is_deleting(pod))

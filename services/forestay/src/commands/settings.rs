@@ -92,7 +92,7 @@ async fn list(caller: Caller) -> Result<String> {
         text.push('\n');
     }
     for pending in listed.pending {
-        let state = if pending.refused { "keeps its earlier settings" } else { "is pending" };
+        let state = if pending.refused { "is keeping its previous settings" } else { "is pending" };
         writeln!(text, "{} {state}: {}", pending.machine, pending.reason)?;
     }
     Ok(text)

@@ -154,7 +154,7 @@ impl ChildProcess {
             Ok(ended) => {
                 self.ended = ended.ok();
                 if let Some(status) = self.ended.filter(|status| !status.success()) {
-                    warn!(name, how = %status, "did not stop cleanly");
+                    warn!(name, how = %status, "process did not stop cleanly");
                 }
                 None
             }

@@ -33,8 +33,7 @@ const HOURLY_NAMESPACE_ORDERS_MAX: usize = 30;
 
 const TERMS_REQUIRED: &str = "public host names need an ACME account; to accept the CA's terms of service, run `forestay settings set acme-accept-terms=true` on a master";
 const WILDCARD: &str = "HTTP-01 cannot validate a wildcard; provide a TLS Secret, for example from cert-manager";
-const NO_DOMAIN: &str =
-    "only names with a domain get a certificate; use a name such as shop.internal, or provide a TLS Secret";
+const NO_DOMAIN: &str = "certificates are issued only for host names that include a domain; use a name such as shop.internal, or provide a TLS Secret";
 pub const THROTTLED: &str = "too many certificates were ordered in the last hour; this one is queued";
 
 pub struct Snapshot<'a> {

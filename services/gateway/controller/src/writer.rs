@@ -128,10 +128,10 @@ async fn execute(client: &Client, recorder: &Recorder, key: &Key, write: Write) 
 
 fn report(recorder: &Recorder, key: &Key, error: &Error) {
     if (error.is_forbidden() || error.is_invalid()) && !error.is_namespace_terminating() {
-        warn!(object = %key, %error, "a write of the gateway controller was rejected, retrying");
+        warn!(object = %key, %error, "a write by the gateway controller was rejected, retrying");
         record(recorder, key, "", Warning { reason: "GatewayWriteFailed", message: error.to_string() });
     } else {
-        debug!(object = %key, %error, "a write of the gateway controller failed, retrying");
+        debug!(object = %key, %error, "a write by the gateway controller failed, retrying");
     }
 }
 

@@ -35,7 +35,7 @@ fn run() -> Result<()> {
     prctl::set_name(c"gateway-proxy")?;
     instance::register(&id, memory_bytes_max).context("cannot register the proxy process")?;
     if let Err(error) = cgroup::enter(&id, memory_bytes_max) {
-        eprintln!("warning: the kernel does not enforce the memory limit: cannot create a memory cgroup: {error}");
+        eprintln!("warning: the kernel will not enforce the memory limit: cannot create a memory cgroup: {error}");
     }
     // The node's own protection from the OOM killer is inherited, and could disable the limit.
     if fs::read_to_string("/proc/self/oom_score_adj")?.trim() == "-1000" {

@@ -228,7 +228,7 @@ impl Runner {
                 // Another program has sent it SIGTERM, so it is draining.
                 Ok(sockets) if sockets.is_empty() && !self.sockets.is_empty() => self.process = None,
                 Ok(_) => {}
-                Err(error) => return Err(self.discard(anyhow!("the process does not respond: {error}")).await),
+                Err(error) => return Err(self.discard(anyhow!("the process is not responding: {error}")).await),
             }
         }
         let directory = self.directory.clone();

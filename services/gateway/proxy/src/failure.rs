@@ -24,7 +24,7 @@ pub enum Failure {
     TooManyHeaders,
     #[error("the route has no valid backend")]
     NoBackend,
-    #[error("the route is not served; see its status")]
+    #[error("the route is not being served; check its status")]
     Fixed(StatusCode),
     /// With the cause, for the access log.
     #[error("the connection to the backend failed")]

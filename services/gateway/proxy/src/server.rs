@@ -190,7 +190,7 @@ impl Server {
     }
 
     async fn execute(self: Arc<Self>, command: Option<Command>, descriptors: Vec<OwnedFd>) -> io::Result<String> {
-        match command.ok_or_else(|| io::Error::other("this release does not know the command"))? {
+        match command.ok_or_else(|| io::Error::other("this version does not support the command"))? {
             Command::Apply(update) => return Ok(tokio::task::spawn_blocking(move || self.apply(*update)).await?),
             Command::Metrics(gateway) => return Ok(tokio::task::spawn_blocking(move || self.metrics(&gateway)).await?),
             Command::SetSockets(ports) => self.listen(control::join(&ports, descriptors)?).await?,

@@ -307,7 +307,7 @@ fn path_rewrite(spec: spec::Path) -> Result<Option<PathRewrite>, Problem> {
 /// Parses a duration such as `1m30s` (GEP-2257). An empty one is 0.
 fn milliseconds(text: &str) -> Result<u64, Problem> {
     const UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000)];
-    let invalid = || unsupported(format!("{text:?} is not a duration such as 1m30s"));
+    let invalid = || unsupported(format!("{text:?} is not a valid duration; use a value such as 1m30s"));
     let (mut rest, mut total) = (text, 0_u64);
     while !rest.is_empty() {
         let (digits, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).ok_or_else(invalid)?);

@@ -55,7 +55,7 @@ pub fn unpack(layer: impl Read, target: &Path, limits: Limits) -> io::Result<Dig
         if bytes > limits.bytes || count + unpacker.folder.implied > limits.entries {
             let Limits { bytes, entries } = limits;
             return Err(io::Error::other(format!(
-                "the layer has more than {bytes} bytes or {entries} files: split it into smaller layers"
+                "the layer exceeds the limit of {bytes} bytes or {entries} files: split it into smaller layers"
             )));
         }
         let named =

@@ -135,7 +135,7 @@ impl DeviceManager {
         let mut lists = match client.list_and_watch(Empty {}).await {
             Ok(lists) => lists.into_inner(),
             Err(error) => {
-                return warn!(resource, error = error.message(), "a device plugin is not listing its devices");
+                return warn!(resource, error = error.message(), "cannot get the device list from a device plugin");
             }
         };
         while let Ok(Some(list)) = lists.message().await {

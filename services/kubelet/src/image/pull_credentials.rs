@@ -61,7 +61,7 @@ impl Entry {
         let decoded = STANDARD_NO_PAD.decode(self.auth.trim().trim_end_matches('=')).ok();
         let text = decoded.and_then(|decoded| String::from_utf8(decoded).ok());
         let login = text.as_ref().and_then(|text| text.split_once(':'));
-        let (username, password) = login.ok_or("auth must be username:password encoded in base64")?;
+        let (username, password) = login.ok_or("auth must be a base64-encoded username:password pair")?;
         Ok(RegistryCredentials { username: username.to_owned(), password: password.to_owned() })
     }
 }
@@ -332,7 +332,7 @@ mod tests {
             (json!({ "auths": { "quay.example": "s3cret" } }), "secret shop/login: a value of the wrong type"),
             (
                 json!({ "auths": { "quay.example": { "auth": "eA==" } } }),
-                "\"quay.example\": auth must be username:password",
+                "\"quay.example\": auth must be a base64-encoded username:password",
             ),
         ] {
             let mut secret = secret(CONFIG_JSON, &config);

@@ -62,7 +62,7 @@ async fn report_progress(node: String, progress: watch::Sender<Instant>) {
         let due = tick::deadline(PROGRESS_INTERVAL);
         tokio::time::sleep_until(due).await;
         if due.elapsed() > REQUEST_TIMEOUT {
-            warn!(node, delay = ?due.elapsed(), "the kubelet's tasks are running late: the node is overloaded");
+            warn!(node, delay = ?due.elapsed(), "the kubelet's tasks are falling behind: the node is overloaded");
         }
         progress.send_replace(Instant::now());
     }

@@ -97,9 +97,9 @@ impl NodeService {
                     .map_err(|_| refused("echo.packet_bytes", &packet_bytes, "a size from 0 to 65535"))?;
                 Ok(Probe::Echo { address: ip, packet_bytes })
             }
-            Some(What::Observe(_)) => {
-                Err(Status::invalid_argument("observe requires a pod and must be the only probe"))
-            }
+            Some(What::Observe(_)) => Err(Status::invalid_argument(
+                "an observe probe requires a pod and cannot be combined with other probes",
+            )),
             None => Err(Status::invalid_argument("target: one of name, tcp or echo is required")),
         }
     }

@@ -13,8 +13,7 @@ use crate::{Options, setup::Setup};
 pub fn check_stopped(options: &Options) -> anyhow::Result<()> {
     let Some(pid) = find_shim(Path::new("/proc")) else { return Ok(()) };
     let problem = format!(
-        "k3s containers are running on this machine (process {pid}) and may use the same volumes and ports as this node's pods: \
-         stop them with k3s-killall.sh. Do not run k3s-uninstall.sh, which deletes local-path volumes"
+        "k3s containers are running on this machine (process {pid}) and may be using the same volumes and ports as this node's pods: stop the k3s containers with k3s-killall.sh. Do not run k3s-uninstall.sh, which deletes local-path volumes"
     );
     let has_run_before = Setup::recorded(options)?.is_some() || options.root_dir.join("pods").exists();
     ensure!(has_run_before, problem);

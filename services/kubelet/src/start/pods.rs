@@ -184,7 +184,7 @@ fn start_plugins(
     if let Some(volumes) = csi_volumes {
         handlers.push(volumes.start(tasks, shutdown));
     }
-    tasks.spawn("devices of former drivers", claims.clone().withdraw_at_start());
+    tasks.spawn("device cleanup for unregistered drivers", claims.clone().withdraw_at_start());
     let registry = plugin_registration::run(root.join("plugins_registry"), handlers, shutdown.clone());
     tasks.spawn("plugin registration", registry);
     let pod_resources = PodResourcesService::new(context.pods.clone(), devices.clone(), claims.clone(), cpus);

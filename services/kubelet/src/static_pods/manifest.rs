@@ -58,7 +58,7 @@ pub fn read(text: &str, file: &str, node: &str, now: Timestamp) -> Result<Manife
         let message = "static pods must have apiVersion \"v1\" and kind \"Pod\"";
         return Err(document.error(document.value_position_of("kind"), message).to_string());
     }
-    let message = schema().message(Pod::MESSAGE).ok_or("the schema has no pods")?;
+    let message = schema().message(Pod::MESSAGE).ok_or("the schema does not define the Pod type")?;
     let decoded = value_to_proto(message, &document.value)
         .map_err(|error| document.error(document.value_position_of(error.path()), error.to_string()).to_string())?;
     let mut pod = Pod::decode(decoded.bytes.as_slice()).map_err(|error| format!("{file}: {error}"))?;
@@ -74,7 +74,7 @@ pub fn read(text: &str, file: &str, node: &str, now: Timestamp) -> Result<Manife
     if pod.meta().name.len() > objects::meta::NAME_BYTES_MAX {
         warnings.push(at(
             "metadata.name",
-            "the name is too long for a mirror pod once the node name is appended: shorten it",
+            "the name is too long for a mirror pod once the node name is appended: shorten the pod name",
         ));
     }
     Ok(Manifest { pod, warnings })

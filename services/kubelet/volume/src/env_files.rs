@@ -35,7 +35,9 @@ pub fn read(pod: &Pod, container: &Container, volumes: &BTreeMap<String, PodVolu
         let text = read_file(&volume.path, Path::new(path.trim_start_matches('/'))).map_err(&failed)?;
         read_bytes += text.as_ref().map_or(0, String::len);
         if read_bytes > READ_BYTES_MAX {
-            return Err(failed(format!("the env files total more than {READ_BYTES_MAX} bytes: use smaller files")));
+            return Err(failed(format!(
+                "the combined size of the env files exceeds {READ_BYTES_MAX} bytes: use smaller files"
+            )));
         }
         files.extend(text.map(|text| ((name.clone(), path.clone()), text)));
     }
@@ -88,6 +90,6 @@ mod tests {
         let value_from = Some(EnvVarSource { file_key_ref: Some(key), ..Default::default() });
         let env = vec![EnvVar { value_from, ..Default::default() }; 33];
         let refused = read(&pod, &Container { env, ..Default::default() }, &volumes).map(drop).unwrap_err().to_string();
-        assert!(refused.contains("more than 67108864 bytes"), "{refused}");
+        assert!(refused.contains("exceeds 67108864 bytes"), "{refused}");
     }
 }

@@ -58,8 +58,7 @@ pub(crate) fn count(allowance: &mut Allowance, path: &Path, content_bytes: usize
     allowance.take(content_bytes + path.components().count() * ENTRY_BYTES).map_err(|_| {
         let mebibytes = POD_BYTES_MAX >> 20;
         format!(
-            "the pod's configMap, secret, downwardAPI and projected volumes total more than {mebibytes} MiB: mount \
-             fewer keys"
+            "the combined size of the pod's configMap, secret, downwardAPI and projected volumes exceeds {mebibytes} MiB: mount fewer keys"
         )
     })
 }

@@ -47,7 +47,7 @@ pub enum Reason {
     Denied,
     #[error("the lower threshold exceeds the upper threshold, or the weight is out of range")]
     OutOfRange,
-    #[error("invalid values; a destination must be a single host of the service's address family")]
+    #[error("invalid values; a destination must be a single host in the same address family as the service")]
     Invalid,
     #[error("this kernel's IPVS does not support this address family")]
     NoFamily,

@@ -408,8 +408,7 @@ impl Announcing<'_> {
                     Reaction::Conflict => {
                         warn!(%address, %machine, "another machine is using a load balancer address");
                         let message = format!(
-                            "{address} is also used by {machine}, which is not a node: change that machine's address, \
-                 or remove the address from --load-balancer-addresses"
+                            "{address} is also in use by {machine}, which is not a cluster node: change that machine's address, or remove the address from --load-balancer-addresses"
                         );
                         for service in &known.services {
                             self.recorder.event(service.as_ref(), WARNING, "AddressConflict", &message);

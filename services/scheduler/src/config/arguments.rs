@@ -210,7 +210,7 @@ impl Arguments<'_> {
         let min = args.min_candidate_nodes_absolute;
         let min = self.number("minCandidateNodesAbsolute", min, 100, 0, i64::from(i32::MAX))?;
         if share == 0 && min == 0 {
-            let why = "this field and minCandidateNodesPercentage are both 0, so no node can be selected: increase one of the values";
+            let why = "this field and minCandidateNodesPercentage are both 0, so no node can be selected: set at least one of them to a positive value";
             return Err(self.wrong("minCandidateNodesAbsolute", why));
         }
         (profile.preemption_nodes_percentage, profile.preemption_nodes_min) = (share as usize, min as usize);

@@ -21,7 +21,9 @@ impl ConfigurationFile {
         let found = |field: &str| document.value.get(field).and_then(Value::as_str).unwrap_or_default().to_owned();
         let (api_version, kind) = (found("apiVersion"), found("kind"));
         if (api_version.as_str(), kind.as_str()) != (API_VERSION, KIND) {
-            bail!("{source} holds a {kind:?} of {api_version:?}: write `apiVersion: {API_VERSION}` and `kind: {KIND}`");
+            bail!(
+                "{source} has kind {kind:?} and apiVersion {api_version:?}: use `apiVersion: {API_VERSION}` and `kind: {KIND}`"
+            );
         }
         if let Some(fields) = document.value.as_object_mut() {
             fields.retain(|name, _| name != "apiVersion" && name != "kind");

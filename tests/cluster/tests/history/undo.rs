@@ -68,7 +68,7 @@ async fn finalizers_and_owners_do_not_hide_changes() {
     shell.with(&list(&bindings), &format!("{ci} create -f - && stay delete rolebinding held --wait=false"), &[]).await;
     shell.says(r#"stay patch rolebinding held -p '{"subjects":[{"kind":"User","name":"guest"}]}'"#, &[]).await;
     shell.says("stay history", &["name: guest", "created rolebinding/owned"]).await;
-    shell.says(&format!("stay diff --at {before}"), &["held counts as deleted", "name: owned", "[exit 1]"]).await;
+    shell.says(&format!("stay diff --at {before}"), &["held is treated as deleted", "name: owned", "[exit 1]"]).await;
     let expected = ["owned in default will be deleted", "held was deleted, but stays in effect", "[exit 1]"];
     shell.says(&format!("stay undo --to {before} --yes"), &expected).await;
     shell.says(&format!("stay undo {} --yes", shell.last("rolebinding/held").await), &["name: guest", "Undone"]).await;

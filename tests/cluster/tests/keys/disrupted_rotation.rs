@@ -78,7 +78,7 @@ async fn rotation_ends_at_sigterm_and_a_node_that_misses_it_rejoins() {
         })
         .await;
     }
-    assert!(m1.run(&["keys", "status"]).contains("Unfinished rotation, at 2/3"));
+    assert!(m1.run(&["keys", "status"]).contains("A rotation is unfinished (stage 2/3"));
 
     let force = || m1.command(&["keys", "rotate-authorities", "--force", "--timeout=1s"]).output().unwrap();
     eventually("the rotation is forced", || async { force().status.success().then_some(()) }).await;

@@ -54,7 +54,7 @@ fn what_is_in_the_way_between_nodes_is_named() {
             cluster.ready(name, 1).await;
         }
         let why = "why service/web -n default --from client";
-        until_stay_says(&cluster, why, &["pod/client", "resolves the name, and connects to port 80"]).await;
+        until_stay_says(&cluster, why, &["pod/client", "can resolve the name and connect to port 80"]).await;
 
         // A firewall between a node and its own pods.
         let rules = "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; \
@@ -67,7 +67,7 @@ fn what_is_in_the_way_between_nodes_is_named() {
 
         // A firewall that lets nothing of the tunnel pass.
         close(&cluster, "w2", "udp dport 8472");
-        let lost = "pod/client on w1 cannot reach pod/web, which accepts connections on w2";
+        let lost = "pod/client on w1 cannot reach pod/web, which is running on w2 and accepting connections";
         until_stay_says(&cluster, why, &[lost, "stay doctor"]).await;
         let told = [
             "from w1: pods on w2 are unreachable, although the node is reachable",

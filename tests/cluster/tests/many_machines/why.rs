@@ -51,7 +51,7 @@ fn what_docker_and_probes_report_is_named() {
             ),
             ("pod/unpulled", "w1 cannot reach the registry 127.0.0.1:1"),
             ("pod/crashing", "Its log says: fatal: no database"),
-            ("pod/unready", "its readiness probe fails: /missing on port 8080 responds with status 404"),
+            ("pod/unready", "its readiness probe is failing: /missing on port 8080 responds with status 404"),
             ("service/web", "routes to port 8080 of pod/web, but nothing is listening there"),
         ] {
             until_stay_says(&cluster, &format!("why {subject} -n default"), &[expected]).await;

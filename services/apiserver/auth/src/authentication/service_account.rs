@@ -56,7 +56,7 @@ impl Authentication {
             None => self.keys.current().iter().find(|key| key.is_imported()).map(SigningKey::public_key),
         };
         let key = key.filter(|key| algorithm_of(key) == unverified.algorithm);
-        let key = key.ok_or_else(|| unauthorized("the token was not signed by this cluster: request a new one"))?;
+        let key = key.ok_or_else(|| unauthorized("the token was not signed by this cluster: request a new token"))?;
         let verified = if is_legacy {
             self.verify_legacy(read(token, &key)?, token, labels).await?
         } else {
@@ -152,7 +152,7 @@ fn algorithm_of(key: &DecodingKey) -> Algorithm {
 fn read<T: DeserializeOwned>(token: &str, key: &DecodingKey) -> Result<T> {
     jose::verify(token, key, algorithm_of(key)).map_err(|error| {
         debug!(%error, "rejected a service account token");
-        unauthorized("the token's signature or claims are invalid: request a new one")
+        unauthorized("the token's signature or claims are invalid: request a new token")
     })
 }
 
@@ -165,8 +165,11 @@ fn check<K: Kind>(found: Option<&K>, bound: &Reference, now: i64) -> Result<()> 
     match found.map(Kind::meta) {
         Some(meta) if meta.uid == bound.uid && !is_over(meta) => Ok(()),
         _ => {
-            let why =
-                format!("the token is bound to {} {}, which no longer exists: request a new one", K::KIND, bound.name);
+            let why = format!(
+                "the token is bound to {} {}, which no longer exists: request a new token",
+                K::KIND,
+                bound.name
+            );
             Err(unauthorized(&why))
         }
     }

@@ -49,7 +49,7 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("resourceVersionMatch", "string", "Whether the list must match resourceVersion exactly (Exact) or be at least as recent (NotOlderThan)."),
     ("sendInitialEvents", "boolean", "Whether a watch begins with the existing objects, followed by an annotated bookmark."),
     ("shardSelector", "string", ALPHA),
-    ("sinceSeconds", "integer", "Returns only lines written within the specified number of seconds."),
+    ("sinceSeconds", "integer", "Returns only lines written in the last N seconds, where N is this value."),
     ("stderr", "boolean", "Whether the client receives standard error."),
     ("stdin", "boolean", "Whether the client sends standard input."),
     ("stdout", "boolean", "Whether the client receives standard output."),

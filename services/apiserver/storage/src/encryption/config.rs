@@ -224,7 +224,7 @@ fn providers(element: &Map<String, Value>, place: &str, plugins: &mut Plugins<'_
             BASE64_STANDARD.decode(secret).map_err(|_| format!("the secret of key {key:?} is not valid base64"))?;
         let length = secret.len();
         let cipher = open(&secret)
-            .ok_or_else(|| format!("the secret of key {key:?} has {length} bytes, but {name} requires {lengths}"))?;
+            .ok_or_else(|| format!("the secret for key {key:?} is {length} bytes, but {name} requires {lengths}"))?;
         Ok(Provider::Cipher(format!("k8s:enc:{name}:v1:{key}:"), cipher.into()))
     };
     keys.into_iter().map(key).collect()
@@ -278,7 +278,7 @@ mod tests {
             f:4:38: resources[0].providers[0]: the kms provider accepts only apiVersion, name, endpoint and timeout: unknown field `cachesize`, expected one of `apiVersion`, `name`, `endpoint`, `timeout`
             f:4:95: resources[0].providers[1]: resources[0].providers[0] is also named "a": give each KMS plugin a unique name
             f:4:38: resources[0].providers[0]: each list element must have exactly one provider: kms, aescbc, aesgcm, secretbox or identity
-            f:4:38: resources[0].providers[0]: the secret of key "a" has 3 bytes, but aescbc requires 16, 24 or 32
+            f:4:38: resources[0].providers[0]: the secret for key "a" is 3 bytes, but aescbc requires 16, 24 or 32
             f:4:38: resources[0].providers[0]: the secret of key "a" is not valid base64
         "#]]
         .assert_eq(&(results.join("\n") + "\n"));

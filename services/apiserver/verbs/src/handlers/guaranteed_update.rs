@@ -322,7 +322,7 @@ impl Api {
             }
             Outcome::RelatedConflict => self.admission.quotas.refresh(&charge).await?,
             Outcome::NamespaceMissing => {
-                return Err(StatusError::internal("an update does not check the namespace"));
+                return Err(StatusError::internal("unexpected namespace check failure during an update"));
             }
         }
         Ok(None)

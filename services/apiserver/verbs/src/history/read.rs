@@ -250,7 +250,10 @@ impl Api {
             let rows = changed.remove(&object).unwrap_or_default();
             let mut entry = present.remove(&object);
             if entry.take_if(|entry| envelope::metadata(&entry.raw).is_ok_and(|meta| is_deleting(&meta))).is_some() {
-                warnings.push(format!("{} counts as deleted, but is still terminating and in effect", shown(&object)));
+                warnings.push(format!(
+                    "{} is treated as deleted, but is still terminating and remains in effect",
+                    shown(&object)
+                ));
             }
             let mut past = Past::of(self.declared_of(registered, entry).await?);
             let later = Vec::from_iter(after(&rows, time).iter().rev().cloned());

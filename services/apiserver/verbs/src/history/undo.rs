@@ -207,7 +207,7 @@ impl Planner<'_> {
             return Ok(plan);
         }
         if plan.subject.as_ref().is_some_and(|subject| subject.undo) {
-            plan.warnings.push("this undoes an undo, so the change that it reverted takes effect again".to_owned());
+            plan.warnings.push("this reverts an earlier undo, so the original change takes effect again".to_owned());
         }
         plan.warnings.extend(selection.warnings);
         if !plan.deferred.is_empty() {
@@ -346,14 +346,15 @@ impl Planner<'_> {
         }
         let status = past.object.as_ref().and_then(|object| object["metadata"]["labels"]["status"].as_str());
         if is_release_record && present != past.object && status.is_some_and(|status| status.starts_with("pending-")) {
-            self.warn(key, "returns to an unfinished Helm operation, which blocks upgrades until it is undone too");
+            self.warn(key, "is rolled back to an unfinished Helm operation, which blocks upgrades until that operation is also undone");
         }
         let step = match (present, past.object, entry) {
             (None, Some(deleted), _) if is_terminating && is_claim(key) => {
                 self.block_claim(trail, &deleted, deletion, false).await?
             }
             (None, Some(_), _) if is_terminating => {
-                let message = format!("{} is still being deleted: undo the deletion once it is gone", shown(key));
+                let message =
+                    format!("{} is still being deleted: wait for the deletion to finish, then undo it", shown(key));
                 return Err(StatusError::new(409, "Conflict", message));
             }
             (None, None, _) if is_terminating && meta.as_ref().is_some_and(|meta| !meta.finalizers.is_empty()) => {

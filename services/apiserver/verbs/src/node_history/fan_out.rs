@@ -38,7 +38,7 @@ pub(super) async fn ask_nodes<T, F: Future<Output = Result<Response<T>, Status>>
     ask: impl Fn(Client) -> F,
     mut add: impl FnMut(&str, T),
 ) -> Result<Vec<SkippedNode>> {
-    let busy = |_| StatusError::too_many_requests("too many requests for the history of nodes: try again later", 1);
+    let busy = |_| StatusError::too_many_requests("too many node history requests: try again later", 1);
     let _permit = timeout(TIMEOUT, FAN_OUTS.acquire()).await.map_err(busy)?;
     let clients = clients(api, only).await?;
     let (deadline, mut requests, mut skipped) = (Instant::now() + TIMEOUT, Vec::new(), Vec::new());
@@ -56,7 +56,7 @@ pub(super) async fn ask_nodes<T, F: Future<Output = Result<Response<T>, Status>>
                 continue;
             }
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                "it runs a Forestay version before 0.4".to_owned()
+                "it runs a Forestay version earlier than 0.4".to_owned()
             }
             Ok(Err(status)) => status.message().to_owned(),
             Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),

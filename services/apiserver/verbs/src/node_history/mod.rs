@@ -134,7 +134,7 @@ async fn authorize<'a>(
     api.authorize(user, verb(selector), &target).await?;
     Labels::parse(labels).map_err(|error| StatusError::bad_request(error.to_string()))?;
     let problem = match kind {
-        UsageKind::Node if !namespace.is_empty() => "nodes have no namespace",
+        UsageKind::Node if !namespace.is_empty() => "nodes are not namespaced",
         UsageKind::Pod | UsageKind::Claim if namespace.is_empty() && !name.is_empty() => "a name requires a namespace",
         UsageKind::Node | UsageKind::Claim if [uid, labels, owner].iter().any(|field| !field.is_empty()) => {
             "only pods can be selected by uid, labels or owner"

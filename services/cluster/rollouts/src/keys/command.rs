@@ -81,7 +81,7 @@ pub async fn status(local: &LocalMachine) -> Result<String> {
     if let Some(unfinished) = keyring.stage.rotation() {
         writeln!(
             text,
-            "Unfinished rotation, at {}; run `{}` to resume it",
+            "A rotation is unfinished (stage {}); run `{}` to resume it",
             keyring.stage.describe(),
             unfinished.command()
         )?;

@@ -169,7 +169,9 @@ pub async fn old_pods(client: &Client, keyring: &Keyring) -> Vec<Pending> {
 
 async fn pods_started_before(client: &Client, seconds: i64) -> Result<Vec<Pending>> {
     let (pods, _) = client.list::<Pod>("", Selection::default()).await?;
-    let reason = |pod: &Pod| format!("may have read only the old CA, which cannot cross-sign: {}", how_to_replace(pod));
+    let reason = |pod: &Pod| {
+        format!("may have loaded only the old CA, which cannot cross-sign the new one: {}", how_to_replace(pod))
+    };
     let old = pods.iter().filter(|pod| has_read_before(pod, seconds));
     Ok(old.map(|pod| Pending::optional(format!("pod {}", name_of(pod)), reason(pod))).collect())
 }

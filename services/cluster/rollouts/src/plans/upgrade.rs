@@ -47,7 +47,7 @@ pub fn validate(spec: &UpgradeSpec) -> Result<()> {
         validate_file(&build.file_sha256, build.file_bytes)?;
         validate_file(&build.program_sha256, build.program_bytes)?;
     }
-    ensure!((1..=3600).contains(timeout), "timeout: {timeout}s must be between 1s and 1h");
+    ensure!((1..=3600).contains(timeout), "timeout: must be between 1s and 1h, not {timeout}s");
     ensure!(ready < timeout, "min-ready: {ready}s must be less than the timeout ({timeout}s)");
     ensure!(spec.checksums.len() <= build_files::CHECKSUMS_BYTES_MAX, "checksums: the list is too long");
     ensure!(

@@ -382,7 +382,7 @@ impl Agent {
         if let Some(store) = &self.local.store {
             // A linearizable read: this member has caught up with a quorum.
             master::engine(local, store).view().await.context("cannot read from the store")?;
-            health::pods_on(&client, &local.node_name()).await.context("cannot query its API server")?;
+            health::pods_on(&client, &local.node_name()).await.context("cannot query the master's API server")?;
         }
         if self.options.has_kubelet {
             health::of_kubelet(&client, &local.node_name(), self.started).await?;

@@ -120,7 +120,7 @@ async fn watch(
             () = sleep_until(deadline), if !is_accepted => {
                 if let Some(Trial { stage: Stage::Started, problem, timeout_seconds, .. }) = on_trial()? {
                     let problem = if problem.is_empty() { "it did not reach the control plane" } else { &problem };
-                    bail!("the new build was not healthy within {timeout_seconds}s: {problem}");
+                    bail!("the new build did not become healthy within {timeout_seconds}s: {problem}");
                 }
                 is_accepted = true;
             }

@@ -84,7 +84,7 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
                 warn!(
                     installed = env!("CARGO_PKG_VERSION"),
                     build,
-                    "falling back to the installed binary because the master's build, added by `stay upgrade`, runs only in its sandbox: if this binary is too old for the data, use bin/forestay from that build's archive"
+                    "falling back to the installed binary because the master's build, added by `stay upgrade`, runs only in the master's sandbox: if the installed binary is too old to read the data, use bin/forestay from that build's archive"
                 );
                 Ok(())
             }
@@ -114,7 +114,7 @@ pub async fn launch(purpose: Purpose, data_dir: &Path, signals: &Shutdown) -> Re
                         Ending::Failed(problem) => problem,
                     }
                 }
-                _ => "the process or its machine stopped before the new build was healthy".to_owned(),
+                _ => "the process or its machine stopped before the new build became healthy".to_owned(),
             };
             warn!(problem, "rolling back to the previous build");
             // This may make room on a full disk.

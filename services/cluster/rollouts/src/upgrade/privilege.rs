@@ -22,8 +22,7 @@ const CAP_CHOWN: u64 = 1;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
-        "the build was written without root's capabilities (for example, in a master's sandbox), so it is not allowed \
-         to run with them"
+        "the build was written by a process without root capabilities (for example, in a master's sandbox), so it is not allowed to run with those capabilities"
     )]
     LessPrivileged,
     #[error(transparent)]

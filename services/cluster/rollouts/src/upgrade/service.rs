@@ -154,7 +154,9 @@ impl UpgradesService {
     fn upgrade_of(&self, machine: &String) -> Result<Upgrade, Status> {
         let upgrade = self.view.borrow().clone();
         let upgrade = upgrade.filter(|upgrade| upgrade.machines.contains(machine));
-        upgrade.ok_or_else(|| Status::failed_precondition("this master has no upgrade for this machine"))
+        upgrade.ok_or_else(|| {
+            Status::failed_precondition("this master has no record of an upgrade that includes this machine")
+        })
     }
 
     /// Counts a stream against its machine's limit, and ends it with the server.

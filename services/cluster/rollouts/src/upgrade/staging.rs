@@ -38,7 +38,7 @@ pub fn admit<'a>(flags: &UpgradeFlags, spec: &'a UpgradeSpec) -> Result<&'a Buil
         ensure!(!spec.signature.is_empty(), "--upgrade-public-key is set, but the build is not signed");
         ensure!(
             keys.have_signed(&spec.checksums, &spec.signature),
-            "the signature does not match any key in its --upgrade-public-key"
+            "the signature does not match any key in the machine's --upgrade-public-key"
         );
         ensure!(
             build_files::is_listed(&spec.checksums, &build.file_sha256),

@@ -44,7 +44,7 @@ export function progress(resource, { metadata, spec = {}, status = {} }) {
   if (failed) return { ...counts, text: failed.message ?? failed.reason ?? "Failed", mood: "bad" };
   if (spec.paused) return { ...counts, text: "Paused", mood: "busy" };
   const isSeen = (status.observedGeneration ?? 0) >= (metadata.generation ?? 0);
-  if (!isSeen) return { ...counts, text: "Waiting for its controller", mood: "busy" };
+  if (!isSeen) return { ...counts, text: "Waiting for the controller", mood: "busy" };
   if (resource !== REPLICA_SETS && resource !== REPLICATION_CONTROLLERS && updated < desired) {
     return { ...counts, text: `${updated} of ${desired} pods are updated`, mood: "busy" };
   }

@@ -106,7 +106,7 @@ export function undoPage(app, revision) {
       ),
       planned.length > 0 && h("p", { class: "quiet" }, "Pods that are stuck or use outdated configuration will be replaced.", shown.length > 1 && " Clear a checkbox to exclude an object."),
       shown.map((step) => stepView(step, shown.length > 1)),
-      deferred.map(({ kind, name }) => h("article", null, `${kind} ${name} will be created after its definition`)),
+      deferred.map(({ kind, name }) => h("article", null, `${kind} ${name} will be created after its CRD`)),
       records.length > 0 && h("article", null, h("h2", null, "Helm's release records"), records.map(({ object, verb }) => h("p", { class: "quiet" }, `${object.kind} ${object.name} will be ${verb}`))),
     ];
   };

@@ -78,7 +78,7 @@ impl Route {
     ) -> Self {
         let metrics = old.map_or_else(|| Arc::new(RouteMetrics::new(name.to_owned())), |old| old.metrics.clone());
         let mut failing = |error: Invalid| {
-            problems.push(format!("a rule of route {name} responds with status 500: {error}"));
+            problems.push(format!("a rule in route {name} will respond with status 500: {error}"));
             let status = Some(StatusCode::INTERNAL_SERVER_ERROR);
             Arc::new(Rule { metrics: metrics.clone(), targets: Box::new([]), filters: None, policy: None, status })
         };

@@ -218,7 +218,8 @@ impl<'a> Gateway<'a> {
             Condition::unless(RESOLVED_REFS, unresolved.as_ref()),
         ];
         if self.listeners().any(Listener::has_insecure_fallback) {
-            let notice = Problem::new("ConfigurationChanged", "clients without a valid certificate are served");
+            let notice =
+                Problem::new("ConfigurationChanged", "clients are allowed to connect without a valid certificate");
             conditions.push(Condition::new(INSECURE_VALIDATION, true, &notice));
         }
         let address = |value: &String| json!({"type": if value.parse::<IpAddr>().is_ok() { "IPAddress" } else { "Hostname" }, "value": value});

@@ -110,7 +110,9 @@ impl<'a> Ingresses<'a> {
             {
                 report.warnings.push("the parameters of the IngressClass are ignored".to_owned());
             }
-            report.errors.extend(ingress.errors.iter().map(|error| format!("the Ingress is not served: {error}")));
+            report
+                .errors
+                .extend(ingress.errors.iter().map(|error| format!("the Ingress is not being served: {error}")));
             let mut is_served = false;
             for host in &ingress.hosts {
                 match self.attach_host(selected, host, gateway, shared, &mut report) {

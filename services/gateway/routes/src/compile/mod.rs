@@ -161,8 +161,8 @@ fn request_shared_gateway(
 ) {
     let key = Key::new(Kind::Gateway, SHARED_NAMESPACE, SHARED_NAME);
     let error = match resolver.snapshot.get(&key) {
-        Some(_) => format!("{key}: its GatewayClass must have the controller {CONTROLLER}"),
-        None => format!("{key}: waiting for it to be created, which requires the Gateway API CRDs"),
+        Some(_) => format!("{key}: its GatewayClass must specify the controller {CONTROLLER}"),
+        None => format!("{key}: waiting for this Gateway to be created, which requires the Gateway API CRDs"),
     };
     let report = Report { errors: vec![error], ..Report::default() };
     desired.extend(ingresses.keys().map(|ingress| (ingress.clone(), Desired::Ingress(report.clone()))));

@@ -139,10 +139,10 @@ impl<'a> Holdings<'a> {
 
     fn objection(&self, host: &str, namespace: &str) -> Option<&'static str> {
         if self.below.get(scope(host)).is_some_and(|owners| owners.iter().any(|owner| *owner != namespace)) {
-            return Some("covers a host of another namespace");
+            return Some("covers a host that belongs to another namespace");
         }
         let is_full = self.record_bytes.get(namespace).is_some_and(|bytes| *bytes >= RECORD_BYTES_MAX);
-        is_full.then_some("exceeds the number of hosts that a namespace can claim")
+        is_full.then_some("would exceed the limit on hosts that a namespace can claim")
     }
 }
 

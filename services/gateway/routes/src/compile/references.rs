@@ -128,7 +128,10 @@ impl<'a> Resolver<'a> {
     pub fn ca(&self, key: &Key) -> Result<&'a [u8], Problem> {
         const REASON: &str = "InvalidCACertificateRef";
         let invalid = || {
-            Problem::new(REASON, format!("{key} must have PEM certificates of at most 256 KiB under the key ca.crt"))
+            Problem::new(
+                REASON,
+                format!("{key} must contain PEM certificates totaling at most 256 KiB under the key ca.crt"),
+            )
         };
         self.credentials(key, REASON)?.ca_pem().ok_or_else(invalid)
     }

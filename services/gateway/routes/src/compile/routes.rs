@@ -125,7 +125,7 @@ impl<'a> Candidate<'a> {
         if selected.is_empty() {
             return Err(Problem::new(
                 "NoMatchingParent",
-                format!("{parent} has no listener with the sectionName and port of the parentRef"),
+                format!("{parent} has no listener that matches the parentRef's sectionName and port"),
             ));
         }
         let Key { kind, namespace, .. } = self.key;
@@ -189,6 +189,6 @@ fn bind(listeners: Vec<&Listener<'_>>, hosts: &[&str], attachments: &mut Vec<Att
         }
     }
     is_bound.then_some(()).ok_or_else(|| {
-        Problem::new("NoMatchingListenerHostname", "no selected listener matches a host name of the route")
+        Problem::new("NoMatchingListenerHostname", "no selected listener matches any of the route's host names")
     })
 }

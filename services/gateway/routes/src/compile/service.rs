@@ -101,7 +101,7 @@ pub fn observe(resolver: &Resolver<'_>, key: &Key, requested: Option<IpAddr>) ->
     let Some(Content::Service { whole: Some(service), .. }) = resolver.get(key) else {
         let problem = Problem::new(
             PENDING,
-            format!("waiting for {key} to be created; failures appear in the events of its namespace"),
+            format!("waiting for {key} to be created; check the events in its namespace for failures"),
         );
         return Reachability { problem: Some(problem), ..Reachability::default() };
     };
@@ -119,7 +119,7 @@ pub fn observe(resolver: &Resolver<'_>, key: &Key, requested: Option<IpAddr>) ->
         let reason = if requested.is_some() { "AddressNotUsable" } else { "AddressNotAssigned" };
         Some(Problem::new(
             reason,
-            cause.map_or_else(|| format!("waiting for a load balancer to assign the address of {key}"), str::to_owned),
+            cause.map_or_else(|| format!("waiting for a load balancer to assign an address to {key}"), str::to_owned),
         ))
     } else {
         (!has_proxy).then(|| Problem::new(PENDING, cause.unwrap_or("waiting for a node to start the proxy")))

@@ -102,9 +102,9 @@ impl Ingress {
         if count > PATHS_MAX
             || count * (behavior.filters.encoded_len() + behavior.policy.encoded_len()) > BEHAVIOR_BYTES_MAX
         {
-            reader
-                .errors
-                .push(format!("it is too large with {count} paths and TLS hosts; split it into several Ingresses"));
+            reader.errors.push(format!(
+                "the Ingress is too large ({count} paths and TLS hosts); split it into several Ingresses"
+            ));
             behavior = Behavior::default();
         }
         ingress.add_paths(key, &spec, &behavior, &mut reader);

@@ -75,7 +75,7 @@ fn unsupported_access_annotation_blocks_all_paths() {
         assert_eq!((cluster.rules("a/i")[0].status, cluster.address("a/i")), (503, None), "{annotations}");
         assert!(cluster.table().backends.is_empty());
         assert!(
-            cluster.events[0].starts_with("NotServed: the Ingress is not served: annotation"),
+            cluster.events[0].starts_with("NotServed: the Ingress is not being served: annotation"),
             "{:?}",
             cluster.events
         );

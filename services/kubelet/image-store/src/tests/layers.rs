@@ -168,12 +168,12 @@ fn size_count_depth_and_headers_have_limits() {
         ground.unpack_within(&gzip(&bytes), Limits { bytes: 4 << 20, entries: 5 }).unwrap_err().to_string()
     };
     let (large, deep) = ("x".repeat(5 << 20), "a/".repeat(300));
-    assert!(refusal(layer(&[(Regular, "a", &large)])).contains("more than 4194304 bytes"));
+    assert!(refusal(layer(&[(Regular, "a", &large)])).contains("exceeds the limit of 4194304 bytes"));
     assert!(refusal(layer(&[(Regular, "a/b/c/d/e/f", ""), (Regular, "g", "")])).contains("or 5 files"));
     assert!(refusal(layer(&[(GNULongName, "x", &large), (Regular, "a", "")])).contains("exceed 1 MiB"));
     assert!(refusal(layer(&[(XHeader, "x", &large)])).contains("exceed 1 MiB"));
     assert!(refusal(layer(&[(XHeader, "x", ""); 3000])).contains("exceed 1 MiB"));
-    assert!(refusal(sparse("5000000", "0\n", "")).contains("more than 4194304 bytes"));
+    assert!(refusal(sparse("5000000", "0\n", "")).contains("exceeds the limit of 4194304 bytes"));
     assert!(refusal(sparse("1", &"9999999\n".repeat(200_000), "")).contains("exceed 1 MiB"));
     let through_link = [(GNULongLink, "x", deep.as_str()), (Symlink, "l", ""), (Regular, "l/file", "")];
     assert!(refusal(layer(&through_link)).contains("directories deep"));

@@ -90,7 +90,9 @@ fn sysctl_files(config: &SandboxConfig) -> Result<BTreeMap<String, String>, Stri
         let is_own = own_kinds(config).iter().flat_map(|kind| kind.3).any(|start| name.starts_with(start));
         match is_own && !path.contains("..") {
             true => Ok((format!("/proc/sys{path}"), value.to_owned())),
-            false => Err(format!("sysctl {name:?} does not belong to one of the pod's own namespaces: remove it")),
+            false => Err(format!(
+                "sysctl {name:?} does not belong to any of the pod's own namespaces: remove it from the pod spec"
+            )),
         }
     };
     defaults.chain(config.sysctls.iter().map(|(name, value)| (name.as_str(), value.as_str()))).map(file).collect()

@@ -286,7 +286,7 @@ impl Runtime for Cri {
         if !config.ips.is_empty() && sandbox.ips != config.ips {
             self.remove_sandbox(&sandbox.id).await?;
             return Err(Error::Refused(format!(
-                "another CNI plugin has assigned the pod the addresses {:?}: remove its configuration, or use --pod-network cni",
+                "another CNI plugin has assigned the addresses {:?} to the pod: remove that plugin's configuration, or use --pod-network cni",
                 sandbox.ips
             )));
         }

@@ -38,7 +38,7 @@ pub enum Error {
     NoProviders(PathBuf),
     #[error("plugin binary directory {} is not a directory: check --image-credential-provider-bin-dir", .0.display())]
     NoBinDir(PathBuf),
-    #[error("{} is not an executable file: install it, or correct its name in {}", .program.display(), .file.display())]
+    #[error("{} is not an executable file: install the plugin, or correct the plugin name in {}", .program.display(), .file.display())]
     NoProgram { program: PathBuf, file: PathBuf },
 }
 

@@ -57,7 +57,7 @@ const JITTER_SECONDS_MAX: i64 = 300;
 /// Why a source has no files.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("the ClusterTrustBundles have not been read yet")]
+    #[error("the ClusterTrustBundles have not been loaded yet")]
     BundlesUnknown,
     #[error("clustertrustbundle {0:?} not found")]
     BundleNotFound(String),

@@ -31,7 +31,7 @@ const ERRORS_LEFT: i32 = 4;
 pub enum Error {
     #[error("{what}: {source}")]
     Io { what: &'static str, source: io::Error },
-    #[error("cannot run {program}, which the node needs: {source}")]
+    #[error("cannot run {program}, which is required on the node: {source}")]
     Run { program: String, source: io::Error },
     #[error("{program} failed: {said}")]
     Failed { program: String, said: String },
@@ -40,7 +40,7 @@ pub enum Error {
     #[error("the device has partitions: specify a partition instead of the whole device")]
     Partitions,
     #[error(
-        "the device has no known file system, but is not empty. If its data is not needed, format it on the node with mkfs.{0}"
+        "the device has no recognized file system, but is not empty. If you do not need the data, format the device on the node with mkfs.{0}"
     )]
     UnknownData(String),
     #[error("the device has no file system and cannot be formatted for a read-only mount")]

@@ -23,7 +23,7 @@ use proto::{
 use tracing::{info, warn};
 
 pub use cleaner::PodCertificateCleaner;
-use plan::{AutoApproval, Snapshot, Step, StepOutcome, next_step, plan};
+use plan::{AutoApproval, Snapshot, Step, StepOutcome, next_step, plan, signing_delay};
 pub use publisher::ServingBundle;
 
 pub struct CertificateRequests {
@@ -59,7 +59,11 @@ impl CertificateRequests {
         Ok(None)
     }
 
-    fn sign(&self, checked: &CertificateRequest, spec: &CertificateSigningRequestSpec) -> Option<StepOutcome> {
+    async fn sign(&self, checked: &CertificateRequest, request: &CertificateSigningRequest) -> Option<StepOutcome> {
+        let spec = request.spec.as_ref()?;
+        if let Some(delay) = signing_delay(request, Timestamp::now()) {
+            tokio::time::sleep(delay).await;
+        }
         let wanted = spec.expiration_seconds.map(|seconds| Duration::from_secs(seconds.unsigned_abs().into()));
         let lifetime = wanted.map_or(self.lifetime, |wanted| wanted.min(self.lifetime));
         match self.authority.as_ref()?.sign(checked, &spec.usages, lifetime) {
@@ -113,7 +117,7 @@ impl Controller for CertificateRequests {
                 warn!(%error, "cannot check whether a certificate request may be approved");
                 None
             }),
-            Step::Sign(checked) => self.sign(&checked, &spec),
+            Step::Sign(checked) => self.sign(&checked, &request).await,
             Step::Fail(_) | Step::None => None,
         };
         if let Some(answer) = answer {

@@ -1,6 +1,6 @@
 //! What becomes of one request. Pure.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
@@ -128,6 +128,13 @@ pub fn plan(Snapshot { request, answer, now }: &Snapshot) -> Vec<Action> {
         (Step::Sign(_) | Step::None, _) => {}
     }
     actions
+}
+
+/// Revocations have a resolution of one second. A certificate that is signed in the second of its request could fall under a
+/// revocation that preceded the request, such as the one that each joining node causes.
+pub fn signing_delay(request: &CertificateSigningRequest, now: Timestamp) -> Option<Duration> {
+    let is_new = request.meta().creation_timestamp?.seconds == now.as_second();
+    is_new.then(|| Duration::from_secs(1).saturating_sub(Duration::new(0, now.subsec_nanosecond().unsigned_abs())))
 }
 
 fn retry_after(request: &CertificateSigningRequest, now: Timestamp) -> SignedDuration {

@@ -109,6 +109,20 @@ fn an_approved_request_is_signed_or_fails_for_good() {
     );
 }
 
+#[tokio::test]
+async fn a_certificate_is_issued_in_a_later_second_than_its_request() {
+    let (client, _api) = client_testing::FakeApi::start().await;
+    let authority = Some(Arc::new(Ca::create("test").unwrap()));
+    let controller = CertificateRequests::new(client, authority, Duration::from_secs(3600));
+    let mut approved = request(KUBELET, "system:node:w1", &[("Approved", 0)]);
+    assert_eq!(signing_delay(&approved, now()), None);
+    let created = crate::time::api_time(Timestamp::now());
+    approved.meta_mut().creation_timestamp = Some(created);
+    let Step::Sign(checked) = next_step(&approved) else { panic!("the request is approved") };
+    let Some(StepOutcome::Signed(pem)) = controller.sign(&checked, &approved).await else { panic!("signing failed") };
+    assert!(tls::Identity::new(pem, String::new()).validity().unwrap().issued.as_second() > created.seconds);
+}
+
 /// Earlier builds stored such requests.
 #[test]
 fn an_approved_request_of_two_blocks_is_not_signed() {

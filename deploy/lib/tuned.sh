@@ -4,6 +4,10 @@
 # Every cargo command selects the same packages, so that dependencies get the same features and symbol names.
 tuned_packages=(-p forestay -p stay -p raft-store -p tests -p vm -p store-bench)
 
+# For both builds of profile-guided optimization. At level "s", crates share the instances of generic functions. Without the
+# attribute `optsize`, LLVM still inlines the calls that the profile shows to be frequent. C code keeps cargo's level.
+guided_flags="-C opt-level=s -C llvm-args=-force-remove-attribute=optsize"
+
 # tuned_environment [ARCHITECTURE]: sets `tuned`, the directory of the results, and the flags for static linking.
 tuned_environment() {
     need_rust
@@ -39,7 +43,7 @@ build_instrumented() {
     flags+=" -C llvm-args=-inline-threshold=0 -C llvm-args=-inlinehint-threshold=0"
     # The counters live in a mapped file, so they survive SIGKILL and _exit. That mode cannot record values.
     flags+=" -C llvm-args=-runtime-counter-relocation -C llvm-args=-disable-vp"
-    tuned_cargo "$flags" "${@/#/--bin=}"
+    tuned_cargo "$guided_flags $flags" "${@/#/--bin=}"
 }
 
 # build_tuned PROGRAM...: leaves stripped binaries in $tuned/bin.
@@ -48,7 +52,7 @@ build_tuned() {
     if choose_profile; then
         flags="-C profile-use=$tuned/profile/merged.profdata -C llvm-args=-disable-vp -C linker=$tuned/link-in-order"
         # Fat LTO is single-threaded, so it is used only when a profile marks most code as cold.
-        flags+=" -C lto=fat"
+        flags+=" -C lto=fat $guided_flags"
         # A path in the checkout would make each clone rebuild everything.
         cp "$root/deploy/lib/link-in-order" "$tuned/"
     fi

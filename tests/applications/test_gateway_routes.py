@@ -81,7 +81,7 @@ def test_ingresses_are_served_with_their_annotations(cluster: Cluster, ns: Names
     assert fetch(cluster, f"www.{host}", "/page") == (308, f"http://{host}/page")
     eventually(lambda: ns.get("ingress/main")["status"]["loadBalancer"] == {"ingress": [{"ip": cluster.address}]})
     eventually(lambda: "proxy-buffering is ignored" in ns.stay("get", "events").out)
-    eventually(lambda: "auth-type may restrict access" in ns.stay("get", "events").out)
+    eventually(lambda: "auth-type cannot be ignored" in ns.stay("get", "events").out)
     assert "gateway-" not in ns.stay("history").out
 
 

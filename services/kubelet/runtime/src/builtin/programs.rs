@@ -51,20 +51,31 @@ pub fn plain(program: impl AsRef<std::ffi::OsStr>) -> Command {
     command
 }
 
+/// Runs a line of shell in `dir`, with further arguments as `"$@"`.
+///
+/// The shell changes the directory itself. In a static binary, `Command::current_dir` replaces `posix_spawn` with `fork`, which
+/// copies this process's page tables and causes a page fault at the next write to each page.
+fn shell_in(dir: &Path, line: &str) -> Command {
+    let mut command = plain("/bin/sh");
+    // Without a valid `PWD`, the shell prints a warning if this process's working directory was deleted.
+    command.env("PWD", "/proc/self/cwd");
+    command.args(["-c", &format!(r#"cd -P -- "$1" || exit 125; shift; {line}"#), "sh"]).arg(dir);
+    command
+}
+
 /// A command whose processes have none of the restrictions of the kubelet's unit, and do not end with it. It runs a line
 /// of shell in `dir`, with these words as `"$@"`.
 pub fn unrestricted(host: &Host, dir: &Path, line: &str, words: Vec<OsString>) -> Command {
     // With the kubelet's own mask, a container without capabilities could not read its cgroup.
-    let streams = if host.is_service { OPEN_CLIENT_STREAMS } else { "" };
-    let words = ["-c", &format!("{streams}umask 022 && {line}"), "sh"].map(OsString::from).into_iter().chain(words);
-    let mut command = plain("/bin/sh");
-    command.current_dir(dir);
+    let line = format!("umask 022 && {line}");
     if !host.is_service {
+        let mut command = shell_in(dir, &line);
         command.args(words);
         return command;
     }
+    let words = ["-c", &format!("{OPEN_CLIENT_STREAMS}{line}"), "sh"].map(OsString::from).into_iter().chain(words);
     // Nothing removes a seccomp filter: only systemd itself can start a process without it.
-    command.args(["-c", r#"exec systemd-run --setenv=CLIENT=/proc/$$ "$@""#, "sh"]);
+    let mut command = shell_in(dir, r#"exec systemd-run --setenv=CLIENT=/proc/$$ "$@""#);
     command.args(["--quiet", "--no-ask-password", "--collect", "--wait", "--slice", SLICE]);
     command.args(["--description=Forestay: a container's monitor or command", "--working-directory"]).arg(dir);
     command.args(UNIT_PROPERTIES.map(|property| format!("--property={property}")));
@@ -132,4 +143,26 @@ pub async fn handlers(host: &Host, given: &BTreeMap<String, PathBuf>) -> BTreeMa
         (name, Handler { runtime, has_recursive_read_only, is_crun })
     });
     futures::future::join_all(handlers).await.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_shell_changes_its_directory_so_that_the_kubelet_does_not_fork() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join("a $b");
+        let command = |is_service: bool| {
+            let host = Host { is_service, ..Default::default() };
+            unrestricted(&host, &dir, r#"pwd; echo "$@""#, vec!["word".into()])
+        };
+        for is_service in [false, true] {
+            assert_eq!(command(is_service).as_std().get_current_dir(), None);
+        }
+        assert!(output(&mut command(false)).await.is_err(), "the directory is missing");
+        std::fs::create_dir(&dir).unwrap();
+        let printed = String::from_utf8(output(&mut command(false)).await.unwrap()).unwrap();
+        assert!(printed.ends_with("/a $b\nword\n"), "{printed}");
+    }
 }

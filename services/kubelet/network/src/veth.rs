@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use rtnetlink::{
     Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder, new_connection,
     packet_route::{
-        link::{InfoData, InfoVeth, LinkMessage},
+        link::{AfSpecInet6, AfSpecUnspec, In6AddrGenMode, InfoData, InfoVeth, LinkAttribute, LinkMessage},
         neighbour::NeighbourState,
         route::{RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType},
     },
@@ -320,6 +320,9 @@ impl VethPairs {
         let created =
             created.ok_or_else(|| Error::Refused(format!("{node_end} disappeared: was the sandbox stopped?")))?;
         let index = created.header.index;
+        if !ips.iter().any(IpAddr::is_ipv6) {
+            self.omit_link_local_address(index).await;
+        }
         let up = LinkUnspec::new_with_index(index).up().build();
         self.handle.link().set(up).execute().await.map_err(netlink_error(format!("cannot bring {node_end} up")))?;
         configure_inside(&inside, ips, self.mtu()).await?;
@@ -356,6 +359,15 @@ impl VethPairs {
         let pair = mtu.into_iter().fold(pair, LinkMessageBuilder::mtu).build();
         let added = self.handle.link().add(pair).execute().await;
         added.map_err(netlink_error(format!("cannot create the veth pair {node_end}")))
+    }
+
+    /// Prevents an IPv6 link-local address on an interface that is still down. Each new address makes the processes that watch
+    /// the node's addresses list all interfaces.
+    async fn omit_link_local_address(&self, index: u32) {
+        let mode = AfSpecUnspec::Inet6(vec![AfSpecInet6::AddrGenMode(In6AddrGenMode::None)]);
+        let change = LinkUnspec::new_with_index(index).append_extra_attribute(LinkAttribute::AfSpecUnspec(vec![mode]));
+        // Fails if the interface has no IPv6, and then it gets no address either.
+        let _ = self.handle.link().set(change.build()).execute().await;
     }
 
     /// Adds the node's routes to the pod.

@@ -26,6 +26,8 @@ fn pods_reach_each_other_and_a_dead_pods_address_fails_at_once() {
         let one = testbed.until_ready("one").await.status.unwrap().pod_ip;
         testbed.until_ready("two").await;
         testbed.until_shell_prints("two", "a", &format!("wget -q -O - http://{one}/"), "one").await;
+        let ipv6 = std::fs::read_to_string("/proc/thread-self/net/if_inet6").unwrap_or_default();
+        assert!(!ipv6.contains("fsp"), "IPv4 pods add no IPv6 addresses to the node: {ipv6}");
         testbed.client.delete::<Pod>("default", "one", DeleteOptions::default()).await.unwrap();
         testbed.until_gone("one").await;
         let failed = tokio::net::TcpStream::connect((one.as_str(), 80)).await.unwrap_err();

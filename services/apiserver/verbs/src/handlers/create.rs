@@ -282,7 +282,12 @@ impl Api {
                     lease,
                     ..Write::default()
                 };
-                charge.submit(std::pin::pin!(self.commit(state, write))).await?
+                let is_handed_over = !state.staged.is_active() && self.hand_over(&mut draft, &raw);
+                let outcome = charge.submit(std::pin::pin!(self.commit(state, write))).await?;
+                if is_handed_over && !matches!(outcome, Outcome::Written { .. }) {
+                    draft = Draft::new(registered.strategy.decode(&raw).map_err(StatusError::internal)?);
+                }
+                outcome
             };
             match outcome {
                 Outcome::Written { revision } => {

@@ -15,6 +15,7 @@ mod delete;
 mod evict;
 mod fencing;
 pub mod guaranteed_update;
+mod handover;
 mod node_pods;
 mod owner_references;
 pub(crate) mod ownership;
@@ -41,7 +42,7 @@ pub mod watch;
 
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use apiserver_admission::{Admission, cluster::Cluster, rule::Attempt};
@@ -70,7 +71,7 @@ use proto::{
 };
 use tokio_util::task::TaskTracker;
 
-use self::replica_owners::ReplicaOwners;
+use self::{handover::PodReceiver, replica_owners::ReplicaOwners};
 use crate::{ApiOptions, aggregation::Aggregation, history_growth::Growth, metrics::ApiMetrics};
 
 /// The API on top of one store.
@@ -82,6 +83,7 @@ pub struct Api {
     pub admission: Admission,
     ttl_leases: TtlLeases,
     replica_owners: ReplicaOwners,
+    pod_receiver: OnceLock<PodReceiver>,
     pub(crate) history_growth: Growth,
     pub connections: Connections,
     pub aggregation: Aggregation,
@@ -135,6 +137,7 @@ impl Api {
             admission,
             ttl_leases: TtlLeases::default(),
             replica_owners: ReplicaOwners::default(),
+            pod_receiver: OnceLock::new(),
             history_growth: Growth::default(),
             aggregation: Aggregation::new(service_clients.clone()),
             connections: Connections {

@@ -128,12 +128,15 @@ fn mount_token(pod: &mut Pod, account: Option<&ServiceAccount>, suffix: &str) {
     for container in spec.init_containers.iter_mut().chain(&mut spec.containers) {
         if container.volume_mounts.iter().all(|mount| mount.mount_path != MOUNT_PATH) {
             let (name, mount_path) = (name.clone(), MOUNT_PATH.to_owned());
+            container.volume_mounts.reserve_exact(1);
             container.volume_mounts.push(VolumeMount { name, mount_path, read_only: true, ..Default::default() });
             is_mounted = true;
         }
     }
     if is_mounted && !has_volume {
         let source = VolumeSource { projected: Some(credentials()), ..Default::default() };
+        // A volume takes kilobytes, and `push` would reserve four.
+        spec.volumes.reserve_exact(1);
         spec.volumes.push(Volume { name, volume_source: Some(source) });
     }
 }
@@ -374,5 +377,14 @@ mod tests {
         assert_eq!(node("v1.36.0+forestay", "True"), (true, true));
         assert_eq!(node("v1.36.0+forestay", "Unknown"), (true, false));
         assert_eq!(node("v1.36.0+forestay.0.1.0", "True"), (false, true));
+    }
+
+    #[test]
+    fn token_volume_and_mount_have_no_spare_capacity() {
+        let mut mounted = Pod::default();
+        mounted.spec.get_or_insert_default().containers.push(Default::default());
+        mount_token(&mut mounted, None, "x");
+        let spec = mounted.spec.unwrap();
+        assert_eq!((spec.volumes.capacity(), spec.containers[0].volume_mounts.capacity()), (1, 1));
     }
 }

@@ -11,7 +11,6 @@ use proto::{
     codec::ResourceInfo,
     k8s::meta::v1::{LabelSelector, ObjectMeta, OwnerReference, Time},
 };
-use uuid::Uuid;
 
 /// Keys and values of an object's annotations together.
 const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
@@ -74,7 +73,8 @@ pub fn clear_system_fields(meta: &mut ObjectMeta) {
 /// Sets uid, creation timestamp and generation of a new object, and clears what clients may not set.
 pub fn fill_system_fields(meta: &mut ObjectMeta, has_generation: bool, now: Time) {
     clear_system_fields(meta);
-    meta.uid = Uuid::new_v4().to_string();
+    // `Uuid::new_v4` makes a system call. The thread's generator is cryptographically secure as well.
+    meta.uid = uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string();
     meta.creation_timestamp = Some(now);
     if has_generation {
         meta.generation = 1;

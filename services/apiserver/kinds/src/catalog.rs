@@ -23,6 +23,8 @@ pub struct Catalog {
     resources: Vec<Arc<RegisteredResource>>,
     by_plural: HashMap<&'static str, Vec<usize>>,
     by_arm: HashMap<u32, usize>,
+    /// All versions of the built-in resources by plural, preferred versions first.
+    built_in: HashMap<&'static str, Vec<&'static ResourceInfo>>,
     /// With the rules of a subresource, by its name.
     parts: Vec<(&'static str, Arc<RegisteredResource>)>,
     custom: SharedCustomResources,
@@ -49,7 +51,13 @@ impl Catalog {
             let stored = conversion::of(info).and_then(|found| by_arm.get(&found.storage_arm()).copied());
             by_arm.extend(stored.map(|index| (info.arm, index)));
         }
-        Self { resources, by_plural, by_arm, parts, custom }
+        let mut built_in = HashMap::<&'static str, Vec<&'static ResourceInfo>>::new();
+        for info in schema().resources() {
+            let versions = built_in.entry(&info.resource.plural).or_default();
+            versions.push(info);
+            versions.sort_by_key(|info| version_order(&info.resource.version));
+        }
+        Self { resources, by_plural, by_arm, built_in, parts, custom }
     }
 
     /// A resource with the rules of a subresource that has its own, such as `resize` of pods.
@@ -103,12 +111,9 @@ impl Catalog {
     /// A served resource by group, version ("" for the preferred one) and plural.
     pub fn resource(&self, group: &str, version: &str, plural: &str) -> Option<&'static ResourceInfo> {
         let is_version = |info: &ResourceInfo| version.is_empty() || info.resource.version == version;
-        let built_in = schema()
-            .resources()
-            .iter()
-            .filter(|info| info.resource.plural == plural && info.resource.group == group && is_version(info));
+        let mut built_in = self.built_in.get(plural).into_iter().flatten().copied();
         let by_preference = |info: &&'static ResourceInfo| version_order(&info.resource.version);
-        built_in.min_by_key(by_preference).or_else(|| {
+        built_in.find(|info| info.resource.group == group && is_version(info)).or_else(|| {
             let definition = self.definition(group, plural)?;
             let served = definition.served().map(|registered| registered.info).filter(|info| is_version(info));
             served.min_by_key(by_preference)

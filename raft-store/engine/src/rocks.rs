@@ -113,6 +113,9 @@ fn options(tuning: &Tuning) -> Options {
     options.set_paranoid_checks(true);
     options.set_write_buffer_size(tuning.write_buffer_bytes);
     options.set_max_write_buffer_number(2);
+    // Most gets that miss the row cache are for new or old keys, which are not in the memtable.
+    options.set_memtable_whole_key_filtering(true);
+    options.set_memtable_prefix_bloom_ratio(0.01);
     options.set_max_open_files(256);
     options.set_max_background_jobs(2);
     options.set_keep_log_file_num(2);
@@ -280,6 +283,8 @@ impl Engine for Rocks {
 
 #[cfg(test)]
 mod tests {
+    use rocksdb::{PerfContext, PerfMetric, PerfStatsLevel, perf::set_perf_stats};
+
     use super::*;
 
     #[test]
@@ -294,5 +299,17 @@ mod tests {
         let footer = &table[table.len() - 53..];
         assert_eq!(footer[0], 4, "XXH3");
         assert_eq!(footer[41..45], 5_u32.to_le_bytes());
+    }
+
+    #[test]
+    fn get_of_a_missing_key_skips_the_memtable() {
+        let dir = tempfile::tempdir().unwrap();
+        let rocks = Rocks::open(dir.path(), &Tuning::state()).unwrap();
+        rocks.db.put(b"key", b"value").unwrap();
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut counters = PerfContext::default();
+        counters.reset();
+        assert!(rocks.get(b"key").unwrap().is_some() && rocks.get(b"missing").unwrap().is_none());
+        assert_eq!(counters.metric(PerfMetric::BloomMemtableMissCount), 1);
     }
 }

@@ -54,7 +54,8 @@ impl<'o, 'b> Writer<'o, 'b> {
         Writer {
             rows,
             revision: position.revision + 1,
-            events: Vec::new(),
+            // The watch buffer retains this vector. Most revisions have one event, and a first push would reserve four.
+            events: Vec::with_capacity(1),
             previous: PrevKvBudget::new(),
             usage: SpaceUsage::of(position),
         }
@@ -264,4 +265,18 @@ pub fn changes_between(
         events.push(Event { r#type: r#type as i32, kv: Some(kv), prev_kv });
     }
     Ok((events, next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn single_event_has_no_spare_capacity() {
+        let (base, mut position) = (engine::Memory::default(), crate::initial_position());
+        let mut rows = Overlay::new(&base, 0);
+        let mut writer = Writer::begin(&mut rows, &position);
+        writer.put("key".into(), "value".into(), 0).unwrap();
+        assert_eq!(writer.end(&mut position).capacity(), 1);
+    }
 }

@@ -23,6 +23,7 @@ use parking_lot::{Mutex, RwLock};
 use super::{
     Batch, Durability, Engine, Op, Unwritten, View, Visit, WithView,
     data_dir::sync_dir,
+    index_key::IndexKey,
     journal_recovery,
     segment::{self, Change, HEADER, SEGMENT_BYTES},
     segment_file::SegmentFile,
@@ -61,7 +62,7 @@ pub struct Journal {
 /// The location of each row.
 #[derive(Clone, Debug, Default)]
 struct Index {
-    rows: BTreeMap<Box<[u8]>, Row>,
+    rows: BTreeMap<IndexKey, Row>,
     segments: BTreeMap<u64, Segment>,
 }
 
@@ -283,20 +284,17 @@ impl Index {
                         segment.rows += 1;
                         segment.bytes += u64::from(len);
                     }
-                    let before = match self.rows.get_mut(key) {
-                        Some(known) => Some(std::mem::replace(known, row)),
-                        None => self.rows.insert(key.into(), row),
-                    };
+                    let before = self.rows.insert(IndexKey::new(key), row);
                     self.forget(before);
                 }
                 Change::Delete(key) => {
-                    let before = self.rows.remove(key);
+                    let before = self.rows.remove(&IndexKey::new(key));
                     self.forget(before);
                 }
                 Change::DeleteRange(from, to) if from < to => {
                     let deleted: Vec<Row> = self
                         .rows
-                        .extract_if(Box::<[u8]>::from(from)..Box::<[u8]>::from(to), |_, _| true)
+                        .extract_if(IndexKey::new(from)..IndexKey::new(to), |_, _| true)
                         .map(|(_, row)| row)
                         .collect();
                     self.forget(deleted);
@@ -316,18 +314,18 @@ impl Index {
         }
     }
 
-    fn found(&self, key: &[u8], row: &Row) -> RowLocation {
-        (key.into(), *row, self.segments[&row.segment].file.clone())
+    fn found(&self, key: &IndexKey, row: &Row) -> RowLocation {
+        (key.to_bytes(), *row, self.segments[&row.segment].file.clone())
     }
 
     fn get(&self, key: &[u8]) -> Option<RowLocation> {
-        self.rows.get_key_value(key).map(|(key, row)| self.found(key, row))
+        self.rows.get_key_value(&IndexKey::new(key)).map(|(key, row)| self.found(key, row))
     }
 
     /// The first rows of a range.
     fn first(&self, from: &[u8], to: &[u8]) -> Vec<RowLocation> {
         self.rows
-            .range::<[u8], _>((std::ops::Bound::Included(from), std::ops::Bound::Excluded(to)))
+            .range(IndexKey::new(from)..IndexKey::new(to))
             .take(SCAN_ROWS)
             .map(|(key, row)| self.found(key, row))
             .collect()

@@ -7,6 +7,7 @@
 mod data_dir;
 mod data_dir_check;
 mod disk_space;
+mod index_key;
 mod journal;
 mod journal_recovery;
 mod memory;

@@ -17,6 +17,9 @@ pub use watcher::{WatchFilter, WatchUpdate, Watcher};
 /// So much stays of compacted history, for watchers that are only a moment behind.
 const BYTES_KEPT: usize = 1 << 20;
 
+/// Event limit while there are no watchers. A new watch that starts further back reads the history.
+const UNWATCHED_EVENTS_MAX: usize = 1_024;
+
 /// Size limits of the shared buffer.
 #[derive(Clone, Copy, Debug)]
 pub struct BufferLimits {
@@ -113,7 +116,11 @@ impl WatchHub {
             Arc::new(RevisionEvents { revision, events, bytes })
         });
         let known: Vec<Arc<RevisionEvents>> = known.collect();
-        let forgotten = self.ring.write().take(known, self.bounds);
+        let mut bounds = self.bounds;
+        if self.watchers() == 0 {
+            bounds.events_max = bounds.events_max.min(UNWATCHED_EVENTS_MAX);
+        }
+        let forgotten = self.ring.write().take(known, bounds);
         self.newest.send_replace(newest);
         drop(forgotten);
     }
@@ -195,5 +202,16 @@ mod tests {
             hub.revisions_from(first, 0, &mut found).unwrap();
             assert_eq!(found[0].revision, first);
         }
+    }
+
+    #[test]
+    fn buffer_is_smaller_without_watchers() {
+        let hub = WatchHub::new(BufferLimits::default());
+        let watcher = hub.newest.subscribe();
+        hub.publish((1..=2_000).map(|revision| (revision, vec![Event::default()])).collect());
+        assert_eq!(hub.ring.read().events, 2_000);
+        drop(watcher);
+        hub.publish(vec![(2_001, vec![Event::default()])]);
+        assert_eq!(hub.ring.read().events, UNWATCHED_EVENTS_MAX);
     }
 }

@@ -3,9 +3,9 @@
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt};
 use proto::etcdserverpb::{
-    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
     compare::{CompareTarget, TargetUnion},
     request_op::Request,
 };
@@ -119,4 +119,22 @@ fn idle_member_does_not_poll_but_expires_leases() {
     store.idle(91);
     let leases = store.runtime.block_on(store.member.lease_leases()).unwrap().leases;
     assert_eq!(leases.iter().map(|lease| lease.id).collect::<Vec<_>>(), [long]);
+}
+
+#[test]
+fn watch_of_one_key_is_not_woken_by_other_keys() {
+    let (store, key) = (SoleMember::start(), Bytes::from("watched"));
+    let create = WatchCreateRequest { key: key.clone(), ..WatchCreateRequest::default() };
+    let mut watch = store.runtime.block_on(store.member.watch(create)).unwrap();
+    assert!(store.runtime.block_on(watch.next()).unwrap().unwrap().created);
+    let mut polls = 0_u32;
+    let watching = store.runtime.spawn(std::future::poll_fn(move |context| {
+        polls += 1;
+        watch.poll_next_unpin(context).map(|response| (response, polls))
+    }));
+    store.write(|_| 0);
+    store.runtime.block_on(store.member.txn(put_if(key.clone(), 0))).unwrap();
+    let (response, polls) = store.runtime.block_on(watching).unwrap();
+    assert_eq!(response.unwrap().unwrap().events[0].kv.as_ref().unwrap().key, key);
+    assert_eq!(polls, 2);
 }

@@ -3,6 +3,7 @@
 //! A watcher only has a cursor. Within the buffer it is served from memory, before it from the history on disk. If its
 //! revision is compacted, the watch ends with an error. So a slow watcher needs no memory and misses nothing.
 
+mod key_wait;
 mod watcher;
 
 use std::{collections::VecDeque, sync::Arc};
@@ -68,13 +69,19 @@ struct Ring {
     /// Change in the number of keys since the reset, and the number of resets.
     keys: i64,
     generation: u64,
+    waiters: key_wait::Waiters,
 }
 
 impl Ring {
+    fn newest(&self) -> i64 {
+        self.revisions.back().map_or(self.floor, |newest| newest.revision)
+    }
+
     /// Adds revisions. Returns the oldest ones, which no longer fit.
     fn take(&mut self, next: Vec<Arc<RevisionEvents>>, bounds: BufferLimits) -> Vec<Arc<RevisionEvents>> {
         for revision in next {
             self.keys += revision.events.iter().map(growth).sum::<i64>();
+            self.waiters.wake_changed(&revision);
             self.events += revision.events.len();
             self.bytes += revision.bytes;
             self.revisions.push_back(revision);
@@ -141,6 +148,8 @@ impl WatchHub {
     /// Resets the buffer to start after `revision`.
     pub fn restart(&self, revision: i64) {
         let mut ring = self.ring.write();
+        let next = ring.newest() + 1;
+        ring.waiters.wake_all(next);
         *ring = Ring { floor: revision, generation: ring.generation + 1, ..Ring::default() };
         drop(ring);
         self.newest.send_replace(revision);
@@ -148,8 +157,7 @@ impl WatchHub {
 
     pub fn growth(&self) -> KeyCount {
         let ring = self.ring.read();
-        let revision = ring.revisions.back().map_or(ring.floor, |newest| newest.revision);
-        KeyCount { generation: ring.generation, revision, keys: ring.keys }
+        KeyCount { generation: ring.generation, revision: ring.newest(), keys: ring.keys }
     }
 
     /// Number of watchers.

@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::WatchHub;
+use super::{WatchHub, key_wait::KeyWait};
 use crate::{AppliedState, run_blocking};
 
 /// Size limit of one update. A single revision may exceed it, since revisions are not split here.
@@ -96,6 +96,8 @@ pub struct Watcher {
     permits: Arc<Semaphore>,
     /// Held from reading events until they are delivered.
     permit: Option<OwnedSemaphorePermit>,
+    /// Set while the watcher sleeps until its key changes.
+    key_wait: Option<KeyWait>,
 }
 
 impl Watcher {
@@ -122,6 +124,7 @@ impl Watcher {
             permits: Arc::new(Semaphore::new(1)),
             revisions: Vec::new(),
             permit: None,
+            key_wait: None,
         }
     }
 
@@ -135,7 +138,7 @@ impl Watcher {
         self.permit = None;
     }
 
-    /// The progress of this watcher.
+    /// The progress of this watcher. Subscribe before the first call of [`Watcher::next`].
     pub fn delivered(&self) -> watch::Receiver<i64> {
         self.delivered.subscribe()
     }
@@ -155,12 +158,22 @@ impl Watcher {
     /// The history cannot be read.
     pub async fn next(&mut self) -> io::Result<WatchUpdate> {
         loop {
+            if let Some(key_wait) = &mut self.key_wait {
+                self.next = (&mut key_wait.woken).await.unwrap_or(self.next);
+                self.key_wait = None;
+            }
             let delivered = self.next - 1;
             self.delivered.send_if_modified(|known| std::mem::replace(known, delivered) != delivered);
             self.permit = None;
             let newest = *self.newest.borrow_and_update();
             if delivered >= newest {
-                if let Some(progress) = self.wait(delivered, newest).await {
+                // Changes of other keys matter only if somebody follows the progress.
+                if self.filter.range_end.is_empty() && !self.filter.progress && self.delivered.is_closed() {
+                    self.key_wait = KeyWait::register(&self.hub, &self.filter.key, self.next);
+                }
+                if self.key_wait.is_none()
+                    && let Some(progress) = self.wait(delivered, newest).await
+                {
                     return Ok(progress);
                 }
                 continue;

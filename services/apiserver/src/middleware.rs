@@ -79,6 +79,7 @@ pub(crate) struct Arrival {
 /// What serves a request after the middleware.
 pub(crate) enum Route<'a> {
     Router(Router),
+    Objects(grpc::ObjectsService),
     /// A gRPC method that has its message already. `infos` says what that asks for.
     Typed {
         infos: Result<Vec<RequestInfo>>,
@@ -248,6 +249,7 @@ async fn contained(
         request.extensions_mut().insert(state.clone());
         match route {
             Route::Router(router) => router.oneshot(request).await.unwrap_or_else(|never| match never {}),
+            Route::Objects(service) => grpc::object_calls::serve(&service, request).await,
             Route::Typed { call, .. } => call(request).await,
         }
     };

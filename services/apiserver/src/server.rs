@@ -465,12 +465,18 @@ where
             .headers()
             .get(header::CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        let is_object_call = is_grpc && request.uri().path().starts_with(grpc::object_calls::PATH_PREFIX);
         if let Some(ConnectInfo { address, peer, certificate }) = &self.info {
-            // Only gRPC services authorize by the certificate's subject. HTTP routes use the `RequestContext`.
-            let (peer, certificate) = if is_grpc { (peer.clone(), certificate.clone()) } else { (None, None) };
+            // Only the other gRPC services authorize by the certificate's subject. The rest use the `RequestContext`.
+            let (peer, certificate) =
+                if is_grpc && !is_object_call { (peer.clone(), certificate.clone()) } else { (None, None) };
             request.extensions_mut().insert(ConnectInfo { address: *address, peer, certificate });
         }
-        let route = Route::Router(if is_grpc { self.grpc.clone() } else { self.rest.clone() });
+        let route = if is_object_call {
+            Route::Objects(grpc::ObjectsService { api: self.api.clone(), is_audited: self.middleware.audit.is_some() })
+        } else {
+            Route::Router(if is_grpc { self.grpc.clone() } else { self.rest.clone() })
+        };
         let (api, connected, permit) = (self.api.clone(), self.context.clone(), self.permit.clone());
         let middleware = self.middleware.clone();
         let arrival = middleware::Arrival { is_grpc, is_seated: self.caller.is_some() };

@@ -8,6 +8,7 @@ mod images;
 mod network;
 mod node;
 mod node_history;
+pub(crate) mod object_calls;
 mod objects;
 mod payload;
 pub(crate) mod request;
@@ -43,12 +44,10 @@ const OPEN_REQUEST_BYTES_MAX: usize = 64 << 10;
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// Adds these services, health and reflection to `routes`. Each request has its user as an `Arc<RequestContext>` extension.
+/// `Objects` is served by [`object_calls`] instead.
 pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
     let (health, health_service) = tonic_health::server::health_reporter();
     let health_service = health_service.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
-    let objects = ObjectsServer::new(ObjectsService { api: api.clone(), is_audited })
-        .max_decoding_message_size(BODY_BYTES_MAX)
-        .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let images =
         ImagesServer::new(images::ImagesService { api: api.clone() }).max_decoding_message_size(BODY_BYTES_MAX);
     let volumes = VolumesServer::new(volumes::VolumesService(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
@@ -72,7 +71,6 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
     health.set_serving::<ImagesServer<images::ImagesService>>().await;
     health.set_serving::<NetworkServer<network::NetworkService>>().await;
     let routes = routes
-        .add_service(objects)
         .add_service(node)
         .add_service(node_history)
         .add_service(images)

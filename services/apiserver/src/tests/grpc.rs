@@ -139,3 +139,15 @@ async fn watches_end_as_unavailable_when_the_server_stops() {
     // Clients resume after UNAVAILABLE, but not after a stream that ends without an error.
     assert_eq!(ended.unwrap_err().code(), Code::Unavailable);
 }
+
+#[tokio::test]
+async fn idle_watch_keeps_no_encode_buffer() {
+    let cluster = cluster().await;
+    make(&mut client(&cluster), "web").await;
+    let sets = vec![wire::WatchSet { target: pods(""), ..Default::default() }];
+    let sent = axum::body::Body::from(super::wire::framed(&wire::WatchRequest { sets }));
+    let request = super::wire::grpc("watch", "forestay.api.v1.Objects/Watch").body(sent).unwrap();
+    let response = cluster.server.answer_as(RequestContext::apiserver(), request).await;
+    let mut frames = response.into_body().into_data_stream();
+    assert!(frames.next().await.unwrap().unwrap().is_unique());
+}

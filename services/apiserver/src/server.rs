@@ -2,6 +2,7 @@
 //! streams of a connection is limited.
 
 mod anonymous;
+mod date;
 
 use std::{
     convert::Infallible,
@@ -327,6 +328,7 @@ impl Server {
             .http2()
             .timer(TokioTimer::new())
             .keep_alive_interval(Some(if is_local { LOCAL_PING_INTERVAL } else { PING_INTERVAL }))
+            .auto_date_header(false)
             .max_concurrent_streams(STREAMS_MAX)
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(4 << 20);
@@ -495,10 +497,14 @@ where
             if let Ok(user) = &authenticated {
                 permit.release_for(user);
             }
-            let response = middleware::serve(&api, &middleware, request, authenticated, arrival, route).await;
+            let is_http2 = request.version() == http::Version::HTTP_2;
+            let mut response = middleware::serve(&api, &middleware, request, authenticated, arrival, route).await;
             Ok(if is_grpc {
                 response.map(|body| Body::new(grpc_until_shutdown(body, api.shutdown.clone())))
             } else {
+                if is_http2 {
+                    date::add(response.headers_mut(), api.clock.now());
+                }
                 response
             })
         })
@@ -515,6 +521,20 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+
+    #[tokio::test]
+    async fn only_rest_responses_have_a_date() {
+        let server = Server::new(Options::default(), Arc::new(MemoryStore::new()));
+        let stream = TokioIo::new(server.connect_as(RequestContext::apiserver()).await);
+        let (mut requests, connection) =
+            hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+        tokio::spawn(connection);
+        for (media_type, has_date) in [("application/json", true), ("application/grpc", false)] {
+            let request = Request::get("http://apiserver/version").header(header::CONTENT_TYPE, media_type);
+            let response = requests.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap();
+            assert_eq!(response.headers().contains_key(header::DATE), has_date);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_without_a_request_is_closed() {

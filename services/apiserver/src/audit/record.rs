@@ -167,7 +167,9 @@ impl Record {
 
     /// Records the answer: at once, or when a long-running request has ended.
     pub async fn answered(mut self, mut response: Response<Body>, is_long_running: bool) -> Response<Body> {
-        if let Ok(id) = HeaderValue::from_str(&self.id) {
+        if let Ok(mut id) = HeaderValue::from_str(&self.id) {
+            // Keeps a value that never repeats out of the HPACK tables.
+            id.set_sensitive(true);
             response.headers_mut().insert(AUDIT_ID, id);
         }
         let code = response.status();

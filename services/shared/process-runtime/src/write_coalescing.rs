@@ -5,6 +5,7 @@
 //! then everything is written at once. This is only correct for HTTP/2, whose connections flush whenever they are polled.
 
 use std::{
+    cell::RefCell,
     io::{self, IoSlice},
     pin::Pin,
     task::{Context, Poll, ready},
@@ -15,10 +16,26 @@ use tonic::transport::server::Connected;
 
 /// Buffer limit; larger writes are not copied.
 const WAITING_BYTES_MAX: usize = 16 << 10;
-/// The limit for [`CoalescedWrites::if_http2`]. An API server keeps a buffer for each of thousands of connections.
+/// The limit for [`CoalescedWrites::if_http2`]. An API server may write to thousands of connections at once.
 const SMALL_WAITING_BYTES_MAX: usize = 4 << 10;
 /// The HTTP/2 connection preface (RFC 9113, section 3.4).
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// Unused buffers that a thread keeps.
+const SPARE_BUFFERS_MAX: usize = 32;
+
+thread_local! {
+    /// Empty buffers. A connection holds one only while it has unwritten bytes.
+    static SPARE_BUFFERS: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
+}
+
+fn recycle(mut buffer: Vec<u8>) {
+    buffer.clear();
+    SPARE_BUFFERS.with_borrow_mut(|spare| {
+        if buffer.capacity() > 0 && spare.len() < SPARE_BUFFERS_MAX {
+            spare.push(buffer);
+        }
+    });
+}
 
 /// A connection that combines small writes.
 pub struct CoalescedWrites<T> {
@@ -50,7 +67,7 @@ impl<T: AsyncWrite + Unpin> CoalescedWrites<T> {
                 more => self.written += more,
             }
         }
-        self.waiting.clear();
+        recycle(std::mem::take(&mut self.waiting));
         (self.written, self.is_deferred) = (0, false);
         Poll::Ready(Ok(()))
     }
@@ -69,6 +86,10 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescedWrites<T> {
         let this = self.get_mut();
         let len: usize = parts.iter().map(|part| part.len()).sum();
         if this.waiting.len() + len <= this.bytes_max.unwrap_or(0) {
+            if this.waiting.capacity() == 0 {
+                this.waiting = SPARE_BUFFERS.with_borrow_mut(Vec::pop).unwrap_or_default();
+            }
+            this.waiting.reserve(len);
             parts.iter().for_each(|part| this.waiting.extend_from_slice(part));
             return Poll::Ready(Ok(len));
         }
@@ -156,6 +177,7 @@ mod tests {
             connection.write_all(b"two").await.unwrap();
             connection.flush().await.unwrap();
             assert_eq!(connection.io.0[turn..], [b"one two".to_vec()]);
+            assert_eq!(connection.waiting.capacity(), 0, "an idle connection keeps a buffer");
         }
     }
 

@@ -5,6 +5,7 @@ mod cause;
 
 use std::{
     collections::{HashMap, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
@@ -112,13 +113,13 @@ impl Recorder {
 }
 
 /// Events with the same object, part of it, type, reason and message are one series.
-type Series = [String; 5];
+type Series = Arc<[String; 5]>;
 
 struct Writer {
     client: Client,
     source: EventSource,
-    /// Boxed, because constant eviction grows the table to four slots per entry.
-    series: HashMap<Series, Box<Event>>,
+    /// The stored event of each series; see [`compact`].
+    series: HashMap<Series, Box<[u8]>>,
     order: VecDeque<Series>,
     /// Token buckets by object uid and type of event: remaining tokens, and when they were counted.
     budgets: HashMap<(String, String), (f64, Instant)>,
@@ -151,7 +152,7 @@ impl Writer {
     async fn write_batch(&mut self, waiting: Vec<(Series, Event)>) -> Vec<(Series, Event)> {
         let (mut batch, mut rest): (Vec<(Series, Event)>, _) = (Vec::new(), Vec::new());
         for (series, event) in waiting {
-            if batch.iter().any(|([object, ..], _)| *object == series[0]) {
+            if batch.iter().any(|(other, _)| other[0] == series[0]) {
                 rest.push((series, event));
             } else {
                 batch.push((series, event));
@@ -180,10 +181,9 @@ impl Writer {
 
     /// Counts a repetition of a stored event, or creates the event.
     async fn write(&self, series: &Series, event: &Event) -> Result<Event, Error> {
-        if let Some(mut repeated) = self.series.get(series).map(Box::as_ref).cloned() {
+        if let Some(mut repeated) = self.series.get(series).and_then(|stored| Event::decode_partial(stored).ok()) {
             repeated.count += 1;
             repeated.last_timestamp = event.last_timestamp;
-            repeated.meta_mut().resource_version.clear();
             match self.client.update(&repeated).await {
                 Err(error) if error.is_not_found() => {}
                 result => return result,
@@ -206,7 +206,7 @@ impl Writer {
         if let Some(cause) = cause {
             cause.annotate(&mut event);
         }
-        (series, event)
+        (Arc::new(series), event)
     }
 
     fn event(&self, record: EventRecord, now: Time) -> Event {
@@ -236,7 +236,7 @@ impl Writer {
     }
 
     fn remember(&mut self, series: Series, event: Event) {
-        if self.series.insert(series.clone(), Box::new(event)).is_none() {
+        if self.series.insert(series.clone(), compact(event)).is_none() {
             self.order.push_back(series);
         }
         if self.order.len() > SERIES_MAX
@@ -264,5 +264,28 @@ impl Writer {
             *budget -= 1.0;
         }
         is_within_limit
+    }
+}
+
+/// Encodes what an unconditional update needs. Most events never repeat, and a decoded one takes several times the memory.
+fn compact(mut event: Event) -> Box<[u8]> {
+    event.meta_mut().resource_version.clear();
+    event.meta_mut().managed_fields.clear();
+    event.encode_partial().into_boxed_slice()
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::k8s::meta::v1::ManagedFieldsEntry;
+
+    use super::*;
+
+    #[test]
+    fn remembered_event_has_no_version_or_managed_fields() {
+        let event = Event { count: 2, metadata: Some(ObjectMeta::default()), ..Event::default() };
+        let mut stored = event.clone();
+        stored.meta_mut().resource_version = "7".into();
+        stored.meta_mut().managed_fields.push(ManagedFieldsEntry::default());
+        assert_eq!(Event::decode_partial(&compact(stored)).unwrap(), event);
     }
 }

@@ -22,7 +22,9 @@ use objects::{
 use prost::Message;
 use proto::{
     Kind,
-    k8s::core::v1::{NodeSelector, NodeSelectorTerm, Pod, PodCondition, PodSpec, PreferredSchedulingTerm, Toleration},
+    k8s::core::v1::{
+        Affinity, NodeSelector, NodeSelectorTerm, Pod, PodCondition, PodSpec, PreferredSchedulingTerm, Toleration,
+    },
 };
 
 use crate::{
@@ -110,15 +112,20 @@ impl Hash for PodTemplate {
 
 impl PodTemplate {
     pub fn of(pod: &Pod) -> Self {
+        Self::with_affinity(pod, objects::pod::spec(pod).affinity.as_ref())
+    }
+
+    /// The template that the pod would have with this affinity.
+    pub(crate) fn with_affinity(pod: &Pod, affinity: Option<&Affinity>) -> Self {
         let (spec, meta) = (objects::pod::spec(pod), pod.meta());
         let namespace: Arc<str> = meta.namespace.as_str().into();
-        let node_affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.clone());
+        let node_affinity = affinity.and_then(|affinity| affinity.node_affinity.clone());
         let node_affinity = node_affinity.unwrap_or_default();
         let containers = spec.init_containers.iter().chain(&spec.containers);
         let PodRequests { amounts, non_zero } = resources::pod_requests(pod);
         let mut template = Self {
             hash: 0,
-            affinity: PodAffinity::of(spec.affinity.as_ref(), &namespace, &meta.labels),
+            affinity: PodAffinity::of(affinity, &namespace, &meta.labels),
             namespace,
             labels: meta.labels.clone(),
             priority: spec.priority.unwrap_or_default(),
@@ -140,11 +147,11 @@ impl PodTemplate {
             spread: Spread::of(&spec.topology_spread_constraints, &meta.labels),
             images: containers.map(|container| tagged(&container.image)).collect(),
         };
-        template.hash = template.hash_of(spec);
+        template.hash = template.hash_of(spec, affinity);
         template
     }
 
-    /// Whether [`Self::of`] would return this template. Neither the pod nor the template may have affinities or spread constraints.
+    /// Whether this is the pod's template. Affinities and spread constraints are not compared.
     pub(crate) fn describes(&self, pod: &Pod) -> bool {
         let Self {
             hash: _,
@@ -190,11 +197,11 @@ impl PodTemplate {
             && has_requests()
     }
 
-    fn hash_of(&self, spec: &PodSpec) -> u64 {
+    fn hash_of(&self, spec: &PodSpec, affinity: Option<&Affinity>) -> u64 {
         let mut hasher = DefaultHasher::new();
         (&self.namespace, &self.labels, self.priority, &self.requests, &self.replicated_by).hash(&mut hasher);
         (&self.host_ports, &self.disks, &self.node_selector, &self.images, self.may_preempt).hash(&mut hasher);
-        spec.affinity.iter().for_each(|affinity| affinity.encode_to_vec().hash(&mut hasher));
+        affinity.iter().for_each(|affinity| affinity.encode_to_vec().hash(&mut hasher));
         spec.tolerations.iter().for_each(|toleration| toleration.encode_to_vec().hash(&mut hasher));
         let constraints = &spec.topology_spread_constraints;
         constraints.iter().for_each(|constraint| constraint.encode_to_vec().hash(&mut hasher));

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use proto::k8s::core::v1::Pod;
+use proto::k8s::core::v1::{Affinity, Pod};
 
 use crate::requirements::{PodInfo, PodRequirements, PodTemplate};
 
@@ -27,11 +27,13 @@ impl Templates {
     /// The shared template of a pod.
     pub fn of(&mut self, pod: &Pod) -> Arc<PodTemplate> {
         let spec = objects::pod::spec(pod);
-        let is_plain = spec.affinity.is_none() && spec.topology_spread_constraints.is_empty();
+        // Each pod of a DaemonSet names its node. No rule reads that after the binding, so these pods can share a template.
+        let affinity = spec.affinity.as_ref().filter(|it| spec.node_name.is_empty() || !only_names_nodes(it));
+        let is_plain = affinity.is_none() && spec.topology_spread_constraints.is_empty();
         if is_plain && let Some(recent) = self.recent.iter().find(|recent| recent.describes(pod)) {
             return recent.clone();
         }
-        let template = self.shared(&Arc::new(PodTemplate::of(pod)));
+        let template = self.shared(&Arc::new(PodTemplate::with_affinity(pod, affinity)));
         if is_plain {
             self.recent.truncate(RECENT_MAX - 1);
             self.recent.push_front(template.clone());
@@ -66,10 +68,39 @@ impl Templates {
     }
 }
 
+/// Whether the affinity selects nodes by name, and does not concern other pods.
+fn only_names_nodes(affinity: &Affinity) -> bool {
+    let required = affinity.node_affinity.iter().flat_map(|it| &it.required_during_scheduling_ignored_during_execution);
+    affinity.pod_affinity.is_none()
+        && affinity.pod_anti_affinity.is_none()
+        && required.flat_map(|it| &it.node_selector_terms).any(|term| !term.match_fields.is_empty())
+}
+
 #[cfg(test)]
 mod tests {
+    use proto::k8s::core::v1::{NodeSelectorRequirement, NodeSelectorTerm};
+
     use super::*;
     use crate::testing::{pod, spread, term};
+
+    #[test]
+    fn bound_daemon_pods_share_a_template() {
+        let daemon = |node: &str| {
+            pod(node).spec(|spec| {
+                let (key, operator) = (objects::node::NAME_FIELD.to_owned(), "In".to_owned());
+                let match_fields = vec![NodeSelectorRequirement { key, operator, values: vec![node.to_owned()] }];
+                let affinity = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
+                let required = affinity.required_during_scheduling_ignored_during_execution.get_or_insert_default();
+                required.node_selector_terms.push(NodeSelectorTerm { match_fields, ..NodeSelectorTerm::default() });
+            })
+        };
+        let bound = |node: &str| daemon(node).spec(|spec| spec.node_name = node.to_owned());
+        let mut templates = Templates::default();
+        assert!(Arc::ptr_eq(&templates.of(&bound("a").build()), &templates.of(&bound("b").build())));
+        for unshared in [daemon("a").build(), bound("a").apart(term("zone", "app=web")).build()] {
+            assert_eq!(*templates.of(&unshared), PodTemplate::of(&unshared));
+        }
+    }
 
     #[test]
     fn template_is_reused_only_for_an_equal_pod() {

@@ -40,6 +40,8 @@ pub struct Prepared {
     pub counts: Arc<FilterCounts>,
     pub score_counts: Arc<ScoreCounts>,
     pub refusals: Refusals,
+    /// By position: whether the node is known to pass the rules on labels and taints. Changes of these start a new epoch.
+    pub eligible: Vec<bool>,
     pub verdicts: PreparedVerdicts,
     /// What evictions would do for them.
     pub candidates: Candidates,
@@ -61,6 +63,7 @@ impl Prepared {
             counts: Arc::new(FilterCounts::of(cache, pod)),
             score_counts: Arc::new(ScoreCounts::of(cache, pod)),
             refusals: Refusals::default(),
+            eligible: Vec::new(),
             verdicts: PreparedVerdicts::default(),
             candidates: Candidates::default(),
             has_devices: cache.devices.has_class_for(pod),

@@ -7,7 +7,7 @@ use api_client::events::EventCause;
 use crate::{
     cache::{ClusterCache, NodeInfo},
     cycle_state::CycleState,
-    filter::{self, CodedReason, Outcome, Reason, Refusals},
+    filter::{self, CodedReason, Outcome, Reason},
     prepared::Prepared,
     requirements::PodRequirements,
     score::{self, NodeScore},
@@ -120,12 +120,13 @@ fn decide(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample, prepa
         named.iter().for_each(|node| search.examine(node, None));
         search.reasons.extend(std::iter::repeat_n(Reason::NotNamed, nodes.len() - named.len()));
     } else {
+        prepared.eligible.resize(nodes.len(), false);
         for at in (sample.start..nodes.len()).chain(0..sample.start.min(nodes.len())) {
             examined += 1;
             if prepared.refusals.is_refused(at) {
                 continue;
             }
-            search.examine(&nodes[at], Some(&mut prepared.refusals));
+            search.examine(&nodes[at], Some(&mut *prepared));
             if search.feasible.len() >= feasible_max || search.fault.is_some() {
                 break;
             }
@@ -165,11 +166,15 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// Holds the pod against a node. What all pods like it are refused for goes to `refusals`.
-    fn examine(&mut self, node: &'a NodeInfo, refusals: Option<&mut Refusals>) {
+    /// Holds the pod against a node. Results that apply to all pods like it go to `prepared`.
+    fn examine(&mut self, node: &'a NodeInfo, prepared: Option<&mut Prepared>) {
         let before = self.reasons.len();
-        let outcome = filter::check(self.state, node, &mut self.reasons);
+        let is_eligible = prepared.as_ref().is_some_and(|prepared| prepared.eligible[node.at]);
+        let outcome = filter::check(self.state, node, is_eligible, &mut self.reasons);
         if outcome == Outcome::Fits && filter::fits_with_nominated(self.cache, self.state, node, &mut self.reasons) {
+            if let Some(prepared) = prepared {
+                prepared.eligible[node.at] = true;
+            }
             self.feasible.push(node);
             // Reasons are only needed if no node fits.
             self.reasons.clear();
@@ -181,7 +186,7 @@ impl<'a> Search<'a> {
         }
         let (is_resolvable, nodes) = (found.iter().all(Reason::is_resolvable), self.cache.nodes().len());
         let is_for_all = outcome == Outcome::RefusesTemplate;
-        if is_for_all && refusals.is_some_and(|refusals| refusals.note(node.at, nodes, found, is_resolvable)) {
+        if is_for_all && prepared.is_some_and(|it| it.refusals.note(node.at, nodes, found, is_resolvable)) {
             self.reasons.truncate(before);
         } else if is_resolvable {
             self.resolvable.push(node.at);

@@ -211,6 +211,8 @@ fn always(_: &CycleState) -> bool {
 
 /// Number of rules at the beginning that look at one node and the pod's template alone.
 const LOCAL_RULES: usize = 5;
+/// Number of rules at the beginning that depend only on the template and the node's name, labels, taints and cordon.
+const STATIC_RULES: usize = 3;
 
 /// In this order. The reasons are those of the first filter that the node does not pass.
 const FILTERS: [Rule; 12] = [
@@ -268,9 +270,16 @@ pub enum Outcome {
 }
 
 /// Holds the pod against a node. Adds the reasons if it does not fit.
-pub fn check<'a>(state: &CycleState<'a>, node: &'a NodeInfo, reasons: &mut Vec<Reason<'a>>) -> Outcome {
+///
+/// `is_eligible` skips the rules on labels and taints, for a node that is known to pass them.
+pub fn check<'a>(
+    state: &CycleState<'a>,
+    node: &'a NodeInfo,
+    is_eligible: bool,
+    reasons: &mut Vec<Reason<'a>>,
+) -> Outcome {
     let before = reasons.len();
-    for at in state.rules.iter() {
+    for at in state.rules.iter().filter(|at| !is_eligible || *at >= STATIC_RULES) {
         (FILTERS[at].check)(state, node, reasons);
         if reasons.len() > before {
             return if at < LOCAL_RULES { Outcome::RefusesTemplate } else { Outcome::Refuses };
@@ -281,7 +290,7 @@ pub fn check<'a>(state: &CycleState<'a>, node: &'a NodeInfo, reasons: &mut Vec<R
 
 /// Whether `node` fits the pod. Adds the reasons if it does not.
 pub fn fits<'a>(state: &CycleState<'a>, node: &'a NodeInfo, reasons: &mut Vec<Reason<'a>>) -> bool {
-    check(state, node, reasons) == Outcome::Fits
+    check(state, node, false, reasons) == Outcome::Fits
 }
 
 /// Why `node` does not fit the pod, by all filters; empty if it does.

@@ -193,3 +193,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn eligible_node_is_remembered_until_its_properties_change() {
+    let eligible = || node("a").zone("1");
+    for changed in [node("a").zone("2"), eligible().cordoned(), eligible().taint("k", "", "NoSchedule")] {
+        let mut cache = crate::testing::cache([eligible()]);
+        let pod = cache.share_template(pod("p").node_selector(ZONE, "1").requirements());
+        assert!(matches!(schedule(&cache, &pod, NodeSample::default()), Decision::Bind { .. }));
+        let prepared = cache.prepare(&pod);
+        assert_eq!(prepared.eligible, [true]);
+        cache.keep(&pod, prepared);
+        cache.observe_node(&changed.build());
+        assert!(matches!(schedule(&cache, &pod, NodeSample::default()), Decision::Unschedulable(_)));
+    }
+}

@@ -28,6 +28,7 @@ mod loadbalancer;
 mod namespace;
 mod node;
 mod ownership;
+mod packed;
 mod podcidr;
 mod podgc;
 #[cfg(test)]

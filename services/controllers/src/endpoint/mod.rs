@@ -17,10 +17,11 @@ use jiff::Timestamp;
 use objects::{label, selector::Labels};
 use parking_lot::Mutex;
 use proto::{
-    Kind,
+    Kind, Resource as _,
     k8s::{
         core::v1::{Endpoints, Node, Pod, Service},
         discovery::v1::EndpointSlice,
+        meta::v1::ObjectMeta,
     },
 };
 
@@ -31,6 +32,7 @@ use self::{
 };
 use crate::{
     node::BY_NODE,
+    packed::Packed,
     selection::{Feed, Interest, subscribers},
 };
 
@@ -92,7 +94,9 @@ impl Controller for EndpointsOfServices {
         self.pods
             .watch(index_slices(watches))
             .map_changes::<Service>(is_same_service, |_, service| vec![Key::of(service)])
-            .each::<Endpoints>()
+            .map_entries::<Packed<Endpoints>>(Endpoints::GROUP, Endpoints::PLURAL, |_, endpoints| {
+                vec![Key::new(&endpoints.metadata.namespace, &endpoints.metadata.name)]
+            })
             .aggregate::<Node, Zones>()
             .index::<Pod>(BY_NODE, |pod| {
                 Some(objects::pod::spec(pod).node_name.clone()).filter(|node| !node.is_empty()).into_iter().collect()
@@ -114,7 +118,9 @@ impl Controller for EndpointsOfServices {
                     services.iter().map(|service| Key::of(service.as_ref())).collect()
                 },
             )
-            .map::<EndpointSlice>(|_, slice| service_of(slice).into_iter().collect())
+            .map_entries::<Packed<EndpointSlice>>(EndpointSlice::GROUP, EndpointSlice::PLURAL, |_, slice| {
+                service_of(&slice.metadata).into_iter().collect()
+            })
     }
 
     fn observe(&self, caches: &Reflector, key: &Key, _: Timestamp) -> Option<Snapshot> {
@@ -125,7 +131,7 @@ impl Controller for EndpointsOfServices {
         Some(Snapshot {
             pods,
             topology,
-            endpoints: caches.cache().get(&key.namespace, &key.name),
+            endpoints: Packed::<Endpoints>::cache(caches).get(&key.namespace, &key.name),
             slices: slices_of(caches, key),
             service,
         })
@@ -148,17 +154,19 @@ fn is_same_service(before: &Service, after: &Service) -> bool {
 
 /// Maintains the index that [`slices_of`] needs.
 pub fn index_slices(watches: Watches) -> Watches {
-    watches.index::<EndpointSlice>(BY_SERVICE, |slice| service_of(slice).iter().map(Key::to_string).collect())
+    watches.index_meta(EndpointSlice::GROUP, EndpointSlice::PLURAL, BY_SERVICE, |slice| {
+        service_of(slice).iter().map(Key::to_string).collect()
+    })
 }
 
 /// The slices that are labeled with the name of a Service.
-pub fn slices_of(caches: &Reflector, service: &Key) -> Vec<Arc<EndpointSlice>> {
-    caches.cache().by_index(BY_SERVICE, &service.to_string())
+pub fn slices_of(caches: &Reflector, service: &Key) -> Vec<Arc<Packed<EndpointSlice>>> {
+    Packed::<EndpointSlice>::cache(caches).by_meta_index(BY_SERVICE, &service.to_string())
 }
 
-fn service_of(slice: &EndpointSlice) -> Option<Key> {
-    let service = slice.meta().labels.get(label::SERVICE_NAME)?;
-    Some(Key::new(&slice.meta().namespace, service))
+fn service_of(slice: &ObjectMeta) -> Option<Key> {
+    let service = slice.labels.get(label::SERVICE_NAME)?;
+    Some(Key::new(&slice.namespace, service))
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use super::{
     hints::Topology,
     slices,
 };
+use crate::packed::Packed;
 
 /// Addresses in an Endpoints object; further ones are only in slices.
 const ADDRESSES_MAX: usize = 1000;
@@ -31,33 +32,35 @@ pub struct Snapshot {
     /// The pods it selects.
     pub pods: Vec<Arc<Member>>,
     pub topology: Topology,
-    pub endpoints: Option<Arc<Endpoints>>,
+    pub endpoints: Option<Arc<Packed<Endpoints>>>,
     /// All slices of the service, whoever wrote them.
-    pub slices: Vec<Arc<EndpointSlice>>,
+    pub slices: Vec<Arc<Packed<EndpointSlice>>>,
 }
 
 /// Steps from what is to what is wanted; empty once they agree.
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
-    let Some(service) = &snapshot.service else { return orphaned(snapshot) };
+    let present = snapshot.endpoints.as_deref().map(Packed::unpack);
+    let slices: Vec<_> = snapshot.slices.iter().map(|slice| slice.unpack()).collect();
+    let Some(service) = &snapshot.service else { return orphaned(present.as_ref(), &slices) };
     if objects::meta::is_deleting(service.meta()) || spec_of(service).r#type == "ExternalName" {
         return Vec::new();
     }
     if spec_of(service).selector.is_empty() {
-        return slices::mirror(service, snapshot.endpoints.as_deref(), &snapshot.slices);
+        return slices::mirror(service, present.as_deref(), &slices);
     }
     let backends = backends(service, &snapshot.pods);
-    let mut actions: Vec<Action> = endpoints(service, &backends, snapshot.endpoints.as_ref()).into_iter().collect();
-    actions.extend(slices::of_pods(service, &backends, &snapshot.topology, &snapshot.slices));
+    let mut actions: Vec<Action> = endpoints(service, &backends, present.as_ref()).into_iter().collect();
+    actions.extend(slices::of_pods(service, &backends, &snapshot.topology, &slices));
     actions
 }
 
 /// The service is gone, and so must be what was made for it.
-fn orphaned(snapshot: &Snapshot) -> Vec<Action> {
+fn orphaned(endpoints: Option<&Arc<Endpoints>>, slices: &[Arc<EndpointSlice>]) -> Vec<Action> {
     let is_ours = |endpoints: &&Arc<Endpoints>| {
         endpoints.meta().labels.get(label::ENDPOINTS_MANAGED_BY).is_some_and(|by| by == OURS)
     };
-    let endpoints = snapshot.endpoints.iter().filter(is_ours).map(|endpoints| Action::delete(endpoints.as_ref()));
-    let slices = snapshot.slices.iter().filter(|slice| slices::is_ours(slice));
+    let endpoints = endpoints.into_iter().filter(is_ours).map(|endpoints| Action::delete(endpoints.as_ref()));
+    let slices = slices.iter().filter(|slice| slices::is_ours(slice));
     endpoints.chain(slices.map(|slice| Action::delete(slice.as_ref()))).collect()
 }
 

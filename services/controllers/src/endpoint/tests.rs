@@ -31,6 +31,10 @@ fn member(number: usize) -> Pod {
     ready(running(pod(&format!("p{number}"), &[("app", "web")]), "n1", &ip), 5)
 }
 
+fn pack<K: proto::Resource>(object: Arc<K>) -> Arc<Packed<K>> {
+    Arc::new(Packed::new(Arc::unwrap_or_clone(object)))
+}
+
 fn snapshot(fake_objects: &FakeObjects) -> Snapshot {
     let service: Option<Arc<Service>> = fake_objects.get("web");
     let member = |pod: &Arc<Pod>| Member::of(service.as_ref()?, pod.meta().name.as_str().into(), pod).map(Arc::new);
@@ -42,8 +46,8 @@ fn snapshot(fake_objects: &FakeObjects) -> Snapshot {
     Snapshot {
         topology: zones.topology(service.as_deref(), pods.iter().map(|pod| &*pod.node)),
         pods,
-        endpoints: fake_objects.get("web"),
-        slices: fake_objects.list(),
+        endpoints: fake_objects.get::<Endpoints>("web").map(pack),
+        slices: fake_objects.list::<EndpointSlice>().into_iter().map(pack).collect(),
         service,
     }
 }
@@ -176,7 +180,7 @@ fn what_was_made_goes_with_the_service_and_what_was_not_stays() {
         "#]],
     );
     gone.slices.clear();
-    gone.endpoints = Some(Arc::new(named("web")));
+    gone.endpoints = Some(Arc::new(Packed::new(named("web"))));
     check(plan(&gone), expect![""]);
 }
 

@@ -15,7 +15,7 @@ use objects::{
     meta::{controlled_by, controller_of, is_deleting},
 };
 use proto::{
-    Kind,
+    Kind, Resource as _,
     k8s::{
         core::v1::{Node, Service},
         discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice},
@@ -29,6 +29,7 @@ use super::{
     node::Candidate,
     status::{Outcome, families},
 };
+use crate::packed::Packed;
 
 const MANAGER: &str = "gateway.forestay.dev";
 /// An index with one value, which lists the Services of Gateways.
@@ -53,17 +54,17 @@ impl Controller for GatewayEndpoints {
     fn watches(&self, watches: Watches) -> Watches {
         watches
             .aggregate::<Node, GatewayNodes>()
-            .index::<EndpointSlice>(BY_OWNER, |slice| {
-                let meta = slice.meta();
+            .index_meta(EndpointSlice::GROUP, EndpointSlice::PLURAL, BY_OWNER, |meta| {
                 let is_managed = meta.labels.get(label::ENDPOINT_SLICE_MANAGED_BY).is_some_and(|it| it == MANAGER);
                 let owner = controller_of(meta).filter(|_| is_managed);
                 owner.iter().map(|owner| format!("{}/{}", meta.namespace, owner.uid)).collect()
             })
             .index::<Service>(GATEWAYS, |service| uid(service).map(|_| String::new()).into_iter().collect())
             .map::<Service>(|_, service| uid(service).map(|_| Key::of(service)).into_iter().collect())
-            .map::<EndpointSlice>(|_, slice| {
-                let service = uid(slice).and(slice.meta().labels.get(label::SERVICE_NAME));
-                service.map(|name| Key::new(&slice.meta().namespace, name)).into_iter().collect()
+            .map_entries::<Packed<EndpointSlice>>(EndpointSlice::GROUP, EndpointSlice::PLURAL, |_, slice| {
+                let meta = &slice.metadata;
+                let service = meta.labels.get(GATEWAY_LABEL).and(meta.labels.get(label::SERVICE_NAME));
+                service.map(|name| Key::new(&meta.namespace, name)).into_iter().collect()
             })
             .map_changes::<Node>(is_same_node, |caches, _| {
                 caches.cache::<Service>().by_index(GATEWAYS, "").iter().map(|service| Key::of(&**service)).collect()
@@ -73,7 +74,8 @@ impl Controller for GatewayEndpoints {
     fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
         let service = caches.cache::<Service>().get(&key.namespace, &key.name).filter(|it| !is_deleting(it.meta()))?;
         let owner = format!("{}/{}", key.namespace, service.meta().uid);
-        let slices = caches.cache::<EndpointSlice>().by_index(BY_OWNER, &owner);
+        let slices = Packed::<EndpointSlice>::cache(caches).by_meta_index(BY_OWNER, &owner);
+        let slices = slices.iter().map(|slice| slice.unpack()).collect();
         let (all, names) = (caches.cache::<Node>(), gateway_nodes(caches));
         let nodes = names.iter().filter_map(|name| all.get("", name)).map(|node| Candidate::of(&node)).collect();
         Some(Snapshot { service, slices, nodes, now })

@@ -48,6 +48,7 @@ use crate::{
     address_set::AddressSet,
     customresource::Definition,
     endpoint::{index_slices, slices_of},
+    packed::Packed,
 };
 
 /// MetalLB is detected by this CRD, which tenants cannot create.
@@ -187,11 +188,16 @@ impl LoadBalancers {
                 let is_requested = |port: &String| caches.cache::<Service>().count_by_index(BY_TAG, port) > 0;
                 mark_pod(host_ports(pod).filter(is_requested).collect())
             })
-            .map_changes::<EndpointSlice>(is_same_slice, move |caches, slice| {
-                let name = slice.meta().labels.get(label::SERVICE_NAME);
-                let service = name.and_then(|name| caches.cache::<Service>().get(&slice.meta().namespace, name));
-                mark_slice(service.iter().filter(|it| is_local(it)).map(|it| contention::name_tag(it)).collect())
-            })
+            .map_entry_changes::<Packed<EndpointSlice>>(
+                EndpointSlice::GROUP,
+                EndpointSlice::PLURAL,
+                is_same_slice,
+                move |caches, slice| {
+                    let name = slice.metadata.labels.get(label::SERVICE_NAME);
+                    let service = name.and_then(|name| caches.cache::<Service>().get(&slice.metadata.namespace, name));
+                    mark_slice(service.iter().filter(|it| is_local(it)).map(|it| contention::name_tag(it)).collect())
+                },
+            )
     }
 
     fn observe_services(&self, caches: &Reflector, services: Vec<Arc<Service>>, now: Timestamp) -> Option<Snapshot> {
@@ -279,8 +285,8 @@ fn changed_ports(before: &Node, after: &Node) -> Option<Vec<String>> {
     (old == new && rank(before) == rank(after) && has_same_provider).then_some(ports)
 }
 
-fn is_same_slice(before: &EndpointSlice, after: &EndpointSlice) -> bool {
-    before.meta().labels == after.meta().labels && ready_nodes(before) == ready_nodes(after)
+fn is_same_slice(before: &Packed<EndpointSlice>, after: &Packed<EndpointSlice>) -> bool {
+    before.metadata.labels == after.metadata.labels && ready_nodes(before) == ready_nodes(after)
 }
 
 fn is_local(service: &Service) -> bool {
@@ -288,12 +294,13 @@ fn is_local(service: &Service) -> bool {
 }
 
 fn endpoint_nodes(caches: &Reflector, service: &Service) -> BTreeSet<String> {
-    slices_of(caches, &Key::of(service)).iter().flat_map(|slice| ready_nodes(slice)).cloned().collect()
+    slices_of(caches, &Key::of(service)).iter().flat_map(|slice| ready_nodes(slice)).collect()
 }
 
-fn ready_nodes(slice: &EndpointSlice) -> BTreeSet<&String> {
+fn ready_nodes(slice: &Packed<EndpointSlice>) -> BTreeSet<String> {
+    let slice = slice.unpack();
     let ready = slice.endpoints.iter().filter(|endpoint| endpoint.conditions.unwrap_or_default().ready != Some(false));
-    ready.filter_map(|endpoint| endpoint.node_name.as_ref()).collect()
+    ready.filter_map(|endpoint| endpoint.node_name.clone()).collect()
 }
 
 /// The ports that a pod holds on its node's external addresses.

@@ -225,26 +225,36 @@ impl Watches {
     /// As [`Watches::map_changes`], for a resource watched as metadata.
     #[must_use]
     pub fn map_metadata_changes(
-        mut self,
+        self,
         group: &str,
         plural: &str,
         is_same: impl Fn(&Partial, &Partial) -> bool + Send + Sync + 'static,
         keys: impl Fn(&Reflector, &Partial) -> Vec<Key> + Send + Sync + 'static,
     ) -> Self {
-        let listener = enqueue(self.queue.clone(), is_same, keys);
-        self.builder = self.builder.watch_metadata(group, plural).on_metadata(group, plural, listener);
-        self
+        self.map_entry_changes::<Partial>(group, plural, is_same, keys)
     }
 
     /// As [`Watches::map`], for a resource watched as entries of type `E`; see [`Builder::watch_entries`].
     #[must_use]
     pub fn map_entries<E: Entry>(
-        mut self,
+        self,
         group: &str,
         plural: &str,
         keys: impl Fn(&Reflector, &E) -> Vec<Key> + Send + Sync + 'static,
     ) -> Self {
-        let listener = enqueue(self.queue.clone(), |_, _| false, keys);
+        self.map_entry_changes::<E>(group, plural, |_, _| false, keys)
+    }
+
+    /// As [`Watches::map_changes`], for a resource watched as entries of type `E`.
+    #[must_use]
+    pub fn map_entry_changes<E: Entry>(
+        mut self,
+        group: &str,
+        plural: &str,
+        is_same: impl Fn(&E, &E) -> bool + Send + Sync + 'static,
+        keys: impl Fn(&Reflector, &E) -> Vec<Key> + Send + Sync + 'static,
+    ) -> Self {
+        let listener = enqueue(self.queue.clone(), is_same, keys);
         let builder = self.builder.watch_entries::<E>(group, plural, Selection::default());
         self.builder = builder.on_entries::<E>(group, plural, listener);
         self

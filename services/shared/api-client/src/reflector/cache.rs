@@ -144,6 +144,11 @@ impl<E: Entry> Cache<E> {
         self.select(Scope::Index { index: Self::index(index), value, limit: usize::MAX }, None)
     }
 
+    /// As [`Cache::by_index`], for an index of [`crate::Builder::index_meta`].
+    pub fn by_meta_index(&self, index: &str, value: &str) -> Vec<Arc<E>> {
+        self.select(Scope::Index { index: IndexName::Metadata(index), value, limit: usize::MAX }, None)
+    }
+
     /// As [`Cache::by_index`], without decoding the objects.
     pub fn handles_by_index(&self, index: &str, value: &str) -> Vec<Handle<E>> {
         let objects = self.untyped.find(Scope::Index { index: Self::index(index), value, limit: usize::MAX }, None);

@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use super::{
     Entry,
     entry::{AnyEntry, INFORMER},
-    outline,
+    offered, outline,
     shrink::shrink,
 };
 use crate::{Partial, panics};
@@ -104,11 +104,15 @@ impl Cached {
         Arc::new(Self { name, type_meta, encoded, form: Mutex::new(Form::Unchecked) })
     }
 
-    /// Decodes a new pod, unless another reflector has done so.
+    /// Decodes a new pod, unless another reflector or the API server in this process has done so.
     pub(super) fn check(self: &Arc<Self>, decoded: &Decoded) -> Result<(), DecodeError> {
         let mut form = self.form.lock();
         if matches!(*form, Form::Unchecked) {
-            *form = Form::Decoded { entry: self.try_decode()?, was_read: false };
+            let entry: Arc<dyn AnyEntry> = match self.pod_bytes().and_then(offered::take) {
+                Some(pod) => pod,
+                None => self.try_decode()?,
+            };
+            *form = Form::Decoded { entry, was_read: false };
             decoded.note(self);
         }
         Ok(())

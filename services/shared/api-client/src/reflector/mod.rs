@@ -13,6 +13,7 @@ mod changes;
 mod continuity;
 mod entry;
 mod indexer;
+mod offered;
 mod outline;
 mod shared;
 mod shrink;
@@ -41,6 +42,7 @@ pub use cache::{Cache, Handle};
 pub use cached::ObjectName;
 pub use changes::{Change, Changes};
 pub use entry::Entry;
+pub use offered::offer_pod;
 
 use cache::{Caches, Indexers, ResourceId};
 use changes::Subscribers;

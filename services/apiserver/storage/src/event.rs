@@ -78,6 +78,11 @@ impl Event {
         self.previous_object.get_or_init(|| self.decode(self.previous_value.as_ref()?)).as_ref()
     }
 
+    /// The bytes of [`Event::previous_object`] without a resourceVersion. Unlike that function, it keeps no copy.
+    pub fn previous_raw(&self) -> Option<&[u8]> {
+        Some(envelope::parts(self.previous_value.as_ref()?).ok()?.2)
+    }
+
     pub fn is_creation(&self) -> bool {
         self.creates
     }
@@ -104,12 +109,12 @@ impl Event {
 
     /// Labels after the change.
     pub fn labels(&self) -> &BTreeMap<String, String> {
-        self.labels.get_or_init(|| labels_of(self.object()))
+        self.labels.get_or_init(|| labels_of(self.object().map(|object| &*object.raw)))
     }
 
     /// Labels before the change.
     pub fn previous_labels(&self) -> &BTreeMap<String, String> {
-        self.previous_labels.get_or_init(|| labels_of(self.previous_object()))
+        self.previous_labels.get_or_init(|| labels_of(self.previous_raw()))
     }
 
     /// The object after the change, in memory of its own; `None` for a deletion, or if it is unreadable.
@@ -192,6 +197,31 @@ impl Revision {
     }
 }
 
-fn labels_of(object: Option<&Arc<StoredObject>>) -> BTreeMap<String, String> {
-    object.and_then(|stored| envelope::metadata(&stored.raw).ok()).map(|meta| meta.labels).unwrap_or_default()
+fn labels_of(raw: Option<&[u8]>) -> BTreeMap<String, String> {
+    raw.and_then(|raw| envelope::metadata(raw).ok()).map(|meta| meta.labels).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn previous_labels_and_bytes_keep_no_copy_of_the_object() {
+        let pods = proto::codec::schema().resource("", "pods").unwrap();
+        let lookup: ResourceLookup = Arc::new(move |_: &str, plural: &str| (plural == "pods").then_some(pods));
+        let mut pod = Pod::default();
+        pod.meta_mut().labels.insert("app".into(), "web".into());
+        let raw = pod.encode_vec();
+        let pair = mvccpb::KeyValue {
+            key: keys::object(pods, "default", "web").into(),
+            value: envelope::wrap("v1", "Pod", &raw).into(),
+            mod_revision: 2,
+            ..Default::default()
+        };
+        let update = mvccpb::Event { kv: Some(pair.clone()), prev_kv: Some(pair), ..Default::default() };
+        let event = Event::read(update, &lookup).unwrap();
+        assert_eq!(event.previous_raw(), Some(raw.as_slice()));
+        assert_eq!(*event.previous_labels(), pod.meta().labels);
+        assert!(event.previous_object.get().is_none());
+    }
 }

@@ -115,8 +115,7 @@ impl Selector {
             found.into()
         } else {
             let matches = event.object().is_some_and(|new| self.filter.matches(|| event.labels(), &new.raw));
-            let matched =
-                event.previous_object().is_some_and(|old| self.filter.matches(|| event.previous_labels(), &old.raw));
+            let matched = event.previous_raw().is_some_and(|old| self.filter.matches(|| event.previous_labels(), old));
             (matches, matched)
         };
         let (kind, object) = match (matches, matched) {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use ipnet::IpNet;
 use netlink_packet_route::{
     address::AddressAttribute,
@@ -204,8 +204,8 @@ pub async fn route_conflicts(range: ClusterRange) -> anyhow::Result<Vec<RouteCon
 pub struct AddressChanges(Pin<Box<dyn Stream<Item = ()> + Send>>);
 
 impl AddressChanges {
-    /// Where route netlink is not available.
-    /// Where there is no route netlink.
+    /// # Errors
+    /// Returns an error if route netlink is not available.
     pub fn open() -> anyhow::Result<Self> {
         let groups = [MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr];
         let (connection, _, news) =
@@ -215,11 +215,12 @@ impl AddressChanges {
         Ok(Self(Box::pin(news.map(drop))))
     }
 
-    /// Waits for the next change. Cancel safe.
+    /// Waits for a change. All queued changes count as one. Cancel safe.
     pub async fn changed(&mut self) {
         if self.0.next().await.is_none() {
             std::future::pending().await
         }
+        while self.0.next().now_or_never().flatten().is_some() {}
     }
 }
 
@@ -235,4 +236,20 @@ fn destination(route: &RouteMessage) -> Option<IpNet> {
         _ => None,
     });
     IpNet::new(address?, route.header.destination_prefix_length).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queued_address_changes_count_as_one() {
+        let (sender, receiver) = futures::channel::mpsc::unbounded();
+        let mut changes = AddressChanges(Box::pin(receiver));
+        for queued in [3, 1] {
+            (0..queued).for_each(|_| sender.unbounded_send(()).unwrap());
+            assert!(changes.changed().now_or_never().is_some());
+            assert!(changes.changed().now_or_never().is_none());
+        }
+    }
 }

@@ -37,6 +37,7 @@ fn main() -> Result<()> {
         .extern_path(".forestay.api.v1.Object", "crate::Object");
     tonic_prost_build::configure()
         .build_transport(true)
+        .codec_path("crate::grpc_codec::SmallBuffers")
         .compile_fds_with_config(without_docs(compiler.file_descriptor_set()), config)?;
     Ok(())
 }

@@ -13,6 +13,7 @@ pub mod codec;
 pub mod conversions;
 pub mod duration;
 pub mod envelope;
+mod grpc_codec;
 mod object;
 pub mod quantity;
 pub mod time;

@@ -8,7 +8,10 @@ use objects::annotation::LAST_APPLIED;
 use proto::forestay::api::v1::{Change, HelmOperation, ListChangesRequest, change::Operation};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use similar::{ChangeTag, TextDiff};
+use similar::{
+    ChangeTag,
+    algorithms::{Capture, Compact, Replace, myers},
+};
 
 use crate::object_ref::ObjectRef;
 
@@ -207,10 +210,15 @@ fn yaml(json: &str, mask: Option<&str>) -> String {
 }
 
 fn diff(before: &str, after: &str) -> Vec<String> {
-    let (diff, mut lines) = (TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(before, after), Vec::new());
-    for group in diff.grouped_ops(CONTEXT) {
+    let [before, after] = [before, after].map(|text| text.split_inclusive('\n').collect::<Vec<&str>>());
+    // `TextDiff` selects its algorithm at run time, which would add all of them to the binary.
+    let mut edits = Compact::new(Replace::new(Capture::new()), &before, &after);
+    let deadline = Some(std::time::Instant::now() + DIFF_TIMEOUT);
+    let Ok(()) = myers::diff_deadline(&mut edits, &before, 0..before.len(), &after, 0..after.len(), deadline);
+    let mut lines = Vec::new();
+    for group in similar::group_diff_ops(edits.into_inner().into_inner().into_ops(), CONTEXT) {
         lines.extend((!lines.is_empty()).then(|| "  ...".to_owned()));
-        for line in group.iter().flat_map(|operation| diff.iter_changes(operation)) {
+        for line in group.iter().flat_map(|operation| operation.iter_changes(&before, &after)) {
             let sign = match line.tag() {
                 ChangeTag::Equal => ' ',
                 ChangeTag::Delete => '-',

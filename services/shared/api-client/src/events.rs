@@ -2,11 +2,11 @@
 //! object has a rate limit.
 
 mod cause;
+mod rate_limit;
 
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
-    time::Duration,
 };
 
 use futures::future::join_all;
@@ -24,6 +24,7 @@ use tokio::{sync::mpsc, time::Instant};
 use tracing::debug;
 
 pub use self::cause::{EventCause, ProbeFailure, ProbeType};
+use self::rate_limit::RateLimit;
 use crate::{Client, Error};
 
 pub const NORMAL: &str = "Normal";
@@ -35,9 +36,6 @@ const WAITING_MAX: usize = 4096;
 const BATCH_MAX: usize = 16;
 /// Number of event series whose repetitions are counted.
 const SERIES_MAX: usize = 4096;
-/// Rate limit per object and type of event: this many events at once, then one per refill time.
-const BURST: f64 = 25.0;
-const REFILL: Duration = Duration::from_secs(300);
 
 /// An event to record.
 #[derive(Clone, Debug, PartialEq)]
@@ -87,8 +85,7 @@ impl Recorder {
             source,
             series: HashMap::new(),
             order: VecDeque::new(),
-            budgets: HashMap::new(),
-            budgets_kept: 0,
+            limit: RateLimit::default(),
             named_at: 0,
         };
         tasks.spawn("event recorder", writer.run(receiver, shutdown));
@@ -121,10 +118,7 @@ struct Writer {
     /// The stored event of each series; see [`compact`].
     series: HashMap<Series, Box<[u8]>>,
     order: VecDeque<Series>,
-    /// Token buckets by object uid and type of event: remaining tokens, and when they were counted.
-    budgets: HashMap<(String, String), (f64, Instant)>,
-    /// Their number after old ones were last removed.
-    budgets_kept: usize,
+    limit: RateLimit,
     /// The time in the newest event's name, in nanoseconds.
     named_at: i128,
 }
@@ -140,7 +134,8 @@ impl Writer {
             if queued.is_empty() {
                 return;
             }
-            queued.retain(|(record, ..)| self.is_within_limit(record));
+            let now = Instant::now();
+            queued.retain(|(record, ..)| self.limit.try_acquire(&record.regarding.uid, &record.r#type, now));
             let mut waiting: Vec<(Series, Event)> = queued.into_iter().map(|queued| self.prepare(queued)).collect();
             while !waiting.is_empty() && !shutdown.is_triggered() {
                 waiting = self.write_batch(waiting).await;
@@ -244,26 +239,6 @@ impl Writer {
         {
             self.series.remove(&oldest);
         }
-    }
-
-    /// The rate limit: takes a token of the object's bucket, if there is one.
-    fn is_within_limit(&mut self, record: &EventRecord) -> bool {
-        let now = Instant::now();
-        // Only when they have doubled: in a large rollout all are recent, and each event would look at all.
-        if self.budgets.len() > SERIES_MAX.max(2 * self.budgets_kept) {
-            self.budgets.retain(|_, (_, at)| now.duration_since(*at) < REFILL);
-            self.budgets_kept = self.budgets.len();
-        }
-        let (budget, at) =
-            self.budgets.entry((record.regarding.uid.clone(), record.r#type.clone())).or_insert((BURST, now));
-        let earned = now.duration_since(*at).as_secs_f64() / REFILL.as_secs_f64();
-        *budget = (*budget + earned).min(BURST);
-        *at = now;
-        let is_within_limit = *budget >= 1.0;
-        if is_within_limit {
-            *budget -= 1.0;
-        }
-        is_within_limit
     }
 }
 

@@ -25,7 +25,48 @@ pub(super) enum IndexName<'a> {
     Metadata(&'a str),
 }
 
-type Index = HashMap<String, BTreeSet<InIndex>>;
+type Index = HashMap<Box<str>, Members>;
+
+/// The objects with one value in an index. Most values, such as uids, have one object, which needs no allocation.
+#[allow(clippy::box_collection, reason = "the box makes every entry of the index smaller")]
+enum Members {
+    One(InIndex),
+    Many(Box<BTreeSet<InIndex>>),
+}
+
+impl Members {
+    fn len(&self) -> usize {
+        match self {
+            Self::One(_) => 1,
+            Self::Many(objects) => objects.len(),
+        }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &InIndex> {
+        let (one, many) = match self {
+            Self::One(object) => (Some(object), None),
+            Self::Many(objects) => (None, Some(objects.iter())),
+        };
+        one.into_iter().chain(many.into_iter().flatten())
+    }
+
+    /// Adds an object, or replaces its previous version.
+    fn replace(&mut self, object: InIndex) {
+        match self {
+            Self::One(only) if *only == object => *only = object,
+            Self::One(only) => *self = Self::Many(Box::new(BTreeSet::from([Keyed(only.0.clone()), object]))),
+            Self::Many(objects) => drop(objects.replace(object)),
+        }
+    }
+
+    /// Returns whether that was the last object. The caller must then drop the entry.
+    fn remove(&mut self, object: &InIndex) -> bool {
+        match self {
+            Self::One(only) => *only == *object,
+            Self::Many(objects) => objects.remove(object) && objects.is_empty(),
+        }
+    }
+}
 
 /// The values of a changed object in one index.
 pub(super) struct IndexChange {
@@ -82,14 +123,14 @@ impl Indexer {
 
     /// All objects with `value` in an index.
     pub(super) fn by_index(&self, index: IndexName<'_>, value: &str) -> impl Iterator<Item = &Arc<Cached>> {
-        self.indexed(index, value).into_iter().flatten().map(|object| &object.0)
+        self.indexed(index, value).into_iter().flat_map(Members::iter).map(|object| &object.0)
     }
 
     pub(super) fn count_by_index(&self, index: IndexName<'_>, value: &str) -> usize {
-        self.indexed(index, value).map_or(0, BTreeSet::len)
+        self.indexed(index, value).map_or(0, Members::len)
     }
 
-    fn indexed(&self, index: IndexName<'_>, value: &str) -> Option<&BTreeSet<InIndex>> {
+    fn indexed(&self, index: IndexName<'_>, value: &str) -> Option<&Members> {
         self.indices.iter().find(|(name, _)| *name == index)?.1.get(value)
     }
 
@@ -122,16 +163,51 @@ impl Indexer {
         for IndexChange { at, removed, current } in changes {
             let index = &mut self.indices[at].1;
             for value in removed {
-                if let Some(objects) = index.get_mut(&value) {
-                    objects.remove(&Keyed(object.clone()));
-                    if objects.is_empty() {
-                        index.remove(&value);
-                    }
+                if index.get_mut(value.as_str()).is_some_and(|members| members.remove(&Keyed(object.clone()))) {
+                    index.remove(value.as_str());
                 }
             }
             for value in current {
-                index.entry(value).or_default().replace(Keyed(object.clone()));
+                if let Some(members) = index.get_mut(value.as_str()) {
+                    members.replace(Keyed(object.clone()));
+                } else {
+                    index.insert(value.into_boxed_str(), Members::One(Keyed(object.clone())));
+                }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const APP: IndexName<'static> = IndexName::Whole("app");
+
+    fn insert(indexer: &mut Indexer, name: &str) -> Arc<Cached> {
+        let object = Cached::of_pod(ObjectName::new("shop", name), Arc::default(), &[]);
+        indexer.insert(&object, vec![IndexChange { at: 0, removed: Vec::new(), current: vec!["web".into()] }]);
+        object
+    }
+
+    #[test]
+    fn index_has_the_newest_versions_in_order_and_no_set_for_one_object() {
+        for names in [&["a"][..], &["c", "b", "a"][..]] {
+            let (mut indexer, mut newest) = (Indexer::new([APP].into_iter()), Vec::new());
+            for name in names {
+                insert(&mut indexer, name);
+                newest.insert(0, insert(&mut indexer, name));
+            }
+            assert_eq!(matches!(indexer.indexed(APP, "web"), Some(Members::One(_))), names.len() == 1);
+            assert!(indexer.by_index(APP, "web").map(Arc::as_ptr).eq(newest.iter().map(Arc::as_ptr)));
+            while let Some(object) = newest.pop() {
+                indexer.remove(
+                    &object.name,
+                    vec![IndexChange { at: 0, removed: vec!["web".into()], current: Vec::new() }],
+                );
+                assert_eq!(indexer.count_by_index(APP, "web"), newest.len());
+            }
+            assert!(indexer.indexed(APP, "web").is_none());
         }
     }
 }

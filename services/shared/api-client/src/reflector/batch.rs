@@ -7,10 +7,10 @@ use super::{
     ObjectName, Reflector,
     aggregate::AggregateUpdate,
     cache::{Caches, Indexers},
-    cached::{Cached, Version},
+    cached::{Cached, DECODED_AT_ONCE_MAX, Version},
     entry::INFORMER,
     indexer::IndexChange,
-    watch_set::{DECODED_AT_ONCE_MAX, IndexBy, Update, WatchedSet},
+    watch_set::{IndexBy, Update, WatchedSet},
 };
 use crate::panics;
 

@@ -33,12 +33,14 @@ const UNREAD: Duration = Duration::from_secs(3);
 const SWEEP_MIN: usize = 32;
 /// With this many waiting for a sweep, a read leaves its object at rest. A scheduler that starts reads all pods.
 const NOTED_MAX: usize = 8192;
+/// Of the objects that a watch has delivered, only about this many of the newest stay decoded.
+pub(super) const DECODED_AT_ONCE_MAX: usize = 1024;
 /// Objects that are put to rest at once: about a millisecond of work.
 const BATCH: usize = 128;
 
 type Labels = BTreeMap<String, String>;
 /// Pods of one template share their labels.
-pub(super) type KnownLabels = HashSet<Arc<Labels>>;
+type KnownLabels = HashSet<Arc<Labels>>;
 
 /// The name of a cached object. Clones share the text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -87,7 +89,7 @@ enum Form {
 
 /// Why an object stays decoded.
 #[derive(PartialEq)]
-pub(super) enum InUse {
+enum InUse {
     Read,
     Held,
 }
@@ -113,7 +115,8 @@ impl Cached {
                 None => self.try_decode()?,
             };
             *form = Form::Decoded { entry, was_read: false };
-            decoded.note(self);
+            drop(form);
+            decoded.note_received(self);
         }
         Ok(())
     }
@@ -195,7 +198,7 @@ impl Cached {
     }
 
     /// Drops the decoded form of a pod or of metadata, unless a reader has it or had it since the last call.
-    pub(super) fn rest(&self, known_labels: &mut KnownLabels) -> Option<InUse> {
+    fn rest(&self, known_labels: &mut KnownLabels) -> Option<InUse> {
         let mut form = self.form.lock();
         let Form::Decoded { entry, was_read } = &mut *form else { return None };
         if self.pod_bytes().is_none() && !is_partial(&**entry) {
@@ -216,6 +219,13 @@ impl Cached {
         });
         *form = Form::Resting(labels);
         None
+    }
+
+    /// As [`Cached::rest`], even after a recent read.
+    fn rest_unless_held(&self, known_labels: &mut KnownLabels) {
+        if self.rest(known_labels) == Some(InUse::Read) {
+            self.rest(known_labels);
+        }
     }
 }
 
@@ -285,10 +295,36 @@ pub(super) struct Decoded {
     /// A reader may hold these indefinitely, so they cause no sweep.
     held: Mutex<Vec<Weak<Cached>>>,
     is_worth_a_sweep: Notify,
+    /// Locked before the form of any object.
+    received: Mutex<Received>,
+}
+
+/// The newest objects from the watch.
+#[derive(Default)]
+struct Received {
+    /// Oldest first.
+    objects: Vec<Weak<Cached>>,
+    /// The labels of those that were put to rest since the last sweep.
+    known_labels: KnownLabels,
 }
 
 impl Decoded {
-    pub(super) fn note(&self, object: &Arc<Cached>) {
+    /// Notes an object from the watch, and puts the oldest to rest if there are too many. Replaced versions do not count.
+    pub(super) fn note_received(&self, object: &Arc<Cached>) {
+        self.note(object);
+        let mut received = self.received.lock();
+        let Received { objects, known_labels } = &mut *received;
+        objects.push(Arc::downgrade(object));
+        if objects.len() >= DECODED_AT_ONCE_MAX + BATCH {
+            objects.retain(|object| object.strong_count() > 0);
+            let surplus = objects.len().saturating_sub(DECODED_AT_ONCE_MAX);
+            for oldest in objects.drain(..surplus).filter_map(|object| object.upgrade()) {
+                oldest.rest_unless_held(known_labels);
+            }
+        }
+    }
+
+    fn note(&self, object: &Arc<Cached>) {
         let mut noted = self.noted.lock();
         noted.push(Arc::downgrade(object));
         if noted.len() == SWEEP_MIN {
@@ -301,8 +337,9 @@ impl Decoded {
         loop {
             self.is_worth_a_sweep.notified().await;
             tokio::time::sleep(UNREAD).await;
+            let mut known_labels = std::mem::take(&mut self.received.lock().known_labels);
             // Taken in batches, so that `drop` finds the others if this future is dropped.
-            let (mut left, mut known_labels) = (self.begin_sweep(), KnownLabels::new());
+            let mut left = self.begin_sweep();
             while left > 0 {
                 let start = left.saturating_sub(BATCH);
                 let batch: Vec<_> = self.held.lock().drain(start..left).collect();
@@ -311,6 +348,8 @@ impl Decoded {
                 tokio::task::yield_now().await;
             }
             self.held.lock().shrink_to_fit();
+            // A weak reference keeps the allocation of a replaced version.
+            self.received.lock().objects.retain(|object| object.strong_count() > 0);
         }
     }
 
@@ -338,9 +377,7 @@ impl Drop for Decoded {
     fn drop(&mut self) {
         let mut known_labels = KnownLabels::new();
         for object in self.noted.get_mut().iter().chain(self.held.get_mut().iter()).filter_map(Weak::upgrade) {
-            if object.rest(&mut known_labels) == Some(InUse::Read) {
-                object.rest(&mut known_labels);
-            }
+            object.rest_unless_held(&mut known_labels);
         }
     }
 }
@@ -399,6 +436,21 @@ mod tests {
         let pods: Vec<_> = (0..NOTED_MAX + 2).map(|_| cached(&Decoded::default())).collect();
         pods.iter().for_each(|pod| drop(pod.read(&decoded)));
         assert_eq!(pods.iter().filter(|pod| resting_labels(pod).is_some()).count(), 2);
+    }
+
+    #[test]
+    fn only_the_newest_received_pods_and_held_ones_stay_decoded() {
+        let decoded = Decoded::default();
+        let (held, read) = (cached(&decoded), cached(&decoded));
+        let _kept = held.read(&decoded);
+        drop(read.read(&decoded));
+        (0..2 * DECODED_AT_ONCE_MAX).for_each(|_| drop(cached(&decoded)));
+        assert!(resting_labels(&read).is_none(), "replaced versions do not count");
+        let pods: Vec<_> = (0..2 * DECODED_AT_ONCE_MAX).map(|_| cached(&decoded)).collect();
+        let (labels, oldest) = (resting_labels(&read).unwrap(), &pods[..DECODED_AT_ONCE_MAX - BATCH]);
+        assert!(oldest.iter().all(|pod| Arc::ptr_eq(&resting_labels(pod).unwrap(), &labels)));
+        assert!(pods[DECODED_AT_ONCE_MAX..].iter().all(|pod| resting_labels(pod).is_none()));
+        assert!(resting_labels(&held).is_none());
     }
 
     #[tokio::test(start_paused = true)]

@@ -18,8 +18,9 @@ use super::{
     CoverageChange, Progress, Reflector,
     batch::Batch,
     cache::ResourceId,
+    cached::DECODED_AT_ONCE_MAX,
     outline::Identity,
-    watch_set::{DECODED_AT_ONCE_MAX, Update, WatchedSet},
+    watch_set::{Update, WatchedSet},
 };
 use crate::{
     Backoff, Client, Error,
@@ -32,6 +33,8 @@ const RECONNECT_MIN: Duration = Duration::from_millis(50);
 const RECONNECT_MAX: Duration = Duration::from_secs(5);
 /// Messages that are applied together, if they have arrived already.
 const BATCH_MESSAGES_MAX: usize = 64;
+/// No message joins a batch of this size, so that its pods are still decoded when it is applied.
+const BATCH_UPDATES_MAX: usize = DECODED_AT_ONCE_MAX / 8;
 
 pub(super) struct Stream {
     pub(super) client: Client,
@@ -160,6 +163,9 @@ impl Stream {
                 listing = Listing::Applied;
             } else if matches!(listing, Listing::Applied) {
                 for _ in 1..BATCH_MESSAGES_MAX {
+                    if updates.len() >= BATCH_UPDATES_MAX {
+                        break;
+                    }
                     match stream.next().now_or_never() {
                         Some(Some(Ok(next))) if next.revision >= message.revision => message = next,
                         other => {

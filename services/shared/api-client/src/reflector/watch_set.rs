@@ -8,16 +8,13 @@ use super::{
     Entry, ObjectName, Reflector,
     aggregate::Feed,
     cache::{Caches, Indexers, ResourceId, Slot},
-    cached::{Cached, KnownLabels, TypeMeta, Version},
+    cached::{Cached, TypeMeta, Version},
     entry::{AnyEntry, INFORMER},
     indexer::{IndexName, Indexer},
     outline::{self, Identity},
     shared,
 };
 use crate::{Error, Partial, client::WatchSet, panics};
-
-/// Of a longer list, the other pods rest at once. Decoded together they would take ten times the memory.
-pub(super) const DECODED_AT_ONCE_MAX: usize = 1024;
 
 /// Called for a change, with the state before and the state after.
 pub(super) type Listener = Box<dyn Fn(&Reflector, Option<&Version>, Option<&Version>) + Send + Sync>;
@@ -110,7 +107,6 @@ pub(super) struct WatchedSet {
     /// Whether the cache has all objects up to the stream's revision. Otherwise they are listed when the watch is opened.
     pub(super) is_listed: bool,
     listed: Vec<Arc<Cached>>,
-    listed_labels: KnownLabels,
     // Those of the last object, which the next one usually shares.
     type_meta: Arc<TypeMeta>,
     namespace: Arc<str>,
@@ -122,20 +118,17 @@ impl WatchedSet {
         let at = indexers.add(Indexer::new(config.consumers.indices.iter().map(|(name, _)| *name)));
         config.consumers.aggregates.iter().for_each(|feed| (feed.create)(&mut indexers.aggregates));
         let slot = Slot { at, entry: config.entry.id };
-        let (listed, listed_labels, type_meta, namespace) = Default::default();
-        Self { config, slot, is_listed: false, listed, listed_labels, type_meta, namespace }
+        let (listed, type_meta, namespace) = Default::default();
+        Self { config, slot, is_listed: false, listed, type_meta, namespace }
     }
 
     /// Discards what has been listed so far.
     pub(super) fn begin_list(&mut self) {
-        (self.listed, self.listed_labels) = (Vec::new(), KnownLabels::new());
+        self.listed = Vec::new();
     }
 
     pub(super) fn list_item(&mut self, caches: &Caches, object: &Object) -> Result<(), Error> {
         let object = self.read(caches, object)?;
-        if self.listed.len() >= DECODED_AT_ONCE_MAX {
-            object.rest(&mut self.listed_labels);
-        }
         self.listed.push(object);
         Ok(())
     }
@@ -143,7 +136,7 @@ impl WatchedSet {
     /// The updates that replace the cache's content by the list: objects that the list lacks have been deleted.
     pub(super) fn finish_list(&mut self, caches: &Caches, set: usize) -> Vec<Update> {
         let listed = std::mem::take(&mut self.listed);
-        (self.is_listed, self.listed_labels) = (true, KnownLabels::new());
+        self.is_listed = true;
         let names: HashSet<&ObjectName> = listed.iter().map(|object| &object.name).collect();
         let indexers = caches.indexers.read_recursive();
         let deleted = indexers.kinds[self.slot.at].iter().filter(|object| !names.contains(&object.name));
@@ -191,7 +184,7 @@ impl WatchedSet {
         let decoded = decoded.map_err(|panic| Error::internal(panic.to_string()))??;
         let cached = Cached::new(self.name(caches, &identity), self.type_meta.clone(), decoded);
         if entry.is_partial() {
-            caches.decoded.note(&cached);
+            caches.decoded.note_received(&cached);
         }
         Ok(cached)
     }

@@ -6,7 +6,7 @@ use std::any::Any;
 
 use proto::{
     Kind,
-    k8s::core::v1::{Pod, PodSpec, PodStatus},
+    k8s::core::v1::{Node, Pod, PodSpec, PodStatus},
 };
 
 /// Drops `managedFields`, and shrinks the largest lists to their length.
@@ -18,6 +18,12 @@ pub(super) fn shrink<K: Kind>(object: &mut K) {
     if let Some(pod) = (object as &mut dyn Any).downcast_mut::<Pod>() {
         pod.spec.iter_mut().for_each(shrink_spec);
         pod.status.iter_mut().for_each(shrink_status);
+    }
+    if let Some(status) = (object as &mut dyn Any).downcast_mut::<Node>().and_then(|node| node.status.as_mut()) {
+        exact(&mut status.conditions);
+        exact(&mut status.addresses);
+        exact(&mut status.images);
+        status.images.iter_mut().for_each(|image| exact(&mut image.names));
     }
 }
 
@@ -65,6 +71,14 @@ mod tests {
     };
 
     use super::*;
+
+    #[test]
+    fn node_conditions_have_no_spare_capacity() {
+        let mut node = Node::default();
+        node.status.get_or_insert_default().conditions.push(Default::default());
+        shrink(&mut node);
+        assert_eq!(node.status.unwrap().conditions.capacity(), 1);
+    }
 
     #[test]
     fn a_pod_keeps_its_content_and_no_room_for_more() {

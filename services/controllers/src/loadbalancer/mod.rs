@@ -188,14 +188,16 @@ impl LoadBalancers {
                 let is_requested = |port: &String| caches.cache::<Service>().count_by_index(BY_TAG, port) > 0;
                 mark_pod(host_ports(pod).filter(is_requested).collect())
             })
-            .map_entry_changes::<Packed<EndpointSlice>>(
+            .on_entries::<Packed<EndpointSlice>>(
                 EndpointSlice::GROUP,
                 EndpointSlice::PLURAL,
-                is_same_slice,
-                move |caches, slice| {
-                    let name = slice.metadata.labels.get(label::SERVICE_NAME);
-                    let service = name.and_then(|name| caches.cache::<Service>().get(&slice.metadata.namespace, name));
-                    mark_slice(service.iter().filter(|it| is_local(it)).map(|it| contention::name_tag(it)).collect())
+                move |caches, old, new| {
+                    let tags: Vec<String> = old.into_iter().chain(new).filter_map(|it| local_tag(caches, it)).collect();
+                    // The comparison comes last because it decodes both slices.
+                    if tags.is_empty() || old.zip(new).is_some_and(|(old, new)| is_same_slice(old, new)) {
+                        return Vec::new();
+                    }
+                    mark_slice(tags)
                 },
             )
     }
@@ -287,6 +289,13 @@ fn changed_ports(before: &Node, after: &Node) -> Option<Vec<String>> {
 
 fn is_same_slice(before: &Packed<EndpointSlice>, after: &Packed<EndpointSlice>) -> bool {
     before.metadata.labels == after.metadata.labels && ready_nodes(before) == ready_nodes(after)
+}
+
+/// The tag of a slice's Service, if its addresses depend on where its endpoints are.
+fn local_tag(caches: &Reflector, slice: &Packed<EndpointSlice>) -> Option<String> {
+    let name = slice.metadata.labels.get(label::SERVICE_NAME)?;
+    let service = caches.cache::<Service>().get(&slice.metadata.namespace, name)?;
+    is_local(&service).then(|| contention::name_tag(&service))
 }
 
 fn is_local(service: &Service) -> bool {

@@ -245,9 +245,23 @@ impl Watches {
         self.map_entry_changes::<E>(group, plural, |_, _| false, keys)
     }
 
-    /// As [`Watches::map_changes`], for a resource watched as entries of type `E`.
+    /// As [`Watches::on`], for a resource watched as entries of type `E`.
     #[must_use]
-    pub fn map_entry_changes<E: Entry>(
+    pub fn on_entries<E: Entry>(
+        mut self,
+        group: &str,
+        plural: &str,
+        keys: impl Fn(&Reflector, Option<&E>, Option<&E>) -> Vec<Key> + Send + Sync + 'static,
+    ) -> Self {
+        let queue = self.queue();
+        let builder = self.builder.watch_entries::<E>(group, plural, Selection::default());
+        self.builder = builder.on_entries::<E>(group, plural, move |caches, before, after| {
+            add_all(&queue, keys(caches, before.map(|entry| &**entry), after.map(|entry| &**entry)));
+        });
+        self
+    }
+
+    fn map_entry_changes<E: Entry>(
         mut self,
         group: &str,
         plural: &str,

@@ -25,6 +25,11 @@ impl<K: Resource> Packed<K> {
         Arc::new(object)
     }
 
+    /// Compares everything except the metadata, without decoding. `object` must have no metadata.
+    pub fn has_body(&self, object: &K) -> bool {
+        object.encoded_len() == self.body.len() && *object.encode_vec() == *self.body
+    }
+
     pub fn cache(caches: &Reflector) -> Cache<Self> {
         caches.entries(K::GROUP, K::PLURAL).expect("all controllers watch this kind as `Packed`")
     }
@@ -60,5 +65,12 @@ mod tests {
         let packed = Packed::<EndpointSlice>::read(&Object::of(&slice)).unwrap();
         assert!(packed.body.len() < size_of_val(slice.endpoints.as_slice()) / 10);
         assert_eq!(*packed.unpack(), slice);
+    }
+
+    #[test]
+    fn bodies_of_equal_length_are_compared_by_content() {
+        let body = |family: &str| EndpointSlice { address_type: family.into(), ..EndpointSlice::default() };
+        let packed = Packed::new(EndpointSlice { address_type: "IPv4".into(), ..named("web") });
+        assert_eq!(["IPv4", "IPv6", ""].map(|family| packed.has_body(&body(family))), [true, false, false]);
     }
 }

@@ -24,10 +24,10 @@ pub struct Port {
 #[derive(Debug)]
 pub struct Member {
     name: Arc<str>,
-    uid: Box<str>,
-    ips: Box<[Box<str>]>,
-    hostname: Box<str>,
-    pub node: Box<str>,
+    /// The uid, hostname, node and comma-separated IP addresses, in one allocation.
+    text: Box<str>,
+    /// The lengths of the first three parts of `text`.
+    lengths: [u32; 3],
     /// The pod's number for each port of the Service.
     ports: Box<[Option<i32>]>,
     is_serving: bool,
@@ -42,36 +42,62 @@ impl Member {
             _ => Some(port.port),
         };
         let ports: Box<[Option<i32>]> = spec_of(service).ports.iter().map(number).collect();
-        let ips: Box<[Box<str>]> = ips(pod).into_iter().map(Box::from).collect();
+        let ips = ips(pod).join(",");
         if is_terminal(pod) || ips.is_empty() || !ports.is_empty() && ports.iter().all(Option::is_none) {
             return None;
         }
         let hostname = if spec(pod).subdomain == service.meta().name { spec(pod).hostname.as_str() } else { "" };
+        let (uid, node) = (pod.meta().uid.as_str(), spec(pod).node_name.as_str());
+        let length = |part: &str| u32::try_from(part.len()).expect("an object is smaller than 4 GiB");
         Some(Self {
             name,
-            uid: pod.meta().uid.as_str().into(),
-            ips,
-            hostname: hostname.into(),
-            node: spec(pod).node_name.as_str().into(),
+            text: [uid, hostname, node, ips.as_str()].concat().into(),
+            lengths: [uid, hostname, node].map(length),
             ports,
             is_serving: is_ready(pod),
             is_terminating: is_deleting(pod),
         })
     }
+
+    pub fn node(&self) -> &str {
+        let [_, _, node, _] = self.parts();
+        node
+    }
+
+    fn parts(&self) -> [&str; 4] {
+        let (uid, rest) = self.text.split_at(self.lengths[0] as usize);
+        let (hostname, rest) = rest.split_at(self.lengths[1] as usize);
+        let (node, ips) = rest.split_at(self.lengths[2] as usize);
+        [uid, hostname, node, ips]
+    }
 }
 
 /// A pod behind a Service.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Backend {
-    pub ip: String,
-    pub hostname: String,
-    pub node: String,
-    pub target: ObjectReference,
+pub struct Backend<'a> {
+    pub ip: &'a str,
+    pub hostname: &'a str,
+    pub node: &'a str,
+    namespace: &'a str,
+    name: &'a str,
+    uid: &'a str,
     /// May get new traffic.
     pub is_ready: bool,
     /// Serves, even if it is terminating.
     pub is_serving: bool,
     pub is_terminating: bool,
+}
+
+impl Backend<'_> {
+    pub fn target(&self) -> ObjectReference {
+        ObjectReference {
+            kind: Pod::KIND.into(),
+            namespace: self.namespace.to_owned(),
+            name: self.name.to_owned(),
+            uid: self.uid.to_owned(),
+            ..Default::default()
+        }
+    }
 }
 
 pub fn spec_of(service: &Service) -> &ServiceSpec {
@@ -92,10 +118,14 @@ pub fn wants(service: &Service, family: Family) -> bool {
 /// The backends of a service by the ports they offer, in order of their addresses.
 ///
 /// Pods may call different numbers by one name, so there may be several sets of ports.
-pub fn backends(service: &Service, members: &[Arc<Member>]) -> BTreeMap<(Family, Vec<Port>), Vec<Backend>> {
+pub fn backends<'a>(
+    service: &'a Service,
+    members: &'a [Arc<Member>],
+) -> BTreeMap<(Family, Vec<Port>), Vec<Backend<'a>>> {
     let mut by_numbers: BTreeMap<_, Vec<Backend>> = BTreeMap::new();
     for member in members {
-        for ip in &member.ips {
+        let [.., ips] = member.parts();
+        for ip in ips.split(',') {
             let Some(family) = ip.parse().ok().map(Family::of).filter(|family| wants(service, *family)) else {
                 continue;
             };
@@ -103,7 +133,7 @@ pub fn backends(service: &Service, members: &[Arc<Member>]) -> BTreeMap<(Family,
         }
     }
     for backends in by_numbers.values_mut() {
-        backends.sort_by(|one, other| (&one.ip, &one.target.uid).cmp(&(&other.ip, &other.target.uid)));
+        backends.sort_by_key(|backend| (backend.ip, backend.uid));
     }
     by_numbers.into_iter().map(|((family, numbers), backends)| ((family, ports(service, numbers)), backends)).collect()
 }
@@ -130,19 +160,16 @@ fn ports(service: &Service, numbers: &[Option<i32>]) -> Vec<Port> {
     spec_of(service).ports.iter().zip(numbers).filter_map(port).collect()
 }
 
-fn backend(service: &Service, member: &Member, ip: &str) -> Backend {
+fn backend<'a>(service: &'a Service, member: &'a Member, ip: &'a str) -> Backend<'a> {
     let Member { is_serving, is_terminating, .. } = *member;
+    let [uid, hostname, node, _] = member.parts();
     Backend {
-        ip: ip.to_owned(),
-        hostname: member.hostname.to_string(),
-        node: member.node.to_string(),
-        target: ObjectReference {
-            kind: Pod::KIND.into(),
-            namespace: service.meta().namespace.clone(),
-            name: member.name.to_string(),
-            uid: member.uid.to_string(),
-            ..Default::default()
-        },
+        ip,
+        hostname,
+        node,
+        namespace: &service.meta().namespace,
+        name: &member.name,
+        uid,
         is_ready: spec_of(service).publish_not_ready_addresses || (is_serving && !is_terminating),
         is_serving,
         is_terminating,

@@ -126,7 +126,7 @@ impl Controller for EndpointsOfServices {
     fn observe(&self, caches: &Reflector, key: &Key, _: Timestamp) -> Option<Snapshot> {
         let service = caches.cache::<Service>().get(&key.namespace, &key.name);
         let pods = self.members(caches, key, service.as_ref());
-        let nodes = pods.iter().map(|pod| &*pod.node);
+        let nodes = pods.iter().map(|pod| pod.node());
         let topology = caches.aggregate(|zones: &Zones| zones.topology(service.as_deref(), nodes));
         Some(Snapshot {
             pods,

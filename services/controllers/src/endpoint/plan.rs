@@ -39,17 +39,17 @@ pub struct Snapshot {
 
 /// Steps from what is to what is wanted; empty once they agree.
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
-    let present = snapshot.endpoints.as_deref().map(Packed::unpack);
+    let present = snapshot.endpoints.as_deref();
     let slices: Vec<_> = snapshot.slices.iter().map(|slice| slice.unpack()).collect();
-    let Some(service) = &snapshot.service else { return orphaned(present.as_ref(), &slices) };
+    let Some(service) = &snapshot.service else { return orphaned(present.map(Packed::unpack).as_ref(), &slices) };
     if objects::meta::is_deleting(service.meta()) || spec_of(service).r#type == "ExternalName" {
         return Vec::new();
     }
     if spec_of(service).selector.is_empty() {
-        return slices::mirror(service, present.as_deref(), &slices);
+        return slices::mirror(service, present.map(Packed::unpack).as_deref(), &slices);
     }
     let backends = backends(service, &snapshot.pods);
-    let mut actions: Vec<Action> = endpoints(service, &backends, present.as_ref()).into_iter().collect();
+    let mut actions: Vec<Action> = endpoints(service, &backends, present).into_iter().collect();
     actions.extend(slices::of_pods(service, &backends, &snapshot.topology, &slices));
     actions
 }
@@ -68,9 +68,9 @@ fn orphaned(endpoints: Option<&Arc<Endpoints>>, slices: &[Arc<EndpointSlice>]) -
 fn endpoints(
     service: &Service,
     backends: &BTreeMap<(Family, Vec<Port>), Vec<Backend>>,
-    present: Option<&Arc<Endpoints>>,
+    present: Option<&Packed<Endpoints>>,
 ) -> Option<Action> {
-    let mut wanted = Endpoints { metadata: present.and_then(|present| present.metadata.clone()), subsets: Vec::new() };
+    let mut wanted = Endpoints { metadata: None, subsets: Vec::new() };
     let primary = spec_of(service)
         .ip_families
         .first()
@@ -79,6 +79,8 @@ fn endpoints(
     let of_family = backends.iter().filter(|((family, _), _)| *family == primary);
     wanted.subsets =
         of_family.filter_map(|((_, ports), backends)| subset(service, ports, backends, &mut room)).collect();
+    let has_same_subsets = present.is_some_and(|present| present.has_body(&wanted));
+    wanted.metadata = present.map(|present| present.metadata.clone());
     let meta = wanted.meta_mut();
     meta.name.clone_from(&service.meta().name);
     meta.namespace.clone_from(&service.meta().namespace);
@@ -98,7 +100,9 @@ fn endpoints(
     let remark = format!("ready={ready} notReady={}", count(|subset| subset.not_ready_addresses.len()));
     match present {
         None => Some(Action::create(&wanted).remark(remark)),
-        Some(present) if **present != wanted => Some(Action::update(&wanted).remark(remark)),
+        Some(present) if !has_same_subsets || present.metadata != *wanted.meta() => {
+            Some(Action::update(&wanted).remark(remark))
+        }
         Some(_) => None,
     }
 }
@@ -111,10 +115,10 @@ fn subset(service: &Service, ports: &[Port], backends: &[Backend], room: &mut us
     for backend in shown.take(*room) {
         *room -= 1;
         let address = EndpointAddress {
-            ip: backend.ip.clone(),
-            hostname: backend.hostname.clone(),
-            node_name: (!backend.node.is_empty()).then(|| backend.node.clone()),
-            target_ref: Some(backend.target.clone()),
+            ip: backend.ip.to_owned(),
+            hostname: backend.hostname.to_owned(),
+            node_name: (!backend.node.is_empty()).then(|| backend.node.to_owned()),
+            target_ref: Some(backend.target()),
         };
         if backend.is_ready {
             subset.addresses.push(address);

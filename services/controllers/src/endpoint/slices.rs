@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    net::IpAddr,
+    net::Ipv6Addr,
     sync::Arc,
 };
 
@@ -127,20 +127,20 @@ fn is_managed_by(slice: &EndpointSlice, manager: &str) -> bool {
 
 /// Slices take an IPv6 address in one form only.
 fn canonical(ip: &str) -> String {
-    ip.parse::<IpAddr>().map_or_else(|_| ip.to_owned(), |address| address.to_string())
+    ip.parse::<Ipv6Addr>().map_or_else(|_| ip.to_owned(), |address| address.to_string())
 }
 
 fn endpoint(backend: &Backend) -> Endpoint {
     Endpoint {
-        addresses: vec![canonical(&backend.ip)],
+        addresses: vec![canonical(backend.ip)],
         conditions: Some(EndpointConditions {
             ready: Some(backend.is_ready),
             serving: Some(backend.is_serving),
             terminating: Some(backend.is_terminating),
         }),
-        hostname: (!backend.hostname.is_empty()).then(|| backend.hostname.clone()),
-        target_ref: Some(backend.target.clone()),
-        node_name: (!backend.node.is_empty()).then(|| backend.node.clone()),
+        hostname: (!backend.hostname.is_empty()).then(|| backend.hostname.to_owned()),
+        target_ref: Some(backend.target()),
+        node_name: (!backend.node.is_empty()).then(|| backend.node.to_owned()),
         ..Default::default()
     }
 }
@@ -189,19 +189,25 @@ fn fill(
     slices: Vec<&Arc<EndpointSlice>>,
 ) -> Vec<Action> {
     let is_placeholder = endpoints.is_empty();
+    let places: HashMap<(&str, &str), usize> =
+        endpoints.iter().enumerate().map(|(at, endpoint)| (identity(endpoint), at)).collect();
+    let staying: Vec<Vec<usize>> = slices
+        .iter()
+        .map(|slice| slice.endpoints.iter().filter_map(|it| places.get(&identity(it)).copied()).collect())
+        .collect();
+    drop(places);
     let mut waiting: Vec<Option<Endpoint>> = endpoints.into_iter().map(Some).collect();
-    let places: HashMap<(String, String), usize> =
-        waiting.iter().flatten().enumerate().map(|(at, endpoint)| (identity(endpoint), at)).collect();
     let mut kept: Vec<(&Arc<EndpointSlice>, EndpointSlice)> = Vec::new();
-    for slice in slices {
-        let mut updated = source.applied_to(service, EndpointSlice::clone(slice));
-        let stays = |endpoint: &Endpoint| waiting[*places.get(&identity(endpoint))?].take();
-        updated.endpoints = slice.endpoints.iter().filter_map(stays).take(SLICE_MAX).collect();
+    for (slice, staying) in slices.into_iter().zip(staying) {
+        let mut endpoints = Vec::with_capacity(staying.len());
+        endpoints.extend(staying.into_iter().filter_map(|at| waiting[at].take()).take(SLICE_MAX));
+        let (metadata, address_type, ports) = (slice.metadata.clone(), slice.address_type.clone(), slice.ports.clone());
+        let updated = source.applied_to(service, EndpointSlice { metadata, address_type, endpoints, ports });
         kept.push((slice, updated));
     }
     let mut waiting: Vec<Endpoint> = waiting.into_iter().flatten().collect();
     // Slices that are rewritten anyway take new endpoints first, then the fullest of the others.
-    kept.sort_by_key(|(before, after)| (***before == *after, std::cmp::Reverse(after.endpoints.len())));
+    kept.sort_by_cached_key(|(before, after)| (***before == *after, std::cmp::Reverse(after.endpoints.len())));
     for (_, slice) in &mut kept {
         let room = SLICE_MAX.saturating_sub(slice.endpoints.len()).min(waiting.len());
         slice.endpoints.extend(waiting.drain(..room));
@@ -238,9 +244,9 @@ fn fill(
 }
 
 /// An endpoint stays the same while its address and its pod do.
-fn identity(endpoint: &Endpoint) -> (String, String) {
-    let address = endpoint.addresses.first().cloned().unwrap_or_default();
-    (address, endpoint.target_ref.as_ref().map(|target| target.uid.clone()).unwrap_or_default())
+fn identity(endpoint: &Endpoint) -> (&str, &str) {
+    let address = endpoint.addresses.first().map_or("", String::as_str);
+    (address, endpoint.target_ref.as_ref().map_or("", |target| target.uid.as_str()))
 }
 
 fn group_of(slice: &EndpointSlice) -> (Family, Vec<Port>) {

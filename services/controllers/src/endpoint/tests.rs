@@ -44,7 +44,7 @@ fn snapshot(fake_objects: &FakeObjects) -> Snapshot {
         zones.update(&ObjectName::new("", &node.meta().name), None, Zones::summarize(&node));
     }
     Snapshot {
-        topology: zones.topology(service.as_deref(), pods.iter().map(|pod| &*pod.node)),
+        topology: zones.topology(service.as_deref(), pods.iter().map(|pod| pod.node())),
         pods,
         endpoints: fake_objects.get::<Endpoints>("web").map(pack),
         slices: fake_objects.list::<EndpointSlice>().into_iter().map(pack).collect(),
@@ -78,6 +78,21 @@ fn cooldown_grows_with_the_service_up_to_one_second() {
         let fake_objects = FakeObjects::default().with([service()]).with((0..pods).map(member));
         assert_eq!(EndpointsOfServices::cooldown(&snapshot(&fake_objects)).as_millis(), milliseconds);
     }
+}
+
+#[test]
+fn compact_member_keeps_its_names_and_all_addresses() {
+    assert!(size_of::<Member>() <= 64);
+    let (service, mut pod) = (service(), member(1));
+    let spec = pod.spec.get_or_insert_default();
+    (spec.hostname, spec.subdomain) = ("host".into(), "web".into());
+    let ips = &mut pod.status.get_or_insert_default().pod_ips;
+    ips.resize_with(2, Default::default);
+    (ips[0].ip, ips[1].ip) = ("10.0.0.1".into(), "fd00::1".into());
+    let members = [Arc::new(Member::of(&service, "p1".into(), &pod).unwrap())];
+    let backends = backend::backends(&service, &members);
+    let found: Vec<_> = backends.values().flatten().map(|it| (it.ip, it.hostname, it.node, it.target().uid)).collect();
+    assert_eq!(found, ["10.0.0.1", "fd00::1"].map(|ip| (ip, "host", "n1", pod.meta().uid.clone())));
 }
 
 #[test]

@@ -79,7 +79,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let is_silent = silent_at <= snapshot.now;
     let mut actions = Vec::new();
     if !is_silent {
-        actions.push(Action::WakeAt(silent_at));
+        actions.push(Action::WakeAt(next_check(silent_at, snapshot.now)));
     }
     let unknown = if is_silent { unknown(node, snapshot.now) } else { None };
     let tainted = tainted(node, snapshot);
@@ -100,6 +100,14 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     }
     actions.extend(evictions(node, snapshot));
     actions
+}
+
+/// Checks a node at the last full second of its grace period, so that many nodes share one wake-up. Only a node that has not
+/// renewed its lease by then needs a check at its exact deadline.
+fn next_check(silent_at: Timestamp, now: Timestamp) -> Timestamp {
+    let shared = Timestamp::from_second(silent_at.as_second()).unwrap_or(silent_at);
+    let has_deadline = silent_at < Timestamp::MAX;
+    if has_deadline && shared > now { shared } else { silent_at }
 }
 
 /// Whether [`plan`] looks at the pods of this node. It does not while the node is ready and drives none away.

@@ -73,6 +73,15 @@ fn member(name: &str) -> Pod {
 }
 
 #[test]
+fn checks_share_a_full_second_without_delaying_the_deadline() {
+    let at = |milliseconds: i64| now() + SignedDuration::from_millis(milliseconds);
+    for (heard, checked, next) in [(100, 900, 40_000), (700, 900, 40_000), (700, 40_000, 40_700)] {
+        let snapshot = Snapshot { heard_at: at(heard), now: at(checked), ..silent_for(0, Some(node("True")), vec![]) };
+        assert!(matches!(plan(&snapshot).as_slice(), [Action::WakeAt(time)] if *time == at(next)));
+    }
+}
+
+#[test]
 fn a_node_that_reports_is_left_alone_until_its_grace_ends() {
     check(
         plan(&silent_for(10, Some(node("True")), vec![ready(member("a"), 5)])),

@@ -3,6 +3,7 @@
 //! A pod counts towards its node as soon as it is assumed there, before the API shows the binding. Each change of a pod
 //! updates the indices, so that no rule has to look at all pods. No I/O, no clock.
 
+mod assigned;
 mod changes;
 mod csi;
 mod devices;
@@ -41,16 +42,9 @@ use crate::{
     resources::CpuMemory,
     verdicts::Verdicts,
 };
+use assigned::AssignedPod;
 use node::NodeChange;
 use node_counts::PodsByNamespace;
-
-#[derive(Clone, Debug)]
-struct AssignedPod {
-    info: Arc<PodInfo>,
-    node: Arc<str>,
-    /// Scheduled here, and not yet bound in the API.
-    is_assumed: bool,
-}
 
 /// How a pod that the API shows on a node differs from what the cache had.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,7 +64,7 @@ pub struct ClusterCache {
     nodes: Vec<NodeInfo>,
     index: HashMap<Arc<str>, usize>,
     node_names: OnceLock<Arc<[Arc<str>]>>,
-    pods: HashMap<PodKey, AssignedPod>,
+    pods: HashSet<AssignedPod>,
     /// Allocations on nodes that the API does not show yet, or no longer. These pods are in no index.
     missing_nodes: HashMap<Arc<str>, Allocated>,
     measured_usage: HashMap<Arc<str>, CpuMemory>,
@@ -233,15 +227,16 @@ impl ClusterCache {
     pub fn observe_assigned_pod(&mut self, pod: &Arc<PodInfo>, node: &str) -> Observed {
         self.nominations.remove(&pod.key);
         let pod = self.templates.share(pod);
-        if let Some(before) = self.pods.get_mut(&pod.key)
+        if let Some(before) = self.pods.get(&pod.key).cloned()
             && *before.node == *node
             && takes_the_same(&before.info, &pod)
         {
-            before.is_assumed = false;
             if before.info == pod {
+                self.pods.replace(AssignedPod { is_assumed: false, ..before });
                 return Observed::Unchanged;
             }
-            let before = std::mem::replace(&mut before.info, pod.clone());
+            self.pods.replace(AssignedPod { info: pod.clone(), node: before.node, is_assumed: false });
+            let before = before.info;
             if let Some(&at) = self.index.get(node) {
                 self.nodes[at].allocated.replace(&before, &pod);
                 self.changes.push(Change { at, pod: None });
@@ -278,7 +273,7 @@ impl ClusterCache {
 
     /// Stops counting a pod that has terminated or was deleted. Returns it with its node.
     pub fn remove_pod(&mut self, key: &PodKey) -> Option<(Arc<PodInfo>, Arc<str>)> {
-        let AssignedPod { info, node, .. } = self.pods.remove(key)?;
+        let AssignedPod { info, node, .. } = self.pods.take(key)?;
         self.volumes.remove_pod(&info, &node);
         if let Some(&at) = self.index.get(&node) {
             self.nodes[at].allocated.subtract(&info);
@@ -295,7 +290,7 @@ impl ClusterCache {
 
     /// Whether the pod is on a node.
     pub fn has_pod(&self, key: &PodKey) -> bool {
-        self.pods.contains_key(key)
+        self.pods.contains(key)
     }
 
     fn add_pod(&mut self, pod: &Arc<PodInfo>, node: &str, is_assumed: bool) {
@@ -308,7 +303,7 @@ impl ClusterCache {
         } else {
             self.missing_nodes.entry(node.clone()).or_default().add(pod);
         }
-        self.pods.insert(pod.key.clone(), AssignedPod { info: pod.clone(), node, is_assumed });
+        self.pods.replace(AssignedPod { info: pod.clone(), node, is_assumed });
     }
 
     fn add_unmeasured(&mut self, pod: &PodInfo, node: &str) {

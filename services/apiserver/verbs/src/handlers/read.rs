@@ -20,8 +20,8 @@ use crate::handlers::{Api, pod_view::PodView};
 /// Objects read at once at first, while their size is not known.
 const FIRST_READ: i64 = 500;
 /// Most objects read at once.
-const READ_MAX: usize = 2000;
-/// A part of a list ends with the object that reaches this size.
+const READ_MAX: i64 = 2000;
+/// A part of a list ends with the object that reaches this size, at the latest.
 const PART_BYTES: usize = 4 << 20;
 
 impl Api {
@@ -77,7 +77,7 @@ impl Api {
             let filter = Filter::compile(target.resource, registered, &options.selection)?;
             self.authorize_selection(context, Verb::List, &target, &options.selection).await?;
             let view = PodView::of(context, target.resource, &options.selection)?;
-            shown_as(self.list_stored(registered, &target, &filter, &options).await?, target.resource, view)
+            shown_as(self.list_stored(registered, &target, &filter, &options, FIRST_READ).await?, target.resource, view)
         })
     }
 
@@ -89,7 +89,7 @@ impl Api {
         options: &ListOptions,
     ) -> Result<ObjectList> {
         let filter = Filter::compile(target.resource, registered, &options.selection)?;
-        self.list_stored(registered, target, &filter, options).await
+        self.list_stored(registered, target, &filter, options, FIRST_READ).await
     }
 
     fn list_stored<'a>(
@@ -98,6 +98,7 @@ impl Api {
         target: &'a Target<'a>,
         filter: &'a Filter,
         options: &'a ListOptions,
+        first_read: i64,
     ) -> BoxFuture<'a, Result<ObjectList>> {
         Box::pin(async move {
             let namespace = effective_namespace(target, filter);
@@ -115,7 +116,7 @@ impl Api {
                 _ => None,
             };
             let is_full = |listed: &ObjectList| options.limit > 0 && listed.items.len() as i64 == options.limit;
-            let (mut listed, mut listed_bytes, mut read_max) = (ObjectList::default(), 0, FIRST_READ);
+            let (mut listed, mut listed_bytes, mut read_max) = (ObjectList::default(), 0, first_read);
             loop {
                 let missing = options.limit - listed.items.len() as i64;
                 let limit = if options.limit > 0 && filter.is_everything() { missing.min(read_max) } else { read_max };
@@ -148,7 +149,8 @@ impl Api {
                 if left == 0 && is_last {
                     break;
                 }
-                if is_full(&listed) || listed_bytes >= PART_BYTES {
+                let next = next_read(listed_bytes, read_bytes / count.max(1), page.remaining + left);
+                if is_full(&listed) || next == 0 {
                     let token = ContinueToken { revision, last: after.split_off(prefix.len()) }.encode();
                     if is_full(&listed) {
                         listed.continue_ = token;
@@ -158,7 +160,7 @@ impl Api {
                     }
                     break;
                 }
-                read_max = (PART_BYTES * count / read_bytes.max(1)).clamp(1, READ_MAX) as i64;
+                read_max = next;
             }
             listed.revision = revision.unsigned_abs();
             Ok(listed)
@@ -198,6 +200,21 @@ impl Api {
     }
 }
 
+/// The number of objects to read next for a part of a list; 0 ends the part.
+///
+/// A part should end where a read ends. Otherwise the next part reads objects again, and the store counts all remaining keys again.
+fn next_read(listed_bytes: usize, object_bytes: usize, remaining: i64) -> i64 {
+    let room = (PART_BYTES.saturating_sub(listed_bytes) / object_bytes.max(1)) as i64;
+    if remaining <= room {
+        room.min(READ_MAX)
+    } else if listed_bytes < PART_BYTES / 4 * 3 {
+        // The margin is for objects that are larger than the previous ones.
+        (room * 7 / 8).clamp(1, READ_MAX)
+    } else {
+        0
+    }
+}
+
 /// In the requested version, with what the user may see.
 fn shown_as(list: ObjectList, requested: &'static ResourceInfo, view: PodView) -> Result<ObjectList> {
     let items = list.items.into_iter().map(|item| view.reduce(&item).unwrap_or(item).converted_to(requested));
@@ -215,6 +232,8 @@ pub struct ListRest {
     view: PodView,
     /// With the token of the next part; without one, nothing is left.
     options: ListOptions,
+    /// The size of the next part's first read, in objects.
+    first_read: i64,
 }
 
 impl ListRest {
@@ -236,13 +255,14 @@ impl ListRest {
         let filter = Filter::compile(target.resource, &registered, &options.selection)?;
         let (api, requested, namespace) = (api.clone(), target.resource, target.namespace.to_owned());
         let view = PodView::of(user, requested, &options.selection)?;
-        let mut rest = Self { api, registered, requested, namespace, filter, view, options };
+        let mut rest = Self { api, registered, requested, namespace, filter, view, options, first_read: FIRST_READ };
         rest.go_on_after(first);
         Ok(Some(rest))
     }
 
     fn go_on_after(&mut self, part: &ObjectList) {
         self.options.continue_.clone_from(&part.rest);
+        self.first_read = (part.items.len() as i64 / 2).clamp(1, READ_MAX);
         if self.options.limit > 0 {
             self.options.limit -= part.items.len() as i64;
         }
@@ -266,7 +286,8 @@ impl ListRest {
             return Ok(None);
         }
         let target = Target { resource: self.requested, namespace: &self.namespace, name: "", subresource: "" };
-        let part = self.api.list_stored(&self.registered, &target, &self.filter, &self.options).await?;
+        let part =
+            self.api.list_stored(&self.registered, &target, &self.filter, &self.options, self.first_read).await?;
         self.go_on_after(&part);
         shown_as(part, self.requested, self.view).map(Some)
     }
@@ -301,4 +322,23 @@ fn expired_continue_token(last: &str) -> StatusError {
     .into_status();
     status.metadata.get_or_insert_default().r#continue = ContinueToken { revision: 0, last: last.to_owned() }.encode();
     StatusError::from_status(status)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_end_where_a_read_ends() {
+        for estimate in [200, 2_800, 40_000] {
+            let mut listed_bytes = 0;
+            while let count @ 1.. = next_read(listed_bytes, estimate, 150_000) {
+                listed_bytes += count as usize * estimate * 11 / 10;
+            }
+            assert!((PART_BYTES / 4 * 3..PART_BYTES).contains(&listed_bytes), "{estimate}: {listed_bytes}");
+        }
+        assert_eq!(next_read(PART_BYTES - 1_000, 100, 10), 10, "a list that fits is not split");
+        assert_eq!(next_read(PART_BYTES + 1, 0, 1), 0);
+        assert_eq!(next_read(0, 2 * PART_BYTES, 5), 1);
+    }
 }

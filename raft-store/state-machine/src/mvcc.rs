@@ -81,7 +81,11 @@ impl<'o, 'b> Writer<'o, 'b> {
             value,
             lease,
         };
-        self.store(self.events.len() as u32, &kv, false, previous.as_ref());
+        // The event shares its bytes with the cached row and with the next event's `prev_kv`, so the command can be freed.
+        let kv = match self.store(self.events.len() as u32, &kv, false, previous.as_ref()) {
+            Some(row) => layout::decode::<Latest>("a key", row)?.kv.unwrap_or(kv),
+            None => kv,
+        };
         let prev_kv = self.before(&key, previous.as_ref())?;
         self.events.push(Event { r#type: EventType::Put as i32, kv: Some(kv), prev_kv });
         Ok(previous)
@@ -98,7 +102,9 @@ impl<'o, 'b> Writer<'o, 'b> {
     }
 
     /// Writes the rows of change number `sub` of this revision. Their order is part of the digest.
-    pub fn store(&mut self, sub: u32, kv: &KeyValue, deleted: bool, previous: Option<&KeyValue>) {
+    ///
+    /// Returns the key's [`Latest`] row if it contains the value.
+    pub fn store(&mut self, sub: u32, kv: &KeyValue, deleted: bool, previous: Option<&KeyValue>) -> Option<Bytes> {
         self.move_lease(&kv.key, previous.map_or(0, |previous| previous.lease), kv.lease);
         match &mut self.usage {
             Some(usage) if deleted => usage.delete(kv, previous),
@@ -110,12 +116,16 @@ impl<'o, 'b> Writer<'o, 'b> {
         let change = Change { kv: Some(kv.clone()), deleted, superseded_bytes };
         self.rows.put(layout::change_key(self.revision, sub), change.encode_to_vec().into());
         if deleted {
-            return self.rows.delete(layout::latest_key(&kv.key));
+            self.rows.delete(layout::latest_key(&kv.key));
+            return None;
         }
         let value_in_change = kv.value.len() > layout::INLINE_BYTES_MAX;
         let shown = if value_in_change { KeyValue { value: Bytes::new(), ..kv.clone() } } else { kv.clone() };
         let latest = Latest { kv: Some(shown), sub, value_in_change };
-        self.rows.put(layout::latest_key(&kv.key), latest.encode_to_vec().into());
+        let row = Bytes::from(latest.encode_to_vec());
+        let inline = (!value_in_change).then(|| row.clone());
+        self.rows.put(layout::latest_key(&kv.key), row);
+        inline
     }
 
     /// The `prev_kv` of an event: the version at the previous revision, even if this transaction has already changed
@@ -278,5 +288,19 @@ mod tests {
         let mut writer = Writer::begin(&mut rows, &position);
         writer.put("key".into(), "value".into(), 0).unwrap();
         assert_eq!(writer.end(&mut position).capacity(), 1);
+    }
+
+    #[test]
+    fn event_shares_the_stored_row_and_releases_the_command() {
+        let (base, mut position) = (engine::Memory::default(), crate::initial_position());
+        let mut rows = Overlay::new(&base, 0);
+        let command = Bytes::from(b"keyvalue".to_vec());
+        let [first, second] = [(); 2].map(|()| {
+            let mut writer = Writer::begin(&mut rows, &position);
+            writer.put(command.slice(..3), command.slice(3..), 0).unwrap();
+            writer.end(&mut position).remove(0)
+        });
+        assert!(command.is_unique());
+        assert_eq!(first.kv.as_ref().unwrap().value.as_ptr(), second.prev_kv.as_ref().unwrap().value.as_ptr());
     }
 }

@@ -30,14 +30,16 @@ pub struct Interest {
     pub node: Option<String>,
 }
 
-/// So much is kept for a watcher that is late. Otherwise thousands of kubelets that the watch cache has passed would each replay
-/// all writes, to find the few of their pods.
-const OWN_BYTES_MAX: usize = 256 << 10;
-/// The limit for one watcher while the [`SharedBudget`] has room.
+/// Limits the revisions kept for all watchers. Without them, thousands of kubelets that the watch cache has passed would each
+/// read their changes from the store.
+const SHARED_BYTES_MAX: usize = 128 << 20;
+/// This part of the budget is only for short queues, so that a few stalled watchers cannot take all of it.
+const RESERVED_BYTES: usize = 32 << 20;
+const SHORT_QUEUE_BYTES_MAX: usize = 256 << 10;
+/// The limit for one watcher.
 const KEPT_BYTES_MAX: usize = 16 << 20;
-const SHARED_BYTES_MAX: usize = 96 << 20;
 
-/// Limits the revisions kept beyond [`OWN_BYTES_MAX`]. A revision counts once, however many watchers keep it.
+/// A revision counts once, however many watchers keep it.
 struct SharedBudget(Arc<Semaphore>);
 
 impl Default for SharedBudget {
@@ -47,10 +49,13 @@ impl Default for SharedBudget {
 }
 
 impl SharedBudget {
-    /// Reserves the revision's size until it is dropped. Returns false if there is no room.
-    fn reserve(&self, revision: &Revision) -> bool {
+    /// Reserves the revision's size until it is dropped. Returns false if that would leave less than `spare_bytes`.
+    fn reserve(&self, revision: &Revision, spare_bytes: usize) -> bool {
         if revision.reservation.get().is_some() {
-            return true;
+            return self.0.available_permits() >= spare_bytes;
+        }
+        if self.0.available_permits() < revision.size_bytes + spare_bytes {
+            return false;
         }
         let Ok(bytes) = u32::try_from(revision.size_bytes) else { return false };
         self.0.clone().try_acquire_many_owned(bytes).is_ok_and(|permit| revision.reservation.set(permit).is_ok())
@@ -80,7 +85,8 @@ impl Marks {
             return;
         }
         let bytes = self.kept_bytes + revision.size_bytes;
-        if self.range.is_some() || bytes > KEPT_BYTES_MAX || (bytes > OWN_BYTES_MAX && !budget.reserve(revision)) {
+        let spare_bytes = if bytes > SHORT_QUEUE_BYTES_MAX { RESERVED_BYTES } else { 0 };
+        if self.range.is_some() || bytes > KEPT_BYTES_MAX || !budget.reserve(revision, spare_bytes) {
             return self.extend_range(revision.revision, revision.revision);
         }
         self.kept_bytes = bytes;
@@ -331,5 +337,18 @@ mod tests {
         assert_eq!(lagging(1, &budget)[0].range, Some((1, 20)));
         drop(groups);
         assert_eq!(budget.0.available_permits(), SHARED_BYTES_MAX);
+    }
+
+    #[test]
+    fn short_queues_are_bounded_together_and_have_a_reserve() {
+        let budget = SharedBudget::default();
+        let _stalled = [(); 9].map(|()| lagging(1, &budget));
+        let mut kubelets: Vec<_> = (0..5_000).map(|_| Marks::default()).collect();
+        for marks in &mut kubelets {
+            let revision = Revision { revision: 1, size_bytes: SHORT_QUEUE_BYTES_MAX, ..Revision::default() };
+            marks.add(&Arc::new(revision), &budget);
+            assert!(!marks.is_empty());
+        }
+        assert_eq!(kubelets.iter().map(|marks| marks.kept_bytes).sum::<usize>(), RESERVED_BYTES);
     }
 }

@@ -86,34 +86,39 @@ impl CertificateCheck {
 
     /// The connection, which fails soon after its certificate is refused.
     pub fn guard<S>(&self, stream: S) -> Guarded<S> {
-        Guarded { stream, reading: self.cut(), writing: self.cut() }
+        Guarded { stream, cut: self.cut() }
     }
 
     fn cut(&self) -> Cut {
         let Some(checked) = self.0.clone() else { return Cut::Never };
-        let (sent, mut remaining) = (checked.sent.clone(), checked.revocations.remaining_ca_pem.subscribe());
-        let untrusted = async move {
-            while remaining.changed().await.is_ok() {
-                if !sent.is_signed_by(&remaining.borrow_and_update()) {
-                    break;
-                }
-            }
-        };
-        let refused = async move {
-            if checked.fault.is_none() {
-                let mut list = checked.revocations.list.subscribe();
-                // It cannot fail: `checked` has a sender.
-                let _ = list.wait_for(|list| list.refusal(&checked.certificate).is_some()).await.is_ok();
-            }
-            tokio::time::sleep(CUT_AFTER).await;
-        };
+        let mut remaining = checked.revocations.remaining_ca_pem.subscribe();
+        // Futures that were created outside this block would be stored in it twice.
         Cut::after(Box::pin(async move {
             tokio::select! {
-                () = untrusted => {}
-                () = refused => {}
+                () = async {
+                    while remaining.changed().await.is_ok() {
+                        if !checked.sent.is_signed_by(&remaining.borrow_and_update()) {
+                            break;
+                        }
+                    }
+                } => {}
+                () = async {
+                    if checked.fault.is_none() {
+                        let mut list = checked.revocations.list.subscribe();
+                        // It cannot fail: `checked` has a sender.
+                        let _ = list.wait_for(|list| list.refusal(&checked.certificate).is_some()).await.is_ok();
+                    }
+                    tokio::time::sleep(CUT_AFTER).await;
+                } => {}
             }
         }))
     }
+}
+
+#[derive(Clone, Copy)]
+enum Side {
+    Read,
+    Write,
 }
 
 enum Cut {
@@ -123,26 +128,28 @@ enum Cut {
 }
 
 /// Records that the future of a [`Cut`] was woken. Polling it for every read and write would take locks that all connections share.
+#[derive(Default)]
 struct Wakeup {
     is_woken: AtomicBool,
-    task: AtomicWaker,
+    /// Indexed by [`Side`].
+    tasks: [AtomicWaker; 2],
 }
 
 impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
         self.is_woken.store(true, Ordering::SeqCst);
-        self.task.wake();
+        self.tasks.iter().for_each(AtomicWaker::wake);
     }
 }
 
 impl Cut {
     fn after(due: BoxFuture<'static, ()>) -> Self {
-        Self::When(due, Arc::new(Wakeup { is_woken: AtomicBool::new(true), task: AtomicWaker::new() }))
+        Self::When(due, Arc::new(Wakeup { is_woken: AtomicBool::new(true), ..Wakeup::default() }))
     }
 
-    fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+    fn check(&mut self, side: Side, context: &mut Context<'_>) -> io::Result<()> {
         if let Self::When(due, wakeup) = self {
-            wakeup.task.register(context.waker());
+            wakeup.tasks[side as usize].register(context.waker());
             let is_due = wakeup.is_woken.swap(false, Ordering::SeqCst)
                 && due.poll_unpin(&mut Context::from_waker(&Waker::from(Arc::clone(wakeup)))).is_ready();
             if is_due {
@@ -159,20 +166,19 @@ impl Cut {
 /// See [`CertificateCheck::guard`]. After an upgrade, one task may read it and another one write.
 pub struct Guarded<S> {
     stream: S,
-    reading: Cut,
-    writing: Cut,
+    cut: Cut,
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Guarded<S> {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.reading.check(context)?;
+        self.cut.check(Side::Read, context)?;
         Pin::new(&mut self.stream).poll_read(context, buf)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Guarded<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.writing.check(context)?;
+        self.cut.check(Side::Write, context)?;
         Pin::new(&mut self.stream).poll_write(context, buf)
     }
 
@@ -181,7 +187,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Guarded<S> {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.writing.check(context)?;
+        self.cut.check(Side::Write, context)?;
         Pin::new(&mut self.stream).poll_write_vectored(context, parts)
     }
 
@@ -206,21 +212,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cut_is_polled_only_when_woken_and_wakes_the_latest_task() {
+    fn cut_is_polled_only_when_woken_and_wakes_the_latest_reader_and_writer() {
         let (polled, polls) = std::sync::mpsc::channel();
         let (refuse, mut refused) = futures::channel::oneshot::channel::<()>();
         let mut cut = Cut::after(Box::pin(std::future::poll_fn(move |context| {
             polled.send(()).unwrap();
             refused.poll_unpin(context).map(drop)
         })));
-        let latest = Arc::new(Wakeup { is_woken: AtomicBool::new(false), task: AtomicWaker::new() });
-        for waker in [Waker::noop(), &Waker::from(Arc::clone(&latest))] {
-            cut.check(&mut Context::from_waker(waker)).unwrap();
+        let latest = [Side::Read, Side::Write].map(|side| (side, Arc::new(Wakeup::default())));
+        for (side, task) in &latest {
+            for waker in [Waker::noop(), &Waker::from(Arc::clone(task))] {
+                cut.check(*side, &mut Context::from_waker(waker)).unwrap();
+            }
         }
         assert_eq!(polls.try_iter().count(), 1);
         refuse.send(()).unwrap();
-        assert!(latest.is_woken.load(Ordering::SeqCst));
-        cut.check(&mut Context::from_waker(Waker::noop())).unwrap_err();
+        for (side, task) in latest {
+            assert!(task.is_woken.load(Ordering::SeqCst));
+            cut.check(side, &mut Context::from_waker(Waker::noop())).unwrap_err();
+        }
     }
 
     #[tokio::test]

@@ -4,7 +4,6 @@ use std::{
     borrow::Borrow,
     cmp::Ordering,
     hash::{Hash, Hasher},
-    sync::Arc,
 };
 
 /// A namespace and a name: `map.get(&(namespace, name) as &dyn Named)`.
@@ -21,12 +20,6 @@ impl<T: AsRef<str>> Named for (T, T) {
 impl<'a> Borrow<dyn Named + 'a> for (String, String) {
     fn borrow(&self) -> &(dyn Named + 'a) {
         self
-    }
-}
-
-impl<'a> Borrow<dyn Named + 'a> for Arc<(String, String)> {
-    fn borrow(&self) -> &(dyn Named + 'a) {
-        &**self
     }
 }
 

@@ -16,7 +16,10 @@ use proto::{
 };
 use tracing::warn;
 
-use super::references::{UsedKind, UsedObject, of_encoded_pod, secrets_of_volume};
+use super::{
+    bound_pod::BoundPod,
+    references::{UsedKind, UsedObject, of_encoded_pod, secrets_of_volume},
+};
 
 /// Group and plural.
 const KINDS: &[(&str, &str)] = &[
@@ -43,13 +46,13 @@ pub(crate) struct NodeGraph {
 }
 
 /// Namespace and name of a pod.
-pub type PodName = Arc<(String, String)>;
+pub type PodName = (String, String);
 
 #[derive(Default)]
 struct Relations {
     /// Pods that are bound to a node.
-    pods: HashMap<PodName, BoundPod>,
-    pods_by_node: HashMap<Arc<str>, HashSet<PodName>>,
+    pods: HashSet<BoundPod>,
+    pods_by_node: HashMap<Arc<str>, HashSet<BoundPod>>,
     /// The revision of the last change of the above.
     placed_at: i64,
     /// The nodes on which an object is used, each with the number of its pods that do.
@@ -61,12 +64,6 @@ struct Relations {
     secrets_of_volumes: HashMap<(String, String), BTreeSet<String>>,
     /// The nodes of VolumeAttachments and ResourceSlices by plural and name, of PodCertificateRequests by `namespace/name`.
     of_nodes: HashMap<(&'static str, String), String>,
-}
-
-struct BoundPod {
-    uid: String,
-    node: Arc<str>,
-    uses: Vec<Arc<UsedObject>>,
 }
 
 struct Volume {
@@ -127,7 +124,9 @@ impl NodeGraph {
         let relations = self.relations.read();
         let pods = relations.pods_by_node.get(node);
         let is_small = pods.map_or(0, HashSet::len) < relations.pods.len() / 4;
-        is_small.then(|| (relations.placed_at, pods.into_iter().flatten().cloned().collect()))
+        let names = pods.into_iter().flatten().map(BoundPod::parts);
+        let names = names.map(|(namespace, name)| (namespace.to_owned(), name.to_owned()));
+        is_small.then(|| (relations.placed_at, names.collect()))
     }
 
     /// Whether a pod on the node uses the object, or a volume of such a pod does.
@@ -165,7 +164,7 @@ impl NodeGraph {
     /// Whether the pod is bound to the node.
     pub fn runs(&self, node: &str, namespace: &str, name: &str) -> bool {
         let relations = self.relations.read();
-        relations.pods.get(&(namespace, name) as &dyn Named).is_some_and(|pod| &*pod.node == node)
+        relations.pods.get(&(namespace, name) as &dyn Named).is_some_and(|pod| pod.node() == node)
     }
 }
 
@@ -178,7 +177,7 @@ impl NodeGraph {
             && secrets_of_volumes.is_empty()
             && of_nodes.is_empty()
             // Mirror pods use nothing.
-            && pods.values().all(|pod| pod.uses.is_empty())
+            && pods.iter().all(|pod| pod.uses().is_empty())
     }
 }
 
@@ -187,8 +186,8 @@ impl Relations {
     fn is_settled(&self, namespace: &str, name: &str, raw: &[u8]) -> bool {
         let node = protobuf_field::text(raw, POD_NODE_NAME);
         let Some(known) = self.pods.get(&(namespace, name) as &dyn Named) else { return node.is_empty() };
-        &*known.node == node
-            && known.uid == protobuf_field::text(raw, POD_UID)
+        known.node() == node
+            && known.uid() == protobuf_field::text(raw, POD_UID)
             && LATE_REFERENCES.iter().all(|path| protobuf_field::field(raw, path).is_none())
     }
 
@@ -212,13 +211,12 @@ impl Relations {
     }
 
     fn set_pod(&mut self, namespace: &str, name: &str, raw: Option<&[u8]>) {
-        let key = Arc::new((namespace.to_owned(), name.to_owned()));
-        if let Some(old) = self.pods.remove(&key) {
+        if let Some(old) = self.pods.take(&(namespace, name) as &dyn Named) {
             self.release(&old);
-            if let Some(pods) = self.pods_by_node.get_mut(&old.node) {
-                pods.remove(&key);
+            if let Some(pods) = self.pods_by_node.get_mut(old.node()) {
+                pods.remove(&old);
                 if pods.is_empty() {
-                    self.pods_by_node.remove(&old.node);
+                    self.pods_by_node.remove(old.node());
                 }
             }
         }
@@ -231,7 +229,6 @@ impl Relations {
         }
         let node = protobuf_field::text(raw, POD_NODE_NAME);
         let node = self.pods_by_node.get_key_value(node).map_or_else(|| node.into(), |(known, _)| known.clone());
-        self.pods_by_node.entry(node.clone()).or_default().insert(key.clone());
         let mut is_mirror = false;
         protobuf_field::for_each(raw, POD_ANNOTATION_KEYS, &mut |key| is_mirror |= key == CONFIG_MIRROR.as_bytes());
         // A node can create mirror pods: they must not give it access to anything.
@@ -253,16 +250,18 @@ impl Relations {
             uses.push(used);
         }
         self.lookup = Some(wanted);
-        self.pods.insert(key, BoundPod { uid: protobuf_field::text(raw, POD_UID).to_owned(), node, uses });
+        let pod = BoundPod::new(namespace, name, protobuf_field::text(raw, POD_UID), node.clone(), uses);
+        self.pods_by_node.entry(node).or_default().insert(pod.clone());
+        self.pods.insert(pod);
     }
 
     fn release(&mut self, pod: &BoundPod) {
-        for used in &pod.uses {
+        for used in pod.uses() {
             let Some(nodes) = self.users.get_mut(used) else { continue };
-            if let Some(count) = nodes.get_mut(&pod.node) {
+            if let Some(count) = nodes.get_mut(pod.node()) {
                 *count -= 1;
                 if *count == 0 {
-                    nodes.remove(&pod.node);
+                    nodes.remove(pod.node());
                 }
             }
             if nodes.is_empty() {

@@ -2,6 +2,7 @@
 //!
 //! What depends on the content of a request's object is up to the admission rule NodeRestriction.
 
+mod bound_pod;
 mod graph;
 mod references;
 

@@ -23,6 +23,10 @@ use crate::{Entry, keys};
 /// Field numbers of `spec.nodeName` in a pod.
 const POD_NODE_NAME: [u32; 2] = [2, 10];
 
+/// Field numbers of `metadata`, and of `labels` in it.
+const METADATA: u32 = 1;
+const LABELS: u32 = 11;
+
 /// Finds a resource by group and plural.
 pub type ResourceLookup = Arc<dyn Fn(&str, &str) -> Option<&'static ResourceInfo> + Send + Sync>;
 
@@ -40,7 +44,8 @@ pub struct Event {
     object: OnceLock<Option<Arc<StoredObject>>>,
     previous_object: OnceLock<Option<Arc<StoredObject>>>,
     labels: OnceLock<BTreeMap<String, String>>,
-    previous_labels: OnceLock<BTreeMap<String, String>>,
+    /// `None` if they are the same as `labels`.
+    previous_labels: OnceLock<Option<BTreeMap<String, String>>>,
 }
 
 impl Event {
@@ -114,7 +119,11 @@ impl Event {
 
     /// Labels before the change.
     pub fn previous_labels(&self) -> &BTreeMap<String, String> {
-        self.previous_labels.get_or_init(|| labels_of(self.previous_raw()))
+        let different = self.previous_labels.get_or_init(|| match (self.previous_raw(), self.object()) {
+            (Some(old), Some(new)) if encoded_labels(old).eq(encoded_labels(&new.raw)) => None,
+            (old, _) => Some(labels_of(old)),
+        });
+        different.as_ref().unwrap_or_else(|| self.labels())
     }
 
     /// The object after the change, in memory of its own; `None` for a deletion, or if it is unreadable.
@@ -197,8 +206,17 @@ impl Revision {
     }
 }
 
+/// The map entries of an object's labels.
+fn encoded_labels(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
+    protobuf_field::messages(raw, METADATA).flat_map(|metadata| protobuf_field::messages(metadata, LABELS))
+}
+
 fn labels_of(raw: Option<&[u8]>) -> BTreeMap<String, String> {
-    raw.and_then(|raw| envelope::metadata(raw).ok()).map(|meta| meta.labels).unwrap_or_default()
+    let mut labels = BTreeMap::new();
+    for entry in encoded_labels(raw.unwrap_or_default()) {
+        labels.insert(protobuf_field::text(entry, &[1]).to_owned(), protobuf_field::text(entry, &[2]).to_owned());
+    }
+    labels
 }
 
 #[cfg(test)]
@@ -222,6 +240,32 @@ mod tests {
         let event = Event::read(update, &lookup).unwrap();
         assert_eq!(event.previous_raw(), Some(raw.as_slice()));
         assert_eq!(*event.previous_labels(), pod.meta().labels);
+        assert!(std::ptr::eq(event.previous_labels(), event.labels()), "unchanged labels are shared");
         assert!(event.previous_object.get().is_none());
+    }
+
+    #[test]
+    fn changed_labels_are_reported_for_each_version() {
+        let pods = proto::codec::schema().resource("", "pods").unwrap();
+        let lookup: ResourceLookup = Arc::new(move |_: &str, plural: &str| (plural == "pods").then_some(pods));
+        let labels = |app: Option<&str>| -> BTreeMap<String, String> {
+            app.map(|app| ("app".to_owned(), app.to_owned())).into_iter().collect()
+        };
+        let pair = |app: Option<&str>| {
+            let mut pod = Pod::default();
+            pod.meta_mut().labels = labels(app);
+            mvccpb::KeyValue {
+                key: keys::object(pods, "default", "web").into(),
+                value: envelope::wrap("v1", "Pod", &pod.encode_vec()).into(),
+                mod_revision: 2,
+                ..Default::default()
+            }
+        };
+        for (before, after) in [(Some("web"), Some("api")), (Some("web"), None), (None, Some(""))] {
+            let update = mvccpb::Event { kv: Some(pair(after)), prev_kv: Some(pair(before)), ..Default::default() };
+            let event = Event::read(update, &lookup).unwrap();
+            assert_eq!(*event.previous_labels(), labels(before));
+            assert_eq!(*event.labels(), labels(after));
+        }
     }
 }

@@ -1,14 +1,17 @@
 //! The names of log files below `/var/log/pods` and `/var/log/containers`, and which of them are this kubelet's.
 
 use std::{
+    collections::HashMap,
     fs::{self, DirBuilder},
     io,
     os::unix::fs::{DirBuilderExt, symlink},
     path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
 };
 
 use kubelet_host::path_name::FileName;
 use objects::meta::derived_name;
+use parking_lot::Mutex;
 
 use super::rotated;
 use crate::{ContainerSummary, PodKey};
@@ -21,11 +24,18 @@ const NAME_BYTES_MAX: usize = 255;
 pub struct LogFolders {
     /// Has a link for each container, named by its id, to its log file. It is made first and removed last.
     index: PathBuf,
+    /// The inverse of `index`: container ids by log file. It is loaded once, so only one instance and its clones may add links.
+    owners: Arc<OnceLock<Mutex<HashMap<PathBuf, String>>>>,
 }
 
 impl LogFolders {
     pub fn new(kubelet_dir: &Path) -> Self {
-        Self { index: kubelet_dir.join("pod-logs") }
+        Self { index: kubelet_dir.join("pod-logs"), owners: Arc::default() }
+    }
+
+    fn owners(&self) -> &Mutex<HashMap<PathBuf, String>> {
+        let load = || self.ids().into_iter().filter_map(|id| Some((self.path(&id)?, id))).collect();
+        self.owners.get_or_init(|| Mutex::new(load()))
     }
 
     /// The ids of the containers that have a log file.
@@ -44,9 +54,13 @@ impl LogFolders {
         let is_at_path = |id: &str| fs::read_link(self.index.join(id)).is_ok_and(|known| known == path);
         if !is_at_path(id) {
             self.remove(id)?;
-            self.ids().iter().filter(|other| is_at_path(other)).try_for_each(|other| self.remove(other))?;
+            let previous = self.owners().lock().get(path).cloned();
+            if let Some(previous) = previous.filter(|other| is_at_path(other)) {
+                self.remove(&previous)?;
+            }
             fs::create_dir_all(&self.index)?;
             symlink(path, self.index.join(id))?;
+            self.owners().lock().insert(path.to_owned(), id.to_owned());
         }
         let link = link_path(path, id).ok_or(io::ErrorKind::InvalidInput)?;
         for folder in [path.parent(), link.parent()].into_iter().flatten() {
@@ -66,7 +80,12 @@ impl LogFolders {
         for folder in path.ancestors().skip(1).take(2) {
             let _ = fs::remove_dir(folder);
         }
-        fs::remove_file(entry)
+        fs::remove_file(entry)?;
+        let mut owners = self.owners().lock();
+        if owners.get(&path).is_some_and(|owner| owner == id) {
+            owners.remove(&path);
+        }
+        Ok(())
     }
 
     /// # Errors
@@ -123,6 +142,26 @@ mod tests {
         let link = link_path(&path(&long, "main").unwrap(), &"a".repeat(64)).unwrap();
         assert_eq!(link.file_name().unwrap().len(), NAME_BYTES_MAX);
         assert_eq!((path("../web", "main"), path("web", "..")), (None, None));
+    }
+
+    #[test]
+    fn stale_entries_do_not_delete_a_new_log_after_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let pods = dir.path().join("pods");
+        let log = log_path(&pods, &summary("web", "main")).unwrap();
+        LogFolders::new(dir.path()).add("1", &log).unwrap();
+        // A reboot can clear /var/log and keep the index.
+        fs::remove_dir_all(&pods).unwrap();
+        let restarted = LogFolders::new(dir.path());
+        let clone = restarted.clone();
+        for (folders, stale, id) in [(&restarted, "1", "2"), (&clone, "2", "3"), (&restarted, "3", "4")] {
+            folders.add(id, &log).unwrap();
+            fs::write(&log, id).unwrap();
+            folders.remove(stale).unwrap();
+            assert_eq!(fs::read_to_string(&log).unwrap(), id);
+        }
+        restarted.remove("4").unwrap();
+        assert!(restarted.owners().lock().is_empty());
     }
 
     #[test]

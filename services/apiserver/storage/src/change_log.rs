@@ -54,6 +54,11 @@ impl Topic {
         topics
     }
 
+    /// Whether a watcher with these sorted topics may want the event.
+    pub(super) fn any_matches(topics: &[Self], event: &Event) -> bool {
+        Self::of_event(event).is_none_or(|found| found.iter().any(|topic| topics.binary_search(topic).is_ok()))
+    }
+
     /// `None` for a pod whose node is unknown.
     fn of_event(event: &Event) -> Option<[Self; 5]> {
         let nodes = if event.pod().is_some() { event.node_names()? } else { [None; 2] };

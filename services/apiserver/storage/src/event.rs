@@ -27,6 +27,9 @@ const POD_NODE_NAME: [u32; 2] = [2, 10];
 const METADATA: u32 = 1;
 const LABELS: u32 = 11;
 
+/// An in-process store already shares smaller values between successive events.
+const LARGE_BYTES: usize = 4 << 10;
+
 /// Finds a resource by group and plural.
 pub type ResourceLookup = Arc<dyn Fn(&str, &str) -> Option<&'static ResourceInfo> + Send + Sync>;
 
@@ -86,6 +89,19 @@ impl Event {
     /// The bytes of [`Event::previous_object`] without a resourceVersion. Unlike that function, it keeps no copy.
     pub fn previous_raw(&self) -> Option<&[u8]> {
         Some(envelope::parts(self.previous_value.as_ref()?).ok()?.2)
+    }
+
+    /// As [`Event::pod`], but also for any object that is or was large.
+    pub(super) fn pod_or_large(&self) -> Option<(&Bytes, Option<&Bytes>)> {
+        let is_large = self.value.iter().chain(&self.previous_value).any(|value| value.len() > LARGE_BYTES);
+        if is_large { Some((&self.key, self.value.as_ref())) } else { self.pod() }
+    }
+
+    /// Uses the memory of `known` for the previous value, if they are equal.
+    pub(super) fn share_previous_value(&mut self, known: &Bytes) {
+        if self.previous_value.as_ref().is_some_and(|value| value.as_ptr() != known.as_ptr() && value == known) {
+            self.previous_value = Some(known.clone());
+        }
     }
 
     pub fn is_creation(&self) -> bool {

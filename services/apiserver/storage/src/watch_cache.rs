@@ -69,19 +69,28 @@ struct Ring {
     /// The buffer has all changes after this revision.
     floor: u64,
     size_bytes: usize,
-    /// The newest revision and value of each pod that exists and has changed in the buffer, by key.
-    pods: HashMap<Bytes, (u64, Bytes)>,
+    /// The newest revision and value of each pod or large object that exists and has changed in the buffer, by key.
+    newest: HashMap<Bytes, (u64, Bytes)>,
     /// Reads of the history up to `floor`.
     replays: Replays,
     evicted: ChangeLog,
 }
 
 impl Ring {
+    /// The store sends a separate copy of each large previous value, which a lagging watcher would keep in memory.
+    fn share_previous_values(&self, revision: &mut Revision) {
+        for event in &mut revision.events {
+            if let Some((_, value)) = event.pod_or_large().and_then(|(key, _)| self.newest.get(key)) {
+                event.share_previous_value(value);
+            }
+        }
+    }
+
     fn push(&mut self, revision: Arc<Revision>) {
-        for (key, value) in revision.events.iter().filter_map(Event::pod) {
+        for (key, value) in revision.events.iter().filter_map(Event::pod_or_large) {
             // The key goes too: it may share a buffer with the old value.
-            self.pods.remove(key);
-            self.pods.extend(value.map(|value| (key.clone(), (revision.revision, value.clone()))));
+            self.newest.remove(key);
+            self.newest.extend(value.map(|value| (key.clone(), (revision.revision, value.clone()))));
         }
         self.size_bytes += revision.size_bytes;
         self.revisions.push_back(revision);
@@ -92,9 +101,9 @@ impl Ring {
         self.size_bytes -= oldest.size_bytes;
         self.floor = oldest.revision;
         self.evicted.push(&oldest);
-        for (key, _) in oldest.events.iter().filter_map(Event::pod) {
-            if self.pods.get(key).is_some_and(|(newest, _)| *newest == oldest.revision) {
-                self.pods.remove(key);
+        for (key, _) in oldest.events.iter().filter_map(Event::pod_or_large) {
+            if self.newest.get(key).is_some_and(|(newest, _)| *newest == oldest.revision) {
+                self.newest.remove(key);
             }
         }
         Some(oldest)
@@ -193,12 +202,15 @@ impl WatchCache {
         Ok(FollowEnd::Stopped)
     }
 
-    fn push(&self, revision: Arc<Revision>) {
+    fn push(&self, mut revision: Arc<Revision>) {
         let head = revision.revision;
         {
             let mut ring = self.ring.write();
             if head <= ring.revisions.back().map_or(ring.floor, |last| last.revision) {
                 return;
+            }
+            if let Some(revision) = Arc::get_mut(&mut revision) {
+                ring.share_previous_values(revision);
             }
             ring.push(revision.clone());
             while ring.revisions.len() > REVISIONS_MAX || (ring.size_bytes > BYTES_MAX && ring.revisions.len() > 1) {
@@ -239,7 +251,7 @@ impl WatchCache {
     pub fn recent_pod(&self, key: &str) -> Option<Entry> {
         let (key, (revision, value)) = {
             let ring = self.ring.read();
-            ring.pods.get_key_value(key.as_bytes()).map(|(key, newest)| (key.clone(), newest.clone()))?
+            ring.newest.get_key_value(key.as_bytes()).map(|(key, newest)| (key.clone(), newest.clone()))?
         };
         Entry::read(KeyValue { key, value, mod_revision: revision.cast_signed(), ..KeyValue::default() }).ok()
     }
@@ -285,11 +297,11 @@ impl WatchCache {
         CacheRead::Revisions(ring.revisions.iter().skip(start).take(limit).cloned().collect())
     }
 
-    /// Revisions after `position` from the store's history, for watches whose position was evicted.
+    /// Reads a watcher's revisions after an evicted `position` from the store's history.
     ///
     /// # Errors
     /// `OutOfRange` if the history is compacted.
-    pub fn replay(&self, watcher: &Subscription, position: u64) -> BoxFuture<'static, Result<Arc<Segment>, Status>> {
+    pub fn replay(&self, watcher: &Subscription, position: u64) -> BoxFuture<'static, Result<Segment, Status>> {
         let topics = Topic::of_interests(&watcher.interests);
         let (store, lookup, ring) = (self.store.clone(), self.resource_lookup.clone(), self.ring.read());
         let sparse = ring.evicted.find(&topics, position, ring.floor).map(|changes| {
@@ -304,9 +316,13 @@ impl WatchCache {
             if let Some(sparse) = sparse
                 && let Ok(Ok(segment)) = sparse.await
             {
-                return Ok(Arc::new(segment));
+                return Ok(segment);
             }
-            all.await
+            // Otherwise each stalled watcher would keep a whole segment in memory.
+            let all = all.await?;
+            let mut wanted = all.revisions_after(position).to_vec();
+            wanted.retain(|revision| revision.events.iter().any(|event| Topic::any_matches(&topics, event)));
+            Ok(Segment::unshared(position, all.end, wanted))
         })
     }
 }
@@ -338,6 +354,12 @@ fn watch_after(revision: u64) -> WatchCreateRequest {
 
 #[cfg(test)]
 mod tests {
+    use proto::{
+        envelope,
+        etcdserverpb::{PutRequest, RequestOp, TxnRequest, WatchResponse, request_op::Request},
+        mvccpb,
+    };
+
     use super::*;
     use crate::testing::MemoryStore;
 
@@ -352,5 +374,48 @@ mod tests {
             assert!(matches!(cache.read_after(floor - 1, 1), CacheRead::Evicted));
             assert!(matches!(cache.read_after(floor, 1), CacheRead::Revisions(next) if next[0].revision == floor + 1));
         }
+    }
+
+    fn cache() -> WatchCache {
+        let lookup = |group: &str, plural: &str| proto::codec::schema().resource(group, plural);
+        WatchCache::new(Arc::new(MemoryStore::new()), Arc::new(lookup))
+    }
+
+    fn config_map(namespace: &str, content: u8, mod_revision: i64) -> KeyValue {
+        let key = format!("{}configmaps/{namespace}/web", keys::ROOT).into();
+        let value = envelope::wrap("v1", "ConfigMap", &[content; 5_000]).into();
+        KeyValue { key, value, mod_revision, ..KeyValue::default() }
+    }
+
+    #[test]
+    fn large_previous_value_shares_the_memory_of_an_equal_earlier_value() {
+        for (previous, is_shared) in [(1, true), (9, false)] {
+            let (cache, first) = (cache(), config_map("a", 1, 1));
+            let changes = [(first.clone(), None), (config_map("a", 2, 2), Some(config_map("a", previous, 1)))];
+            let events = changes.map(|(kv, prev_kv)| mvccpb::Event { kv: Some(kv), prev_kv, ..Default::default() });
+            let response = WatchResponse { events: events.into(), ..WatchResponse::default() };
+            Revision::read(response, &cache.resource_lookup).for_each(|revision| cache.push(revision));
+            let ring = cache.ring.read();
+            let raw = ring.revisions[1].events[0].previous_raw().unwrap();
+            assert_eq!(raw, [previous; 5_000]);
+            assert_eq!(first.value.as_ptr_range().contains(&raw.as_ptr()), is_shared);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn replay_keeps_only_the_revisions_of_its_watcher() {
+        let (cache, mut last) = (cache(), 0);
+        for namespace in ["a", "b", "a", "b"] {
+            let KeyValue { key, value, .. } = config_map(namespace, 1, 0);
+            let put = Request::RequestPut(PutRequest { key, value, ..PutRequest::default() });
+            let txn = TxnRequest { success: vec![RequestOp { request: Some(put) }], ..TxnRequest::default() };
+            last = cache.store.txn(txn).await.unwrap().header.unwrap().revision.unsigned_abs();
+        }
+        cache.reset(last);
+        let resource = (cache.resource_lookup)("", "configmaps").unwrap();
+        let watcher = cache.subscribe_to(vec![Interest { resource, namespace: "a".into(), name: None, node: None }], 0);
+        let segment = cache.replay(&watcher, last - 4).await.unwrap();
+        let kept: Vec<_> = segment.revisions_after(0).iter().map(|revision| revision.revision).collect();
+        assert_eq!((kept, segment.end), (vec![last - 3, last - 1], last));
     }
 }

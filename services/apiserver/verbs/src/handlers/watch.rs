@@ -447,7 +447,7 @@ struct Watcher {
     subscription: Subscription,
     /// What is left to read of the marked revisions.
     marks: Marks,
-    replay: Option<BoxFuture<'static, Result<Arc<Segment>, Status>>>,
+    replay: Option<BoxFuture<'static, Result<Segment, Status>>>,
     /// All selected changes up to this revision have been sent.
     position: u64,
     /// The revision of the last batch.

@@ -12,7 +12,7 @@ use proto::{
     codec::ResourceInfo,
     envelope,
     etcdserverpb::WatchResponse,
-    k8s::core::v1::Pod,
+    k8s::{coordination::v1::Lease, core::v1::Pod},
     mvccpb::{self, event::EventType},
 };
 use tokio::sync::OwnedSemaphorePermit;
@@ -43,6 +43,7 @@ pub struct Event {
     creates: bool,
     value: Option<Bytes>,
     previous_value: Option<Bytes>,
+    previous_revision: u64,
     // Decoded from the values when first needed.
     object: OnceLock<Option<Arc<StoredObject>>>,
     previous_object: OnceLock<Option<Arc<StoredObject>>>,
@@ -58,7 +59,7 @@ impl Event {
         let key = std::str::from_utf8(&pair.key).ok()?;
         let scope = |group: &str, plural: &str| resource_lookup(group, plural).map(|found| found.resource.namespaced);
         let parsed = keys::parse(key, scope)?;
-        Some(Self {
+        let mut read = Self {
             resource: resource_lookup(parsed.group, parsed.plural)?,
             namespace: parsed.namespace.to_owned(),
             name: parsed.name.to_owned(),
@@ -66,13 +67,31 @@ impl Event {
             key: pair.key.clone(),
             creates: !is_deleted && pair.create_revision == pair.mod_revision,
             value: (!is_deleted).then_some(pair.value),
+            previous_revision: event.prev_kv.as_ref().map_or(0, |pair| pair.mod_revision.unsigned_abs()),
             // A value without the prefix is still encrypted, or was emptied for that.
             previous_value: event.prev_kv.map(|pair| pair.value).filter(|value| value.starts_with(envelope::MAGIC)),
             object: OnceLock::new(),
             previous_object: OnceLock::new(),
             labels: OnceLock::new(),
             previous_labels: OnceLock::new(),
-        })
+        };
+        if let Some((value, object)) = read.large_value_with_object() {
+            (read.value, read.object) = (Some(value), Some(Arc::new(object)).into());
+        }
+        Some(read)
+    }
+
+    /// Adds the resourceVersion to a large value, so that the object can share its memory.
+    fn large_value_with_object(&self) -> Option<(Bytes, StoredObject)> {
+        // Updates reuse these values, which must therefore stay as they are stored.
+        let is_reused = [Pod::ARM, Lease::ARM].contains(&self.resource.arm);
+        let value = self.value.as_ref().filter(|value| value.len() > LARGE_BYTES && !is_reused)?;
+        let (api_version, kind, raw) = envelope::parts(value).ok()?;
+        let raw = envelope::with_resource_version(raw, self.revision).ok()?;
+        let value = Bytes::from(envelope::wrap(api_version, kind, &raw));
+        let raw = value.slice(value.len() - raw.len()..);
+        let kind = GroupVersionKind::of_stored(self.resource, api_version);
+        Some((value, StoredObject::with_kind(self.resource, kind, self.revision, raw)))
     }
 
     /// The object after the change; `None` for a deletion, or if it is unreadable.
@@ -86,7 +105,7 @@ impl Event {
         self.previous_object.get_or_init(|| self.decode(self.previous_value.as_ref()?)).as_ref()
     }
 
-    /// The bytes of [`Event::previous_object`] without a resourceVersion. Unlike that function, it keeps no copy.
+    /// The bytes of [`Event::previous_object`], except for its resourceVersion. Unlike that function, it keeps no copy.
     pub fn previous_raw(&self) -> Option<&[u8]> {
         Some(envelope::parts(self.previous_value.as_ref()?).ok()?.2)
     }
@@ -97,9 +116,9 @@ impl Event {
         if is_large { Some((&self.key, self.value.as_ref())) } else { self.pod() }
     }
 
-    /// Uses the memory of `known` for the previous value, if they are equal.
-    pub(super) fn share_previous_value(&mut self, known: &Bytes) {
-        if self.previous_value.as_ref().is_some_and(|value| value.as_ptr() != known.as_ptr() && value == known) {
+    /// Uses the memory of `known` for the previous value, if that was written at `revision`.
+    pub(super) fn share_previous_value(&mut self, revision: u64, known: &Bytes) {
+        if self.previous_value.is_some() && self.previous_revision == revision && known.starts_with(envelope::MAGIC) {
             self.previous_value = Some(known.clone());
         }
     }

@@ -80,8 +80,8 @@ impl Ring {
     /// The store sends a separate copy of each large previous value, which a lagging watcher would keep in memory.
     fn share_previous_values(&self, revision: &mut Revision) {
         for event in &mut revision.events {
-            if let Some((_, value)) = event.pod_or_large().and_then(|(key, _)| self.newest.get(key)) {
-                event.share_previous_value(value);
+            if let Some((written, value)) = event.pod_or_large().and_then(|(key, _)| self.newest.get(key)) {
+                event.share_previous_value(*written, value);
             }
         }
     }
@@ -355,8 +355,9 @@ fn watch_after(revision: u64) -> WatchCreateRequest {
 #[cfg(test)]
 mod tests {
     use proto::{
-        envelope,
+        Kind, envelope,
         etcdserverpb::{PutRequest, RequestOp, TxnRequest, WatchResponse, request_op::Request},
+        k8s::core::v1::ConfigMap,
         mvccpb,
     };
 
@@ -383,22 +384,27 @@ mod tests {
 
     fn config_map(namespace: &str, content: u8, mod_revision: i64) -> KeyValue {
         let key = format!("{}configmaps/{namespace}/web", keys::ROOT).into();
-        let value = envelope::wrap("v1", "ConfigMap", &[content; 5_000]).into();
+        let mut object = ConfigMap::default();
+        object.meta_mut().annotations.insert("text".into(), content.to_string().repeat(5_000));
+        let value = envelope::wrap("v1", "ConfigMap", &object.encode_vec()).into();
         KeyValue { key, value, mod_revision, ..KeyValue::default() }
     }
 
     #[test]
-    fn large_previous_value_shares_the_memory_of_an_equal_earlier_value() {
-        for (previous, is_shared) in [(1, true), (9, false)] {
-            let (cache, first) = (cache(), config_map("a", 1, 1));
-            let changes = [(first.clone(), None), (config_map("a", 2, 2), Some(config_map("a", previous, 1)))];
+    fn each_version_of_a_large_object_is_in_memory_once() {
+        for (previous, is_shared) in [(1, true), (2, false)] {
+            let (cache, replaced) = (cache(), config_map("a", previous, previous.into()));
+            let changes = [(config_map("a", 1, 1), None), (config_map("a", 3, 3), Some(replaced))];
             let events = changes.map(|(kv, prev_kv)| mvccpb::Event { kv: Some(kv), prev_kv, ..Default::default() });
             let response = WatchResponse { events: events.into(), ..WatchResponse::default() };
             Revision::read(response, &cache.resource_lookup).for_each(|revision| cache.push(revision));
             let ring = cache.ring.read();
-            let raw = ring.revisions[1].events[0].previous_raw().unwrap();
-            assert_eq!(raw, [previous; 5_000]);
-            assert_eq!(first.value.as_ptr_range().contains(&raw.as_ptr()), is_shared);
+            let (first, second) = (ring.revisions[0].events[0].object().unwrap(), &ring.revisions[1].events[0]);
+            assert_eq!(first.metadata().unwrap().resource_version, "1");
+            assert_eq!(first.raw.as_ptr() == second.previous_raw().unwrap().as_ptr(), is_shared);
+            let before = second.previous_object().unwrap().metadata().unwrap();
+            assert_eq!(before.resource_version, "3");
+            assert_eq!(before.annotations["text"], previous.to_string().repeat(5_000));
         }
     }
 

@@ -1,4 +1,4 @@
-//! Paths of fields for validation errors. Validation builds dozens for every valid pod, so they are kept on the stack.
+//! Paths of fields for validation errors. Even a valid pod has dozens, so they are formatted lazily or kept on the stack.
 
 use std::{
     fmt::{self, Write},
@@ -12,6 +12,11 @@ macro_rules! field_path {
     ($($argument:tt)*) => { $crate::field_path::FieldPath::new(format_args!($($argument)*)) };
 }
 pub(crate) use field_path;
+
+/// A path that is formatted only for an error or a warning: a string reference or the result of `format_args!`.
+pub(crate) trait LazyPath: fmt::Display + Copy {}
+
+impl<T: fmt::Display + Copy> LazyPath for T {}
 
 /// A path such as `spec.containers[0].image`.
 pub(crate) struct FieldPath(SmallVec<[u8; 96]>);

@@ -3,6 +3,8 @@
 use apiserver_request::Causes;
 use proto::{codec::schema, k8s::core::v1::NfsVolumeSource, wire::Fields};
 
+use crate::field_path::LazyPath;
+
 /// Lifetimes of a service account's token.
 const TOKEN_SECONDS_MIN: i64 = 600;
 const TOKEN_SECONDS_MAX: i64 = 1 << 32;
@@ -56,7 +58,7 @@ pub(in crate::kind) fn validate_nfs(nfs: Option<&NfsVolumeSource>, field: &str, 
 }
 
 /// For tokens in projected volumes, and those that CSI drivers ask for.
-pub(in crate::kind) fn validate_token_seconds(seconds: Option<i64>, field: &str, causes: &mut Causes) {
+pub(in crate::kind) fn validate_token_seconds(seconds: Option<i64>, field: impl LazyPath, causes: &mut Causes) {
     let (seconds, detail) = match seconds {
         Some(seconds) if seconds < TOKEN_SECONDS_MIN => (seconds, "may not specify a duration less than 10 minutes"),
         Some(seconds) if seconds > TOKEN_SECONDS_MAX => {

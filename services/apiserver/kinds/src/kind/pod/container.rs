@@ -11,7 +11,7 @@ use super::{
     members::{Member, Role, Volumes},
     mounts, probe, resources,
 };
-use crate::field_path::field_path;
+use crate::field_path::LazyPath;
 
 const RESTART_POLICIES: &[&str] = &["Always", "Never", "OnFailure"];
 const RESTART_ACTIONS: &[&str] = &["Restart", "RestartAllContainers"];
@@ -32,11 +32,12 @@ pub(super) fn validate_all(
 ) {
     let claims: BTreeSet<&str> = spec.resource_claims.iter().map(|claim| claim.name.as_str()).collect();
     for Member { role, field, container } in members {
+        let field = field.as_str();
         validate_port_names(container, field, causes);
         env::validate(container, field, causes);
         mounts::validate(container, volumes, field, causes);
         if let Some(own) = &container.resources {
-            resources::validate_of_container(own, &claims, &field_path!("{field}.resources"), causes);
+            resources::validate_of_container(own, &claims, format_args!("{field}.resources"), causes);
         }
         validate_resize_policy(container, &spec.restart_policy, field, causes);
         match role {
@@ -49,10 +50,10 @@ pub(super) fn validate_all(
         }
     }
     validate_names(spec, members, field, causes);
-    validate_host_ports(&spec.containers, &field_path!("{field}.containers"), causes);
+    validate_host_ports(&spec.containers, format_args!("{field}.containers"), causes);
     // They run one after the other. Kubernetes blames the first for the ports of each.
     for container in spec.init_containers.chunks(1) {
-        validate_host_ports(container, &field_path!("{field}.initContainers"), causes);
+        validate_host_ports(container, format_args!("{field}.initContainers"), causes);
     }
     if spec.host_network {
         validate_host_network(&spec.containers, field, causes);
@@ -179,7 +180,7 @@ fn validate_port_names(container: &Container, field: &str, causes: &mut Causes) 
 }
 
 /// Containers that run together cannot have the same host port.
-fn validate_host_ports(containers: &[Container], field: &str, causes: &mut Causes) {
+fn validate_host_ports(containers: &[Container], field: impl LazyPath, causes: &mut Causes) {
     let mut seen = BTreeSet::new();
     for (index, container) in containers.iter().enumerate() {
         for (at, port) in container.ports.iter().enumerate().filter(|(_, port)| port.host_port != 0) {

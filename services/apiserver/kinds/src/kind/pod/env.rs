@@ -1,6 +1,6 @@
 //! Validation of a container's environment, and of the downward API. Follows `ValidateEnv` and `ValidateEnvFrom`.
 
-use std::collections::BTreeMap;
+use std::{cell::LazyCell, collections::BTreeMap};
 
 use apiserver_request::Causes;
 use objects::validate;
@@ -9,7 +9,7 @@ use proto::k8s::core::v1::{
 };
 
 use super::members::Member;
-use crate::field_path::field_path;
+use crate::field_path::LazyPath;
 
 /// Pod fields for environment variables, besides single labels and annotations.
 const ENV_FIELDS: &[&str] = &[
@@ -40,7 +40,7 @@ const ONLY_ONE: &str = "may not have more than one field specified at a time";
 
 pub(super) fn validate(container: &Container, field: &str, causes: &mut Causes) {
     for (index, variable) in container.env.iter().enumerate().filter(|(_, variable)| variable.value_from.is_some()) {
-        validate_source(variable, &field_path!("{field}.env[{index}].valueFrom"), causes);
+        validate_source(variable, format_args!("{field}.env[{index}].valueFrom"), causes);
     }
     for (index, source) in container.env_from.iter().enumerate() {
         let references = [
@@ -70,13 +70,13 @@ fn name_of(reference: Option<&LocalObjectReference>) -> &str {
     reference.map_or("", |reference| &reference.name)
 }
 
-fn validate_source(variable: &EnvVar, field: &str, causes: &mut Causes) {
+fn validate_source(variable: &EnvVar, field: impl LazyPath, causes: &mut Causes) {
     let Some(from) = &variable.value_from else { return };
     if let Some(reference) = &from.field_ref {
-        validate_field(reference, ENV_FIELDS, &field_path!("{field}.fieldRef"), causes);
+        validate_field(reference, ENV_FIELDS, format_args!("{field}.fieldRef"), causes);
     }
     if let Some(reference) = &from.resource_field_ref {
-        validate_resource(reference, false, &field_path!("{field}.resourceFieldRef"), causes);
+        validate_resource(reference, false, format_args!("{field}.resourceFieldRef"), causes);
     }
     let keys = [
         from.config_map_key_ref.as_ref().map(|it| ("configMapKeyRef", name_of(it.local_object_reference.as_ref()))),
@@ -96,9 +96,14 @@ fn validate_source(variable: &EnvVar, field: &str, causes: &mut Causes) {
 }
 
 /// A pod field of the downward API; `supported` are those that this place takes. Follows `validateObjectFieldSelector`.
-pub(super) fn validate_field(reference: &ObjectFieldSelector, supported: &[&str], field: &str, causes: &mut Causes) {
+pub(super) fn validate_field(
+    reference: &ObjectFieldSelector,
+    supported: &[&str],
+    field: impl LazyPath,
+    causes: &mut Causes,
+) {
     let ObjectFieldSelector { api_version, field_path } = reference;
-    let at_path = field_path!("{field}.fieldPath");
+    let at_path = format_args!("{field}.fieldPath");
     if api_version.is_empty() {
         return causes.required(format!("{field}.apiVersion"), "");
     }
@@ -127,7 +132,12 @@ pub(super) fn validate_field(reference: &ObjectFieldSelector, supported: &[&str]
 }
 
 /// A container resource of the downward API. Follows `validateContainerResourceFieldSelector`.
-pub(super) fn validate_resource(reference: &ResourceFieldSelector, is_volume: bool, field: &str, causes: &mut Causes) {
+pub(super) fn validate_resource(
+    reference: &ResourceFieldSelector,
+    is_volume: bool,
+    field: impl LazyPath,
+    causes: &mut Causes,
+) {
     let resource = reference.resource.as_str();
     let name = resource.strip_prefix("limits.").or_else(|| resource.strip_prefix("requests.")).unwrap_or_default();
     let is_huge = name.starts_with("hugepages-");
@@ -157,7 +167,7 @@ pub(super) fn validate_file_volumes(spec: &PodSpec, members: &[Member<'_>], caus
         .volumes
         .iter()
         .map(|volume| (&volume.name, volume.volume_source.as_ref().is_some_and(|source| source.empty_dir.is_some())));
-    let is_empty_dir: BTreeMap<&String, bool> = volumes.collect();
+    let is_empty_dir = LazyCell::new(|| volumes.collect::<BTreeMap<&String, bool>>());
     for Member { field, container, .. } in members {
         for (index, variable) in container.env.iter().enumerate() {
             let Some(file) = variable.value_from.as_ref().and_then(|from| from.file_key_ref.as_ref()) else { continue };

@@ -6,19 +6,19 @@ use apiserver_request::Causes;
 use proto::k8s::core::v1::{Container, VolumeMount};
 
 use super::{members::Volumes, values::validate_descending};
-use crate::field_path::field_path;
+use crate::field_path::{LazyPath, field_path};
 
 const PROPAGATIONS: &[&str] = &["Bidirectional", "HostToContainer", "None"];
 const RECURSIVE_READ_ONLY: &[&str] = &["Disabled", "Enabled", "IfPossible"];
 
 pub(super) fn validate(container: &Container, volumes: &Volumes<'_>, field: &str, causes: &mut Causes) {
-    validate_mounts(container, volumes, &field_path!("{field}.volumeMounts"), causes);
+    validate_mounts(container, volumes, format_args!("{field}.volumeMounts"), causes);
     if !container.volume_devices.is_empty() {
         validate_devices(container, volumes, &field_path!("{field}.volumeDevices"), causes);
     }
 }
 
-fn validate_mounts(container: &Container, volumes: &Volumes<'_>, field: &str, causes: &mut Causes) {
+fn validate_mounts(container: &Container, volumes: &Volumes<'_>, field: impl LazyPath, causes: &mut Causes) {
     let (device_names, device_paths): (BTreeSet<_>, BTreeSet<_>) =
         container.volume_devices.iter().map(|device| (&device.name, &device.device_path)).unzip();
     let is_privileged = container.security_context.as_ref().is_some_and(|context| context.privileged == Some(true));

@@ -10,7 +10,10 @@ use proto::k8s::core::v1::{
 };
 
 use super::label_keys;
-use crate::{field_path::field_path, meta};
+use crate::{
+    field_path::{LazyPath, field_path},
+    meta,
+};
 
 pub(super) const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 pub(super) const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -32,7 +35,7 @@ pub(super) fn validate(spec: &PodSpec, field: &str, causes: &mut Causes) {
     for (field, term) in pod_terms(spec, field) {
         validate_pod_term(&term, &field, causes);
     }
-    validate_spread(&spec.topology_spread_constraints, &field_path!("{field}.topologySpreadConstraints"), causes);
+    validate_spread(&spec.topology_spread_constraints, format_args!("{field}.topologySpreadConstraints"), causes);
 }
 
 /// Affinity and anti-affinity to other pods: the field's name, the required terms, the preferred ones.
@@ -142,7 +145,7 @@ fn validate_pod_term(term: &PodAffinityTerm, field: &str, causes: &mut Causes) {
     causes.invalid_each(field, key, validate::qualified_name(key));
 }
 
-fn validate_spread(constraints: &[TopologySpreadConstraint], field: &str, causes: &mut Causes) {
+fn validate_spread(constraints: &[TopologySpreadConstraint], field: impl LazyPath, causes: &mut Causes) {
     let last: BTreeMap<_, usize> =
         constraints.iter().map(|it| (&it.topology_key, &it.when_unsatisfiable)).zip(0..).collect();
     for (index, constraint) in constraints.iter().enumerate() {

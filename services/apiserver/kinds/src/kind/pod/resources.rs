@@ -18,7 +18,7 @@ use proto::{
 
 use super::os;
 use crate::{
-    field_path::field_path,
+    field_path::LazyPath,
     kind::quota::{is_extended, is_native, is_standard},
 };
 
@@ -51,7 +51,7 @@ pub(super) fn qos(spec: &PodSpec) -> Qos {
 }
 
 /// Requests and limits like those of a container, without a pod around them.
-pub(in crate::kind) fn validate_resources(own: &ResourceRequirements, field: &str, causes: &mut Causes) {
+pub(in crate::kind) fn validate_resources(own: &ResourceRequirements, field: impl LazyPath, causes: &mut Causes) {
     validate_of_container(own, &BTreeSet::new(), field, causes);
 }
 
@@ -59,19 +59,19 @@ pub(in crate::kind) fn validate_resources(own: &ResourceRequirements, field: &st
 pub(super) fn validate_of_container(
     own: &ResourceRequirements,
     claims: &BTreeSet<&str>,
-    field: &str,
+    field: impl LazyPath,
     causes: &mut Causes,
 ) {
     validate_amounts(own, Level::Container, field, causes);
     validate_claim_uses(&own.claims, claims, field, causes);
 }
 
-pub(super) fn validate_overhead(spec: &PodSpec, field: &str, causes: &mut Causes) {
+pub(super) fn validate_overhead(spec: &PodSpec, field: impl LazyPath, causes: &mut Causes) {
     validate_resources(&ResourceRequirements { limits: spec.overhead.clone(), ..Default::default() }, field, causes);
 }
 
 /// Follows `validatePodResources` (KEP-2837).
-pub(super) fn validate_pod_level(spec: &PodSpec, field: &str, causes: &mut Causes) {
+pub(super) fn validate_pod_level(spec: &PodSpec, field: impl LazyPath, causes: &mut Causes) {
     let Some(whole) = &spec.resources else { return };
     if os::is_windows(spec) {
         return causes.forbidden(field, "may not be set for a windows pod");
@@ -128,12 +128,12 @@ fn aggregate(spec: &PodSpec, list: fn(&ResourceRequirements) -> &Quantities) -> 
 }
 
 /// Follows `validateResourceRequirements`.
-fn validate_amounts(own: &ResourceRequirements, level: Level, field: &str, causes: &mut Causes) {
+fn validate_amounts(own: &ResourceRequirements, level: Level, field: impl LazyPath, causes: &mut Causes) {
     for (list, amounts) in [("limits", &own.limits), ("requests", &own.requests)] {
         for (name, amount) in amounts {
-            let field = field_path!("{field}.{list}[{name}]");
-            validate_name(name, level, &field, causes);
-            validate_amount(name, amount, &field, causes);
+            let field = format_args!("{field}.{list}[{name}]");
+            validate_name(name, level, field, causes);
+            validate_amount(name, amount, field, causes);
         }
     }
     for (name, request) in &own.requests {
@@ -160,7 +160,7 @@ fn validate_amounts(own: &ResourceRequirements, level: Level, field: &str, cause
     }
 }
 
-fn validate_name(name: &str, level: Level, field: &str, causes: &mut Causes) {
+fn validate_name(name: &str, level: Level, field: impl LazyPath, causes: &mut Causes) {
     let is_of_pods = COMPUTE.contains(&name) || name.starts_with(HUGE_PAGES);
     let is_of_containers = is_of_pods || name == "ephemeral-storage";
     let mut problems = validate::qualified_name(name);
@@ -184,7 +184,7 @@ fn validate_name(name: &str, level: Level, field: &str, causes: &mut Causes) {
     causes.invalid_each(field, name, problems);
 }
 
-fn validate_amount(name: &str, text: &Quantity, field: &str, causes: &mut Causes) {
+fn validate_amount(name: &str, text: &Quantity, field: impl LazyPath, causes: &mut Causes) {
     let amount = match quantity::parse(&text.string) {
         Ok(amount) => amount,
         Err(error) => return causes.invalid(field, &text.string, error),
@@ -211,7 +211,7 @@ pub(super) fn is_fraction(quantity: &Quantity) -> bool {
 }
 
 /// The claims that a container uses: each once, whole or by its requests. Follows `validateResourceClaimNames`.
-fn validate_claim_uses(uses: &[ResourceClaim], of_pod: &BTreeSet<&str>, field: &str, causes: &mut Causes) {
+fn validate_claim_uses(uses: &[ResourceClaim], of_pod: &BTreeSet<&str>, field: impl LazyPath, causes: &mut Causes) {
     let (mut used, mut names) = (BTreeSet::new(), BTreeSet::new());
     for (index, ResourceClaim { name, request }) in uses.iter().enumerate() {
         let field = format!("{field}.claims[{index}]");

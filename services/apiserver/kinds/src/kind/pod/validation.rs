@@ -68,12 +68,12 @@ fn validate_spec(spec: &PodSpec, members: &[Member<'_>], field: &str, causes: &m
     let volumes = validate_volumes(spec, &field_path!("{field}.volumes"), causes);
     container::validate_all(spec, members, &volumes, field, causes);
     env::validate_file_volumes(spec, members, causes);
-    resources::validate_pod_level(spec, &field_path!("{field}.resources"), causes);
-    resources::validate_overhead(spec, &field_path!("{field}.overhead"), causes);
+    resources::validate_pod_level(spec, format_args!("{field}.resources"), causes);
+    resources::validate_overhead(spec, format_args!("{field}.overhead"), causes);
     meta::validate_labels(&spec.node_selector, &field_path!("{field}.nodeSelector"), causes);
     dns::validate(spec, field, causes);
     for (index, toleration) in spec.tolerations.iter().enumerate() {
-        validate_toleration(toleration, &field_path!("{field}.tolerations[{index}]"), causes);
+        validate_toleration(toleration, format_args!("{field}.tolerations[{index}]"), causes);
     }
     placement::validate(spec, field, causes);
     validate_gates(spec, field, causes);

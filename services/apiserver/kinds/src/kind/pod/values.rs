@@ -4,19 +4,19 @@ use apiserver_request::Causes;
 use objects::{taint, validate};
 use proto::k8s::core::v1::Toleration;
 
-use crate::field_path::field_path;
+use crate::field_path::LazyPath;
 
 const EFFECTS: &[&str] = &[taint::NO_SCHEDULE, taint::PREFER_NO_SCHEDULE, taint::NO_EXECUTE];
 
 /// Follows `ValidateTolerations`, which blames the operator for a wrong value.
-pub(in crate::kind) fn validate_toleration(toleration: &Toleration, field: &str, causes: &mut Causes) {
+pub(in crate::kind) fn validate_toleration(toleration: &Toleration, field: impl LazyPath, causes: &mut Causes) {
     let Toleration { key, operator, value, effect, toleration_seconds } = toleration;
-    let at_operator = field_path!("{field}.operator");
+    let at_operator = format_args!("{field}.operator");
     if !key.is_empty() {
         causes.invalid_each(format_args!("{field}.key"), key, validate::qualified_name(key));
     } else if operator != "Exists" {
         let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
-        causes.invalid(&at_operator, operator, detail);
+        causes.invalid(at_operator, operator, detail);
     }
     if toleration_seconds.is_some() && effect != taint::NO_EXECUTE {
         causes.invalid(format!("{field}.effect"), effect, "effect must be 'NoExecute' when `tolerationSeconds` is set");

@@ -1,10 +1,12 @@
 //! Validation of a pod's volumes. Follows `ValidateVolumes`, as far as the rules of single fields do not.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use apiserver_request::Causes;
 use objects::validate;
-use prost::Message;
 use proto::{
     k8s::core::v1::{
         CsiVolumeSource, DownwardApiVolumeFile, LocalObjectReference, ProjectedVolumeSource, Volume, VolumeProjection,
@@ -12,29 +14,22 @@ use proto::{
     },
     quantity,
 };
+use smallvec::SmallVec;
 
 use super::{
     certificates::{validate_bundle, validate_certificate},
     env::{validate_field, validate_resource},
 };
 use crate::{
-    field_path::{FieldPath, field_path},
+    field_path::{FieldPath, LazyPath, field_path},
     field_rules::unreserved_path,
     kind::{
         cloud_volume,
         persistentvolumeclaim::{validate_claim_spec, validate_template_metadata},
-        volume_source::{is_below, require_one, sources, validate_nfs, validate_token_seconds},
+        volume_source::{is_below, require_one, validate_nfs, validate_token_seconds},
     },
 };
 
-/// Of several sources, the first one here counts.
-#[rustfmt::skip]
-const SOURCES: &[&str] = &[
-    "emptyDir", "hostPath", "gitRepo", "gcePersistentDisk", "awsElasticBlockStore", "secret", "nfs", "iscsi", "glusterfs", "flocker",
-    "persistentVolumeClaim", "rbd", "cinder", "cephfs", "quobyte", "downwardAPI", "fc", "flexVolume", "configMap", "azureFile",
-    "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "storageos", "projected", "scaleIO", "csi", "ephemeral",
-    "image",
-];
 /// Pod fields for files (downward API).
 const FILE_FIELDS: &[&str] =
     &["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
@@ -46,7 +41,7 @@ pub(super) fn validate(volumes: &[Volume], field: &str, causes: &mut Causes) {
         let source = volume.volume_source.as_ref().unwrap_or(&none);
         validate_source(source, &field, causes);
         cloud_volume::validate_of_pod(source, &volume.name, &field, causes);
-        require_one(&sources("k8s.api.core.v1.VolumeSource", &source.encode_to_vec(), SOURCES), &field, causes);
+        require_one(&sources(source), &field, causes);
         // An invalid volume does not take its name.
         if names
             .get(volume.name.as_str())
@@ -59,6 +54,43 @@ pub(super) fn validate(volumes: &[Volume], field: &str, causes: &mut Causes) {
     }
 }
 
+/// The JSON names of the sources that are set. Of several sources, the first one counts.
+fn sources(source: &VolumeSource) -> SmallVec<[&'static str; 2]> {
+    let all = [
+        ("emptyDir", source.empty_dir.is_some()),
+        ("hostPath", source.host_path.is_some()),
+        ("gitRepo", source.git_repo.is_some()),
+        ("gcePersistentDisk", source.gce_persistent_disk.is_some()),
+        ("awsElasticBlockStore", source.aws_elastic_block_store.is_some()),
+        ("secret", source.secret.is_some()),
+        ("nfs", source.nfs.is_some()),
+        ("iscsi", source.iscsi.is_some()),
+        ("glusterfs", source.glusterfs.is_some()),
+        ("flocker", source.flocker.is_some()),
+        ("persistentVolumeClaim", source.persistent_volume_claim.is_some()),
+        ("rbd", source.rbd.is_some()),
+        ("cinder", source.cinder.is_some()),
+        ("cephfs", source.cephfs.is_some()),
+        ("quobyte", source.quobyte.is_some()),
+        ("downwardAPI", source.downward_api.is_some()),
+        ("fc", source.fc.is_some()),
+        ("flexVolume", source.flex_volume.is_some()),
+        ("configMap", source.config_map.is_some()),
+        ("azureFile", source.azure_file.is_some()),
+        ("vsphereVolume", source.vsphere_volume.is_some()),
+        ("photonPersistentDisk", source.photon_persistent_disk.is_some()),
+        ("portworxVolume", source.portworx_volume.is_some()),
+        ("azureDisk", source.azure_disk.is_some()),
+        ("storageos", source.storageos.is_some()),
+        ("projected", source.projected.is_some()),
+        ("scaleIO", source.scale_io.is_some()),
+        ("csi", source.csi.is_some()),
+        ("ephemeral", source.ephemeral.is_some()),
+        ("image", source.image.is_some()),
+    ];
+    all.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
+}
+
 fn validate_source(source: &VolumeSource, field: &str, causes: &mut Causes) {
     let limit = source.empty_dir.as_ref().and_then(|directory| directory.size_limit.as_ref());
     if limit.is_some_and(|limit| quantity::parse(&limit.string).is_ok_and(|limit| limit.is_negative())) {
@@ -66,16 +98,16 @@ fn validate_source(source: &VolumeSource, field: &str, causes: &mut Causes) {
     }
     validate_nfs(source.nfs.as_ref(), field, causes);
     if let Some(map) = &source.config_map {
-        require_name(map.local_object_reference.as_ref(), &field_path!("{field}.configMap"), causes);
+        require_name(map.local_object_reference.as_ref(), format_args!("{field}.configMap"), causes);
     }
     if let Some(fields) = &source.downward_api {
-        validate_files(&fields.items, &field_path!("{field}.downwardAPI"), causes);
+        validate_files(&fields.items, format_args!("{field}.downwardAPI"), causes);
     }
     if let Some(projected) = &source.projected {
-        validate_projected(projected, &field_path!("{field}.projected"), causes);
+        validate_projected(projected, format_args!("{field}.projected"), causes);
     }
     if let Some(CsiVolumeSource { node_publish_secret_ref: Some(secret), .. }) = &source.csi {
-        require_name(Some(secret), &field_path!("{field}.csi.nodePublishSecretRef"), causes);
+        require_name(Some(secret), format_args!("{field}.csi.nodePublishSecretRef"), causes);
         if !secret.name.is_empty() {
             causes.invalid_each(format_args!("{field}.csi.name"), &secret.name, validate::dns_subdomain(&secret.name));
         }
@@ -87,24 +119,24 @@ fn validate_source(source: &VolumeSource, field: &str, causes: &mut Causes) {
     }
 }
 
-fn validate_projected(projected: &ProjectedVolumeSource, volume: &str, causes: &mut Causes) {
+fn validate_projected(projected: &ProjectedVolumeSource, volume: impl LazyPath, causes: &mut Causes) {
     let mut paths = BTreeSet::new();
     for (index, projection) in projected.sources.iter().enumerate() {
-        let field = field_path!("{volume}.sources[{index}]");
+        let field = format_args!("{volume}.sources[{index}]");
         if source_count(projection) > 1 {
-            causes.forbidden(&field, "may not specify more than 1 volume type per source");
+            causes.forbidden(field, "may not specify more than 1 volume type per source");
         }
         if let Some(secret) = &projection.secret {
-            require_name(secret.local_object_reference.as_ref(), &field_path!("{field}.secret"), causes);
+            require_name(secret.local_object_reference.as_ref(), format_args!("{field}.secret"), causes);
         }
         if let Some(map) = &projection.config_map {
-            require_name(map.local_object_reference.as_ref(), &field_path!("{field}.configMap"), causes);
+            require_name(map.local_object_reference.as_ref(), format_args!("{field}.configMap"), causes);
         }
         if let Some(fields) = &projection.downward_api {
-            validate_files(&fields.items, &field_path!("{field}.downwardAPI"), causes);
+            validate_files(&fields.items, format_args!("{field}.downwardAPI"), causes);
         }
         if let Some(token) = &projection.service_account_token {
-            validate_token_seconds(token.expiration_seconds, &field_path!("{field}.serviceAccountToken"), causes);
+            validate_token_seconds(token.expiration_seconds, format_args!("{field}.serviceAccountToken"), causes);
             if token.path.is_empty() {
                 causes.required(format!("{volume}.path"), "");
             }
@@ -158,8 +190,8 @@ fn paths_of(projection: &VolumeProjection) -> impl Iterator<Item = &str> {
 }
 
 /// Kubernetes blames these files without `items` and their index.
-fn validate_files(files: &[DownwardApiVolumeFile], field: &str, causes: &mut Causes) {
-    let items = field_path!("{field}.items[");
+fn validate_files(files: &[DownwardApiVolumeFile], field: impl LazyPath, causes: &mut Causes) {
+    let items = LazyCell::new(|| field_path!("{field}.items["));
     causes.retain(|cause| {
         let rest = cause
             .field
@@ -172,7 +204,7 @@ fn validate_files(files: &[DownwardApiVolumeFile], field: &str, causes: &mut Cau
     for file in files {
         match (&file.field_ref, &file.resource_field_ref) {
             (Some(reference), other) => {
-                validate_field(reference, FILE_FIELDS, &field_path!("{field}.fieldRef"), causes);
+                validate_field(reference, FILE_FIELDS, format_args!("{field}.fieldRef"), causes);
                 if other.is_some() {
                     causes.invalid(
                         field,
@@ -182,15 +214,34 @@ fn validate_files(files: &[DownwardApiVolumeFile], field: &str, causes: &mut Cau
                 }
             }
             (None, Some(reference)) => {
-                validate_resource(reference, true, &field_path!("{field}.resourceFieldRef"), causes)
+                validate_resource(reference, true, format_args!("{field}.resourceFieldRef"), causes)
             }
             (None, None) => causes.required(field, "one of fieldRef and resourceFieldRef is required"),
         }
     }
 }
 
-fn require_name(reference: Option<&LocalObjectReference>, field: &str, causes: &mut Causes) {
+fn require_name(reference: Option<&LocalObjectReference>, field: impl LazyPath, causes: &mut Causes) {
     if reference.is_none_or(|reference| reference.name.is_empty()) {
         causes.required(format!("{field}.name"), "");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use proto::codec::schema;
+
+    use super::*;
+
+    #[test]
+    fn every_volume_source_of_the_schema_is_recognized() {
+        let message = schema().message("k8s.api.core.v1.VolumeSource").unwrap();
+        for field in &schema()[message].fields {
+            let mut raw = Vec::<u8>::new();
+            prost::encoding::message::encode(field.number, &(), &mut raw);
+            let source = VolumeSource::decode(raw.as_slice()).unwrap();
+            assert_eq!(sources(&source).as_slice(), [field.json_name]);
+        }
     }
 }

@@ -19,7 +19,11 @@ use super::{
     resources::is_fraction,
     warning_list::{COMPARED_MAX, Warnings},
 };
-use crate::{deprecated_labels, field_path::field_path, kind::persistentvolumeclaim::claim_spec_warnings};
+use crate::{
+    deprecated_labels,
+    field_path::{LazyPath, field_path},
+    kind::persistentvolumeclaim::claim_spec_warnings,
+};
 
 const IN_BYTES: &[&str] = &["memory", "ephemeral-storage"];
 const NO_SELECTOR: &str = "a null labelSelector results in matching no pod";
@@ -80,7 +84,7 @@ fn of_spec(spec: &PodSpec, annotations: &Annotations, prefix: &str, warnings: &m
     }
     for (index, volume) in spec.volumes.iter().enumerate() {
         if let Some(source) = &volume.volume_source {
-            of_volume(source, &field_path!("{field}.volumes[{index}]"), warnings);
+            of_volume(source, format_args!("{field}.volumes[{index}]"), warnings);
             overlap::warn(&volume.name, source, warnings);
         }
     }
@@ -186,7 +190,7 @@ fn of_annotations(
     }
 }
 
-fn of_volume(source: &VolumeSource, field: &str, warnings: &mut Warnings) {
+fn of_volume(source: &VolumeSource, field: impl LazyPath, warnings: &mut Warnings) {
     let removed = [
         (source.photon_persistent_disk.is_some(), "photonPersistentDisk", "v1.11, non-functional in v1.16+"),
         (source.git_repo.is_some(), "gitRepo", "v1.11, and disabled by default in v1.33+"),

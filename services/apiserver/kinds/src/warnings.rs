@@ -76,7 +76,8 @@ pub fn of_write(context: &RequestContext, target: &Target<'_>, written: &StoredO
     let Some(rules) = RULES.get(&target.resource.arm).filter(|_| target.subresource.is_empty()) else {
         return Vec::new();
     };
-    if !rules.iter().any(|rule| protobuf_field::is_present(&written.raw, &rule.numbers)) {
+    let mut by_field = rules.chunk_by(|one, other| one.numbers == other.numbers);
+    if !by_field.any(|rules| protobuf_field::is_present(&written.raw, &rules[0].numbers)) {
         return Vec::new();
     }
     let Ok(object) = proto_to_value(written.gvk.message, &written.raw, None) else { return Vec::new() };

@@ -47,6 +47,11 @@ fn values(message: &[u8]) -> SmallVec<[(u32, Value<'_>); 24]> {
     fields(message).map(|field| (field.number, field.value)).collect()
 }
 
+/// Whether [`check_field`] can report an error for a field that is absent.
+fn is_checked_if_absent(branch: &Branch) -> bool {
+    branch.is_struct_value() || branch.rules.as_ref().is_some_and(|rules| rules.required || rules.checks_empty)
+}
+
 fn check_field(branch: &Branch, message: &[(u32, Value<'_>)], parent: &Path<'_>, causes: &mut Causes) {
     let (field, path) = (branch.field, Path::Field(parent, branch.field));
     let mut elements: SmallVec<[Value<'_>; 8]> = SmallVec::new();
@@ -125,7 +130,14 @@ fn is_list(branch: &Branch) -> bool {
 fn check_value(branch: &Branch, value: Value<'_>, path: &Path<'_>, causes: &mut Causes) {
     if let (Some(branches), Value::Bytes(message)) = (TREE.below(branch), value) {
         let encoded = values(message);
-        branches.iter().for_each(|inner| check_field(inner, &encoded, path, causes));
+        // Most fields are absent. Numbers that share a bit only cause a needless check.
+        let bit = |number: u32| 1_u64 << (number % u64::BITS);
+        let present = encoded.iter().fold(0_u64, |bits, (number, _)| bits | bit(*number));
+        for inner in branches {
+            if (present & bit(inner.field.number)) != 0 || is_checked_if_absent(inner) {
+                check_field(inner, &encoded, path, causes);
+            }
+        }
     }
     let Some(rules) = &branch.rules else { return };
     match (branch.field.field_type, value) {

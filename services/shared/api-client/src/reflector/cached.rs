@@ -4,7 +4,7 @@
 use std::{
     any::{Any, TypeId},
     cell::OnceCell,
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap},
     convert::Infallible,
     fmt,
     sync::{Arc, OnceLock, Weak},
@@ -21,6 +21,7 @@ use tokio::sync::Notify;
 
 use super::{
     Entry,
+    delta::PodBytes,
     entry::{AnyEntry, INFORMER},
     offered, outline,
     shrink::shrink,
@@ -37,10 +38,12 @@ const NOTED_MAX: usize = 8192;
 pub(super) const DECODED_AT_ONCE_MAX: usize = 1024;
 /// Objects that are put to rest at once: about a millisecond of work.
 const BATCH: usize = 128;
+/// A sweep forgets the known labels if there are more sets than this.
+const KNOWN_LABELS_MAX: usize = 4096;
 
 type Labels = BTreeMap<String, String>;
-/// Pods of one template share their labels.
-type KnownLabels = HashSet<Arc<Labels>>;
+/// Pods of one template share their labels, and the base of their [`PodBytes`].
+type KnownLabels = HashMap<Arc<Labels>, Arc<[u8]>>;
 
 /// The name of a cached object. Clones share the text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -72,7 +75,8 @@ pub(super) struct Cached {
 }
 
 enum Encoded {
-    Pod(Box<[u8]>),
+    /// Locked after the form.
+    Pod(Mutex<PodBytes>),
     Metadata(Box<[u8]>),
 }
 
@@ -102,7 +106,7 @@ impl Cached {
 
     /// The pod must pass [`Cached::check`] before it is read.
     pub(super) fn of_pod(name: ObjectName, type_meta: Arc<TypeMeta>, raw: &[u8]) -> Arc<Self> {
-        let encoded = Encoded::Pod(outline::without_managed_fields(raw)).into();
+        let encoded = Encoded::Pod(Mutex::new(PodBytes::new(outline::without_managed_fields(raw).into()))).into();
         Arc::new(Self { name, type_meta, encoded, form: Mutex::new(Form::Unchecked) })
     }
 
@@ -110,7 +114,7 @@ impl Cached {
     pub(super) fn check(self: &Arc<Self>, decoded: &Decoded) -> Result<(), DecodeError> {
         let mut form = self.form.lock();
         if matches!(*form, Form::Unchecked) {
-            let entry: Arc<dyn AnyEntry> = match self.pod_bytes().and_then(offered::take) {
+            let entry: Arc<dyn AnyEntry> = match self.pod_bytes().as_deref().and_then(offered::take) {
                 Some(pod) => pod,
                 None => self.try_decode()?,
             };
@@ -121,7 +125,11 @@ impl Cached {
         Ok(())
     }
 
-    pub(super) fn pod_bytes(&self) -> Option<&[u8]> {
+    pub(super) fn pod_bytes(&self) -> Option<Arc<[u8]>> {
+        self.pod().map(|bytes| bytes.lock().get())
+    }
+
+    fn pod(&self) -> Option<&Mutex<PodBytes>> {
         if let Some(Encoded::Pod(bytes)) = self.encoded.get() { Some(bytes) } else { None }
     }
 
@@ -153,8 +161,8 @@ impl Cached {
 
     fn read_as(self: &Arc<Self>, wanted: TypeId, decoded: &Decoded) -> Arc<dyn AnyEntry> {
         // The metadata of a pod is read without the rest.
-        let pod = self.pod_bytes().filter(|_| wanted == TypeId::of::<Partial>());
-        match pod.and_then(|bytes| proto::envelope::metadata(bytes).ok()) {
+        let pod = if wanted == TypeId::of::<Partial>() { self.pod_bytes() } else { None };
+        match pod.as_deref().and_then(|bytes| proto::envelope::metadata(bytes).ok()) {
             Some(metadata) => self.partial(metadata),
             None => self.convert(self.read(decoded), wanted),
         }
@@ -179,7 +187,8 @@ impl Cached {
     fn try_decode(&self) -> Result<Arc<dyn AnyEntry>, DecodeError> {
         match self.encoded.get().expect("an object that is not decoded is encoded") {
             Encoded::Pod(bytes) => {
-                let mut pod = Pod::decode_slice(bytes)?;
+                let bytes = bytes.lock().get();
+                let mut pod = Pod::decode_slice(&bytes)?;
                 shrink(&mut pod);
                 Ok(Arc::new(pod))
             }
@@ -201,7 +210,7 @@ impl Cached {
     fn rest(&self, known_labels: &mut KnownLabels) -> Option<InUse> {
         let mut form = self.form.lock();
         let Form::Decoded { entry, was_read } = &mut *form else { return None };
-        if self.pod_bytes().is_none() && !is_partial(&**entry) {
+        if self.pod().is_none() && !is_partial(&**entry) {
             return None;
         }
         if std::mem::take(was_read) {
@@ -212,11 +221,13 @@ impl Cached {
         }
         let meta = entry.object_meta();
         self.encoded.get_or_init(|| Encoded::Metadata(meta.encode_to_vec().into()));
-        let labels = known_labels.get(&meta.labels).cloned().unwrap_or_else(|| {
-            let labels = Arc::new(meta.labels.clone());
-            known_labels.insert(labels.clone());
-            labels
-        });
+        let known = known_labels.get_key_value(&meta.labels).map(|(labels, base)| (labels.clone(), base.clone()));
+        let is_new = known.is_none();
+        let (labels, base) = known.unwrap_or_else(|| (Arc::new(meta.labels.clone()), Arc::default()));
+        let next_base = self.pod().and_then(|bytes| bytes.lock().compress(&base));
+        if is_new || next_base.is_some() {
+            known_labels.insert(labels.clone(), next_base.unwrap_or(base));
+        }
         *form = Form::Resting(labels);
         None
     }
@@ -304,8 +315,19 @@ pub(super) struct Decoded {
 struct Received {
     /// Oldest first.
     objects: Vec<Weak<Cached>>,
-    /// The labels of those that were put to rest since the last sweep.
+    /// The labels of resting objects.
     known_labels: KnownLabels,
+}
+
+impl Received {
+    fn forget_unused(&mut self) {
+        // A weak reference keeps the allocation of a replaced version.
+        self.objects.retain(|object| object.strong_count() > 0);
+        if self.known_labels.len() > KNOWN_LABELS_MAX {
+            self.known_labels = KnownLabels::new();
+        }
+        self.known_labels.retain(|labels, _| Arc::strong_count(labels) > 1);
+    }
 }
 
 impl Decoded {
@@ -337,19 +359,17 @@ impl Decoded {
         loop {
             self.is_worth_a_sweep.notified().await;
             tokio::time::sleep(UNREAD).await;
-            let mut known_labels = std::mem::take(&mut self.received.lock().known_labels);
             // Taken in batches, so that `drop` finds the others if this future is dropped.
             let mut left = self.begin_sweep();
             while left > 0 {
                 let start = left.saturating_sub(BATCH);
                 let batch: Vec<_> = self.held.lock().drain(start..left).collect();
-                self.sweep(&batch, &mut known_labels);
+                self.sweep(&batch, &mut self.received.lock().known_labels);
                 left = start;
                 tokio::task::yield_now().await;
             }
             self.held.lock().shrink_to_fit();
-            // A weak reference keeps the allocation of a replaced version.
-            self.received.lock().objects.retain(|object| object.strong_count() > 0);
+            self.received.lock().forget_unused();
         }
     }
 
@@ -451,6 +471,22 @@ mod tests {
         assert!(oldest.iter().all(|pod| Arc::ptr_eq(&resting_labels(pod).unwrap(), &labels)));
         assert!(pods[DECODED_AT_ONCE_MAX..].iter().all(|pod| resting_labels(pod).is_none()));
         assert!(resting_labels(&held).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pods_of_different_sweeps_share_one_base_until_they_are_deleted() {
+        let (decoded, mut pods) = (Decoded::default(), Vec::new());
+        for _ in 0..2 {
+            pods.extend((0..SWEEP_MIN).map(|_| cached(&decoded)));
+            let _ = tokio::time::timeout(UNREAD * 5, decoded.keep_sweeping()).await;
+        }
+        let base = Arc::downgrade(decoded.received.lock().known_labels.values().next().unwrap());
+        assert_eq!(base.strong_count(), 2 * SWEEP_MIN + 1);
+        for object in pods {
+            assert_eq!(*Version::new(object).typed::<Pod>(), pod());
+        }
+        decoded.received.lock().forget_unused();
+        assert_eq!(base.strong_count(), 0);
     }
 
     #[tokio::test(start_paused = true)]

@@ -11,6 +11,7 @@ mod cache;
 mod cached;
 mod changes;
 mod continuity;
+mod delta;
 mod entry;
 mod indexer;
 mod offered;

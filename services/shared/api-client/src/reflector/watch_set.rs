@@ -173,7 +173,7 @@ impl WatchedSet {
             self.type_meta = Arc::new(TypeMeta { api_version: object.api_version.clone(), kind: object.kind.clone() });
         }
         if entry.id == TypeId::of::<Pod>() && object.arm == Pod::ARM {
-            let is_same = |known: &Cached| known.pod_bytes().is_some_and(|bytes| outline::is_same(bytes, &object.raw));
+            let is_same = |known: &Cached| known.pod_bytes().is_some_and(|bytes| outline::is_same(&bytes, &object.raw));
             let create = || Cached::of_pod(self.name(caches, &identity), self.type_meta.clone(), &object.raw);
             let pod = shared::get_or_create(&identity, is_same, create);
             pod.check(&caches.decoded).map_err(|error| Error::internal(format!("cannot decode {pod}: {error}")))?;

@@ -32,22 +32,13 @@ pub(super) fn get_or_create<T: Any + Send + Sync>(
     is_same: impl Fn(&T) -> bool,
     create: impl FnOnce() -> Arc<T>,
 ) -> Arc<T> {
-    let digest = (OBJECTS.key.hash_one(identity), 0);
-    let known = OBJECTS.table.lock().get::<T>(digest);
-    if let Some(known) = known.filter(|known| is_same(known)) {
-        return known;
-    }
-    let created = create();
-    let mut table = OBJECTS.table.lock();
-    table.get::<T>(digest).filter(|known| is_same(known)).unwrap_or_else(|| {
-        table.insert(digest, &created);
-        created
-    })
+    OBJECTS.get_or_create(identity, is_same, create)
 }
 
 /// Tells that a cache deletes an object. Its allocation lasts until its entry here is removed.
 pub(super) fn count_deletion() {
     OBJECTS.table.lock().count_change();
+    OBJECTS.encoded.lock().count_change();
 }
 
 /// 128 bits of a keyed hash: nobody can choose objects that have the same.
@@ -57,6 +48,8 @@ type Digest = (u64, u64);
 struct SharedObjects {
     key: RandomState,
     table: Mutex<Table>,
+    /// Pods have their own table, so that their number does not delay the release of large decoded objects.
+    encoded: Mutex<Table>,
 }
 
 #[derive(Default)]
@@ -69,6 +62,25 @@ struct Table {
 }
 
 impl SharedObjects {
+    fn get_or_create<T: Any + Send + Sync>(
+        &self,
+        identity: &impl Hash,
+        is_same: impl Fn(&T) -> bool,
+        create: impl FnOnce() -> Arc<T>,
+    ) -> Arc<T> {
+        let digest = (self.key.hash_one(identity), 0);
+        let known = self.encoded.lock().get::<T>(digest);
+        if let Some(known) = known.filter(|known| is_same(known)) {
+            return known;
+        }
+        let created = create();
+        let mut table = self.encoded.lock();
+        table.get::<T>(digest).filter(|known| is_same(known)).unwrap_or_else(|| {
+            table.insert(digest, &created);
+            created
+        })
+    }
+
     fn get_or_decode<T: Any + Send + Sync, E>(
         &self,
         object: &Object,
@@ -153,6 +165,8 @@ mod tests {
     #[test]
     fn objects_that_nobody_has_are_forgotten() {
         let shared = SharedObjects::default();
+        let _pods: Vec<_> =
+            (0..3_000_u32).map(|id| shared.get_or_create::<u32>(&id, |_| true, || Arc::new(id))).collect();
         let kept = read(&shared, 0);
         (1..10_000).for_each(|version| drop(read(&shared, version)));
         assert!(shared.table.lock().objects.len() <= CHANGES_MIN + 1);

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use api_client::{Cache, Change, panics};
+use api_client::{Cache, Change, ObjectName, panics};
 use proto::{
     Kind,
     k8s::{
@@ -75,8 +75,12 @@ impl SchedulingLoop {
     fn observe_kind(&self, cache: &mut ClusterCache, queue: &mut Queue, changed: &mut ClusterChanges, change: &Change) {
         let Change { namespace, name, .. } = change;
         if change.is::<Pod>() {
-            let pod = self.pods.get(namespace, name);
-            self.observe_pod(cache, queue, changed, PodKey::new(namespace, name), pod.as_deref());
+            // The key shares its text with the informer's cache.
+            let (ObjectName { namespace, name }, pod) = match self.pods.handle(namespace, name) {
+                Some(pod) => (pod.name().clone(), Some(pod.load())),
+                None => (ObjectName::new(namespace, name), None),
+            };
+            self.observe_pod(cache, queue, changed, PodKey { namespace, name }, pod.as_deref());
         } else if change.is::<Node>() {
             let has_changed = match self.nodes.get("", name) {
                 Some(node) => cache.observe_node(&node),

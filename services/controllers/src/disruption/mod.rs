@@ -91,7 +91,7 @@ impl DisruptionBudgets {
         let mut owners = Dependencies::with(caches, |all| all.take_changed(key));
         for (name, pod) in changes {
             let before = state.pods.owner_of(&name);
-            state.pods.set(name.clone(), pod.as_deref());
+            state.pods.set(name.clone(), pod.map(|pod| pod.load()).as_deref());
             let after = state.pods.owner_of(&name);
             if needs_scales && before != after {
                 owners.extend(before.into_iter().chain(after));

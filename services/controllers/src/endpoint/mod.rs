@@ -74,7 +74,7 @@ impl EndpointsOfServices {
             None => (BTreeMap::new(), self.pods.subscribe(caches, key, Labels::exactly(&spec.selector))),
         };
         for (name, pod) in changes {
-            match pod.and_then(|pod| Member::of(service, name.clone(), &pod)) {
+            match pod.and_then(|pod| Member::of(service, name.clone(), &pod.load())) {
                 Some(member) => pods.insert(name, Arc::new(member)),
                 None => pods.remove(&name),
             };

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use api_client::Reflector;
+use api_client::{Handle, Reflector};
 use controller_runtime::{Key, Watches};
 use objects::{
     meta::controller_of,
@@ -95,24 +95,25 @@ impl Feeds {
         });
         let is_subscribed = std::mem::replace(&mut totals.is_subscribed, true);
         for (name, service) in changes(caches, &self.services, key, &totals.services, is_subscribed) {
-            totals.services.set(name, service.map(|service| usage::of_service(&service)));
+            totals.services.set(name, service.map(|service| usage::of_service(&service.load())));
         }
         for (name, claim) in changes(caches, &self.volume_claims, key, &totals.volume_claims, is_subscribed) {
-            let claim = claim.filter(|claim| quota::covers_claim(quota, claim));
+            let claim = claim.map(|claim| claim.load()).filter(|claim| quota::covers_claim(quota, claim));
             totals.volume_claims.set(name, claim.map(|claim| usage::of_claim(&claim)));
         }
         let mut pods = changes(caches, &self.pods, key, &totals.pods, is_subscribed);
         let overdue = totals.overdue_by_time.iter().take_while(|(second, _)| *second < now);
-        pods.extend(overdue.map(|(_, name)| (name.clone(), caches.cache::<Pod>().get(&key.namespace, name))));
+        pods.extend(overdue.map(|(_, name)| (name.clone(), caches.cache::<Pod>().handle(&key.namespace, name))));
         let mut claims = changes(caches, &self.device_claims, key, &totals.device_claims, is_subscribed);
         if limits_extended {
             totals.add_dependent_claims(caches, &pods, &mut claims);
         }
         for (name, pod) in pods {
-            totals.set_pod(name, pod.as_deref(), now);
+            totals.set_pod(name, pod.map(|pod| pod.load()).as_deref(), now);
         }
         for (name, claim) in claims {
             let used = claim.map(|claim| {
+                let claim = claim.load();
                 let mut used = usage::of_resource_claim(&claim);
                 if limits_extended {
                     used.add(&extended_resources(caches, &claim, now));
@@ -197,13 +198,13 @@ impl Totals {
         let mut owners: BTreeSet<String> = pods.iter().map(|(name, _)| name.to_string()).collect();
         for (name, claim) in &*claims {
             owners.extend(self.claim_owners.remove(name));
-            if let Some(uid) = claim.as_deref().and_then(extended_claim_owner) {
+            if let Some(uid) = claim.as_ref().map(Handle::load).as_deref().and_then(extended_claim_owner) {
                 self.claim_owners.insert(name.clone(), uid.to_owned());
                 owners.insert(uid.to_owned());
             }
         }
         let dependent = owners.iter().flat_map(|owner| claims_of(caches, &self.quota.meta().namespace, owner));
-        claims.extend(dependent.map(|claim| (Arc::from(claim.meta().name.as_str()), Some(claim))));
+        claims.extend(dependent.map(|claim| (Arc::from(claim.meta().name.as_str()), Some(Handle::from(claim)))));
     }
 }
 

@@ -14,7 +14,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use api_client::{Aggregate, ObjectName, Reflector};
+use api_client::{Aggregate, Handle, ObjectName, Reflector};
 use controller_runtime::{Key, Queue, Watches};
 use objects::selector::Labels;
 use parking_lot::Mutex;
@@ -28,8 +28,8 @@ pub use self::{
     terms::{SelectorIndex, Terms},
 };
 
-/// The name of a changed object, and the object if it is selected now.
-pub type Change<K> = (Arc<str>, Option<Arc<K>>);
+/// The name of a changed object, and the object if it is selected now. Load one at a time, because a feed may report all pods.
+pub type Change<K> = (Arc<str>, Option<Handle<K>>);
 
 /// The label index of a kind, and the subscriptions to it.
 #[derive(Default)]
@@ -116,12 +116,17 @@ pub fn index_labels<K: Selectable>(watches: Watches) -> Watches {
 
 /// The objects of a namespace that a selector matches, ordered by name.
 pub fn matching<K: Selectable>(caches: &Reflector, namespace: &str, selector: &Labels) -> Vec<Arc<K>> {
+    matching_handles::<K>(caches, namespace, selector).iter().map(Handle::load).collect()
+}
+
+fn matching_handles<K: Selectable>(caches: &Reflector, namespace: &str, selector: &Labels) -> Vec<Handle<K>> {
     let cache = caches.cache::<K>();
-    let Some(names) = caches.aggregate(|all: &Selections<K>| all.0.candidates(namespace, selector)) else {
-        return cache.select_in(namespace, |labels| selector.matches(labels));
+    let mut objects = match caches.aggregate(|all: &Selections<K>| all.0.candidates(namespace, selector)) {
+        Some(names) => names.iter().filter_map(|name| cache.handle(namespace, name)).collect(),
+        None => cache.handles_in(namespace),
     };
-    let candidates = names.iter().filter_map(|name| cache.get(namespace, name));
-    candidates.filter(|object| selector.matches(&object.meta().labels)).collect()
+    objects.retain(|object| object.has_labels(|labels| selector.matches(labels)));
+    objects
 }
 
 /// The subscribers that may select an object.
@@ -157,14 +162,14 @@ impl<K: Selectable> Feed<K> {
 
     /// Subscribes a key to a selector in its namespace, replacing any earlier one. Returns all selected objects.
     pub fn subscribe(&self, caches: &Reflector, key: &Key, selector: Labels) -> Vec<Change<K>> {
-        let objects = matching::<K>(caches, &key.namespace, &selector);
+        let objects = matching_handles::<K>(caches, &key.namespace, &selector);
         let queue = self.queue.get().expect("the controller's `watches` has called `Feed::watch`").clone();
         let id = (self.interest, key.clone());
         with_subscriptions::<K, _>(caches, |all| {
             all.selectors.insert(id.clone(), &key.namespace, &selector);
             all.by_key.insert(id, Subscription { selector: Arc::new(selector), queue, changed: BTreeSet::new() });
         });
-        objects.into_iter().map(|object| (object.meta().name.as_str().into(), Some(object))).collect()
+        objects.into_iter().map(|object| (object.name().name.clone(), Some(object))).collect()
     }
 
     /// Takes the changes since the last call. They are reported only once, so a caller removes its totals from their map while it
@@ -178,8 +183,8 @@ impl<K: Selectable> Feed<K> {
         let Some((selector, names)) = taken else { return Vec::new() };
         let cache = caches.cache::<K>();
         let read = |name: Arc<str>| {
-            let object = cache.get(&key.namespace, &name).filter(|object| selector.matches(&object.meta().labels));
-            (name, object)
+            let object = cache.handle(&key.namespace, &name);
+            (name, object.filter(|object| object.has_labels(|labels| selector.matches(labels))))
         };
         names.into_iter().map(read).collect()
     }

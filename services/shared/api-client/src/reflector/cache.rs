@@ -127,6 +127,11 @@ impl<E: Entry> Cache<E> {
         self.select(Scope::Namespace(namespace), None)
     }
 
+    /// As [`Cache::list_in`], without decoding the objects.
+    pub fn handles_in(&self, namespace: &str) -> Vec<Handle<E>> {
+        self.untyped.find(Scope::Namespace(namespace), None).into_iter().map(|object| self.handle_of(object)).collect()
+    }
+
     /// The objects of a namespace whose labels are wanted, ordered by name. For pods that is much cheaper than a filter over
     /// [`Cache::list_in`], which decodes those that nobody has read lately.
     pub fn select_in(&self, namespace: &str, are_wanted: impl Fn(&BTreeMap<String, String>) -> bool) -> Vec<Arc<E>> {
@@ -260,6 +265,11 @@ impl<E: Entry> Handle<E> {
     #[must_use]
     pub fn name(&self) -> &ObjectName {
         &self.cached.name
+    }
+
+    /// Tests the labels without decoding the object.
+    pub fn has_labels(&self, are_wanted: impl Fn(&BTreeMap<String, String>) -> bool) -> bool {
+        self.cached.has_labels(&are_wanted)
     }
 
     /// The object as it was when the handle was taken.

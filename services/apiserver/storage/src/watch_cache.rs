@@ -249,6 +249,10 @@ impl WatchCache {
 
     /// A pod that has changed lately, as this server has last seen it. The store may have a newer one, or none.
     pub fn recent_pod(&self, key: &str) -> Option<Entry> {
+        // The values of other large objects have a resourceVersion, so they differ from the stored ones.
+        if !key.strip_prefix(keys::ROOT)?.starts_with("pods/") {
+            return None;
+        }
         let (key, (revision, value)) = {
             let ring = self.ring.read();
             ring.newest.get_key_value(key.as_bytes()).map(|(key, newest)| (key.clone(), newest.clone()))?
@@ -398,6 +402,7 @@ mod tests {
             let events = changes.map(|(kv, prev_kv)| mvccpb::Event { kv: Some(kv), prev_kv, ..Default::default() });
             let response = WatchResponse { events: events.into(), ..WatchResponse::default() };
             Revision::read(response, &cache.resource_lookup).for_each(|revision| cache.push(revision));
+            assert!(cache.recent_pod(&format!("{}configmaps/a/web", keys::ROOT)).is_none());
             let ring = cache.ring.read();
             let (first, second) = (ring.revisions[0].events[0].object().unwrap(), &ring.revisions[1].events[0]);
             assert_eq!(first.metadata().unwrap().resource_version, "1");

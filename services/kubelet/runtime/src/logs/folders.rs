@@ -151,7 +151,7 @@ mod tests {
         let log = log_path(&pods, &summary("web", "main")).unwrap();
         LogFolders::new(dir.path()).add("1", &log).unwrap();
         // A reboot can clear /var/log and keep the index.
-        fs::remove_dir_all(&pods).unwrap();
+        files::file_tree::remove(&pods).unwrap();
         let restarted = LogFolders::new(dir.path());
         let clone = restarted.clone();
         for (folders, stale, id) in [(&restarted, "1", "2"), (&clone, "2", "3"), (&restarted, "3", "4")] {

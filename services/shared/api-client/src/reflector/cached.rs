@@ -106,7 +106,7 @@ impl Cached {
 
     /// The pod must pass [`Cached::check`] before it is read.
     pub(super) fn of_pod(name: ObjectName, type_meta: Arc<TypeMeta>, raw: &[u8]) -> Arc<Self> {
-        let encoded = Encoded::Pod(Mutex::new(PodBytes::new(outline::without_managed_fields(raw).into()))).into();
+        let encoded = Encoded::Pod(Mutex::new(PodBytes::new(outline::without_managed_fields(raw)))).into();
         Arc::new(Self { name, type_meta, encoded, form: Mutex::new(Form::Unchecked) })
     }
 
@@ -410,6 +410,10 @@ mod tests {
     };
 
     use super::*;
+    use crate::reflector::{
+        cache::{Cache, Caches},
+        indexer::Indexer,
+    };
 
     fn pod() -> Pod {
         let containers = vec![Container { name: "main".into(), ..Container::default() }];
@@ -447,6 +451,20 @@ mod tests {
         assert!(resting_labels(&whole).is_some(), "only a read of the whole pod keeps it decoded");
         assert_eq!(*whole.typed::<Pod>(&decoded), pod());
         assert!(resting_labels(&whole).is_none());
+    }
+
+    #[test]
+    fn handles_are_listed_and_filtered_without_decoding() {
+        // Decoding these bytes would panic. The counter of decodes is shared with concurrent tests.
+        let resting = Cached::of_pod(ObjectName::new("shop", "web"), type_meta(), &[0xff]);
+        assert!(resting.try_decode().is_err());
+        *resting.form.lock() = Form::Resting(Arc::new(Labels::from([("app".to_owned(), "web".to_owned())])));
+        let (caches, mut indexer) = (Arc::new(Caches::default()), Indexer::default());
+        indexer.insert(&resting, Vec::new());
+        let slot = caches.indexers.write().add(indexer);
+        let handles = Cache::<Pod>::new(caches, slot).handles_in("shop");
+        assert_eq!(handles.len(), 1);
+        assert_eq!(["web", "db"].map(|app| handles[0].has_labels(|labels| labels["app"] == app)), [true, false]);
     }
 
     #[test]

@@ -40,7 +40,7 @@ struct Waiting {
 
 struct Offer {
     uid_prefix: Option<[u8; 8]>,
-    raw: Box<[u8]>,
+    raw: Arc<[u8]>,
     pod: Arc<Pod>,
 }
 

@@ -1,6 +1,11 @@
 //! Reads the name of an encoded object and removes its `managedFields`, without decoding it.
 
-use prost::encoding::{self, DecodeContext, WireType};
+use std::sync::Arc;
+
+use prost::{
+    bytes::BufMut,
+    encoding::{self, DecodeContext, WireType},
+};
 use proto::Object;
 
 /// The metadata is this field of every kind.
@@ -46,14 +51,17 @@ impl<'a> Identity<'a> {
 }
 
 /// Copies an object without its `managedFields`. The copy keeps no larger buffer alive.
-pub(super) fn without_managed_fields(raw: &[u8]) -> Box<[u8]> {
+pub(super) fn without_managed_fields(raw: &[u8]) -> Arc<[u8]> {
     let metadata_len: usize = metadata_fields(raw).map(|field| field.encoded.len()).sum();
     let other_len: usize = other_fields(raw).map(|field| field.encoded.len()).sum();
-    let mut copy = Vec::with_capacity(1 + prost::length_delimiter_len(metadata_len) + metadata_len + other_len);
-    encoding::encode_key(METADATA, WireType::LengthDelimited, &mut copy);
-    encoding::encode_varint(u64::try_from(metadata_len).unwrap_or(u64::MAX), &mut copy);
-    metadata_fields(raw).chain(other_fields(raw)).for_each(|field| copy.extend_from_slice(field.encoded));
-    copy.into()
+    let len = 1 + prost::length_delimiter_len(metadata_len) + metadata_len + other_len;
+    // Converting a vector would allocate twice.
+    let mut copy: Arc<[u8]> = std::iter::repeat_n(0_u8, len).collect();
+    let mut rest: &mut [u8] = Arc::get_mut(&mut copy).expect("the copy is not shared yet");
+    encoding::encode_key(METADATA, WireType::LengthDelimited, &mut rest);
+    encoding::encode_varint(u64::try_from(metadata_len).unwrap_or(u64::MAX), &mut rest);
+    metadata_fields(raw).chain(other_fields(raw)).for_each(|field| rest.put_slice(field.encoded));
+    copy
 }
 
 /// Whether two objects have the same bytes, except for `managedFields`.

@@ -138,22 +138,26 @@ async fn one_pod_serves_all_reflectors_and_the_readers_of_metadata() {
 async fn long_list_is_not_kept_decoded_and_does_not_block_other_tasks() {
     let (client, fake) = FakeApi::start().await;
     let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
-    for number in 0..1100 {
+    for number in 0..2500 {
         fake.put(&pod(&format!("pod-{number:04}"), "web"));
     }
     let (report, reports) = std::sync::mpsc::channel();
     let builder = Reflector::builder(client).watch::<Pod>(Selection::default()).aggregate::<Pod, Apps>();
     let builder = builder.on::<Pod>(move |_, _, pod| {
-        if let Some(last) = pod.filter(|pod| pod.meta().name == "pod-1099") {
+        let pod = pod.unwrap();
+        let other_task = (pod.meta().name == "pod-2499").then(|| {
             let (sender, receiver) = std::sync::mpsc::channel();
             tokio::spawn(async move { sender.send(()) });
-            report.send((receiver.recv_timeout(std::time::Duration::from_secs(20)), Arc::downgrade(last))).unwrap();
-        }
+            receiver.recv_timeout(std::time::Duration::from_secs(20))
+        });
+        report.send((other_task, Arc::downgrade(pod))).unwrap();
     });
     let reflector = builder.start(&tasks, shutdown.clone());
     caught_up(&reflector, &fake).await;
-    let (other_task, last) = reports.try_recv().unwrap();
-    assert_eq!((other_task, last.strong_count()), (Ok(()), 0));
-    assert_eq!(reflector.aggregate(|apps: &Apps| apps.0.len()), 1100);
+    let reports: Vec<_> = reports.try_iter().collect();
+    assert_eq!((reports.len(), reports.iter().find_map(|(other_task, _)| *other_task)), (2500, Some(Ok(()))));
+    let decoded = reports.iter().filter(|(_, pod)| pod.strong_count() > 0).count();
+    assert!(decoded < 1024 + 128, "{decoded} pods are decoded");
+    assert_eq!(reflector.aggregate(|apps: &Apps| apps.0.len()), 2500);
     shutdown.trigger();
 }

@@ -52,6 +52,6 @@ mod tests {
     #[tokio::test]
     async fn the_clients_version_needs_no_server() {
         let fixture = Fixture::new().await;
-        fixture.check("version --client", expect!["Client Version: v0.4.0\n"]).await;
+        fixture.check("version --client", expect!["Client Version: v0.5.0\n"]).await;
     }
 }

@@ -138,14 +138,14 @@ fn xml_text(body: &[u8]) -> Result<String> {
 }
 
 fn upload_id(body: &[u8]) -> Result<String> {
-    Ok(CreateMultipartUpload::parse_response(xml_text(body)?)?.upload_id().to_owned())
+    Ok(CreateMultipartUpload::parse_response(&xml_text(body)?)?.upload_id().to_owned())
 }
 
 fn listing(body: &[u8]) -> Result<ListObjectsV2Response> {
     let text = xml_text(body)?;
     ensure!(text.contains("<ListBucketResult"), "the endpoint is not an S3 server: check --s3-endpoint");
     // The library requires DisplayName in an owner, which servers may leave out.
-    let mut page = ListObjectsV2::parse_response(text.replace("Owner>", "Unread>"))?;
+    let mut page = ListObjectsV2::parse_response(&text.replace("Owner>", "Unread>"))?;
     page.next_continuation_token.take_if(|token| token.is_empty());
     // The newest backups come last: `--to-time now` would take an old one.
     ensure!(

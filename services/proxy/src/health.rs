@@ -5,7 +5,7 @@
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
@@ -22,12 +22,10 @@ use axum::{
     routing::get,
 };
 use hyper::server::conn::http1;
-use hyper_util::{
-    rt::{TokioIo, TokioTimer},
-    service::TowerToHyperService,
-};
+use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use jiff::Timestamp;
 use process_runtime::{
+    connection_limit::ClientLimiter,
     grpc::PlainHttp,
     shutdown::{Shutdown, Tasks},
 };
@@ -41,6 +39,10 @@ use crate::{reconciler::SyncStatus, rules::ServiceKey};
 
 /// Limits slow clients: anybody may connect.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const HEADER_BYTES_MAX: usize = 8 << 10;
+const CLIENT_CONNECTIONS_MAX: usize = 128;
+/// For all health check ports together.
+static CONNECTIONS: LazyLock<Arc<ClientLimiter>> = LazyLock::new(|| ClientLimiter::new(1024, CLIENT_CONNECTIONS_MAX));
 /// How long to wait if a port is in use.
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Set by the cluster autoscaler on a node that will be deleted.
@@ -92,7 +94,7 @@ pub fn proxy_mode(mode: &'static str) -> PlainHttp {
     let routes: Router = Router::new().route("/proxyMode", get(answer));
     Arc::new(move |stream| {
         let service = TowerToHyperService::new(routes.clone());
-        let connection = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
+        let connection = one_request().serve_connection(TokioIo::new(stream), service);
         Box::pin(async move {
             if let Err(error) = connection.await {
                 debug!(%error, "cannot respond to a /proxyMode request");
@@ -117,14 +119,23 @@ async fn serve_endpoint_checks(ip: IpAddr, mut health: HealthState) {
     }
 }
 
-async fn serve_http(listener: TcpListener, routes: Router) {
+fn one_request() -> http1::Builder {
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT);
+    http.keep_alive(false).max_buf_size(HEADER_BYTES_MAX);
+    http
+}
+
+async fn serve_http(listener: TcpListener, routes: Router) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok((stream, address)) => {
+                let Some(permit) = CONNECTIONS.acquire(address.ip()) else { continue };
                 let service = TowerToHyperService::new(routes.clone());
-                tokio::spawn(http.serve_connection(TokioIo::new(stream), service));
+                let connection = one_request().serve_connection(TokioIo::new(stream), service);
+                tokio::spawn(async move {
+                    let _permit = permit;
+                    tokio::time::timeout(REQUEST_TIMEOUT, connection).await
+                });
             }
             Err(error) => {
                 debug!(%error, "cannot accept a connection");
@@ -202,9 +213,30 @@ fn response(is_well: bool, body: &Value) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use tokio::{io::AsyncReadExt, net::TcpStream};
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::TcpStream,
+    };
 
     use super::*;
+
+    #[tokio::test]
+    async fn one_address_cannot_take_all_connections() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let _answering = AbortOnDropHandle::new(tokio::spawn(serve_http(listener, Router::new())));
+        let mut held = Vec::new();
+        for _ in 0..=CLIENT_CONNECTIONS_MAX {
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+            held.push(socket.connect(address).await.unwrap());
+        }
+        let other = TcpStream::connect(address).await.unwrap();
+        for (mut stream, is_served) in [(held.pop().unwrap(), false), (other, true)] {
+            let _ = stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await;
+            assert_eq!(stream.read_u8().await.is_ok(), is_served);
+        }
+    }
 
     /// The paused clock advances while all tasks wait.
     #[tokio::test(start_paused = true)]

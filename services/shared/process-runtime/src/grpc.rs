@@ -21,6 +21,7 @@ use tracing::debug;
 
 use crate::{
     connection_limit::{ClientLimiter, Permit, Share},
+    handshake_budget::{self, Metered},
     long_running::grpc_until_shutdown,
     shutdown::Shutdown,
     tls::{Peer, PeerCertificate, handshake::Problems, peer_subject},
@@ -28,11 +29,8 @@ use crate::{
 
 /// A client has to finish its TLS handshake within this time.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Concurrent handshakes; other clients wait in the listener's queue. High, because a silent client counts until
-/// [`HANDSHAKE_TIMEOUT`].
-const HANDSHAKES_MAX: usize = 4096;
-/// Concurrent handshakes of one address. Its further connections are closed, so that it cannot make all others wait.
-const CLIENT_HANDSHAKES_MAX: usize = 1024;
+/// Concurrent handshakes on one port; other clients wait in the listener's queue.
+const HANDSHAKES_MAX: usize = handshake_budget::PERMITS_MAX;
 
 /// Connections are closed gracefully at this age, since certificates are verified only when a connection begins: an expired
 /// one counts for so long at most. Clients connect again.
@@ -79,7 +77,8 @@ fn serve_connections(
     shutdown: Shutdown,
 ) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
     Box::pin(async move {
-        let incoming = accept_within(handshake_limiter(), Share::Clients, listener, tls, plain, shutdown.clone());
+        let limiter = handshake_budget::limiter(Share::Clients);
+        let incoming = accept_within(limiter, Share::Clients, listener, tls, plain, shutdown.clone());
         let (mut incoming, stop) = (Box::pin(incoming), shutdown.clone());
         let ending = move |answer: Response<Body>| answer.map(|body| grpc_until_shutdown(body, stop.clone()));
         Server::builder()
@@ -113,11 +112,7 @@ pub fn accept_for(
     tls: Arc<ServerConfig>,
     shutdown: Shutdown,
 ) -> impl Stream<Item = std::io::Result<Connection>> + Send {
-    accept_within(handshake_limiter(), share, listener, tls, None, shutdown)
-}
-
-fn handshake_limiter() -> Arc<ClientLimiter> {
-    ClientLimiter::new(HANDSHAKES_MAX, CLIENT_HANDSHAKES_MAX)
+    accept_within(handshake_budget::limiter(share), share, listener, tls, None, shutdown)
 }
 
 fn accept_within(
@@ -141,16 +136,12 @@ fn accept_within(
                     #[cfg(unix)]
                     Ok((stream, _)) if !crate::file_descriptors::admits(share, &stream) => {}
                     Ok((stream, address)) => {
-                        let Some(permit) = limiter.acquire(address.ip()) else {
-                            debug!(%address, "closed a connection: too many pending TLS handshakes from its address");
+                        let Some(stream) = Metered::new(stream, address.ip(), &limiter) else {
+                            debug!(%address, "closed a connection: too many pending TLS handshakes");
                             continue;
                         };
                         let plain = plain.clone().filter(|_| address.ip().to_canonical().is_loopback());
-                        let handshake = handshake(acceptor.clone(), stream, address, plain, problems.clone());
-                        handshakes.push(async move {
-                            let _permit = permit;
-                            handshake.await
-                        });
+                        handshakes.push(handshake(acceptor.clone(), stream, address, plain, problems.clone()));
                     }
                     // No free file descriptor, or the client has gone: the server continues.
                     Err(error) => {
@@ -191,26 +182,27 @@ pub fn limit_anonymous(
 
 async fn handshake(
     acceptor: TlsAcceptor,
-    stream: TcpStream,
+    metered: Metered,
     address: SocketAddr,
     plain: Option<PlainHttp>,
     problems: Problems,
 ) -> Option<Connection> {
-    let _ = stream.set_nodelay(true);
+    let _ = metered.stream.set_nodelay(true);
     let accepted = async {
         let mut first = [0];
         if let Some(plain) = plain
-            && stream.peek(&mut first).await.is_ok()
+            && metered.stream.peek(&mut first).await.is_ok()
             && first == *b"G"
         {
-            plain(stream).await;
+            plain(metered.stream).await;
             return None;
         }
-        Some(acceptor.accept(stream).await)
+        Some(acceptor.accept(metered).await)
     };
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepted).await {
         Ok(None) => None,
-        Ok(Some(Ok(stream))) => {
+        Ok(Some(Ok(mut stream))) => {
+            stream.get_mut().0.finish_handshake();
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let (peer, certificate) =
                 (certificate.and_then(|own| peer_subject(own)), certificate.map(PeerCertificate::new));
@@ -253,7 +245,7 @@ pub fn require_system_masters(request: Request<()>) -> Result<Request<()>, Statu
 
 /// An accepted TLS connection, with the identity of its client.
 pub struct Connection {
-    stream: TlsStream<TcpStream>,
+    stream: TlsStream<Metered>,
     info: ConnectInfo,
     /// See [`limit_anonymous`].
     permit: Option<Permit>,

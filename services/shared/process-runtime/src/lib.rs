@@ -14,6 +14,7 @@ pub mod file_descriptors;
 #[cfg(target_os = "linux")]
 pub mod file_watch;
 pub mod grpc;
+mod handshake_budget;
 pub mod hpack;
 mod log_fields;
 pub mod long_running;

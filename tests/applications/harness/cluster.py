@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Protocol, Unpack
 
+from . import memory_cap
 from .machine import INSIDE, Machine
 from .process import Options, Result
 from .tools import Tools
@@ -67,7 +68,7 @@ class Cluster(Machine, Tools):
         if runtime(flags) is None:
             # This is the default only on machines without Docker.
             flags = (*flags, "--runtime=builtin")
-        detach = 'setsid "$@" >>"$0" 2>&1 </dev/null & echo $!'
+        detach = f'{memory_cap.JOIN}; setsid "$@" >>"$0" 2>&1 </dev/null & echo $!'
         started = self.run("sh", "-c", detach, self.log, "forestay", "up", "--data-dir", self.data_dir, *flags, env=self.env)
         (self.directory / "forestay.pid").write_text(started.out.strip())
         eventually(lambda: not self.is_running() or (self.kubeconfig.exists() and self.stay("get", "serviceaccount/default")))

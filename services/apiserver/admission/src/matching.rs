@@ -126,9 +126,13 @@ fn is_meant(rule: &RuleWithOperations, operation: Operation, caller: &Caller<'_>
 
 fn names_resource(names: &Rule, resource: &ResourceInfo, requested_subresource: &str) -> bool {
     let resource = &resource.resource;
+    // The collection `bindings` must not be a way around a rule for the subresource.
+    let is_binding = resource.group.is_empty() && resource.plural == "bindings";
     let is_named = |wanted: &String| {
         let (plural, subresource) = wanted.split_once('/').unwrap_or((wanted, ""));
-        (plural == "*" || plural == resource.plural) && (subresource == "*" || subresource == requested_subresource)
+        let names =
+            |name: &str, part: &str| (plural == "*" || plural == name) && (subresource == "*" || subresource == part);
+        names(&resource.plural, requested_subresource) || (is_binding && names("pods", "binding"))
     };
     has(&names.api_groups, &resource.group) && names.resources.iter().any(is_named)
 }

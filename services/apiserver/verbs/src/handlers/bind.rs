@@ -47,7 +47,7 @@ impl Api {
             };
             let node = ObjectReference { kind: "Node".to_owned(), name: binding.node.clone(), ..Default::default() };
             let mut sent = Binding { metadata: Some(meta), target: Some(node) };
-            self.bind_pod(state, &target, &mut sent, &WriteOptions::default()).await.map(drop)
+            self.bind_pod(state, &target, &target, &mut sent, &WriteOptions::default()).await.map(drop)
         });
         results.buffered(CONCURRENT_BINDINGS).collect().await
     }
@@ -68,15 +68,17 @@ impl Api {
         target_node(&sent)?;
         let name = sent.meta().name.clone();
         let pod = Target { resource: pods.info, name: &name, subresource: "binding", ..target };
-        let bound = self.bind_pod(state, &pod, &mut sent, options).await?;
+        let bound = self.bind_pod(state, &Target { name: &name, ..target }, &pod, &mut sent, options).await?;
         let gvk = GroupVersionKind::by_field_number(Binding::ARM).ok_or_else(StatusError::unknown_resource)?;
         let object = StoredObject::with_kind(target.resource, gvk, bound.revision, sent.encode_bytes());
         Ok(WriteResult { object, created: true, warnings: Vec::new() })
     }
 
+    /// Admission sees the `requested` resource. `target` is the pod.
     fn bind_pod<'a>(
         &'a self,
         state: &'a RequestState,
+        requested: &'a Target<'a>,
         target: &'a Target<'a>,
         binding: &'a mut Binding,
         options: &'a WriteOptions,
@@ -88,7 +90,7 @@ impl Api {
                 return Err(StatusError::bad_request("a binding requires a pod name and a node name"));
             }
             topology::set(&self.admission.cluster, node, binding.metadata.get_or_insert_default());
-            let caller = Caller { state, target: *target, options: RequestOptions::Write(options) };
+            let caller = Caller { state, target: *requested, options: RequestOptions::Write(options) };
             self.admission.dynamic.admit_unstored(caller, binding).await?;
             let node = target_node(binding)?;
             let now = self.now();

@@ -226,3 +226,29 @@ async fn parameters_are_found_among_any_number_of_objects() {
     let error = cluster.create(&large).await.unwrap_err();
     assert!(error.message().ends_with("paramRef.selector selects more than 1000 objects"), "{error}");
 }
+
+#[tokio::test]
+async fn bindings_collection_matches_rules_for_either_name() {
+    let sent: proto::k8s::core::v1::Binding =
+        from_yaml("{apiVersion: v1, kind: Binding, metadata: {name: web}, target: {name: n1}}");
+    // The pod does not exist, so an admitted binding gets 404.
+    for (rule, codes) in [("bindings", [422, 404]), ("pods/binding", [422, 422]), ("pods", [404, 404])] {
+        let cluster = cluster().await;
+        let policy: ValidatingAdmissionPolicy = from_yaml(&format!(
+            "{{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {{name: limit}}, \
+             spec: {{validations: [{{expression: \"object.target.name != 'n1'\"}}], matchConstraints: {{resourceRules: \
+             [{{apiGroups: [''], apiVersions: [v1], operations: [CREATE], resources: [{rule}]}}]}}}}}}"
+        ));
+        cluster.create(&policy).await.unwrap();
+        cluster.create(&binding("deny", "Deny", "Deny")).await.unwrap();
+        let of_pod = Target { subresource: "binding", ..cluster.target::<Pod>("default", "web") };
+        let collection =
+            Target { resource: cluster.api().find("", "bindings").unwrap(), name: "", subresource: "", ..of_pod };
+        for (target, code) in [collection, of_pod].into_iter().zip(codes) {
+            let (request, options) = (cluster.request(), WriteOptions::default());
+            let error = cluster.api().create(&request, target, sent.encode_bytes(), &options).await.unwrap_err();
+            assert_eq!(error.code(), code, "{rule}: {error}");
+            assert!(code == 404 || error.message().contains("failed expression"), "{error}");
+        }
+    }
+}

@@ -33,8 +33,15 @@ impl Member {
         Ok(self.range_part(request, usize::MAX).await?.0)
     }
 
-    /// Like [`Member::range`], but the response ends after about `page_bytes_max`, as if its limit were reached. Keep
-    /// the memory share as long as the response is in memory.
+    /// Like [`Member::range`], but the response ends after about `page_bytes_max`, as if its limit were reached.
+    ///
+    /// # Errors
+    /// As [`Member::range`].
+    pub async fn range_within(&self, request: RangeRequest, page_bytes_max: usize) -> Result<RangeResponse, Status> {
+        Ok(self.range_part(request, page_bytes_max).await?.0)
+    }
+
+    /// Like [`Member::range_within`]. Keep the memory share as long as the response is in memory.
     pub(crate) async fn range_part(
         &self,
         request: RangeRequest,

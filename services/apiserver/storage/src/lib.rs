@@ -70,6 +70,10 @@ fn is_outage(status: &Status) -> bool {
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status>;
+    /// Like [`Store::range`], but may end after about so many bytes, as if the limit were reached. etcd's API cannot do that.
+    async fn range_within(&self, request: RangeRequest, _bytes_max: usize) -> Result<RangeResponse, Status> {
+        self.range(request).await
+    }
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status>;
     async fn compact(&self, revision: i64) -> Result<(), Status>;
     /// The first response is `created` or `canceled`. All events of a revision are in one response. The stream ends when

@@ -30,6 +30,9 @@ use crate::{Store, group_commit::GroupCommit, keys};
 /// Objects that are read at once, where all are.
 const PAGE: i64 = 1000;
 
+/// The size at which [`Objects::list_part`] may end.
+const PART_BYTES: usize = 4 << 20;
+
 /// A stored object: key, revision, and the message without resourceVersion.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
@@ -130,6 +133,22 @@ impl Objects {
     /// Objects whose keys begin with `prefix` and follow `after`, in key order. A `limit` of 0 returns all, a `revision` of
     /// 0 reads the newest one.
     pub async fn list(&self, prefix: &str, after: &str, limit: i64, revision: i64) -> Result<Page> {
+        self.list_within(prefix, after, limit, revision, usize::MAX).await
+    }
+
+    /// Like [`Self::list`], but a page of large objects may end before the limit.
+    pub async fn list_part(&self, prefix: &str, after: &str, limit: i64, revision: i64) -> Result<Page> {
+        self.list_within(prefix, after, limit, revision, PART_BYTES).await
+    }
+
+    async fn list_within(
+        &self,
+        prefix: &str,
+        after: &str,
+        limit: i64,
+        revision: i64,
+        bytes_max: usize,
+    ) -> Result<Page> {
         let key = if after.is_empty() {
             Bytes::copy_from_slice(prefix.as_bytes())
         } else {
@@ -139,7 +158,7 @@ impl Objects {
         };
         let range_end = keys::prefix_end(prefix.as_bytes());
         let request = RangeRequest { key, range_end, limit, revision, ..RangeRequest::default() };
-        let answer = self.store.range(request).await.map_err(store_error)?;
+        let answer = self.store.range_within(request, bytes_max).await.map_err(store_error)?;
         let head = answer.header.map_or(0, |header| header.revision);
         let remaining = if answer.more { answer.count - answer.kvs.len() as i64 } else { 0 };
         let entries = answer.kvs.into_iter().map(Entry::read).collect::<Result<Vec<_>>>()?;

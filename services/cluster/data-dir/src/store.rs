@@ -47,6 +47,10 @@ impl Store for InProcessStore {
         self.0.range(request).await
     }
 
+    async fn range_within(&self, request: RangeRequest, bytes_max: usize) -> Result<RangeResponse, Status> {
+        self.0.range_within(request, bytes_max).await
+    }
+
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
         self.0.txn(request).await
     }

@@ -169,6 +169,12 @@ impl Store for EncryptedStore {
         Ok(response)
     }
 
+    async fn range_within(&self, request: RangeRequest, bytes_max: usize) -> Result<RangeResponse, Status> {
+        let mut response = self.store.range_within(request, bytes_max).await?;
+        decrypt_all(&self.configuration.providers(), &mut response).await?;
+        Ok(response)
+    }
+
     async fn txn(&self, mut request: TxnRequest) -> Result<TxnResponse, Status> {
         let providers = self.configuration.providers();
         if providers.rules.is_empty() {

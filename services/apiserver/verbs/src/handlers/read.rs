@@ -122,7 +122,7 @@ impl Api {
                 let limit = if options.limit > 0 && filter.is_everything() { missing.min(read_max) } else { read_max };
                 let page = match on_node.take() {
                     Some(pods) => pods.read(&self.objects).await?,
-                    None => self.objects.list(&prefix, &after, limit, revision).await.map_err(|error| {
+                    None => self.objects.list_part(&prefix, &after, limit, revision).await.map_err(|error| {
                         if error.code() == 410 && !options.continue_.is_empty() {
                             expired_continue_token(&after[prefix.len()..])
                         } else {

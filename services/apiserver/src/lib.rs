@@ -13,6 +13,7 @@
 
 pub mod audit;
 mod audit_hints;
+mod backpressure;
 mod flow_control;
 mod grpc;
 mod history_reads;

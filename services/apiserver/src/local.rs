@@ -187,7 +187,7 @@ impl LocalObjects {
     }
 
     fn serve<'a>(&'a self, request: http::Request<Body>, route: Route<'a>) -> BoxFuture<'a, http::Response<Body>> {
-        let (api, arrival) = (&self.service.api, Arrival { is_grpc: true, is_seated: false });
+        let (api, arrival) = (&self.service.api, Arrival { is_grpc: true, ..Arrival::default() });
         if api.shutdown.is_triggered() || !self.routers.upgrade().is_some_and(|routers| routers.initialized()) {
             return Box::pin(std::future::ready(grpc::refused(StatusError::unavailable(
                 "the API server is not running",

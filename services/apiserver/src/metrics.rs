@@ -33,6 +33,8 @@ pub(crate) struct Metrics {
     long_running: IntGaugeVec,
     flow: FlowFamilies,
     pub client_certificate_expiration: Histogram,
+    pub memory_reserved: IntGaugeVec,
+    pub memory_budget: IntGaugeVec,
     pub request_panics: IntCounter,
     pub audit_events: IntCounter,
     /// Lost events, by what has lost them.
@@ -110,7 +112,7 @@ impl RequestLabels {
 pub(crate) struct GaugeGuard(IntGauge);
 
 impl GaugeGuard {
-    fn new(gauge: IntGauge) -> Self {
+    pub fn new(gauge: IntGauge) -> Self {
         gauge.inc();
         Self(gauge)
     }
@@ -157,6 +159,18 @@ impl Metrics {
                 "apiserver_longrunning_requests",
                 "Number of active long-running requests, such as watches and logs.",
                 &of_requests(&["component"]),
+            ),
+            memory_reserved: gauges(
+                registry,
+                "forestay_request_memory_reserved_bytes",
+                "Memory reserved by tenants and unauthenticated clients.",
+                &["pool"],
+            ),
+            memory_budget: gauges(
+                registry,
+                "forestay_request_memory_budget_bytes",
+                "Memory that tenants and unauthenticated clients may reserve.",
+                &["pool"],
             ),
             flow: FlowFamilies::new(registry),
             terminations: counters(

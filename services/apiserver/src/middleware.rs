@@ -1,14 +1,19 @@
-//! What every request passes, REST and gRPC alike, before its route: impersonation, audit, priority and fairness, metrics.
+//! What every request passes, REST and gRPC alike, before its route: impersonation, audit, memory, priority and fairness, metrics.
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::{
+    panic::AssertUnwindSafe,
+    sync::{Arc, Weak},
+};
 
 use apiserver_auth::authentication::{Impersonator, Requester};
 use apiserver_kinds::warnings::printable;
 use apiserver_request::{
     RequestContext,
     author::Author,
+    memory::{Budget, Pool, RequestMemory},
     state::{self, RequestState},
     status_error::{Result, StatusError},
+    user::is_superuser,
 };
 use apiserver_verbs::Api;
 use axum::{
@@ -26,7 +31,11 @@ use crate::{
     Options,
     audit::AuditLog,
     audit_hints::Caller,
-    flow_control::{Classification, FlowControl, Rejected, Seat},
+    backpressure::{self, response::Delivery},
+    flow_control::{
+        Classification, FlowControl, Seat,
+        lease::{COMPONENT_LEASE, Lease, TENANT_LEASE},
+    },
     grpc, history_reads, http as rest,
     metrics::{Metrics, RequestLabels},
     query::Query,
@@ -44,17 +53,19 @@ const LEVEL_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-priorityl
 /// What the middleware keeps between requests.
 pub(crate) struct Middleware {
     pub audit: Option<AuditLog>,
+    pub budget: Arc<Budget>,
     pub flow_control: Arc<FlowControl>,
     pub metrics: Arc<Metrics>,
 }
 
 impl Middleware {
     /// Its metrics are shown with those of `api`.
-    pub fn new(api: &Api, options: &Options) -> Arc<Self> {
+    pub fn new(api: &Api, options: &Options, memory_bytes: usize) -> Arc<Self> {
         let metrics = Arc::new(Metrics::new(&api.metrics.registry));
         let seats = options.requests_max.saturating_add(options.mutating_requests_max);
         let flow_control = Arc::new(FlowControl::new(seats, metrics.clone()));
-        let middleware = Arc::new(Self { audit: options.audit.clone(), flow_control, metrics });
+        let budget = Budget::new(memory_bytes);
+        let middleware = Arc::new(Self { audit: options.audit.clone(), budget, flow_control, metrics });
         let measured = middleware.clone();
         api.metrics.before_scrape(move || measured.measure());
         middleware
@@ -62,6 +73,10 @@ impl Middleware {
 
     fn measure(&self) {
         self.flow_control.measure();
+        for pool in Pool::ALL {
+            self.metrics.memory_reserved.with_label_values(&[pool.name()]).set(self.budget.used(pool) as i64);
+            self.metrics.memory_budget.with_label_values(&[pool.name()]).set(self.budget.capacity(pool) as i64);
+        }
         if let Some(audit) = &self.audit {
             audit.measure(&self.metrics);
         }
@@ -69,11 +84,12 @@ impl Middleware {
 }
 
 /// How a request has come.
-#[derive(Clone, Copy)]
+#[derive(Default)]
 pub(crate) struct Arrival {
     pub is_grpc: bool,
     /// It is part of another request, which holds the seat.
     pub is_seated: bool,
+    pub memory: RequestMemory,
 }
 
 /// What serves a request after the middleware.
@@ -115,8 +131,9 @@ pub(crate) async fn serve(
         }
         Err(error) => (login, Some(error)),
     };
+    let memory = &arrival.memory;
     let (infos, unreadable) =
-        read(api, &mut request, &mut route, is_grpc, Some(&*user).filter(|_| refusal.is_none())).await;
+        read(api, &mut request, &mut route, &arrival, Some(&*user).filter(|_| refusal.is_none())).await;
     let audit = middleware.audit.as_ref();
     let mut record = audit.and_then(|audit| audit.begin(&mut request, &infos, &user, &api.clock, is_grpc));
     let query = request.uri().query().and_then(|_| Query::of(request.uri()).ok()).unwrap_or_default();
@@ -124,29 +141,35 @@ pub(crate) async fn serve(
     let fencing_token = state::fencing_token(request.headers());
     let invalid = || timeout.clone().and(fencing_token.clone()).err();
     if let Some(error) = refusal.or(unreadable).or_else(invalid) {
+        if let (429, Some(info)) = (error.code(), infos.first()) {
+            middleware.metrics.terminated(RequestLabels::of(info, &api.catalog), StatusCode::TOO_MANY_REQUESTS);
+        }
         let response = refuse(error, request, is_grpc).await;
         return match record {
             Some(record) => record.answered(response, false).await,
             None => response,
         };
     }
-    let (classification, seat) =
-        if arrival.is_seated { (None, Ok(None)) } else { admit(api, middleware, &user, &infos).await };
+    let (classification, seat) = if memory.is_limited() && !infos.iter().any(RequestInfo::is_long_running) && !is_grpc {
+        let admitted = admit(api, middleware, &user, &infos, &arrival);
+        Box::pin(backpressure::request::receive_during(request.body_mut(), memory, admitted)).await
+    } else {
+        admit(api, middleware, &user, &infos, &arrival).await
+    };
     // Metrics count a request with several parts as its first.
     let info = infos.into_iter().next().unwrap_or_default();
     let labels = RequestLabels::of(&info, &api.catalog);
     let is_dry_run = if is_grpc { info.query == DRY_RUN } else { query.get("dryRun") == Some("All") };
 
-    let seat = seat.map_err(|rejected| (OVERLOADED, rejected.retry_after_seconds)).and_then(|seat| {
+    let seat = seat.and_then(|seat| {
         let dispatched = record.as_mut().map_or(Ok(()), |record| record.dispatch());
-        dispatched
-            .map(|()| seat)
-            .map_err(|wait| (OVER_AUDIT_BUDGET, u32::try_from(wait.as_secs() + 1).unwrap_or(u32::MAX)))
+        dispatched.map(|()| seat).map_err(|wait| too_many_requests(OVER_AUDIT_BUDGET, wait.as_secs() + 1))
     });
     let waited = arrived.elapsed();
     let running = middleware.metrics.running(&info, labels);
     let deadline = (!info.is_long_running()).then(|| arrived + timeout.unwrap_or_default());
     let mut state = RequestState::new(user, deadline);
+    state.memory = memory.clone();
     state.fencing_token = fencing_token.unwrap_or_default();
     state.is_in_process = request.extensions().get::<state::InProcess>().is_some();
     if info.is_mutating() {
@@ -158,16 +181,23 @@ pub(crate) async fn serve(
     let is_rejected = seat.is_err();
     let mut response = match seat {
         Ok(seat) => {
-            if let Some(seat) = seat {
-                state.hold_seat(Box::new(seat));
-            }
+            let lease = seat.and_then(|seats| hold_seats(&state, &info, seats));
             let response = contained(api, &middleware.metrics, route, (&info, &state), request, is_grpc)
                 .instrument(span(&info, &state))
                 .await;
             drop(state.take_seat());
-            response
+            if let Some(lease) = lease.and_then(|lease| lease.upgrade()) {
+                lease.expire_after(if memory.is_limited() { TENANT_LEASE } else { COMPONENT_LEASE });
+            }
+            match memory.buffer_error() {
+                Some(error) if !is_grpc && !response.status().is_success() => rest::shed(&error, false),
+                _ => response,
+            }
         }
-        Err((message, seconds)) => reject(message, seconds, request, is_grpc).await,
+        Err(error) => {
+            drop(memory.take_work());
+            reject(error, request, is_grpc).await
+        }
     };
     if let Some(classification) = classification {
         set_headers(&mut response, &classification);
@@ -185,6 +215,9 @@ pub(crate) async fn serve(
     }
     warn(&mut response, &state.notes.take_warnings(), is_grpc);
     if info.is_long_running() && !response.body().is_end_stream() {
+        if memory.is_limited() && (code.is_success() || !info.is_watch()) {
+            response.extensions_mut().insert(if info.is_watch() { Delivery::Watch } else { Delivery::Session });
+        }
         response = response.map(|body| {
             Body::new(body.map_frame(move |frame| {
                 // It counts as long as the body lasts.
@@ -196,29 +229,58 @@ pub(crate) async fn serve(
     response
 }
 
+/// Gives a request its seats. Returns their lease if the response may keep them.
+fn hold_seats(state: &RequestState, info: &RequestInfo, seats: Vec<Seat>) -> Option<Weak<Lease>> {
+    if state.is_in_process || !matches!(info.verb.as_str(), "list" | "watch") || is_superuser(state) {
+        state.hold_seat(Box::new(seats));
+        return None;
+    }
+    let lease = Lease::new(seats);
+    state.hold_seat(Box::new(lease.clone()));
+    Some(Arc::downgrade(&lease))
+}
+
 /// What a request asks for, at least one thing, and why it cannot be read. A refused request has no `user`.
 async fn read(
     api: &Api,
     request: &mut Request<Body>,
     route: &mut Route<'_>,
-    is_grpc: bool,
+    arrival: &Arrival,
     user: Option<&RequestContext>,
 ) -> (Vec<RequestInfo>, Option<StatusError>) {
-    if !is_grpc {
+    use backpressure::request::{held_bytes, is_session, meter, receive_call};
+    let memory = &arrival.memory;
+    if !arrival.is_grpc {
         let info = RequestInfo::of_rest(request.method(), request.uri());
         let query = if info.is_history() && info.verb == "list" { Query::of(request.uri()).ok() } else { None };
         let read = query.and_then(|query| history_reads::of_scope(api, &rest::history::scope(&info, &query)));
-        return ([info].into_iter().chain(read).collect(), None);
+        let is_buffered = user.is_some() && !is_session(&info);
+        let infos: Vec<_> = [info].into_iter().chain(read).collect();
+        let mut reserved = memory.hold(held_bytes(&infos));
+        if is_buffered {
+            reserved = reserved.and_then(|()| meter(request.body_mut(), memory, false));
+        }
+        return (infos, reserved.err());
     }
-    let read = match (route, user) {
-        (Route::Typed { infos, .. }, _) => std::mem::replace(infos, Ok(Vec::new())),
-        (_, Some(user)) => grpc::read(api, request, user).await,
-        (_, None) => grpc::read(api, request, &RequestContext::anonymous()).await,
+    let reserved = memory.hold(0).and_then(|()| meter(request.body_mut(), memory, true));
+    let read = match (reserved, route, user) {
+        (Err(error), ..) => Err(error),
+        (_, Route::Typed { infos, .. }, _) => std::mem::replace(infos, Ok(Vec::new())),
+        (_, _, Some(user)) => grpc::read(api, request, user).await,
+        (_, _, None) => grpc::read(api, request, &RequestContext::anonymous()).await,
     };
-    match read {
-        Ok(infos) if !infos.is_empty() => (infos, None),
-        read => (vec![RequestInfo::of_path("post", request.uri().path())], read.err()),
-    }
+    let error = match read {
+        Ok(infos) if !infos.is_empty() => match memory.hold(held_bytes(&infos)) {
+            Ok(()) => return (infos, None),
+            Err(error) => Some(error),
+        },
+        // Reflection is a dialog, and responds without waiting for a message.
+        Ok(_) if memory.is_limited() && user.is_some() && !request.uri().path().starts_with("/grpc.reflection.") => {
+            Box::pin(receive_call(request.body_mut(), memory)).await.err()
+        }
+        read => read.err(),
+    };
+    (vec![RequestInfo::of_path("post", request.uri().path())], memory.buffer_error().or(error))
 }
 
 /// Names the request in each log line that it causes, at every level. The query and a proxied path may hold secrets, and are left
@@ -280,26 +342,39 @@ fn warn(response: &mut Response<Body>, warnings: &[String], is_grpc: bool) {
     }
 }
 
-/// Of the requests that last, only watches need a seat.
+/// Waits for seats, and then for memory. Of the requests that last, only watches need either.
 async fn admit(
     api: &Api,
     middleware: &Middleware,
     user: &RequestContext,
     infos: &[RequestInfo],
-) -> (Option<Classification>, Result<Option<Vec<Seat>>, Rejected>) {
-    if infos.iter().all(|info| info.is_long_running() && !info.is_watch()) {
+    arrival: &Arrival,
+) -> (Option<Classification>, Result<Option<Vec<Seat>>>) {
+    if infos.iter().all(backpressure::request::is_session) {
         return (None, Ok(None));
     }
     let stored = |info: &RequestInfo| {
         if info.verb == "list" { api.metrics.stored_objects(&info.group, &info.resource) } else { 0 }
     };
-    let (classification, seat) = middleware.flow_control.admit(user, infos, stored).await;
-    (Some(classification), seat.map(Some))
+    let (classification, mut seats) = if arrival.is_seated {
+        (None, Ok(None))
+    } else {
+        let (classification, seats) = middleware.flow_control.admit(user, infos, stored).await;
+        let seats = seats.map_err(|rejected| too_many_requests(OVERLOADED, rejected.retry_after_seconds.into()));
+        (Some(classification), seats.map(Some))
+    };
+    if let Some(info) = infos.first().filter(|_| seats.is_ok() && arrival.memory.is_limited()) {
+        seats = arrival.memory.reserve_read(backpressure::request::read_bytes(api, info)).await.and(seats);
+    }
+    (classification, seats)
 }
 
-async fn reject(message: &str, seconds: u32, request: Request<Body>, is_grpc: bool) -> Response<Body> {
-    let retry_after = i32::try_from(seconds).unwrap_or(i32::MAX);
-    let error = StatusError::too_many_requests(message, retry_after);
+fn too_many_requests(message: &str, retry_after_seconds: u64) -> StatusError {
+    StatusError::too_many_requests(message, i32::try_from(retry_after_seconds).unwrap_or(i32::MAX))
+}
+
+async fn reject(error: StatusError, request: Request<Body>, is_grpc: bool) -> Response<Body> {
+    let seconds = error.status().details.as_ref().map_or(1, |details| details.retry_after_seconds);
     let mut response = refuse(error, request, is_grpc).await;
     response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));
     response

@@ -1,7 +1,5 @@
-//! [`Server`]: serves REST and gRPC on one TLS port, and runs the background tasks. Backpressure: the number of concurrent
-//! streams of a connection is limited.
+//! [`Server`]: serves REST and gRPC on one TLS port, and runs the background tasks.
 
-mod anonymous;
 mod date;
 
 use std::{
@@ -13,11 +11,15 @@ use std::{
 };
 
 use apiserver_auth::{authentication, revocation::CertificateCheck};
-use apiserver_request::{RequestContext, status_error::StatusError};
+use apiserver_request::{
+    RequestContext,
+    memory::{Owner, RequestMemory},
+    status_error::StatusError,
+};
 use apiserver_storage::{Store, WatchCache};
 use apiserver_verbs::{Api, tasks};
 use axum::{Router, body::Body};
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, future::OptionFuture, stream};
 use http::{Request, Response, header};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
@@ -46,10 +48,15 @@ use tonic::{
 };
 use tracing::{debug, info, warn};
 
-use self::anonymous::{AnonymousConnections, AnonymousPermit};
 use crate::{
     Options,
     audit_hints::Caller,
+    backpressure::{
+        self,
+        connection::{Connection, Connections, Limits},
+        response::{Delivery, metered},
+        socket::Socket,
+    },
     flow_control, grpc, http as rest,
     local::LocalObjects,
     middleware::{self, Middleware, Route},
@@ -66,8 +73,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// For components on this machine, whose connections the kernel closes when they exit.
 const LOCAL_PING_INTERVAL: Duration = Duration::from_mins(5);
-/// Concurrent HTTP/2 streams per connection: a controller may have many watches and calls.
-const STREAMS_MAX: u32 = 1000;
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// How often the expiry of a client's certificate is compared with the clock, which may be set.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Requests are refused so long after the expiry: by then the connection is being closed, and clients use a new one.
@@ -93,8 +99,18 @@ impl Server {
     }
 
     pub fn with_clock(options: Options, store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
+        Self::with_memory(options, store, clock, backpressure::machine::memory_bytes())
+    }
+
+    /// A server whose process may use `memory_bytes`.
+    pub(crate) fn with_memory(
+        options: Options,
+        store: Arc<dyn Store>,
+        clock: Arc<dyn Clock>,
+        memory_bytes: usize,
+    ) -> Self {
         let api = Api::new(options.api.clone(), store, clock);
-        let middleware = Middleware::new(&api, &options);
+        let middleware = Middleware::new(&api, &options, memory_bytes);
         let tasks = Tasks::of(&api.shutdown);
         let (other_services, other_routes) = (Routes::default(), Router::new());
         Self { api: Arc::new(api), middleware, routers: Arc::default(), other_services, other_routes, tasks }
@@ -158,7 +174,7 @@ impl Server {
         info!(address = %listener.local_addr()?, "serving the API");
         let (mut open, mut closing) = (OpenConnections::default(), JoinSet::new());
         let mut disconnects = Box::pin(disconnects(self.api.watch_cache.clone()));
-        let anonymous = AnonymousConnections::new();
+        let limited = Connections::new(self.middleware.budget.clone());
         let mut connections = Box::pin(accept(listener, tls, shutdown.clone()));
         loop {
             let connection = tokio::select! {
@@ -177,12 +193,8 @@ impl Server {
                 Some(Ok(connection)) => {
                     let info = connection.info().clone();
                     let context = authentication::of_certificate(info.peer.as_ref());
-                    match anonymous.admit(&context, info.address.ip()) {
-                        Some(permit) => self.serve_connection(connection, context, Origin::Socket(info, &open, permit)),
-                        None => {
-                            debug!(address = %info.address, "closed a connection: too many unauthenticated connections")
-                        }
-                    }
+                    let permit = limited.admit(&context, info.address.ip());
+                    self.serve_connection(connection, context, Origin::Socket(info, &open, permit));
                 }
                 Some(Err(error)) => warn!(%error, "cannot accept a connection"),
                 None => break,
@@ -245,6 +257,16 @@ impl Server {
         self.connect(context, None).await
     }
 
+    /// An in-process connection with the limits of a socket.
+    #[cfg(test)]
+    pub(crate) fn connect_limited(&self, context: RequestContext) -> DuplexStream {
+        let info = ConnectInfo { address: ([192, 0, 2, 1], 1).into(), peer: None, certificate: None };
+        let permit = Connections::new(self.middleware.budget.clone()).admit(&context, info.address.ip());
+        let (near, far) = tokio::io::duplex(DUPLEX_BYTES);
+        self.serve_connection(far, context, Origin::Socket(info, &OpenConnections::default(), permit));
+        near
+    }
+
     async fn connect(&self, context: RequestContext, caller: Option<Caller>) -> DuplexStream {
         self.start().await;
         let (near, far) = tokio::io::duplex(DUPLEX_BYTES);
@@ -257,7 +279,7 @@ impl Server {
     /// # Panics
     /// Before [`Server::start`] has returned.
     pub async fn answer_as(&self, context: RequestContext, request: Request<Body>) -> Response<Body> {
-        let service = self.service(context, None, AnonymousPermit::default(), None).expect("the server has started");
+        let service = self.service(context, None, None, None).expect("the server has started");
         let Ok(response) = hyper::service::Service::call(&service, request).await;
         response
     }
@@ -279,7 +301,7 @@ impl Server {
         &self,
         context: RequestContext,
         info: Option<ConnectInfo>,
-        permit: AnonymousPermit,
+        permit: Option<Arc<Connection>>,
         caller: Option<Caller>,
     ) -> Option<ConnectionService> {
         let (rest, grpc) = self.routers.get().cloned()?;
@@ -308,9 +330,12 @@ impl Server {
     ) {
         let (info, open, permit, caller) = match origin {
             Origin::Socket(info, open, permit) => (Some(info), open.clone(), permit, None),
-            Origin::InProcess { caller } => (None, OpenConnections::default(), AnonymousPermit::default(), caller),
+            Origin::InProcess { caller } => (None, OpenConnections::default(), None, caller),
         };
         let is_local = info.as_ref().is_none_or(|info| info.address.ip().is_loopback() && info.peer.is_some());
+        let limits = permit.as_ref().map_or(Limits::FULL, |permit| permit.limits);
+        let connection = Socket::new(connection, permit.clone());
+        let closed = OptionFuture::from(permit.clone().map(|permit| Box::pin(permit.closed())));
         let Some(service) = self.service(context, info, permit, caller) else { return };
         let (connection, expiry) = (service.certificate.guard(connection), service.expiry);
         // Hyper detects the HTTP version without a timeout: it waits for the HTTP/2 preface or something else.
@@ -323,15 +348,20 @@ impl Server {
             }
         });
         let mut builder = auto::Builder::new(TokioExecutor::new());
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+        builder
+            .http1()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .max_buf_size(limits.http1_buffer_bytes);
         builder
             .http2()
             .timer(TokioTimer::new())
             .keep_alive_interval(Some(if is_local { LOCAL_PING_INTERVAL } else { PING_INTERVAL }))
             .auto_date_header(false)
-            .max_concurrent_streams(STREAMS_MAX)
-            .initial_stream_window_size(1 << 20)
-            .initial_connection_window_size(4 << 20);
+            .max_concurrent_streams(limits.streams)
+            .max_send_buf_size(limits.send_buffer_bytes)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES.min(limits.window_bytes / 2))
+            .initial_connection_window_size(limits.window_bytes);
         // Pinning it inside the task would reserve its 3 KiB twice.
         let mut serving =
             Box::pin(builder.serve_connection_with_upgrades(TokioIo::new(connection), service).into_owned());
@@ -353,6 +383,7 @@ impl Server {
                         debug!(%error, "a connection failed");
                     }
                 }
+                Some(reason) = closed => debug!(reason, "closed a connection"),
                 Err(_) = tokio::time::timeout(HEADER_TIMEOUT, detected) => debug!("closed a connection that sent no request"),
             }
         });
@@ -367,7 +398,7 @@ impl AsRef<Api> for Server {
 
 /// Where a connection comes from.
 enum Origin<'a> {
-    Socket(ConnectInfo, &'a OpenConnections, AnonymousPermit),
+    Socket(ConnectInfo, &'a OpenConnections, Option<Arc<Connection>>),
     InProcess { caller: Option<Caller> },
 }
 
@@ -445,7 +476,8 @@ struct ConnectionService {
     certificate: CertificateCheck,
     /// When the client's certificate expires.
     expiry: Option<Timestamp>,
-    permit: AnonymousPermit,
+    /// `None` in this process, and for the certificates of administrators and components.
+    permit: Option<Arc<Connection>>,
     /// Set if its requests are part of another one, which holds the seat.
     caller: Option<Caller>,
 }
@@ -467,6 +499,16 @@ where
             .headers()
             .get(header::CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        let is_http2 = request.version() == http::Version::HTTP_2;
+        let shed = move |error| if is_grpc { grpc::refused(error) } else { rest::shed(&error, is_http2) };
+        let stream_bytes = backpressure::request::stream_bytes(&request);
+        let unauthenticated = match self.permit.as_ref().map_or(Ok(None), |permit| permit.open_stream(stream_bytes)) {
+            Ok(reservation) => reservation,
+            Err(error) => return Box::pin(std::future::ready(Ok(shed(error)))),
+        };
+        if let Some(permit) = self.permit.as_ref().filter(|_| request.headers().contains_key(header::UPGRADE)) {
+            request.extensions_mut().insert(permit.unsent.clone());
+        }
         let is_object_call = is_grpc && request.uri().path().starts_with(grpc::object_calls::PATH_PREFIX);
         if let Some(ConnectInfo { address, peer, certificate }) = &self.info {
             // Only the other gRPC services authorize by the certificate's subject. The rest use the `RequestContext`.
@@ -481,7 +523,8 @@ where
         };
         let (api, connected, permit) = (self.api.clone(), self.context.clone(), self.permit.clone());
         let middleware = self.middleware.clone();
-        let arrival = middleware::Arrival { is_grpc, is_seated: self.caller.is_some() };
+        let is_seated = self.caller.is_some();
+        let address = self.info.as_ref().map_or(std::net::Ipv4Addr::LOCALHOST.into(), |info| info.address.ip());
         if let Some(expiry) = self.expiry {
             let remaining = expiry.duration_since(api.clock.now());
             middleware.metrics.client_certificate_expiration.observe(remaining.as_secs_f64());
@@ -494,11 +537,15 @@ where
                 Err(refusal) => Err(refusal),
                 Ok(()) => api.authenticate(&connected, request.headers_mut()).await,
             };
-            if let Ok(user) = &authenticated {
-                permit.release_for(user);
-            }
-            let is_http2 = request.version() == http::Version::HTTP_2;
-            let mut response = middleware::serve(&api, &middleware, request, authenticated, arrival, route).await;
+            drop(unauthenticated);
+            let owner = Owner::of(authenticated.as_deref().ok(), address);
+            let memory = match request_memory(&middleware, permit.as_deref(), owner, stream_bytes) {
+                Ok(memory) => memory,
+                Err(error) => return Ok(shed(error)),
+            };
+            let arrival = middleware::Arrival { is_grpc, is_seated, memory: memory.clone() };
+            let response = middleware::serve(&api, &middleware, request, authenticated, arrival, route).await;
+            let mut response = charged(response, &memory, permit.as_deref());
             Ok(if is_grpc {
                 response.map(|body| Body::new(grpc_until_shutdown(body, api.shutdown.clone())))
             } else {
@@ -509,6 +556,32 @@ where
             })
         })
     }
+}
+
+/// Charges a request, and its connection if that is new, to their owner.
+fn request_memory(
+    middleware: &Middleware,
+    connection: Option<&Connection>,
+    owner: Option<Owner>,
+    stream_bytes: usize,
+) -> Result<RequestMemory, StatusError> {
+    let account = owner.map(|owner| middleware.budget.account(owner));
+    if let Some(connection) = connection {
+        connection.authenticated(account.as_ref())?;
+    }
+    account.map_or(Ok(RequestMemory::default()), |account| RequestMemory::new(account, stream_bytes))
+}
+
+/// Passes a request's reservations on to its response, or to its connection after an upgrade.
+fn charged(response: Response<Body>, memory: &RequestMemory, connection: Option<&Connection>) -> Response<Body> {
+    if !memory.is_limited() {
+        return response;
+    }
+    if let Some(connection) = connection.filter(|_| response.status() == http::StatusCode::SWITCHING_PROTOCOLS) {
+        connection.session.get_or_init(|| memory.clone());
+    }
+    let delivery = response.extensions().get().copied().unwrap_or(Delivery::Finite);
+    response.map(|body| metered(body, memory, connection.map(|connection| connection.unsent.clone()), delivery))
 }
 
 #[cfg(test)]
@@ -573,7 +646,7 @@ mod tests {
         server.serve_connection(
             far,
             RequestContext::apiserver(),
-            Origin::Socket(info, &OpenConnections::default(), AnonymousPermit::default()),
+            Origin::Socket(info, &OpenConnections::default(), None),
         );
         let client = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(near));
         let (mut requests, connection) = client.await.unwrap();

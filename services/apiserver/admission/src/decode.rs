@@ -8,7 +8,7 @@ use proto::codec::ResourceInfo;
 /// Largest encoded object: etcd's limit for a request.
 pub const OBJECT_BYTES_MAX: usize = 1_572_864;
 /// Memory of a decoded object. A CustomResourceDefinition that fills the store's limit with fields takes less.
-const DECODED_BYTES_MAX: usize = 128 << 20;
+pub const DECODED_BYTES_MAX: usize = 128 << 20;
 /// Levels of the JSON in a custom object or a raw field. Its managedFields are some levels deeper, and must stay within what the
 /// codec reads: otherwise no list with the object could be answered in JSON.
 const JSON_DEPTH_MAX: usize = 110;

@@ -9,9 +9,10 @@ use process_runtime::tls::peer_subject;
 use rustls::pki_types::CertificateDer;
 use tokio_rustls::client::TlsStream;
 
-/// What this server holds for a client that does not read. The other streams of a node go on until 256 clients do so.
+/// What this server holds for a client that does not read. The memory budget limits the number of such streams.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 512 << 10;
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 256 * STREAM_WINDOW_BYTES;
+/// Close to the maximum of HTTP/2, so that stalled streams do not block the other streams of a node.
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 4000 * STREAM_WINDOW_BYTES;
 
 /// Nothing is sent to a server without the certificate of this node.
 pub(crate) fn verified<S: Stream + 'static>(

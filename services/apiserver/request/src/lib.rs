@@ -5,6 +5,7 @@
 pub mod author;
 mod causes;
 pub mod interned;
+pub mod memory;
 pub mod named;
 pub mod notes;
 pub mod options;

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use crate::{
     RequestContext,
     author::Author,
+    memory::RequestMemory,
     notes::Notes,
     status_error::{Result, StatusError},
     write::Staged,
@@ -28,6 +29,7 @@ pub struct InProcess;
 pub struct RequestState {
     identity: Arc<RequestContext>,
     pub notes: Notes,
+    pub memory: RequestMemory,
     pub staged: Staged,
     /// The term of the leader that sent it.
     pub fencing_token: Option<fencing::Token>,
@@ -46,6 +48,7 @@ impl RequestState {
         Self {
             identity: user,
             notes: Notes::default(),
+            memory: RequestMemory::default(),
             staged: Staged::default(),
             fencing_token: None,
             is_in_process: false,
@@ -79,8 +82,13 @@ impl RequestState {
     }
 
     /// For a list or watch that goes on after its answer has begun: it keeps the seat until it has sent the objects that exist.
+    /// The memory that it has reserved to read them goes with the seat.
     pub fn take_seat(&self) -> Option<Seat> {
-        self.seat.lock().take()
+        let seat = self.seat.lock().take();
+        match self.memory.take_work() {
+            Some(work) => Some(Box::new((seat, work))),
+            None => seat,
+        }
     }
 
     /// The smaller one of `timeout` and what is left for the request.

@@ -26,3 +26,26 @@ pub fn node_of(context: &RequestContext) -> Option<&str> {
     let node = context.user.strip_prefix(NODE_USER).filter(|name| !name.is_empty())?;
     context.groups.iter().any(|group| group == NODES).then_some(node)
 }
+
+/// Who shares a limit.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Tenant {
+    /// Failed logins share the empty name.
+    User(String),
+    /// All service accounts of a namespace, since its users can create more of them.
+    Namespace(String),
+}
+
+impl Tenant {
+    /// `None` for administrators and the cluster's own components, which are not limited.
+    pub fn of(user: &RequestContext) -> Option<Self> {
+        if is_superuser(user) || node_of(user).is_some() || user.user.starts_with("system:kube-") {
+            return None;
+        }
+        match user.user.strip_prefix("system:serviceaccount:").and_then(|account| account.split_once(':')) {
+            Some(("kube-system", _)) => None,
+            Some((namespace, _)) => Some(Self::Namespace(namespace.to_owned())),
+            None => Some(Self::User(user.user.clone())),
+        }
+    }
+}

@@ -2,10 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use apiserver_request::{
-    RequestContext,
-    user::{is_superuser, node_of},
-};
+use apiserver_request::user::Tenant;
 use tokio::time::Instant;
 
 /// The burst is the budget of this many seconds.
@@ -17,28 +14,6 @@ const BEST_EFFORT_FRACTION: f64 = 1.0 / 16.0;
 /// The burst while a sink is falling behind, so that one tenant cannot overflow its queue.
 const CONGESTED_BURST_BYTES: f64 = 262_144.0;
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Tenant {
-    /// Failed logins share the empty name.
-    User(String),
-    /// All service accounts of a namespace, since its users can create more of them.
-    Namespace(String),
-}
-
-impl Tenant {
-    /// `None` for administrators and the cluster's own components, which are not limited.
-    pub fn of(user: &RequestContext) -> Option<Self> {
-        if is_superuser(user) || node_of(user).is_some() || user.user.starts_with("system:kube-") {
-            return None;
-        }
-        match user.user.strip_prefix("system:serviceaccount:").and_then(|account| account.split_once(':')) {
-            Some(("kube-system", _)) => None,
-            Some((namespace, _)) => Some(Self::Namespace(namespace.to_owned())),
-            None => Some(Self::User(user.user.clone())),
-        }
-    }
-}
 
 /// Each tenant has one bucket per class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -96,6 +71,8 @@ impl Budgets {
 
 #[cfg(test)]
 mod tests {
+    use apiserver_request::RequestContext;
+
     use super::*;
 
     fn tenant(name: &str) -> Option<Tenant> {

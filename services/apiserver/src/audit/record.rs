@@ -3,7 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use apiserver_auth::authentication::Impersonator;
-use apiserver_request::{RequestContext, notes::Annotation, user::is_anonymous};
+use apiserver_request::{
+    RequestContext,
+    notes::Annotation,
+    user::{Tenant, is_anonymous},
+};
 use axum::body::Body;
 use http::{Extensions, HeaderMap, HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt;
@@ -14,7 +18,7 @@ use uuid::Uuid;
 use super::{
     AuditLog,
     body::{Copied, collected},
-    budget::{Class, Tenant},
+    budget::Class,
     event::{self, ABORTED, Received},
     policy::{Level, Recording, Stage},
 };

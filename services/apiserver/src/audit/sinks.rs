@@ -6,13 +6,14 @@ use std::{
 };
 
 use anyhow::Result;
+use apiserver_request::user::Tenant;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
 use super::{
-    budget::{Budgets, Class, Tenant},
+    budget::{Budgets, Class},
     log::{Log, LogOptions, WARNING_INTERVAL},
     webhook::{AuditWebhookOptions, Webhook},
 };

@@ -7,7 +7,9 @@
 mod classification;
 mod configuration;
 pub(crate) mod defaults;
+pub(crate) mod lease;
 mod seats;
+mod shares;
 
 use std::{
     collections::HashMap,
@@ -19,23 +21,24 @@ use std::{
 };
 
 use apiserver_admission::AdmissionCache;
-use apiserver_request::RequestContext;
+use apiserver_request::{RequestContext, user::Tenant};
 use apiserver_storage::Event;
 use apiserver_verbs::caches::CacheObserver;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use smallvec::SmallVec;
 use tokio::{
-    sync::{Notify, oneshot},
+    sync::{Notify, OwnedSemaphorePermit, oneshot},
     time::Instant,
 };
 
 use self::{
     configuration::Configuration,
     seats::{Arrival, Decision, LevelLimits, Queuing, Reason, Running, Seats},
+    shares::Shares,
 };
 use crate::{
-    metrics::{FlowMetrics, Metrics},
+    metrics::{FlowMetrics, GaugeGuard, Metrics},
     request_info::RequestInfo,
 };
 
@@ -65,6 +68,8 @@ struct Generation {
     configuration: Configuration,
     /// Of each schema.
     metrics: Vec<FlowMetrics>,
+    /// Of each level.
+    shares: Vec<Shares>,
     state: Mutex<State>,
 }
 
@@ -96,6 +101,7 @@ pub(crate) struct Seat {
     schema: usize,
     running: Running,
     since: Instant,
+    share: Option<OwnedSemaphorePermit>,
 }
 
 /// The uids of the schema and the level that a request belongs to.
@@ -171,7 +177,12 @@ impl FlowControl {
                 if is_exempt { 0 } else { classification::flow(&configuration.schemas[schema].object, user, first) };
             let id = self.next_id.fetch_add(1, Ordering::Relaxed);
             let seats = seats.max(count.div_ceil(PARTS_PER_SEAT)).min(SEATS_MAX);
-            match generation.admit(Arrival { id, level, flow, seats }, schema).await {
+            let arrival = Arrival { id, level, flow, seats };
+            let admitted = match shares::holder(user, first).filter(|_| !is_exempt) {
+                Some(holder) => Box::pin(generation.admit_within_share(holder, arrival, schema)).await,
+                None => generation.admit(arrival, schema, WAIT_MAX).await,
+            };
+            match admitted {
                 Ok(seat) => held.push(seat),
                 Err(rejected) => return (classification, Err(rejected)),
             }
@@ -213,12 +224,29 @@ impl Generation {
         };
         Self {
             metrics: configuration.schemas.iter().map(metrics_of).collect(),
+            shares: configuration.levels.iter().map(|_| Shares::default()).collect(),
             configuration,
             state: Mutex::new(state),
         }
     }
 
-    async fn admit(self: &Arc<Self>, arrival: Arrival, schema: usize) -> Result<Seat, Rejected> {
+    async fn admit_within_share(
+        self: &Arc<Self>,
+        holder: Tenant,
+        arrival: Arrival,
+        schema: usize,
+    ) -> Result<Seat, Rejected> {
+        let (limits, deadline) = (&self.configuration.levels[arrival.level], Instant::now() + WAIT_MAX);
+        let waiting = GaugeGuard::new(self.metrics[schema].waiting.clone());
+        let share = self.shares[arrival.level].acquire(holder, limits, arrival.seats, deadline).await;
+        drop(waiting);
+        let share = share.map_err(|reason| self.reject(&mut self.state.lock(), &arrival, schema, reason))?;
+        let mut seat = self.admit(arrival, schema, deadline.saturating_duration_since(Instant::now())).await?;
+        seat.share = Some(share);
+        Ok(seat)
+    }
+
+    async fn admit(self: &Arc<Self>, arrival: Arrival, schema: usize, wait_max: Duration) -> Result<Seat, Rejected> {
         let metrics = &self.metrics[schema];
         let (starts, started) = {
             let mut state = self.state.lock();
@@ -239,7 +267,7 @@ impl Generation {
         metrics.waiting.inc();
         let queued = QueuedRequest { generation: self, arrival, schema };
         self.start(started);
-        let waited = tokio::time::timeout(WAIT_MAX, starts).await;
+        let waited = tokio::time::timeout(wait_max, starts).await;
         drop(queued);
         metrics.wait_seconds.observe(since.elapsed().as_secs_f64());
         match waited {
@@ -253,7 +281,7 @@ impl Generation {
         metrics.dispatched.inc();
         metrics.executing.inc();
         metrics.executing_seats.add(i64::from(running.seats()));
-        Seat { generation: self.clone(), schema, running, since: Instant::now() }
+        Seat { generation: self.clone(), schema, running, since: Instant::now(), share: None }
     }
 
     fn reject(&self, state: &mut State, arrival: &Arrival, schema: usize, reason: Reason) -> Rejected {
@@ -415,8 +443,8 @@ mod tests {
         control.apply(Configuration::new(Vec::new(), levels.into_iter().map(Arc::new).collect(), 165));
         let jane = user("jane", "system:authenticated");
         let mut running = Vec::new();
-        for _ in 0..12 {
-            running.push(seat(&control, &jane).await.unwrap());
+        for number in 0..12 {
+            running.push(seat(&control, &user(&number.to_string(), "system:authenticated")).await.unwrap());
         }
         let (began, second) = (Instant::now(), Duration::from_secs(1));
         let list = RequestInfo { verb: "list".to_owned(), is_resource: true, ..Default::default() };
@@ -425,6 +453,18 @@ mod tests {
         assert!(list.is_err(), "it waits for a third seat");
         assert!(one.is_ok() && other.is_ok());
         assert_eq!(began.elapsed(), second);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn service_accounts_of_a_namespace_hold_half_of_a_level() {
+        let control = control(600);
+        let account = |name: String| user(&format!("system:serviceaccount:{name}"), "system:serviceaccounts");
+        let mut held = Vec::new();
+        while let Ok(seat) = seat(&control, &account(format!("greedy:{}", held.len()))).await {
+            held.push(seat);
+        }
+        assert_eq!(held.len(), 245 / 2);
+        seat(&control, &account("other:default".into())).await.unwrap();
     }
 
     #[tokio::test]

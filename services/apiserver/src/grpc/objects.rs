@@ -11,7 +11,7 @@ use apiserver_request::{
 };
 use apiserver_verbs::{
     Api,
-    handlers::{read::ListRest, watch::random_lifetime},
+    handlers::{cost, read::ListRest, watch::random_lifetime},
 };
 use futures::{
     StreamExt,
@@ -71,6 +71,7 @@ impl Objects for ObjectsService {
             revision: request.revision,
             exact: request.exact,
         };
+        cost::hold_selection(&state, &options.selection).map_err(status)?;
         let first = self.api.list(&state, target.target(), options.clone()).await.map_err(status)?;
         let rest = ListRest::of(&self.api, &state, &target.target(), options, &first).map_err(status)?;
         let is_long = rest.is_some();

@@ -23,7 +23,7 @@ const YAML_VALUES_MAX: usize = 100_000;
 /// Up to this size a body that is too large is read and discarded. HTTP/1.1 clients read the response only after they have
 /// sent the whole body, and would otherwise see a broken connection.
 const DISCARDED_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// How long a client may take to send a body. Until then its request has a seat, which others wait for.
+/// How long a client may take to send a body.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// How much of an unused body is read after an error, and for how long.
 const UNUSED_BYTES_MAX: usize = 256 * 1024;
@@ -80,16 +80,25 @@ async fn read_whole(headers: &HeaderMap, body: &mut Body) -> Result<Bytes> {
 
 /// Reads the rest of a body that was not needed. Only then can an HTTP/1.1 connection be used for the next request.
 pub async fn discard(body: &mut Body) {
+    discard_within(body, UNUSED_BYTES_MAX, UNUSED_TIMEOUT).await;
+}
+
+/// Like [`discard`], for a request that the client should retry: it must see the response, however large its body is.
+pub async fn discard_whole(body: &mut Body) {
+    discard_within(body, BODY_BYTES_MAX, 5 * UNUSED_TIMEOUT).await;
+}
+
+async fn discard_within(body: &mut Body, bytes_max: usize, timeout: Duration) {
     let rest = async {
         let mut size = 0;
         while let Some(Ok(frame)) = body.frame().await {
             size += frame.data_ref().map_or(0, Bytes::len);
-            if size > UNUSED_BYTES_MAX {
+            if size > bytes_max {
                 break;
             }
         }
     };
-    let _ = tokio::time::timeout(UNUSED_TIMEOUT, rest).await;
+    let _ = tokio::time::timeout(timeout, rest).await;
 }
 
 /// Decodes an object of the kind that the path requires.

@@ -95,10 +95,11 @@ pub fn serve<'a>(
         let session = Session { container, start, is_exec, shutdown: api.shutdown.clone() };
         // The server waits for these sessions when it stops.
         let sessions = api.connections.exec_sessions.clone();
+        let memory = state.memory.clone();
         Ok(match Upgrade::of(&mut parts, &WEBSOCKET, &SPDY).await? {
             Upgrade::WebSocket(upgrade, protocol) => upgrade.on_upgrade(move |socket| async move {
                 let shutdown = session.shutdown.clone();
-                let (channels, connection) = websocket::serve(socket, Format::of(protocol), &IS_READ, shutdown);
+                let (channels, connection) = websocket::serve(socket, Format::of(protocol), &IS_READ, shutdown, memory);
                 let session = async {
                     if let Some(streams) = Streams::of_websocket(channels, protocol).await {
                         session.run(streams).await;

@@ -7,7 +7,10 @@ use apiserver_request::{
     state::RequestState,
     status_error::{Result, StatusError},
 };
-use apiserver_verbs::{Api, handlers::read::ListRest};
+use apiserver_verbs::{
+    Api,
+    handlers::{cost, read::ListRest},
+};
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::{Stream, stream};
@@ -43,10 +46,17 @@ pub async fn answer(
     gvk: GroupVersionKind,
     format: ResponseFormat,
 ) -> Result<Response> {
+    cost::hold_selection(state, &options.selection)?;
     let first = api.list(state, target, options.clone()).await?;
-    let Some(rest) = ListRest::of(api, state, &target, options, &first)? else { return whole(gvk, &first, format) };
+    let rest = ListRest::of(api, state, &target, options, &first)?;
+    let is_long = rest.is_some();
+    // Text can be many times as large as the stored objects, which is more than a list has reserved.
+    let is_large = || first.items.iter().map(|stored| stored.raw.len()).sum::<usize>() > CHUNK_BYTES;
+    if !(is_long || state.memory.is_limited() && is_large()) {
+        return whole(gvk, &first, format);
+    }
     let encoder = ListEncoder::new(gvk, format);
-    let head = encoder.head_of(&first, &rest).await?;
+    let head = encoder.head_of(&first, rest.as_ref()).await?;
     let (sender, receiver) = mpsc::channel(1);
     let seat = state.take_seat();
     tokio::spawn(
@@ -59,7 +69,9 @@ pub async fn answer(
         .in_current_span(),
     );
     let mut response = with_body(StatusCode::OK, format.encoding.media_type(), Body::from_stream(chunks(receiver)));
-    response.extensions_mut().insert(Streamed);
+    if is_long {
+        response.extensions_mut().insert(Streamed);
+    }
     Ok(response)
 }
 
@@ -67,7 +79,7 @@ async fn send(
     mut encoder: ListEncoder,
     head: Vec<u8>,
     first: ObjectList,
-    mut rest: ListRest,
+    mut rest: Option<ListRest>,
     sender: &mpsc::Sender<Bytes>,
 ) -> Result<()> {
     let (mut out, mut next) = (head, Some(first));
@@ -78,10 +90,16 @@ async fn send(
                 send_chunk(sender, std::mem::take(&mut out)).await?;
             }
         }
-        next = rest.next().await?;
+        next = match &mut rest {
+            Some(rest) => rest.next().await?,
+            None => None,
+        };
     }
     out.extend_from_slice(encoder.tail().as_bytes());
-    send_chunk(sender, out).await?;
+    // An empty chunk marks the end.
+    if !out.is_empty() {
+        send_chunk(sender, out).await?;
+    }
     send_chunk(sender, Vec::new()).await
 }
 
@@ -145,9 +163,10 @@ impl ListEncoder {
 
     /// What stands in front of the objects of a long list. Some of it is known only at the end: then the list is read to its
     /// end first, and a second time for the answer. Both are of one revision.
-    async fn head_of(&self, first: &ObjectList, rest: &ListRest) -> Result<Vec<u8>> {
-        let (mut meta, mut size) = (list_meta(first.revision, "", None), self.size_of(&first.items)?);
-        if self.is_protobuf() || rest.is_limited() {
+    async fn head_of(&self, first: &ObjectList, rest: Option<&ListRest>) -> Result<Vec<u8>> {
+        let (mut meta, mut size) =
+            (list_meta(first.revision, &first.continue_, first.remaining), self.size_of(&first.items)?);
+        if let Some(rest) = rest.filter(|rest| self.is_protobuf() || rest.is_limited()) {
             let mut ahead = rest.clone();
             while let Some(part) = ahead.next().await? {
                 size += self.size_of(&part.items)?;

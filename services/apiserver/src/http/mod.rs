@@ -93,8 +93,22 @@ async fn bounded(mut request: Request, next: Next) -> Response {
 /// The answer to a request whose user is unknown, or may not act as another one.
 pub(crate) async fn refused(error: &StatusError, request: Request) -> Response {
     let encoding = ResponseFormat::error_encoding(request.headers());
-    body::discard(&mut request.into_body()).await;
+    if error.code() == 429 && request.version() < http::Version::HTTP_2 {
+        body::discard_whole(&mut request.into_body()).await;
+    } else {
+        body::discard(&mut request.into_body()).await;
+    }
     response::error(error, encoding)
+}
+
+/// The response when there is no memory even for a rejection. Over HTTP/2 it has no body, which the client could leave unread.
+pub(crate) fn shed(error: &StatusError, is_http2: bool) -> Response {
+    let mut response = response::error(error, Encoding::Json);
+    if is_http2 {
+        *response.body_mut() = Body::empty();
+        response.headers_mut().remove(header::CONTENT_TYPE);
+    }
+    response
 }
 
 async fn serve(State(state): State<HttpState>, request: Request) -> Response {

@@ -1,6 +1,6 @@
 //! REST requests for objects: maps method and path to a verb, decodes the body, and encodes the result.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use apiserver_request::{
     CUSTOM_ARM, Causes, DeleteResult, GroupVersionKind, Patch, PatchKind, Target, WatchSet, WriteOptions, WriteResult,
@@ -9,7 +9,10 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::{CONNECTIONS, Verb, is_resource},
 };
-use apiserver_verbs::{Api, handlers::patch::check_name};
+use apiserver_verbs::{
+    Api,
+    handlers::{cost, patch::check_name},
+};
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -22,7 +25,8 @@ use proto::{
 };
 
 use super::{
-    accept, body, exec,
+    accept::{self, Encoding},
+    body, exec,
     format::ResponseFormat,
     list, logs,
     path::ObjectPath,
@@ -31,6 +35,7 @@ use super::{
     text, watch,
 };
 use crate::{
+    flow_control::lease::TENANT_LEASE,
     query::{self, ListOrWatch, Query},
     request_info::RequestInfo,
 };
@@ -69,7 +74,11 @@ pub fn serve<'a>(
             "log" => {
                 let response = logs::serve(api, state, path.target(), &query).await?;
                 let is_websocket = is_websocket(&parts.headers);
-                return if is_websocket { streams::body::log(api, &mut parts, response).await } else { Ok(response) };
+                return if is_websocket {
+                    streams::body::log(api, &state.memory, &mut parts, response).await
+                } else {
+                    Ok(response)
+                };
             }
             "exec" | "attach" => return exec::serve(api, state, path, parts, &query).await,
             "portforward" => return port_forward::serve(api, state, path, parts, &query).await,
@@ -211,7 +220,7 @@ impl ObjectRequest<'_> {
                 let watch_stream = self.api.watch(self.state, vec![set]).await?;
                 let response = watch::response(watch_stream, &watch, self.gvk, self.format, self.api.clock.clone());
                 if is_websocket(&self.parts.headers) {
-                    return streams::body::watch(self.api, &mut self.parts, response).await;
+                    return streams::body::watch(self.api, &self.state.memory, &mut self.parts, response).await;
                 }
                 Ok(response)
             }
@@ -253,8 +262,32 @@ impl ObjectRequest<'_> {
         Ok(WriteOptions { user_agent, ..self.query.write_options(kind, causes)? })
     }
 
+    /// A tenant that sends its body slowly continues without its seat.
+    async fn read_body(&self, body: &mut Body) -> Result<Bytes> {
+        let mut read = pin!(body::read(&self.parts.headers, body));
+        if self.state.memory.is_limited() {
+            match tokio::time::timeout(TENANT_LEASE, &mut read).await {
+                Ok(read) => return read,
+                Err(_) => drop(self.state.take_seat()),
+            }
+        }
+        read.await
+    }
+
+    async fn reserve_parser(&self, body: &[u8]) -> Result<()> {
+        if !self.state.memory.is_limited() {
+            return Ok(());
+        }
+        match Encoding::of_body(text(&self.parts.headers, header::CONTENT_TYPE))? {
+            Encoding::Json => cost::reserve_json(self.state, body).await,
+            Encoding::Yaml => cost::reserve_yaml(self.state, body).await,
+            Encoding::Protobuf => self.state.memory.reserve_sent(2 * body.len(), 0).await,
+        }
+    }
+
     async fn read_object(&self, body: &mut Body, options: &WriteOptions) -> Result<body::Received> {
-        let bytes = body::read(&self.parts.headers, body).await?;
+        let bytes = self.read_body(body).await?;
+        self.reserve_parser(&bytes).await?;
         let content_type = text(&self.parts.headers, header::CONTENT_TYPE);
         body::object(content_type, &bytes, self.gvk, options.field_validation)
     }
@@ -266,7 +299,7 @@ impl ObjectRequest<'_> {
             causes.forbidden("force", "may not be specified for non-apply patch");
         }
         let options = self.write_options("PatchOptions", causes)?;
-        let bytes = body::read(&self.parts.headers, body).await?;
+        let bytes = self.read_body(body).await?;
         let patch = Patch { kind, body: &bytes, force: force.unwrap_or_default() };
         self.write_response(self.api.patch(self.state, self.path.target(), patch, &options).await, Vec::new())
     }
@@ -319,11 +352,13 @@ impl ObjectRequest<'_> {
 
     /// Reads DeleteOptions from the body or, if that is empty, from the query.
     async fn delete_options(&self, body: &mut Body) -> Result<DeleteOptions> {
-        let bytes = body::read(&self.parts.headers, body).await?;
+        let bytes = self.read_body(body).await?;
         if bytes.is_empty() {
             return self.query.delete_options(self.path.name.is_empty());
         }
+        self.reserve_parser(&bytes).await?;
         let raw: Bytes = body::options(text(&self.parts.headers, header::CONTENT_TYPE), &bytes, "DeleteOptions")?;
+        self.state.memory.hold(protobuf_field::count(&raw, &[]) * 2 * size_of::<String>())?;
         let mut options = DeleteOptions::decode(raw)
             .map_err(|error| StatusError::bad_request(format!("cannot read the DeleteOptions: {error}")))?;
         // Kubernetes ignores the query then, and deletes for real.

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 
 use apiserver_request::{
+    memory::RequestMemory,
     state::RequestState,
     status_error::{Result, StatusError},
 };
@@ -39,7 +40,7 @@ use super::{
         websocket::{self, Format},
     },
 };
-use crate::query::Query;
+use crate::{backpressure::request::SESSION_BYTES, query::Query};
 
 const SPDY: &str = "portforward.k8s.io";
 /// SPDY in the messages of a WebSocket.
@@ -47,10 +48,13 @@ const TUNNEL: &str = "SPDY/3.1+portforward.k8s.io";
 const WEBSOCKET: [&str; 4] = [TUNNEL, "v4.channel.k8s.io", "v4.base64.channel.k8s.io", "portforward.k8s.io"];
 /// Ports of a WebSocket: each has two channels, whose number is a byte.
 const PORTS_MAX: usize = 100;
+/// The queued input and headers of a SPDY stream whose partner has not been opened.
+const UNPAIRED_STREAM_BYTES: usize = 96 << 10;
 
 /// Forwards connections to one pod.
 #[derive(Clone)]
 struct Forwarder {
+    memory: RequestMemory,
     kubelet: NodeClient<GrpcChannel>,
     pod: Container,
     shutdown: Shutdown,
@@ -68,19 +72,22 @@ pub fn serve<'a>(
         let known = ports(query).unwrap_or_default();
         let session = Session::PortForward(&known);
         let ContainerConnection { client, target, .. } = api.connect(state, path.target(), "", session).await?;
-        let forwarder = Forwarder { kubelet: client, pod: target, shutdown: api.shutdown.clone() };
+        let forwarder =
+            Forwarder { kubelet: client, memory: state.memory.clone(), pod: target, shutdown: api.shutdown.clone() };
         // The server waits for these sessions when it stops.
         let sessions = api.connections.exec_sessions.clone();
+        let memory = state.memory.clone();
         Ok(match Upgrade::of(&mut parts, &WEBSOCKET, &[SPDY]).await? {
             Upgrade::WebSocket(upgrade, TUNNEL) => upgrade.on_upgrade(move |socket| async move {
-                let (stream, messages) = tunnel(socket, forwarder.shutdown.clone());
+                let (stream, messages) = tunnel(socket, forwarder.shutdown.clone(), memory);
                 sessions.track_future(async { tokio::join!(messages, forwarder.serve_spdy(stream)) }).await;
             }),
             Upgrade::WebSocket(upgrade, protocol) => {
                 let ports = ports(query)?;
                 upgrade.on_upgrade(move |socket| async move {
                     let (is_read, shutdown) = ([true, false].repeat(ports.len()), forwarder.shutdown.clone());
-                    let (channels, connection) = websocket::serve(socket, Format::of(protocol), &is_read, shutdown);
+                    let (channels, connection) =
+                        websocket::serve(socket, Format::of(protocol), &is_read, shutdown, memory);
                     let session = forwarder.forward_ports(ports, channels);
                     sessions.track_future(async { tokio::join!(connection, session) }).await;
                 })
@@ -133,7 +140,10 @@ impl Forwarder {
                 };
                 let Some(partner) = single.remove(&(request.clone(), !is_data)) else {
                     single.retain(|_, channel| !channel.output.is_closed());
-                    single.insert((request, is_data), channel);
+                    match self.memory.buffer(single.len() * UNPAIRED_STREAM_BYTES) {
+                        Ok(()) => drop(single.insert((request, is_data), channel)),
+                        Err(_) => channel.output.end().await,
+                    }
                     continue;
                 };
                 let (data, errors) = if is_data { (channel, partner) } else { (partner, channel) };
@@ -165,6 +175,15 @@ impl Forwarder {
     async fn forward(self, port: u16, data: Channel, errors: Output) {
         let Container { pod, uid, .. } = self.pod.clone();
         let Channel { input, output } = data;
+        let _buffers = match self.memory.hold_separately(SESSION_BYTES) {
+            Ok(buffers) => buffers,
+            Err(error) => {
+                // This fails if the client has disconnected.
+                let _ = errors.send(error.to_string()).await;
+                tokio::join!(output.end(), errors.end());
+                return;
+            }
+        };
         let stopped = self.shutdown.clone();
         let abandoned = async {
             output.closed().await;

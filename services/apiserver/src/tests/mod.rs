@@ -6,6 +6,7 @@ mod audit_events;
 mod audit_limits;
 mod authentication;
 mod fencing;
+mod greedy;
 mod grpc;
 pub mod https;
 mod indirect_routes;

@@ -13,6 +13,10 @@ use proto::{
 
 /// A string, a list or a map within a struct.
 const FIELD_BYTES: usize = 24;
+/// An element or a field in a tree of `serde_json::Value`.
+const VALUE_BYTES: usize = 112;
+/// The first allocation of a list or an object in such a tree.
+const CONTAINER_BYTES: usize = 400;
 /// The field of `CustomObject` with all but the metadata, as JSON.
 const CUSTOM_JSON: u32 = 2;
 /// Its JSON mirrors the object's.
@@ -69,6 +73,45 @@ impl Footprint {
             (Cardinality::Single | Cardinality::Optional, FieldType::Scalar(_)) => {}
         }
     }
+}
+
+/// The memory of JSON text as a `serde_json::Value`, roughly. The text need not be valid.
+pub fn json_tree_bytes(json: &[u8]) -> usize {
+    let (mut total, mut is_text) = (json.len(), false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_text = !is_text,
+            b',' if !is_text => total += VALUE_BYTES,
+            b'{' | b'[' if !is_text && !matches!(bytes.as_slice(), [b'}' | b']', ..]) => total += CONTAINER_BYTES,
+            _ => {}
+        }
+    }
+    total
+}
+
+/// The memory of an encoded message as a `serde_json::Value`, roughly, including its embedded JSON.
+pub fn tree_bytes(message: MessageId, raw: &[u8]) -> usize {
+    tree_bytes_within(message, raw, 2 * DEPTH_MAX)
+}
+
+fn tree_bytes_within(id: MessageId, raw: &[u8], levels: usize) -> usize {
+    let (message, mut fields, mut total) = (&schema()[id], Fields::new(raw), 0);
+    while let Ok(Some((number, value))) = fields.next() {
+        total += VALUE_BYTES;
+        let (Some(field), Value::Bytes(bytes)) = (message.field(number), value) else { continue };
+        let is_json = message.form == Form::RawJson || (id == schema().custom_object() && number == CUSTOM_JSON);
+        total += match (field.cardinality, field.field_type) {
+            _ if is_json => json_tree_bytes(bytes),
+            (Cardinality::Map, FieldType::Message(id)) if levels > 0 => {
+                tree_bytes_within(id, entry_value(bytes), levels - 1)
+            }
+            (_, FieldType::Message(id)) if levels > 0 => tree_bytes_within(id, bytes, levels - 1),
+            _ => bytes.len(),
+        };
+    }
+    total.max(CONTAINER_BYTES)
 }
 
 /// A struct holds those of its single fields. The messages of its lists and maps are added to `left`.

@@ -1,6 +1,6 @@
 //! The body of a response as messages of a WebSocket, for browsers: logs and watches.
 
-use apiserver_request::status_error::Result;
+use apiserver_request::{memory::RequestMemory, status_error::Result};
 use apiserver_verbs::Api;
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
 use bytes::{Buf, Bytes};
@@ -11,7 +11,10 @@ use super::{
     upgrade,
     websocket::{self, Format},
 };
+use crate::backpressure::response::{Delivery, metered};
 
+/// The read buffer and the queues of a WebSocket.
+const SOCKET_BYTES: usize = 160 << 10;
 /// Largest message of a client, which has nothing to say but pings.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
@@ -19,17 +22,17 @@ const MESSAGE_BYTES_MAX: usize = 64 << 10;
 ///
 /// # Errors
 /// 400 for an invalid upgrade.
-pub async fn log(api: &Api, parts: &mut Parts, response: Response) -> Result<Response> {
+pub async fn log(api: &Api, memory: &RequestMemory, parts: &mut Parts, response: Response) -> Result<Response> {
     let (upgrade, protocol) = upgrade::websocket(parts, &["binary.k8s.io", "base64.binary.k8s.io"]).await?;
     let format = if protocol.is_empty() { Format::BINARY } else { Format::of(protocol) };
-    Ok(send(api, upgrade, response, format, |chunk| vec![chunk], true))
+    Ok(send(api, memory.clone(), upgrade, response, format, |chunk| vec![chunk], true))
 }
 
 /// Sends the events of a watch, one a message.
 ///
 /// # Errors
 /// 400 for an invalid upgrade.
-pub async fn watch(api: &Api, parts: &mut Parts, response: Response) -> Result<Response> {
+pub async fn watch(api: &Api, memory: &RequestMemory, parts: &mut Parts, response: Response) -> Result<Response> {
     // Watches have no subprotocol: the first one that a client names is as good as any.
     let named = parts.headers.get(header::SEC_WEBSOCKET_PROTOCOL).and_then(|names| names.to_str().ok());
     let named = named.and_then(|names| HeaderValue::from_str(names.split(',').next()?.trim()).ok());
@@ -38,17 +41,20 @@ pub async fn watch(api: &Api, parts: &mut Parts, response: Response) -> Result<R
     if let Some(named) = named {
         upgrade.set_selected_protocol(named);
     }
+    memory.hold(SOCKET_BYTES)?;
+    let response = response.map(|body| metered(body, memory, parts.extensions.remove(), Delivery::WebSocket));
     let content_type = response.headers().get(header::CONTENT_TYPE);
     let is_protobuf = content_type.is_some_and(|content_type| content_type.as_bytes().ends_with(b"stream=watch"));
     Ok(if is_protobuf {
-        send(api, upgrade, response, Format::BINARY, frames, false)
+        send(api, memory.clone(), upgrade, response, Format::BINARY, frames, false)
     } else {
-        send(api, upgrade, response, Format::TEXT, lines, false)
+        send(api, memory.clone(), upgrade, response, Format::TEXT, lines, false)
     })
 }
 
 fn send(
     api: &Api,
+    memory: RequestMemory,
     upgrade: WebSocketUpgrade,
     response: Response,
     format: Format,
@@ -57,7 +63,7 @@ fn send(
 ) -> Response {
     let (sessions, shutdown) = (api.connections.exec_sessions.clone(), api.shutdown.clone());
     upgrade.max_message_size(MESSAGE_BYTES_MAX).max_frame_size(MESSAGE_BYTES_MAX).on_upgrade(move |socket| async move {
-        let (mut channels, connection) = websocket::serve(socket, format, &[false], shutdown);
+        let (mut channels, connection) = websocket::serve(socket, format, &[false], shutdown, memory);
         let session = async move {
             let Some(channel) = channels.pop() else { return };
             if begins_empty && channel.output.send(Bytes::new()).await.is_err() {

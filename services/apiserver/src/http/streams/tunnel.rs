@@ -2,25 +2,33 @@
 
 use std::pin::pin;
 
+use apiserver_request::memory::RequestMemory;
 use axum::extract::ws::{Message, WebSocket};
 use futures::{SinkExt, StreamExt};
 use process_runtime::shutdown::Shutdown;
 use tokio::io::{AsyncWriteExt, DuplexStream};
 use tokio_util::io::ReaderStream;
 
-use super::{wait_for_close, websocket::normal_closure};
+use super::{
+    wait_for_close,
+    websocket::{normal_closure, split},
+};
 
 /// Buffer per direction, and the size of the largest message that is sent.
 const BUFFER_BYTES: usize = 32 << 10;
 
 /// Returns the byte stream, and a future that transfers its data until one side closes it.
-pub fn tunnel(socket: WebSocket, shutdown: Shutdown) -> (DuplexStream, impl Future<Output = ()> + Send) {
+pub fn tunnel(
+    socket: WebSocket,
+    shutdown: Shutdown,
+    memory: RequestMemory,
+) -> (DuplexStream, impl Future<Output = ()> + Send) {
     let (near, far) = tokio::io::duplex(BUFFER_BYTES);
-    (near, transfer(socket, far, shutdown))
+    (near, transfer(socket, far, shutdown, memory))
 }
 
-async fn transfer(socket: WebSocket, stream: DuplexStream, shutdown: Shutdown) {
-    let (mut to_client, mut from_client) = socket.split();
+async fn transfer(socket: WebSocket, stream: DuplexStream, shutdown: Shutdown, memory: RequestMemory) {
+    let (mut to_client, mut from_client) = split(socket, memory);
     let (mut from_server, mut to_server) = tokio::io::split(stream);
     let mut receive = pin!(async {
         while let Some(Ok(message)) = from_client.next().await {

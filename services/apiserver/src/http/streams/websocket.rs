@@ -2,10 +2,11 @@
 
 use std::pin::pin;
 
+use apiserver_request::memory::RequestMemory;
 use axum::extract::ws::{self, CloseFrame, WebSocket, close_code};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use futures::{SinkExt, StreamExt, stream::SplitStream};
+use futures::{Sink, SinkExt, Stream, StreamExt, TryStreamExt};
 use process_runtime::shutdown::Shutdown;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -91,6 +92,7 @@ pub fn serve(
     format: Format,
     is_read: &[bool],
     shutdown: Shutdown,
+    memory: RequestMemory,
 ) -> (Vec<Channel>, impl Future<Output = ()> + Send + use<>) {
     let (messages, outgoing) = mpsc::channel(QUEUE);
     let closed = CancellationToken::new();
@@ -101,7 +103,7 @@ pub fn serve(
         let output = Output { channel, messages: messages.clone(), closed: closed.clone() };
         channels.push(Channel { input, output });
     }
-    (channels, transfer(socket, format, inputs, outgoing, closed, shutdown))
+    (channels, transfer(socket, format, inputs, outgoing, closed, shutdown, memory))
 }
 
 async fn transfer(
@@ -111,9 +113,10 @@ async fn transfer(
     mut outgoing: mpsc::Receiver<Message>,
     closed: CancellationToken,
     shutdown: Shutdown,
+    memory: RequestMemory,
 ) {
     let _closed = closed.clone().drop_guard();
-    let (mut to_client, from_client) = socket.split();
+    let (mut to_client, from_client) = split(socket, memory);
     let mut receive = pin!(receive(from_client, format, inputs));
     let send = async move {
         while let Some(message) = outgoing.recv().await {
@@ -129,9 +132,29 @@ async fn transfer(
     wait_for_close(receive, &shutdown).await;
 }
 
+/// Splits a socket into its directions. Received bytes are charged to `memory` until their message is complete.
+pub(super) fn split(
+    socket: WebSocket,
+    memory: RequestMemory,
+) -> (impl Sink<ws::Message, Error = axum::Error> + Unpin, impl Stream<Item = Result<ws::Message, axum::Error>> + Unpin)
+{
+    memory.expect_messages();
+    let (to_client, from_client) = socket.split();
+    let from_client = from_client.inspect_ok(move |message| {
+        let bytes = match message {
+            ws::Message::Binary(bytes) | ws::Message::Ping(bytes) | ws::Message::Pong(bytes) => bytes.len(),
+            ws::Message::Text(text) => text.len(),
+            ws::Message::Close(_) => 0,
+        };
+        // A frame's header has 6 bytes, and more from 126 bytes of data. Large messages may have several frames.
+        memory.consumed(bytes + 6 + bytes / 126 * 2);
+    });
+    (to_client, from_client)
+}
+
 /// Passes data on to its channel. Returns when the client disconnects.
 async fn receive(
-    mut from_client: SplitStream<WebSocket>,
+    mut from_client: impl Stream<Item = Result<ws::Message, axum::Error>> + Unpin,
     format: Format,
     mut inputs: Vec<Option<mpsc::Sender<Bytes>>>,
 ) {

@@ -73,6 +73,7 @@ impl Api {
     ) -> BoxFuture<'a, Result<WriteResult>> {
         Box::pin(async move {
             target.check_object_verb(Verb::Create)?;
+            self.reserve_sent(state, &target, &raw, false).await?;
             if review::is_review(target.resource) {
                 return self.review(state, target, &raw, options).await;
             }

@@ -25,6 +25,7 @@ use proto::{
 use super::{
     Api,
     allocation::allocation_changes,
+    cost,
     guaranteed_update::is_deletion_complete,
     stored::{decode_stored, to_storage, written_object},
 };
@@ -83,6 +84,7 @@ impl Api {
             for _ in 0..ATTEMPTS {
                 // 1. Authorization of this object, and preconditions.
                 decision.check(info, name, &entry.raw)?;
+                cost::reserve_stored(caller.state, info.message, &entry.raw).await?;
                 let old = decode_stored(registered, &entry)?;
                 check_preconditions(info, old.meta(), &entry, options)?;
 
@@ -215,12 +217,15 @@ impl Api {
             self.warn_of_lost_secrets(state, &target).await?;
             // As in Kubernetes, webhooks learn the names from the objects.
             let caller = Caller { state, target, options: RequestOptions::Delete(options) };
+            cost::hold_selection(state, &page.selection)?;
             let limit = usize::try_from(page.limit).ok().filter(|limit| *limit > 0);
             let mut deleted = ObjectList::default();
             loop {
                 let left = limit.and_then(|limit| i64::try_from(limit - deleted.items.len()).ok());
                 page.limit = left.unwrap_or(COLLECTION_PAGE);
                 let listed = self.list_authorized(registered, &target, &page).await?;
+                // The response has all deleted objects.
+                state.memory.hold(listed.items.iter().map(|object| 2 * object.raw.len()).sum())?;
                 for object in listed.items {
                     let meta = object.metadata()?;
                     let target = Target { namespace: &meta.namespace, ..target };

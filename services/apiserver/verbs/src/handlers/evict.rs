@@ -24,7 +24,7 @@ use proto::k8s::{
 };
 
 use super::{
-    Api,
+    Api, cost,
     delete::{Deletion, check_options, check_preconditions, plan},
     stored::{decode_stored, to_storage, written_object},
 };
@@ -74,6 +74,7 @@ impl Api {
         let _lock = self.admission.evictions.lock(target.namespace).await;
         let mut entry = self.entry(pods, target.namespace, target.name).await?;
         for _ in 0..ATTEMPTS {
+            cost::reserve_now(state, pods.info.message, &entry.raw)?;
             let old = decode_stored(pods, &entry)?;
             check_preconditions(pods.info, old.meta(), &entry, options)?;
             let now = self.now();

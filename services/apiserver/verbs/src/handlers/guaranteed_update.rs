@@ -25,6 +25,7 @@ use proto::{
 use super::{
     Api,
     allocation::{AllocationState, allocation_changes},
+    cost,
     fencing::term_record,
     ownership::{Ownership, record_update, within_limit},
     pod_part::PodPart,
@@ -152,6 +153,7 @@ impl Api {
             };
             let mut allocation = AllocationState::default();
             for _ in 0..ATTEMPTS {
+                cost::reserve_stored(source.state(), registered.info.message, &entry.raw).await?;
                 let admitted =
                     self.admit_update(source, ownership, &request, update, (&entry, part), &mut allocation).await;
                 let is_written =

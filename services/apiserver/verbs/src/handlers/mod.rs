@@ -10,6 +10,7 @@ mod authentication;
 mod bind;
 mod component;
 pub mod connect;
+pub mod cost;
 mod create;
 mod delete;
 mod evict;

@@ -26,6 +26,7 @@ use proto::k8s::autoscaling::v1::Scale;
 use super::{
     Api,
     apply::{AppliedKind, AppliedObject, applied, configuration},
+    cost,
     guaranteed_update::{Source, UpdateRequest, is_missing},
     owner_references::{Origin, remove_duplicates},
     ownership::{self, Ownership, unwritten_fields},
@@ -58,6 +59,7 @@ impl Api {
                  application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml",
                 ));
             }
+            cost::reserve_patch(state, &patch).await?;
             if target.subresource == "scale" {
                 return self.patch_scale(state, registered, &target, &patch, options).await;
             }
@@ -108,6 +110,7 @@ impl Api {
                     let raw = patched(&current, kind, patch, options, &mut warnings)?;
                     AppliedObject { raw, entries: Vec::new() }
                 };
+                cost::reserve_now(state, gvk.message, &raw)?;
                 let mut new = decode_sent(target.resource, registered, &raw)?;
                 check_name(&new.meta().name, target.name)?;
                 meta::set_namespace_and_name(new.meta_mut(), target)?;
@@ -150,6 +153,7 @@ impl Api {
         let kind = applied_kind(registered, &target);
         let AppliedObject { raw, entries } =
             applied(kind, &target, b"", &[], configuration(patch, options.field_validation, &state.notes)?, writer)?;
+        cost::reserve_now(state, gvk.message, &raw)?;
         let mut object = decode_sent(target.resource, registered, &raw)?;
         let uid = &object.meta().uid;
         if !uid.is_empty() {

@@ -44,6 +44,7 @@ impl Api {
             let registered = &*self.registered(&target)?;
             let decision = self.authorize_unboxed(state, Verb::Update, &target).await?;
             options.check_field_manager("UpdateOptions")?;
+            self.reserve_sent(state, &target, &raw, true).await?;
             if target.subresource == "scale" {
                 let mut written = self.update_scale(state, registered, &target, &raw, options).await?;
                 written.warnings.extend(warnings::of_write(state, &target, &written.object));

@@ -143,6 +143,7 @@ impl Api {
                     sets.len()
                 )));
             }
+            super::cost::reserve_watch(state, &sets).await?;
             let requested: Vec<_> = sets.iter().map(|set| set.resource).collect();
             let mut selectors = Vec::with_capacity(sets.len());
             for set in sets {
@@ -155,7 +156,7 @@ impl Api {
                 let pods = self.pods_on_node(&set.registered, &set.namespace, &set.filter).await?;
                 on_node = pods.map(|pods| (index, pods));
             }
-            let (sender, receiver) = mpsc::channel(BUFFERED_BATCHES);
+            let (sender, receiver) = mpsc::channel(if state.memory.is_limited() { 1 } else { BUFFERED_BATCHES });
             let replaced = selectors.iter().filter_map(|set| set.replaced.clone()).collect();
             let opening = Opening {
                 objects: self.objects.clone(),
@@ -311,7 +312,9 @@ impl Opening {
                 |mut watcher| async move { Some((watcher.next().await, watcher)) },
             ))
         };
-        ReceiverStream::new(initial).chain(changes.try_flatten_stream()).boxed()
+        ReceiverStream::new(initial)
+            .chain(changes.try_flatten_stream().map(|batch| super::cost::check_overlap(batch?)))
+            .boxed()
     }
 
     async fn open(mut self) -> Result<Box<Watcher>> {
@@ -380,7 +383,7 @@ impl Opening {
         loop {
             let page = match &self.on_node {
                 Some((of, pods)) if *of == index => pods.read(&self.objects).await?,
-                _ => self.objects.list(&prefix, &after, limit, revision).await?,
+                _ => self.objects.list_part(&prefix, &after, limit, revision).await?,
             };
             revision = page.revision;
             let is_last = page.remaining == 0;

@@ -8,11 +8,14 @@ use json_patch::{AddOperation, PatchErrorKind, PatchOperation, jsonptr::PointerB
 use serde_json::{Map, Value};
 
 use super::{Error, JsonPatchError};
+use crate::footprint::json_tree_bytes;
 
 /// Operations in one JSON patch.
 const OPERATIONS_MAX: usize = 10_000;
 /// Bytes that the copy operations of one JSON patch may add. Without a limit each could double the object.
 const COPIED_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// The memory of those copies. Small values take far more than their text.
+const COPIED_MEMORY_MAX: usize = 24 << 20;
 /// Levels of the result. Without a limit each operation could put a value below the deepest one.
 const DEPTH_MAX: usize = 120;
 /// Values that the operations of one JSON patch may move: those that go deeper, and the elements behind a changed place of a
@@ -43,6 +46,7 @@ pub(super) fn apply(object: &Value, patch: &[u8]) -> Result<Value, JsonPatchErro
 #[derive(Default)]
 struct Work {
     copied_bytes: usize,
+    copied_memory: usize,
     moved: usize,
 }
 
@@ -60,12 +64,18 @@ impl Work {
                 (Some(&moved.path), Some(&moved.from), at(&moved.from).filter(|_| goes_deeper))
             }
             PatchOperation::Copy(copy) => {
-                self.copied_bytes += at(&copy.from).map_or(0, |value| value.to_string().len());
+                let text = at(&copy.from).map(Value::to_string).unwrap_or_default();
+                self.copied_bytes += text.len();
+                self.copied_memory += json_tree_bytes(text.as_bytes());
                 (Some(&copy.path), None, at(&copy.from))
             }
         };
         if self.copied_bytes > COPIED_BYTES_MAX {
             return Err(Error::Malformed(format!("the JSON patch copies more than {COPIED_BYTES_MAX} bytes")));
+        }
+        if self.copied_memory > COPIED_MEMORY_MAX {
+            let limit = COPIED_MEMORY_MAX >> 20;
+            return Err(Error::Malformed(format!("the JSON patch copies more than {limit} MiB of decoded values")));
         }
         if placed.is_some_and(|value| operation.path().count() + self.levels(value) > DEPTH_MAX) {
             return Err(Error::Malformed(format!("the JSON patch nests values deeper than {DEPTH_MAX} levels")));

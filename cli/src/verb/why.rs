@@ -62,10 +62,7 @@ async fn of_masters(session: &Session) -> Option<Diagnosis> {
         object: object.clone(),
         cause: format!("The control plane is reporting an error: {what}."),
         steps: vec![Step { object, finding: what, is_problem: true, ..Step::default() }],
-        remedies: vec![Remedy {
-            text: "See all errors and suggested fixes".to_owned(),
-            command: "stay doctor".to_owned(),
-        }],
+        remedies: vec![Remedy::new("See all errors and suggested fixes", "stay doctor")],
         ..Diagnosis::default()
     })
 }

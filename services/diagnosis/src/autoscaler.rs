@@ -16,6 +16,7 @@ use proto::{
         core::v1::{Container, Pod, ReplicationController},
     },
 };
+use shell_command::command;
 
 use crate::{
     remedies::{argument, set_at},
@@ -44,7 +45,7 @@ pub fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps:
             true => format!("{object} has nothing to scale: {target} does not exist."),
             false => format!("{object} cannot scale {target}: {}.", quoted(&unable.message)),
         };
-        return Some(Cause::new(text).run("Correct spec.scaleTargetRef", format!("stay edit {}", argument(&object))));
+        return Some(Cause::new(text).run("Correct spec.scaleTargetRef", command!("stay edit {}", argument(&object))));
     }
     if let Some(inactive) = is(condition::SCALING_ACTIVE, condition::FALSE) {
         steps.problem(object.clone(), format!("has no metrics for scaling {target}: {}", inactive.reason));
@@ -64,8 +65,8 @@ pub fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler, steps:
 
 fn at_limit(object: &ObjectRef, target: &ObjectRef, reason: &str, min: i32, max: i32) -> Cause {
     let patch = |field: &str| {
-        let patch = format!(r#"'{{"spec":{{"{field}":NUMBER}}}}'"#);
-        format!("stay patch {} --type=merge -p {patch}", argument(object))
+        let patch = format!(r#"{{"spec":{{"{field}":NUMBER}}}}"#);
+        command!("stay patch {} --type=merge -p {}", argument(object), patch)
     };
     match reason {
         reason::TOO_MANY_REPLICAS => {
@@ -90,7 +91,7 @@ fn without_metrics(
 ) -> Cause {
     if reason == reason::SCALING_DISABLED {
         return Cause::new(format!("{object} is inactive because {target} is scaled to 0."))
-            .run("Scale the workload up to one replica", format!("stay scale {} --replicas=1", argument(target)));
+            .run("Scale the workload up to one replica", command!("stay scale {} --replicas=1", argument(target)));
     }
     if reason == reason::AMBIGUOUS_SELECTOR {
         return Cause::new(format!(
@@ -98,7 +99,7 @@ fn without_metrics(
         ))
         .run(
             "List the autoscalers and delete one of the two that conflict",
-            format!("stay get hpa -n {}", object.namespace),
+            command!("stay get hpa -n {}", object.namespace),
         );
     }
     let pods = pods_of(snapshot, target);
@@ -112,7 +113,7 @@ fn without_metrics(
             target,
             "Set a resource request",
             "resources",
-            &format!("-c {container} --requests={resource}=AMOUNT"),
+            command!("-c {} --requests={}=AMOUNT", container, resource),
         )]);
     }
     let is_new =
@@ -126,7 +127,7 @@ fn without_metrics(
         return Cause::normal(format!(
             "{object} has no metrics for the pods of {target}: either none of them is ready or they have all just started."
         ))
-        .run("Check the pods", format!("stay why {}", argument(target)));
+        .run("Check the pods", command!("stay why {}", argument(target)));
     }
     if needs_adapter {
         return Cause::new(format!("{object} uses a metric that no adapter serves: {}.", quoted(message)))
@@ -134,7 +135,7 @@ fn without_metrics(
             .advise("Or scale on CPU or memory usage, which does not require an adapter");
     }
     Cause::new(format!("{object} cannot compute the replica count: {}.", quoted(message)))
-        .run("Check that metrics are available", format!("stay top pods -n {}", object.namespace))
+        .run("Check that metrics are available", command!("stay top pods -n {}", object.namespace))
 }
 
 /// How the pods of an autoscaler's target are found.

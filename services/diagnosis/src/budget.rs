@@ -7,6 +7,7 @@ use proto::{
     Kind,
     k8s::{core::v1::Pod, intstr::IntOrString, policy::v1::PodDisruptionBudget},
 };
+use shell_command::command;
 
 use crate::{
     pod,
@@ -32,7 +33,7 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
             Cause::new(format!(
                 "The PodDisruptionBudget {name:?} does not protect any pods: no pod matches its selector."
             ))
-            .run("Correct spec.selector", format!("stay edit {}", argument(&object))),
+            .run("Correct spec.selector", command!("stay edit {}", argument(&object))),
         );
     }
     let finding = format!(
@@ -62,15 +63,15 @@ pub fn explain(snapshot: &Snapshot, budget: &PodDisruptionBudget, steps: &mut St
     let owner = covered.first().map(|pod| template_owner(pod));
     let cause = match owner.filter(|owner| SCALABLE.contains(&owner.kind.as_str())) {
         Some(owner) => {
-            cause.run("Add a replica", format!("stay scale {} --replicas={}", argument(&owner), expected + 1))
+            cause.run("Add a replica", command!("stay scale {} --replicas={}", argument(&owner), expected + 1))
         }
         None => cause,
     };
-    let patch = r#"'{"spec":{"minAvailable":null,"maxUnavailable":1}}'"#;
+    let patch = r#"{"spec":{"minAvailable":null,"maxUnavailable":1}}"#;
     Some(
         cause.run(
             "Or allow one eviction at a time",
-            format!("stay patch {} --type=merge -p {patch}", argument(&object)),
+            command!("stay patch {} --type=merge -p {}", argument(&object), patch),
         ),
     )
 }

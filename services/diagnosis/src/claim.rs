@@ -18,6 +18,7 @@ use proto::{
         storage::v1::StorageClass,
     },
 };
+use shell_command::command;
 
 use crate::{
     finalizer,
@@ -33,7 +34,7 @@ pub fn missing(pod: &Pod, claim: &str, steps: &mut Steps) -> Cause {
     let namespace = &pod.meta().namespace;
     steps.problem(ObjectRef::named::<PersistentVolumeClaim>(namespace, claim), ABSENT);
     Cause::new(format!("The PersistentVolumeClaim {claim:?} does not exist, but {} needs it.", ObjectRef::of(pod)))
-        .run("Create it", format!("stay apply -n {namespace} -f CLAIM.yaml"))
+        .run("Create it", command!("stay apply -n {} -f CLAIM.yaml", namespace))
         .advise(format!("Or correct {}", remedies::field(pod, "volumes")))
 }
 
@@ -59,7 +60,7 @@ pub fn explain(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut S
                 Cause::new(format!("The volume {volume:?} bound to the claim {name:?} was deleted: its data is lost."))
                     .run(
                         "Delete the claim and recreate it to get an empty volume",
-                        format!("stay delete {}", argument(&object)),
+                        command!("stay delete {}", argument(&object)),
                     )
                     .advise(format!("Or recreate the PersistentVolume {volume:?} if its data still exists")),
             );
@@ -104,7 +105,7 @@ fn over_size(snapshot: &Snapshot, namespace: &str, name: &str, steps: &mut Steps
             .advise(
                 "Delete files, or use a larger claim. A built-in volume keeps growing until its node's disk is full",
             )
-            .run("See how the claim's usage has grown", format!("stay top claims -n {namespace} --since 24h")),
+            .run("See how the claim's usage has grown", command!("stay top claims -n {} --since 24h", namespace)),
     )
 }
 
@@ -139,10 +140,10 @@ fn named_volume(snapshot: &Snapshot, claim: &PersistentVolumeClaim, volume: &str
 }
 
 fn release(volume: &PersistentVolume, text: String) -> Cause {
-    let patch = r#"'{"spec":{"claimRef":null}}'"#;
+    let patch = r#"{"spec":{"claimRef":null}}"#;
     Cause::new(text).run(
         "If that claim no longer exists and its data can safely be shared, release the volume",
-        format!("stay patch pv/{} --type=merge -p {patch}", volume.meta().name),
+        command!("stay patch pv/{} --type=merge -p {}", volume.meta().name, patch),
     )
 }
 

@@ -13,6 +13,7 @@ use proto::{
         core::v1::{PersistentVolume, PersistentVolumeClaim, Pod},
     },
 };
+use shell_command::{Command, command};
 
 use crate::{
     remedies::{argument, template_owner},
@@ -24,7 +25,7 @@ use crate::{
 /// `deletion` is the number of the change to undo; without it the claim's last change is undone.
 ///
 /// Returns `None` if the users cannot be read, or one cannot be stopped safely, or the files would not outlive the claim.
-pub fn command(snapshot: &Snapshot, claim: &ObjectRef, deletion: Option<u64>) -> Option<String> {
+pub fn command(snapshot: &Snapshot, claim: &ObjectRef, deletion: Option<u64>) -> Option<Command> {
     let present = snapshot.get::<PersistentVolumeClaim>(&claim.namespace, &claim.name).present()?;
     if is_deleting(present.meta()) && !keeps_files(snapshot, present) {
         return None;
@@ -52,18 +53,18 @@ pub fn command(snapshot: &Snapshot, claim: &ObjectRef, deletion: Option<u64>) ->
             _ => return None,
         };
         if let Some(replicas) = replicas {
-            stop.push(format!("stay scale {named} --replicas=0"));
-            start.push(format!("stay scale {named} --replicas={replicas}"));
+            stop.push(command!("stay scale {} --replicas=0", named));
+            start.push(command!("stay scale {} --replicas={}", named, replicas));
         } else {
-            stop.extend((workload.kind != Pod::KIND).then(|| format!("stay delete {named} --cascade=orphan")));
-            stop.extend(pods.iter().map(|pod| format!("stay delete {}", argument(pod))));
-            start.push(format!("stay undo {named} --yes"));
+            stop.extend((workload.kind != Pod::KIND).then(|| command!("stay delete {} --cascade=orphan", named)));
+            stop.extend(pods.iter().map(|pod| command!("stay delete {}", argument(pod))));
+            start.push(command!("stay undo {} --yes", named));
         }
     }
-    let undone = deletion.map_or_else(|| argument(claim), |revision| format!("{revision} {}", argument(claim)));
+    let undone = deletion.map_or_else(|| argument(claim), |revision| command!("{} {}", revision, argument(claim)));
     let restore =
-        vec![format!("stay delete {} --ignore-not-found", argument(claim)), format!("stay undo {undone} --yes")];
-    Some([stop, restore, start].concat().join(" && "))
+        vec![command!("stay delete {} --ignore-not-found", argument(claim)), command!("stay undo {} --yes", undone)];
+    [stop, restore, start].into_iter().flatten().reduce(Command::and_then)
 }
 
 /// Whether the claim's volume is a built-in one, whose node keeps the files, or is retained.

@@ -8,6 +8,7 @@ use proto::{
     forestay::api::v1::Change,
     k8s::core::v1::{ConfigMap, Container, KeyToPath, LocalObjectReference, Pod, Secret},
 };
+use shell_command::{Command, command};
 
 use crate::{
     deleted,
@@ -88,7 +89,7 @@ pub fn of_running(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<C
     Some(match stale.is_refreshed {
         true => cause.run(
             "If the application does reload its files, add an annotation to indicate this",
-            format!("stay annotate {} {HOT_RELOAD}=true", argument(source)),
+            command!("stay annotate {} {}=true", argument(source), HOT_RELOAD),
         ),
         false => cause,
     })
@@ -121,17 +122,18 @@ fn check<K: Stored>(
 ) -> Option<Cause> {
     let Reference { name, keys, field, user, .. } = reference;
     let (namespace, kind) = (&pod.meta().namespace, K::KIND);
-    let word = if reference.is_secret { "secret generic" } else { "configmap" };
+    let word = Command::from(if reference.is_secret { "secret generic" } else { "configmap" });
     let optional =
         format!("Or start the pod without it: set {} to true", remedies::field(pod, &format!("{field}.optional")));
     match snapshot.get::<K>(namespace, name) {
         Found::Unknown => None,
         Found::Absent => {
             steps.problem(ObjectRef::named::<K>(namespace, name), ABSENT);
-            let literals: String = keys.iter().map(|key| format!(" --from-literal={key}=VALUE")).collect();
-            let literals = if literals.is_empty() { " --from-literal=KEY=VALUE" } else { &literals };
+            let valid = Vec::from_iter(keys.iter().copied().filter(|key| is_valid_key(key)));
+            let keys = if valid.is_empty() { vec!["KEY"] } else { valid };
+            let literals: Command = keys.iter().map(|key| command!("--from-literal={}=VALUE", key)).collect();
             let text = format!("The {kind} {name:?} does not exist, but {user} of {} needs it.", ObjectRef::of(pod));
-            let create = format!("stay create {word} {name} -n {namespace}{literals}");
+            let create = command!("stay create {} {} -n {} {}", word, name, namespace, literals);
             Some(Cause::new(text).run("Create it", create).advise(optional))
         }
         Found::Present(object) => {
@@ -143,15 +145,25 @@ fn check<K: Stored>(
                 ObjectRef::named::<K>(namespace, name),
                 format!("does not contain the key {missing:?}: {all}"),
             );
-            let pod = ObjectRef::of(pod);
-            let text =
-                format!("The {kind} {name:?} does not contain the key {missing:?}, which {user} of {pod} needs.");
+            let text = format!(
+                "The {kind} {name:?} does not contain the key {missing:?}, which {user} of {} needs.",
+                ObjectRef::of(pod)
+            );
+            if !is_valid_key(missing) {
+                let advice = format!("Correct the invalid key in {}", remedies::field(pod, field));
+                return Some(Cause::new(text).advise(advice).advise(optional));
+            }
             let part = if reference.is_secret { "stringData" } else { "data" };
-            let patch = format!(r#"'{{"{part}":{{"{missing}":"VALUE"}}}}'"#);
-            let command = format!("stay patch {}/{name} -n {namespace} -p {patch}", kind.to_lowercase());
+            let patch = format!(r#"{{"{part}":{{"{missing}":"VALUE"}}}}"#);
+            let command = command!("stay patch {}/{} -n {} -p {}", kind.to_lowercase(), name, namespace, patch);
             Some(Cause::new(text).run("Add the key", command).advise(optional))
         }
     }
+}
+
+/// A volume may name any key, but only these can exist. Others could change the meaning of a patch or a literal.
+fn is_valid_key(key: &str) -> bool {
+    key.chars().all(|char| char.is_ascii_alphanumeric() || "-._".contains(char))
 }
 
 /// The ConfigMaps and Secrets without which the pod does not start.

@@ -18,6 +18,7 @@ use proto::{
     Kind,
     k8s::core::v1::{Container, ContainerStatus, Pod},
 };
+use shell_command::command;
 
 use self::subject::Subject;
 use crate::{
@@ -81,11 +82,11 @@ fn tiny_memory_limit(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
         ObjectRef::of(subject.pod),
         format!("container {:?} has a memory limit of {limit}", subject.container.name),
     );
-    let arguments = format!("-c {} --limits=memory={meant}", subject.container.name);
+    let arguments = command!("-c {} --limits=memory={}", subject.container.name, meant);
     let text = format!(
         "The memory limit of container {subject} is {limit}, which is too low for the container to start: {unit}. You probably meant {meant}."
     );
-    Some(Cause::new(text).with([remedies::set(subject.pod, "Correct the unit", "resources", &arguments)]))
+    Some(Cause::new(text).with([remedies::set(subject.pod, "Correct the unit", "resources", arguments)]))
 }
 
 /// One that has failed says more than one that is not ready, and that more than one that waits.

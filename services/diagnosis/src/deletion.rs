@@ -6,6 +6,7 @@ use proto::{
     Kind,
     k8s::core::v1::{Node, Pod},
 };
+use shell_command::command;
 
 use crate::{
     finalizer, node,
@@ -37,7 +38,7 @@ pub fn of_pod(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     }
     let late = span(snapshot.now - ends_at);
     steps.problem(object.clone(), format!("should have terminated {late} ago"));
-    let force = format!("stay delete {} --force --grace-period=0", argument(&object));
+    let force = command!("stay delete {} --force --grace-period=0", argument(&object));
     match snapshot.get::<Node>("", name) {
         Found::Absent => Cause::new(format!("{object} still exists because its node, {name}, has left the cluster."))
             .run("Force-delete the pod", force),
@@ -55,7 +56,7 @@ pub fn of_pod(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
             warning.iter().for_each(|event| steps.evidence(&event.message));
             let why = warning.map_or_else(String::new, |event| format!(": {}", quoted(&event.message)));
             Cause::new(format!("{name} has not stopped the containers of {object}{why}."))
-                .run("On the node, read the kubelet's log", "journalctl -u 'forestay-*' -n 50")
+                .run("On the node, read the kubelet's log", "journalctl -u forestay-* -n 50")
                 .run("If you are sure that the containers have stopped, force-delete the pod", force)
         }
     }

@@ -8,6 +8,7 @@ use objects::{
     resources::pod_limits,
 };
 use proto::k8s::core::v1::Pod;
+use shell_command::command;
 
 use crate::{
     remedies,
@@ -29,7 +30,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod) -> Cause {
         Some(EventCause::NodeConditions(conditions)) => {
             let conditions = conditions.join(", ");
             Cause::new(format!("{node} rejected {object} because the node has the condition {conditions}."))
-                .run("Check whether the condition persists", format!("stay why node/{node}"))
+                .run("Check whether the condition persists", command!("stay why node/{}", node))
         }
         Some(EventCause::VolumeOverLimit(volume)) => {
             let field = remedies::field(pod, &format!("volumes[{volume}].emptyDir.sizeLimit"));
@@ -48,7 +49,7 @@ fn shortage(pod: &Pod, resource: &str) -> Option<Cause> {
         pod,
         "Set resource requests that match the pod's usage",
         "resources",
-        &format!("--requests={resource}=AMOUNT"),
+        command!("--requests={}=AMOUNT", resource),
     );
     let request = matches!(resource, "memory" | STORAGE).then_some(request);
     Some(Cause::new(format!("{object} was evicted because {node} was low on {what}.")).with(request))

@@ -12,6 +12,7 @@ use proto::{
     Kind,
     k8s::core::v1::{Container, ContainerStateTerminated, Event, Pod, Probe},
 };
+use shell_command::{Command, command};
 
 use crate::{
     container::{inference::infer, subject::Subject},
@@ -174,7 +175,7 @@ fn out_of_memory(pod: &Pod, container: &Container) -> Cause {
     let limit = limits.get("memory");
     if limit.is_zero() {
         let node = &spec(pod).node_name;
-        let see = format!("stay top pods -A --field-selector=spec.nodeName={node} --sort-by=memory");
+        let see = command!("stay top pods -A --field-selector=spec.nodeName={} --sort-by=memory", node);
         return Cause::new(format!(
             "Container {name:?} of {object} was killed because {node} ran out of memory. The container has no memory limit."
         ))
@@ -182,15 +183,15 @@ fn out_of_memory(pod: &Pod, container: &Container) -> Cause {
             pod,
             "Set a memory request that matches the container's usage",
             "resources",
-            &format!("-c {name} --requests=memory=AMOUNT"),
+            command!("-c {} --requests=memory=AMOUNT", name),
         )])
         .run("See what is using the node's memory", see);
     }
     let mut doubled = limit;
     doubled += limit;
-    let arguments = format!("-c {name} --limits=memory={doubled}");
+    let arguments = command!("-c {} --limits=memory={}", name, doubled.to_string());
     Cause::new(format!("Container {name:?} of {object} was killed because it exceeded its memory limit of {limit}."))
-        .with([remedies::set(pod, "Raise the limit", "resources", &arguments)])
+        .with([remedies::set(pod, "Raise the limit", "resources", arguments)])
         .advise("Or reduce the application's memory use: many runtimes have a heap size setting")
 }
 
@@ -244,7 +245,7 @@ fn wrong_architecture(pod: &Pod, container: &Container) -> Cause {
         pod,
         "Use an image for this architecture, or a multi-architecture image",
         "image",
-        &format!("{name}=IMAGE"),
+        command!("{}=IMAGE", name),
     )])
     .advise(format!(
         "Or select matching nodes: add kubernetes.io/arch: ARCH to {}",
@@ -254,7 +255,7 @@ fn wrong_architecture(pod: &Pod, container: &Container) -> Cause {
 
 fn by_code(subject: Subject<'_>, ended: &ContainerStateTerminated, is_previous: bool, says: &str) -> Cause {
     let (name, code, object) = (&subject.container.name, ended.exit_code, ObjectRef::of(subject.pod));
-    let logs = format!("{}{}", subject.logs_command(), if is_previous { " --previous" } else { "" });
+    let logs = command!("{} {}", subject.logs_command(), Command::from(if is_previous { "--previous" } else { "" }));
     let see = "Read the full log";
     if code == 0 {
         return Cause::new(format!(

@@ -17,6 +17,7 @@ use proto::{
         policy::v1::PodDisruptionBudget,
     },
 };
+use shell_command::command;
 
 use crate::{
     autoscaler, budget, claim,
@@ -141,7 +142,7 @@ pub fn explain_deleted(snapshot: &Snapshot, subject: &Target) -> Option<Diagnosi
     let cause = match pod.map(|pod| past::failure(snapshot, &past::last_state(pod), &mut steps)) {
         Some(Some(failure)) => failure.after(sentence),
         Some(None) => Cause::new(sentence)
-            .run("Read its log", format!("stay logs --deleted {} -n {}", object.name, object.namespace)),
+            .run("Read its log", command!("stay logs --deleted {} -n {}", object.name, object.namespace)),
         None => Cause::new(sentence),
     };
     let failed = workload::KINDS.contains(&object.kind.as_str()).then(|| past::last_failed(snapshot, &object));

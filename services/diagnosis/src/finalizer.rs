@@ -18,6 +18,7 @@ use proto::{
         meta::v1::{ManagedFieldsEntry, ObjectMeta},
     },
 };
+use shell_command::{Command, command};
 
 use crate::{
     claim_recovery,
@@ -72,7 +73,7 @@ pub fn explain(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps
         TRACKING_FINALIZER => Cause::normal(format!("{object} will be removed once its Job has counted it.")),
         CUSTOM_RESOURCE_CLEANUP => {
             Cause::new(format!("{object} still exists because some of its custom resources have not been deleted yet."))
-                .run("List them", format!("stay get {} -A", object.name))
+                .run("List them", command!("stay get {} -A", object.name))
                 .advise("Find out why each one still exists: stay why TYPE/NAME")
         }
         _ => by_program(snapshot, object, meta, finalizer, steps),
@@ -110,7 +111,7 @@ fn volume_in_use(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> 
     let claim = ObjectRef::named::<PersistentVolumeClaim>(&owner.namespace, &owner.name);
     steps.problem(claim.clone(), "is bound to it");
     Cause::new(format!("{object} still exists because {claim} in {} is bound to it.", owner.namespace))
-        .run("Delete the claim if the data is no longer needed", format!("stay delete {}", argument(&claim)))
+        .run("Delete the claim if the data is no longer needed", command!("stay delete {}", argument(&claim)))
 }
 
 /// The kubelet deletes the folder of a local volume.
@@ -129,7 +130,7 @@ fn folder(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) -> Cause {
             Cause::new(format!(
                 "{object} will remain until {node}, which stores the volume's data, becomes ready and deletes that data."
             ))
-            .run("See why the node is not ready", format!("stay why node/{node}"))
+            .run("See why the node is not ready", command!("stay why node/{}", node))
         }
         _ => Cause::normal(format!("{node} is deleting the data of {object}.")),
     }
@@ -144,7 +145,7 @@ fn dependents(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, steps:
     let set = sets.into_iter().find(|set| is_owned(set.meta())).map(|set| (ObjectRef::of(&**set), set.meta()));
     let Some((dependent, meta)) = pod.or(set) else {
         return Cause::new(format!("{object} will be removed once all its dependents have been deleted."))
-            .run("List the remaining objects in the namespace", format!("stay get all -n {}", object.namespace));
+            .run("List the remaining objects in the namespace", command!("stay get all -n {}", object.namespace));
     };
     let sentence = format!("{object} will be removed once its dependent {dependent} has been deleted.");
     if steps.has(&dependent) || !is_deleting(meta) {
@@ -190,7 +191,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
             Cause::new(format!(
                 "{object} will remain until its finalizer {finalizer:?} is removed, probably by {program}."
             ))
-            .run("See what the controller is waiting for", format!("stay logs {}", argument(&program)))
+            .run("See what the controller is waiting for", command!("stay logs {}", argument(&program)))
             .run("If the controller can no longer clean up, remove the finalizers", without_finalizers(object))
         }
         (None, Some(program)) => {
@@ -199,7 +200,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
             Cause::new(format!(
                 "{object} still exists because {program}, which is probably responsible for its finalizer {finalizer:?}, is not ready."
             ))
-            .run("Find out why the controller is not ready", format!("stay why {}", argument(&program)))
+            .run("Find out why the controller is not ready", command!("stay why {}", argument(&program)))
         }
         (None, None) => Cause::new(format!(
             "{object} still exists because the controller responsible for its finalizer {finalizer:?}{by} seems to \
@@ -210,7 +211,7 @@ fn by_program(snapshot: &Snapshot, object: &ObjectRef, meta: &ObjectMeta, finali
     }
 }
 
-fn without_finalizers(object: &ObjectRef) -> String {
-    let patch = r#"'{"metadata":{"finalizers":null}}'"#;
-    format!("stay patch {} --type=merge -p {patch}", argument(object))
+fn without_finalizers(object: &ObjectRef) -> Command {
+    let patch = r#"{"metadata":{"finalizers":null}}"#;
+    command!("stay patch {} --type=merge -p {}", argument(object), patch)
 }

@@ -5,6 +5,7 @@ use proto::{
     Kind,
     k8s::core::v1::{Container, Pod, Secret, ServiceAccount},
 };
+use shell_command::{Command, command};
 
 use crate::{
     foreign::PullError,
@@ -24,7 +25,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
     let (registry, node) = (registry(image), &objects::pod::spec(pod).node_name);
     let cause = |why: String| Cause::new(format!("Container {name:?} of {} cannot start: {why}.", ObjectRef::of(pod)));
     let not_pulled = |why: String| cause(format!("its image {image:?} cannot be pulled because {why}"));
-    let other_image = |text: &str| remedies::set(pod, text, "image", &format!("{name}=IMAGE"));
+    let other_image = |text: &str| remedies::set(pod, text, "image", command!("{}=IMAGE", name));
 
     if reason == reason::ERR_IMAGE_NEVER_PULL {
         let field = remedies::field(pod, &format!("containers[{name}].imagePullPolicy"));
@@ -64,7 +65,7 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
              on the node"
         )),
         Some(PullError::DiskFull) => not_pulled(format!("the disk on {node} is full"))
-            .run("See how much space the node's images use", format!("stay image list --node={node}"))
+            .run("See how much space the node's images use", command!("stay image list --node={}", node))
             .advise("Free up disk space on the node, or give it a larger disk"),
         Some(PullError::UnknownHost) => not_pulled(format!("{node} cannot resolve the registry name {registry}"))
             .with([other_image("Correct the image name if it is wrong")])
@@ -118,20 +119,20 @@ fn credentials(pod: &Pod, registry: &str, text: &str) -> [Remedy; 2] {
     let (namespace, spec) = (&pod.meta().namespace, objects::pod::spec(pod));
     let account = if spec.service_account_name.is_empty() { "default" } else { &spec.service_account_name };
     let account = argument(&ObjectRef::named::<ServiceAccount>(namespace, account));
-    let patch = r#"'{"imagePullSecrets":[{"name":"registry"}]}'"#;
+    let patch = r#"{"imagePullSecrets":[{"name":"registry"}]}"#;
     [
-        Remedy { text: text.to_owned(), command: create_secret("registry", namespace, registry) },
-        Remedy {
-            text: "Then configure new pods to use the credentials".to_owned(),
-            command: format!("stay patch {account} -p {patch}"),
-        },
+        Remedy::new(text, create_secret("registry", namespace, registry)),
+        Remedy::new("Then configure new pods to use the credentials", command!("stay patch {} -p {}", account, patch)),
     ]
 }
 
-fn create_secret(name: &str, namespace: &str, registry: &str) -> String {
-    let server = if registry == DOCKER_HUB { String::new() } else { format!(" --docker-server={registry}") };
-    format!(
-        "stay create secret docker-registry {name} -n {namespace}{server} --docker-username=USER --docker-password=PASSWORD"
+fn create_secret(name: &str, namespace: &str, registry: &str) -> Command {
+    let server = if registry == DOCKER_HUB { Command::default() } else { command!("--docker-server={}", registry) };
+    command!(
+        "stay create secret docker-registry {} -n {} {} --docker-username=USER --docker-password=PASSWORD",
+        name,
+        namespace,
+        server
     )
 }
 

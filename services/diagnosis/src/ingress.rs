@@ -12,6 +12,7 @@ use proto::{
         networking::v1::{Ingress, IngressBackend, IngressClass, IngressServiceBackend, IngressSpec},
     },
 };
+use shell_command::command;
 
 use crate::{
     published::{self, Focus},
@@ -45,7 +46,7 @@ pub fn explain_part(
     for name in spec.tls.iter().map(|tls| &tls.secret_name).filter(|name| !name.is_empty()) {
         if snapshot.get::<Secret>(&object.namespace, name).is_absent() {
             steps.problem(ObjectRef::named::<Secret>(&object.namespace, name), "does not exist");
-            let create = format!("stay create secret tls {name} -n {} --cert=FILE --key=FILE", object.namespace);
+            let create = command!("stay create secret tls {} -n {} --cert=FILE --key=FILE", name, object.namespace);
             return Some(
                 Cause::new(format!("{object} has no certificate: the Secret {name:?} does not exist."))
                     .run("Create it", create),
@@ -100,7 +101,7 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
     };
     steps.problem(object.clone(), finding);
     let remedy = format!("Set spec.ingressClassName to one of these classes: {}", names.join(", "));
-    Some(Cause::new(text).run(remedy, format!("stay edit {}", argument(object))))
+    Some(Cause::new(text).run(remedy, command!("stay edit {}", argument(object))))
 }
 
 fn backends(spec: &IngressSpec) -> impl Iterator<Item = &IngressBackend> {
@@ -131,11 +132,11 @@ pub fn of_backend(
         Found::Absent => {
             steps.problem(object.clone(), format!("routes to {reference}"));
             steps.problem(reference.clone(), "does not exist");
-            let expose = format!("stay expose deployment {} -n {namespace} --port=PORT", named.name);
+            let expose = command!("stay expose deployment {} -n {} --port=PORT", named.name, namespace);
             return Some(
                 Cause::new(format!("{object} routes to {reference}, which does not exist."))
                     .run("Create it", expose)
-                    .run("Or correct the name", format!("stay edit {}", argument(object))),
+                    .run("Or correct the name", command!("stay edit {}", argument(object))),
             );
         }
     };
@@ -153,7 +154,7 @@ pub fn of_backend(
         steps.problem(reference.clone(), format!("has {ports}"));
         return Some(
             Cause::new(format!("{object} routes to port {wanted} of {reference}, which exposes {ports}."))
-                .run("Correct the port", format!("stay edit {}", argument(object))),
+                .run("Correct the port", command!("stay edit {}", argument(object))),
         );
     }
     if steps.has(&reference) {

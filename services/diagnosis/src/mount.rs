@@ -13,6 +13,7 @@ use proto::{
         storage::v1::CsiNode,
     },
 };
+use shell_command::command;
 
 use crate::{
     claim, configuration,
@@ -44,21 +45,21 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps)
     let why = quoted(said);
     if is_sandbox {
         return Cause::new(format!("{node} cannot create the sandbox for {object}: {why}."))
-            .run("Check the node", format!("stay why node/{node}"));
+            .run("Check the node", command!("stay why node/{}", node));
     }
     let others = users_elsewhere(snapshot, pod);
     if let Some(other) = others.first() {
         let others = others.join(", ");
         let other = argument(&ObjectRef::named::<Pod>(&object.namespace, other));
         return Cause::new(format!("A volume of {object} is attached to another node, where {others} is using it."))
-            .run("See why that pod still exists", format!("stay why {other}"))
+            .run("See why that pod still exists", command!("stay why {}", other))
             .advise("Or use a volume with the access mode ReadWriteMany");
     }
     let cause = Cause::new(format!("{node} cannot mount a volume for {object}: {why}."));
     match lacks_driver(snapshot, pod) {
         true => cause.run(
             "Check that the volume driver is running on this node",
-            format!("stay get pods -A -o wide --field-selector=spec.nodeName={node}"),
+            command!("stay get pods -A -o wide --field-selector=spec.nodeName={}", node),
         ),
         false => cause.advise(format!(
             "Fix the reported problem; the volumes are defined in {}",
@@ -127,8 +128,8 @@ fn starting(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
         return Cause::normal(format!("{object} is starting on {node}."));
     }
     Cause::new(format!("{object} has been starting on {node} for {time}, and the kubelet has not reported why."))
-        .run("On the node, read the kubelet's log", "journalctl -u 'forestay-*' -n 50")
-        .run("Check the node", format!("stay why node/{node}"))
+        .run("On the node, read the kubelet's log", "journalctl -u forestay-* -n 50")
+        .run("Check the node", command!("stay why node/{}", node))
 }
 
 /// A claim that has no volume yet.

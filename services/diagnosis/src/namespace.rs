@@ -10,6 +10,7 @@ use proto::{
     Kind, Resource,
     k8s::core::v1::{Event, Namespace, Pod},
 };
+use shell_command::command;
 
 use crate::{
     deletion, finalizer,
@@ -21,7 +22,7 @@ use crate::{
 pub fn explain(snapshot: &Snapshot, namespace: &Namespace, steps: &mut Steps) -> Option<Cause> {
     let (object, meta) = (ObjectRef::of(namespace), namespace.meta());
     if !is_deleting(meta) {
-        steps.ok(object, format!("is active; `stay why -n {}` lists its problems", meta.name));
+        steps.ok(object, format!("is active; `{}` lists its problems", command!("stay why -n {}", meta.name)));
         return None;
     }
     let since = span(meta.deletion_timestamp.as_ref().map_or(0, |time| snapshot.now - time.seconds).max(0));

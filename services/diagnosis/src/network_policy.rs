@@ -12,6 +12,7 @@ use proto::{
         networking::v1::{IpBlock, NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort},
     },
 };
+use shell_command::command;
 
 use crate::{
     deleted,
@@ -42,7 +43,7 @@ pub fn explain(
     let peers: Vec<&NetworkPolicyPeer> = open.iter().flat_map(|rule| &rule.from).collect();
     let names: Vec<&str> = selecting.iter().map(|policy| policy.meta().name.as_str()).collect();
     let names = names.join(", ");
-    let edit = format!("stay edit {}", argument(&first));
+    let edit = command!("stay edit {}", argument(&first));
     if peers.is_empty() {
         steps.problem(first, format!("blocks all connections to port {port} of these pods"));
         return Some(
@@ -160,7 +161,7 @@ fn denial(
     to: &str,
     steps: &mut Steps,
 ) -> Option<Cause> {
-    let edit = format!("stay edit {}", argument(&ObjectRef::of(&***policies.first()?)));
+    let edit = command!("stay edit {}", argument(&ObjectRef::of(&***policies.first()?)));
     let rule = |(peers, ports): Rule<'_>| {
         let peers = if peers.is_empty() {
             "any address".to_owned()

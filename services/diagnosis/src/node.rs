@@ -20,6 +20,7 @@ use proto::{
         policy::v1::PodDisruptionBudget,
     },
 };
+use shell_command::command;
 
 use crate::{
     budget,
@@ -28,7 +29,7 @@ use crate::{
     steps::{Cause, Steps, counted, quoted},
 };
 
-const LOG: (&str, &str) = ("On the node, read the kubelet's log", "journalctl -u 'forestay-*' -n 50");
+const LOG: (&str, &str) = ("On the node, read the kubelet's log", "journalctl -u forestay-* -n 50");
 
 fn conditions(node: &Node) -> &[NodeCondition] {
     node.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default()
@@ -89,7 +90,7 @@ fn not_ready(node: &Node, reason: &str, message: &str) -> Cause {
     let is_containerd = info.is_some_and(|info| info.container_runtime_version.starts_with("containerd:"));
     let runtime = if is_containerd { "containerd" } else { "Docker" };
     Cause::new(format!("{name} is not ready: {runtime} is not responding."))
-        .run(format!("On the node, start {runtime}"), format!("systemctl restart {}", runtime.to_lowercase()))
+        .run(format!("On the node, start {runtime}"), command!("systemctl restart {}", runtime.to_lowercase()))
 }
 
 /// The kubelet does not report.
@@ -106,8 +107,8 @@ fn silent(snapshot: &Snapshot, object: ObjectRef, ready: Option<&NodeCondition>,
     let cause = Cause::new(format!(
         "{name} has not responded for {silence}: the machine is off, its network is down, or its kubelet is not running."
     ))
-    .run("On the node, check that the kubelet is running", "systemctl status 'forestay-*'");
-    let delete = format!("stay delete node {name}");
+    .run("On the node, check that the kubelet is running", "systemctl status forestay-*");
+    let delete = command!("stay delete node {}", name);
     let Some(claims) = claims_on(snapshot, &name) else {
         return cause
             .run("If the machine is permanently lost, remove the node; pods with volumes on it cannot move", delete);
@@ -141,22 +142,21 @@ pub fn restore_elsewhere(snapshot: &Snapshot, claims: &str) -> Remedy {
     nodes.retain(|node| is_ready(node) && !has_stock_kubelet(node));
     nodes.sort_by_key(|node| node.spec.as_ref().is_some_and(|spec| spec.unschedulable || !spec.taints.is_empty()));
     let spare = nodes.first().map_or("NODE", |node| &node.meta().name);
-    Remedy {
-        text: "If the machine is permanently lost, run this on a master to restore the latest backup on another node"
-            .into(),
-        command: format!("forestay restore --to-time now --claims {claims} --to-node {spare}"),
-    }
+    Remedy::new(
+        "If the machine is permanently lost, run this on a master to restore the latest backup on another node",
+        command!("forestay restore --to-time now --claims {} --to-node {}", claims, spare),
+    )
 }
 
 /// The node lacks something that pods use.
 fn pressure(name: &str, conditions: &[NodeCondition], object: &ObjectRef, steps: &mut Steps) -> Option<Cause> {
     let pressures = [
-        (condition::MEMORY_PRESSURE, "memory", "stay top pods -A --sort-by=memory".to_owned()),
-        (condition::DISK_PRESSURE, "disk space", format!("stay image list --node={name}")),
+        (condition::MEMORY_PRESSURE, "memory", command!("stay top pods -A --sort-by=memory")),
+        (condition::DISK_PRESSURE, "disk space", command!("stay image list --node={}", name)),
         (
             condition::PID_PRESSURE,
             "process IDs",
-            format!("stay get pods -A -o wide --field-selector=spec.nodeName={name}"),
+            command!("stay get pods -A -o wide --field-selector=spec.nodeName={}", name),
         ),
     ];
     let (kind, what, see) = pressures.into_iter().find(|(kind, ..)| is_true(conditions, kind))?;
@@ -189,8 +189,8 @@ fn cordoned(snapshot: &Snapshot, node: &Node, steps: &mut Steps) -> Option<Cause
     let Some((pod, budget)) = blocked else {
         return Some(
             Cause::new(format!("{name} is cordoned: its pods keep running, but no new pods are scheduled on it."))
-                .run("Make the node schedulable again", format!("stay uncordon {name}"))
-                .run("Or move its pods to other nodes", format!("stay drain {name} --ignore-daemonsets")),
+                .run("Make the node schedulable again", command!("stay uncordon {}", name))
+                .run("Or move its pods to other nodes", command!("stay drain {} --ignore-daemonsets", name)),
         );
     };
     let pod = ObjectRef::of(&**pod);

@@ -33,6 +33,7 @@ impl ObjectRef {
 
 impl fmt::Display for ObjectRef {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}/{}", self.kind.to_lowercase(), self.name)
+        // References in a spec can contain any text, and a terminal would interpret control characters.
+        out.write_str(&format!("{}/{}", self.kind.to_lowercase(), self.name).replace(char::is_control, "?"))
     }
 }

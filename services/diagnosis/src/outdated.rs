@@ -16,6 +16,7 @@ use proto::{
     },
 };
 use serde_json::Value;
+use shell_command::command;
 
 use crate::{
     remedies::{argument, template_owner},
@@ -68,12 +69,12 @@ pub fn remedy(pod: &Pod) -> Remedy {
     let owner = template_owner(pod);
     let (text, command) = match owner.kind.as_str() {
         Deployment::KIND | StatefulSet::KIND | DaemonSet::KIND => {
-            ("Restart the pods", format!("stay rollout restart {}", argument(&owner)))
+            ("Restart the pods", command!("stay rollout restart {}", argument(&owner)))
         }
-        Pod::KIND => ("Recreate the pod", "stay replace --force -f FILE".to_owned()),
-        _ => ("Replace the pod", format!("stay delete {}", argument(&ObjectRef::of(pod)))),
+        Pod::KIND => ("Recreate the pod", command!("stay replace --force -f FILE")),
+        _ => ("Replace the pod", command!("stay delete {}", argument(&ObjectRef::of(pod)))),
     };
-    Remedy { text: text.to_owned(), command }
+    Remedy::new(text, command)
 }
 
 impl Input<'_> {

@@ -9,6 +9,7 @@ use proto::{
     Kind,
     k8s::core::v1::{Node, Pod},
 };
+use shell_command::command;
 
 use crate::{
     container::{self, running, subject::Subject},
@@ -112,9 +113,9 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
     let next = match objects::meta::controller_of(pod.meta()) {
         Some(_) => (
             "Delete the failed pod; its controller has created a replacement",
-            format!("stay delete {}", argument(&object)),
+            command!("stay delete {}", argument(&object)),
         ),
-        None => ("Recreate the pod", "stay replace --force -f FILE".to_owned()),
+        None => ("Recreate the pod", command!("stay replace --force -f FILE")),
     };
     match reason {
         "" => {
@@ -135,7 +136,7 @@ fn failed(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Cause {
             steps.problem(object.clone(), "was evicted from its node");
             steps.evidence(&reported.message);
             let cause = eviction::explain(snapshot, pod);
-            let is_named = cause.remedies.iter().any(|remedy| remedy.command == next.1);
+            let is_named = cause.remedies.iter().any(|remedy| remedy.command() == next.1.to_string());
             if is_named { cause } else { cause.run(next.0, next.1) }
         }
         reason::DEADLINE_EXCEEDED => {

@@ -10,6 +10,7 @@ use proto::{
         intstr::IntOrString,
     },
 };
+use shell_command::command;
 
 use crate::{
     configuration,
@@ -144,7 +145,7 @@ pub fn not_alive(subject: Subject<'_>, kind: ProbeType, log: Option<&str>, steps
     let mut cause =
         Cause::new(format!("Container {subject} keeps restarting because its {kind} probe is failing{why}."))
             .advise(advice)
-            .run("Read the log from the container's previous run", format!("{} --previous", subject.logs_command()));
+            .run("Read the log from the container's previous run", command!("{} --previous", subject.logs_command()));
     let is_refused = failure.is_some_and(|event| ConnectError::of(&event.message) == Some(ConnectError::Refused));
     if let Some(probe) = probe.as_ref().filter(|_| is_startup || (is_refused && container.startup_probe.is_none())) {
         let seconds = allowed_seconds(probe);

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use objects::gateway::{CertificateState, HostReport, Report, SHARED_NAME, SHARED_NAMESPACE};
 use proto::k8s::meta::v1::ObjectMeta;
+use shell_command::command;
 
 use crate::{
     remedies::argument,
@@ -57,8 +58,10 @@ pub fn of_gateway(object: &ObjectRef, report: &Report, steps: &mut Steps) -> Opt
     let reason = report.errors.first().map_or_else(|| "its proxy is not running".to_owned(), |error| quoted(error));
     let cause = Cause::new(format!("The gateway cannot serve {object}: {reason}."));
     Some(match report.programmed {
-        true => cause.run("Correct it", format!("stay edit {}", argument(object))),
-        false => cause.run("Check the Gateway", format!("stay describe gateway/{SHARED_NAME} -n {SHARED_NAMESPACE}")),
+        true => cause.run("Correct it", command!("stay edit {}", argument(object))),
+        false => {
+            cause.run("Check the Gateway", command!("stay describe gateway/{} -n {}", SHARED_NAME, SHARED_NAMESPACE))
+        }
     })
 }
 

@@ -1,6 +1,7 @@
 //! Which limits of a ResourceQuota are reached.
 
 use proto::k8s::core::v1::ResourceQuota;
+use shell_command::command;
 
 use crate::{
     refusal::quota::{hard, used},
@@ -24,7 +25,7 @@ pub fn explain(_: &Snapshot, quota: &ResourceQuota, steps: &mut Steps) -> Option
     steps.problem(object.clone(), format!("is exhausted: {reached}"));
     Some(
         Cause::new(format!("{object} is exhausted: {reached} are in use."))
-            .run("Raise the limits in spec.hard", format!("stay edit {}", argument(&object)))
+            .run("Raise the limits in spec.hard", command!("stay edit {}", argument(&object)))
             .advise("Or delete objects that count against the quota"),
     )
 }

@@ -18,6 +18,7 @@ use proto::{
         scheduling::v1::PriorityClass,
     },
 };
+use shell_command::command;
 
 use crate::{
     remedies::{argument, set_at},
@@ -68,7 +69,7 @@ pub fn explain(snapshot: &Snapshot, workload: &ObjectRef, failed: &FailedCreate<
         (Some(DeniedBy::Quota(name)), _) => by_built_in_rule(snapshot, workload, failed, steps).or_else(|| {
             // Webhooks may add to a pod, so that it needs more than its template says.
             let quota = argument(&ObjectRef::named::<ResourceQuota>(&workload.namespace, name));
-            Some(as_said().advise(correct(workload)).run("Or change the quota", format!("stay edit {quota}")))
+            Some(as_said().advise(correct(workload)).run("Or change the quota", command!("stay edit {}", quota)))
         }),
         (_, None | Some("Forbidden")) => by_built_in_rule(snapshot, workload, failed, steps),
         (_, Some(webhook::CALL_FAILED)) => Some(webhook::of_unknown(workload, failed)),
@@ -103,13 +104,13 @@ fn missing_reference(snapshot: &Snapshot, workload: &ObjectRef, pod: &Pod, steps
         steps.problem(ObjectRef::named::<ServiceAccount>(namespace, account), ABSENT);
         return Some(
             no_pods(workload, &format!("their ServiceAccount {account:?} does not exist"))
-                .run("Create it", format!("stay create serviceaccount {account} -n {namespace}"))
+                .run("Create it", command!("stay create serviceaccount {} -n {}", account, namespace))
                 .with([set_at(workload, "Or use a different ServiceAccount", "serviceaccount", "NAME")]),
         );
     }
     (!class.is_empty() && snapshot.get::<PriorityClass>("", class).is_absent()).then(|| {
         no_pods(workload, &format!("their PriorityClass {class:?} does not exist"))
-            .run("Create it", format!("stay create priorityclass {class} --value=1000"))
+            .run("Create it", command!("stay create priorityclass {} --value=1000", class))
             .advise(format!("Or correct priorityClassName in the pod template of {workload}"))
     })
 }
@@ -120,7 +121,7 @@ fn pod_security(snapshot: &Snapshot, workload: &ObjectRef, message: &str) -> Cau
     let level = snapshot.get::<Namespace>("", namespace).present().and_then(|found| found.meta().labels.get(&enforce));
     let level = level.map_or_else(|| "a Pod Security level".into(), |level| format!("the Pod Security level {level}"));
     let why = format!("the namespace enforces {level}, which they violate: {}", quoted(message));
-    let relabel = format!("stay label namespace {namespace} {enforce}=LEVEL --overwrite");
+    let relabel = command!("stay label namespace {} {}=LEVEL --overwrite", namespace, enforce);
     no_pods(workload, &why).advise(correct(workload)).run("Or relax the level for this namespace", relabel)
 }
 

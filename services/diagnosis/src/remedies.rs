@@ -9,6 +9,7 @@ use proto::{
         core::v1::{Pod, ReplicationController},
     },
 };
+use shell_command::{Command, command};
 
 use crate::report::{ObjectRef, Remedy};
 
@@ -38,10 +39,10 @@ fn cron_job(job: &str) -> Option<&str> {
 }
 
 /// `deployment/web -n shop`
-pub fn argument(object: &ObjectRef) -> String {
+pub fn argument(object: &ObjectRef) -> Command {
     match object.namespace.as_str() {
-        "" => object.to_string(),
-        namespace => format!("{object} -n {namespace}"),
+        "" => command!("{}", object.to_string()),
+        namespace => command!("{} -n {}", object.to_string(), namespace),
     }
 }
 
@@ -59,19 +60,18 @@ fn has_changeable_template(owner: &ObjectRef) -> bool {
 }
 
 /// `stay set image`, `resources` or `env` of the pod's template; where that cannot be changed, what to do instead.
-pub fn set(pod: &Pod, text: &str, what: &str, arguments: &str) -> Remedy {
+pub fn set(pod: &Pod, text: &str, what: &str, arguments: impl Into<Command>) -> Remedy {
     set_at(&template_owner(pod), text, what, arguments)
 }
 
 /// As [`set`], for the object with the template.
-pub fn set_at(owner: &ObjectRef, text: &str, what: &str, arguments: &str) -> Remedy {
+pub fn set_at(owner: &ObjectRef, text: &str, what: &str, arguments: impl Into<Command>) -> Remedy {
     // The image is the one field of a pod that can be changed.
     if has_changeable_template(owner) || (owner.kind == Pod::KIND && what == "image") {
-        let command = format!("stay set {what} {} {arguments}", argument(owner));
-        return Remedy { text: text.to_owned(), command };
+        return Remedy::new(text, command!("stay set {} {} {}", what, argument(owner), arguments.into()));
     }
     let text = format!("{text} in the manifest of {owner}, and recreate it");
-    Remedy { text, command: "stay replace --force -f FILE".to_owned() }
+    Remedy::new(text, "stay replace --force -f FILE")
 }
 
 /// Where a field of the pod's template is: `spec.template.spec.nodeSelector of deployment/web`.
@@ -99,7 +99,7 @@ mod tests {
             let (kind, name) = (kind.to_owned(), name.to_owned());
             pod.meta_mut().owner_references =
                 vec![OwnerReference { kind, name, controller: Some(true), ..Default::default() }];
-            argument(&template_owner(&pod))
+            argument(&template_owner(&pod)).to_string()
         };
         assert_eq!(owner("ReplicaSet", "web-6d4b75cb6d"), "deployment/web -n shop");
         assert_eq!(owner("ReplicaSet", "alone"), "replicaset/alone -n shop");

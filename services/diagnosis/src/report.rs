@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use shell_command::{Command, command};
 
 use crate::history::{ShownChange, local_time};
 pub use crate::object_ref::ObjectRef;
@@ -65,7 +66,23 @@ pub struct Remedy {
     pub text: String,
     /// Words in capitals are for the user to replace. Empty where no single command does it.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub command: String,
+    command: String,
+}
+
+impl Remedy {
+    pub fn new(text: impl AsRef<str>, command: impl Into<Command>) -> Self {
+        Self { text: text.as_ref().replace(char::is_control, " "), command: command.into().to_string() }
+    }
+
+    /// Something to do for which there is no single command.
+    pub fn advice(text: impl AsRef<str>) -> Self {
+        Self::new(text, Command::default())
+    }
+
+    /// The command, quoted for a shell.
+    pub fn command(&self) -> &str {
+        &self.command
+    }
 }
 
 impl Diagnosis {
@@ -119,7 +136,7 @@ impl fmt::Display for Diagnosis {
         }
         for FailedPod { name, deleted, cause, .. } in &self.deleted_pods {
             writeln!(out, "\nAn earlier pod failed, and was deleted at {}. {cause}", local_time(*deleted))?;
-            writeln!(out, "Read its log: stay logs --deleted {name} -n {}", self.object.namespace)?;
+            writeln!(out, "Read its log: {}", command!("stay logs --deleted {} -n {}", name, self.object.namespace))?;
         }
         if !self.remedies.is_empty() {
             writeln!(out, "\nRemedies:")?;
@@ -137,13 +154,19 @@ impl fmt::Display for Diagnosis {
 /// How to undo a change. One that Helm made is undone with the rest of its operation.
 pub fn undo_advice(change: &ShownChange) -> String {
     match (&change.helm, change.object.namespace.as_str()) {
-        (Some(helm), _) => format!("Undo the whole {helm}: stay undo {} -n {}", helm.change, helm.namespace),
+        (Some(helm), _) => {
+            format!("Undo the whole {helm}: {}", command!("stay undo {} -n {}", helm.change, helm.namespace))
+        }
         (None, "") => format!("Undo: stay undo {}", change.revision),
-        (None, namespace) => format!("Undo: stay undo {} -n {namespace}", change.revision),
+        (None, namespace) => format!("Undo: {}", command!("stay undo {} -n {}", change.revision, namespace)),
     }
 }
 
 /// Says what is not known.
 pub fn write_unreadable(out: &mut fmt::Formatter<'_>, unreadable: &[String]) -> fmt::Result {
-    writeln!(out, "\nSome objects could not be read and may be the cause: {}", unreadable.join(", "))
+    writeln!(
+        out,
+        "\nSome objects could not be read and may be the cause: {}",
+        unreadable.join(", ").replace(char::is_control, " ")
+    )
 }

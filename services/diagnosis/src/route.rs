@@ -12,6 +12,8 @@ use serde_json::Value;
 
 pub use self::address::{Address, explain_address};
 pub use crate::published::url;
+use shell_command::command;
+
 use crate::{
     ingress, other,
     published::{self, Focus},
@@ -56,7 +58,7 @@ fn explain(snapshot: &Snapshot, route: &DynamicObject, focus: Option<&Focus<'_>>
 /// Uses the standard status, which any implementation writes.
 fn of_parents(snapshot: &Snapshot, route: &DynamicObject, steps: &mut Steps) -> Option<Cause> {
     let object = reference(route);
-    let edit = format!("stay edit {}", argument(&object));
+    let edit = command!("stay edit {}", argument(&object));
     let parents = items(&field(route, "status")["parents"]);
     if parents.is_empty() {
         steps.problem(object.clone(), "no Gateway has accepted it");

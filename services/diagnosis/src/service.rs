@@ -19,6 +19,7 @@ use proto::{
         discovery::v1::EndpointSlice,
     },
 };
+use shell_command::command;
 
 use crate::{
     container::running,
@@ -199,7 +200,7 @@ fn external_name(snapshot: &Snapshot, object: &ObjectRef, name: &str, steps: &mu
     }
     steps.ok(object.clone(), format!("is an alias for {name}, outside the cluster"));
     let try_it =
-        format!("stay run try -n {} --rm -it --restart=Never --image=busybox -- nslookup {name}", object.namespace);
+        command!("stay run try -n {} --rm -it --restart=Never --image=busybox -- nslookup {}", object.namespace, name);
     Some(
         Cause::normal(format!("{object} is only an alias for {name}, which is not part of the cluster."))
             .run("Look up the name from a pod", try_it),
@@ -230,7 +231,7 @@ fn without_selector(snapshot: &Snapshot, object: &ObjectRef, steps: &mut Steps) 
         Cause::new(format!("{object} has no endpoints because it has no selector."))
             .run(
                 "Set spec.selector to the labels of its pods",
-                format!("stay edit {}", crate::remedies::argument(object)),
+                command!("stay edit {}", crate::remedies::argument(object)),
             )
             .advise(format!("Or create an EndpointSlice with the label {SERVICE_NAME}={}", object.name)),
     )

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use shell_command::Command;
+
 use crate::report::{Diagnosis, ObjectRef, Remedy, Step};
 
 /// Findings from the object that was asked about to the cause.
@@ -102,12 +104,11 @@ impl Steps {
             ..found.step
         };
         let cause = cause.unwrap_or_default();
-        let remedy = |remedy: Remedy| Remedy { text: printable(&remedy.text), command: printable(&remedy.command) };
         Diagnosis {
             object,
             cause: printable(&cause.text),
             steps: self.findings.into_iter().map(step).collect(),
-            remedies: cause.remedies.into_iter().map(remedy).collect(),
+            remedies: cause.remedies,
             warnings: self.warnings,
             ..Diagnosis::default()
         }
@@ -194,14 +195,14 @@ impl Cause {
     /// Adds something to do for which there is no single command.
     #[must_use]
     pub fn advise(mut self, text: impl Into<String>) -> Self {
-        self.remedies.push(Remedy { text: text.into(), command: String::new() });
+        self.remedies.push(Remedy::advice(text.into()));
         self
     }
 
     /// Adds a command, and what it is for.
     #[must_use]
-    pub fn run(mut self, text: impl Into<String>, command: impl Into<String>) -> Self {
-        self.remedies.push(Remedy { text: text.into(), command: command.into() });
+    pub fn run(mut self, text: impl Into<String>, command: impl Into<Command>) -> Self {
+        self.remedies.push(Remedy::new(text.into(), command));
         self
     }
 

@@ -98,7 +98,7 @@ pub fn with_change(snapshot: &Snapshot, mut diagnosis: Diagnosis) -> Diagnosis {
     // A rollback of the template helps only if the template is at fault, and bypasses Helm.
     if !history.is_empty() && suspect.is_none_or(|one| one.object.kind != Deployment::KIND || one.change.helm.is_some())
     {
-        diagnosis.remedies.retain(|remedy| !remedy.command.starts_with("stay rollout undo"));
+        diagnosis.remedies.retain(|remedy| !remedy.command().starts_with("stay rollout undo"));
     }
     let Some(Candidate { change, object, .. }) = suspect else { return diagnosis };
     let mut shown = ShownChange::of(change, false);

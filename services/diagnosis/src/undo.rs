@@ -11,6 +11,7 @@ use proto::{
     k8s::core::v1::PersistentVolumeClaim,
 };
 use serde::{Deserialize, Serialize};
+use shell_command::command;
 
 use crate::{ShownChange, claim_recovery, history::time_and_age, read, report::ObjectRef, snapshot::Snapshot};
 
@@ -289,7 +290,10 @@ async fn commit(
         let rejected = some.iter().zip(&answer.results).filter(|(_, result)| result.failure.is_some());
         let rejected = Vec::from_iter(rejected.filter_map(|(step, _)| Some(id_of(step).split_once('/')?.1.to_owned())));
         let remedy = if rejected.len() < steps.len() {
-            format!("\nTo undo everything else, exclude the rejected objects: --exclude {}", rejected.join(","))
+            format!(
+                "\nTo undo everything else, exclude the rejected objects: {}",
+                command!("--exclude {}", rejected.join(","))
+            )
         } else {
             String::new()
         };

@@ -38,6 +38,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("user-files", &["objects"]),
     ("user-time", &["proto"]),
     ("netfilter", &["objects"]),
+    ("shell-command", &[]),
     ("spdy", &[]),
     (
         "gateway-node",
@@ -154,10 +155,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "scheduler",
         &["api-client", "controller-runtime", "expressions", "objects", "process-runtime", "proto", "user-files"],
     ),
-    ("diagnosis", &["api-client", "model", "objects", "process-runtime", "proto", "scheduler", "user-time"]),
+    (
+        "diagnosis",
+        &["api-client", "model", "objects", "process-runtime", "proto", "scheduler", "shell-command", "user-time"],
+    ),
     ("console", &["api-client", "diagnosis", "objects", "proto"]),
     ("controllers", &["api-client", "controller-runtime", "objects", "process-runtime", "proto"]),
-    ("health", &["api-client", "objects", "process-runtime", "proto"]),
+    ("health", &["api-client", "objects", "process-runtime", "proto", "shell-command"]),
     ("kubelet-history", &["files", "kubelet-host", "objects", "proto"]),
     (
         "forestay-notifications",

@@ -6,6 +6,7 @@ use proto::{
     forestay::api::v1::{Change, change::Operation},
     k8s::core::v1::{Secret, Service},
 };
+use shell_command::command;
 
 use super::{
     dependency,
@@ -157,7 +158,7 @@ pub fn rejected(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Option<C
         None => format!("A login attempt was rejected; the container has credentials in {}.", described(first)),
     };
     Some(match &first.source {
-        Some((source, _)) => Cause::new(text).run("Check the credentials", format!("stay edit {}", argument(source))),
+        Some((source, _)) => Cause::new(text).run("Check the credentials", command!("stay edit {}", argument(source))),
         None => Cause::new(text).advise(format!("Check the credentials in {}", subject.field("env"))),
     })
 }

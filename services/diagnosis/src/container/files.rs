@@ -8,6 +8,7 @@ use objects::{
     volume::claims_of,
 };
 use proto::{Kind, k8s::core::v1::Pod};
+use shell_command::command;
 
 use super::subject::{Mount, Subject};
 use crate::{
@@ -241,7 +242,7 @@ pub fn origin(subject: Subject<'_>, error: &str) -> Option<Cause> {
         };
         Some(
             Cause::new(text)
-                .run("Correct the file", format!("stay edit {}", remedies::argument(mount.source.as_ref()?))),
+                .run("Correct the file", command!("stay edit {}", remedies::argument(mount.source.as_ref()?))),
         )
     })
 }

@@ -1,6 +1,7 @@
 //! Relates a container's error messages to the setting or object that causes them.
 
 use objects::pod::{containers, is_sidecar, spec};
+use shell_command::command;
 
 use super::{
     dependency::{self, Verdict},
@@ -124,7 +125,12 @@ fn api_access(subject: Subject<'_>, line: &str) -> Option<Cause> {
     (calls_api || line.contains("system:serviceaccount:")).then(|| {
         Cause::new(format!("The ServiceAccount {account:?} lacks an RBAC permission.")).run(
             "Bind a Role that allows the request",
-            format!("stay create rolebinding NAME -n {namespace} --role=ROLE --serviceaccount={namespace}:{account}"),
+            command!(
+                "stay create rolebinding NAME -n {} --role=ROLE --serviceaccount={}:{}",
+                namespace,
+                namespace,
+                account
+            ),
         )
     })
 }

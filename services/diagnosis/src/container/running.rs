@@ -8,6 +8,7 @@ use objects::{
     volume::claims_of,
 };
 use proto::{Kind, k8s::core::v1::Pod};
+use shell_command::command;
 
 use super::{
     dependency::{self, Verdict},
@@ -146,8 +147,8 @@ pub fn oom_kills(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
         steps.warn(text);
         return None;
     }
-    let arguments = format!("-c {} --limits=memory=AMOUNT", subject.container.name);
-    Some(Cause::new(text).with([remedies::set(subject.pod, "Give the container more memory", "resources", &arguments)]))
+    let arguments = command!("-c {} --limits=memory=AMOUNT", subject.container.name);
+    Some(Cause::new(text).with([remedies::set(subject.pod, "Give the container more memory", "resources", arguments)]))
 }
 
 /// An error in the log that the cluster's state confirms, or that persists and is not the fault of a client.

@@ -11,6 +11,7 @@ use proto::{
     forestay::node::v1::ContainerCounters,
     k8s::core::v1::{ConfigMap, Container, KeyToPath, LocalObjectReference, Pod, Secret, VolumeMount, VolumeSource},
 };
+use shell_command::{Command, command};
 
 use crate::{
     remedies::{self, argument},
@@ -58,9 +59,9 @@ impl<'a> Subject<'a> {
         remedies::field(self.pod, &format!("{}[{name}].{path}", if is_init { "initContainers" } else { "containers" }))
     }
 
-    pub fn logs_command(self) -> String {
-        let deleted = if self.snapshot.is_deleted(self.pod) { " --deleted" } else { "" };
-        format!("stay logs {} -c {}{deleted}", argument(&ObjectRef::of(self.pod)), self.container.name)
+    pub fn logs_command(self) -> Command {
+        let deleted = Command::from(if self.snapshot.is_deleted(self.pod) { "--deleted" } else { "" });
+        command!("stay logs {} -c {} {}", argument(&ObjectRef::of(self.pod)), self.container.name, deleted)
     }
 
     pub fn arguments(self) -> impl Iterator<Item = &'a str> {

@@ -8,6 +8,7 @@ use proto::{
     Kind,
     k8s::core::v1::{LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod},
 };
+use shell_command::command;
 
 use super::no_pods;
 use crate::{
@@ -73,7 +74,7 @@ pub fn explain(
         return None;
     }
     steps.problem(ObjectRef::of(range), "has limits that the pods violate");
-    let see = format!("stay describe limitranges -n {}", workload.namespace);
+    let see = command!("stay describe limitranges -n {}", workload.namespace);
     Some(
         no_pods(workload, &format!("the LimitRange {:?} forbids them: {}", range.meta().name, found.join("; ")))
             .with([set_at(

@@ -13,6 +13,7 @@ use proto::{
         core::v1::{Pod, ResourceQuota},
     },
 };
+use shell_command::{Command, command};
 
 use super::{FailedCreate, no_pods};
 use crate::{
@@ -106,11 +107,11 @@ fn used_up(
     let (object, name) = (ObjectRef::of(quota), &quota.meta().name);
     steps.problem(object.clone(), format!("is exhausted: {used} of {hard}"));
     let raised: Vec<String> = exceeded.iter().map(|resource| format!(r#""{resource}":"AMOUNT""#)).collect();
-    let patch = format!(r#"'{{"spec":{{"hard":{{{}}}}}}}'"#, raised.join(","));
+    let patch = format!(r#"{{"spec":{{"hard":{{{}}}}}}}"#, raised.join(","));
     let why = format!("the quota {name:?} allows {hard}, of which {used} is in use, and a {what} needs {needed}");
     Some(
         Cause::new(format!("{workload} cannot create more pods: {why}."))
-            .run("Raise the quota", format!("stay patch {} -p {patch}", argument(&object)))
+            .run("Raise the quota", command!("stay patch {} -p {}", argument(&object), patch))
             .advise("Or delete objects that count against the quota, such as other pods in the namespace"),
     )
 }
@@ -134,19 +135,19 @@ fn requires(quota: &ResourceQuota, workload: &ObjectRef, missing: &[&str], steps
     let (names, namespace) = (missing.join(", "), &workload.namespace);
     steps.problem(ObjectRef::of(quota), format!("requires every container to set {names}"));
     no_pods(workload, &format!("the quota {:?} requires every container to set {names}", quota.meta().name))
-        .with([set_at(workload, "Set the missing values", "resources", &flags(missing))])
-        .run("Or set container defaults with a LimitRange", format!("stay apply -n {namespace} -f LIMITRANGE.yaml"))
+        .with([set_at(workload, "Set the missing values", "resources", flags(missing))])
+        .run("Or set container defaults with a LimitRange", command!("stay apply -n {} -f LIMITRANGE.yaml", namespace))
 }
 
 /// `requests.cpu` and `limits.memory` as flags of `stay set resources`.
-fn flags(missing: &[&str]) -> String {
+fn flags(missing: &[&str]) -> Command {
     let of = |kind: &str| {
         let names = missing.iter().filter_map(|name| match name.split_once('.') {
             Some((of, resource)) => (of == kind).then_some(resource),
             None => (kind == "requests").then_some(*name),
         });
         let amounts: Vec<String> = names.map(|name| format!("{name}=AMOUNT")).collect();
-        (!amounts.is_empty()).then(|| format!("--{kind}={}", amounts.join(",")))
+        (!amounts.is_empty()).then(|| command!("--{}={}", kind, amounts.join(",")))
     };
-    ["requests", "limits"].into_iter().filter_map(of).collect::<Vec<_>>().join(" ")
+    ["requests", "limits"].into_iter().filter_map(of).collect()
 }

@@ -4,6 +4,7 @@ use proto::k8s::{
     admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration, WebhookClientConfig},
     core::v1::Service,
 };
+use shell_command::command;
 
 use super::{FailedCreate, correct, no_pods};
 use crate::{
@@ -53,10 +54,13 @@ pub fn explain(
     let silent = no_pods(workload, &format!("the admission webhook {name:?} must review them, but is not responding"));
     let cause = match (backend.as_ref().and_then(|backend| of_service(snapshot, backend, steps)), backend) {
         (Some(cause), _) => cause.after(silent.text),
-        (None, Some(backend)) => silent.run("Check the webhook's server", format!("stay why {}", argument(&backend))),
+        (None, Some(backend)) => silent.run("Check the webhook's server", command!("stay why {}", argument(&backend))),
         (None, None) => silent.advise("Restart the webhook's server"),
     };
-    cause.run("If the webhook was uninstalled, delete its configuration", format!("stay delete {configuration}"))
+    cause.run(
+        "If the webhook was uninstalled, delete its configuration",
+        command!("stay delete {}", argument(&configuration)),
+    )
 }
 
 /// For an internal error, where no webhook's configuration is known.

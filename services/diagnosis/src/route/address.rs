@@ -7,6 +7,7 @@ use proto::{
     k8s::networking::v1::{Ingress, IngressBackend},
 };
 use serde_json::Value;
+use shell_command::command;
 
 use super::{RESOURCES, field, items, list, reference, text};
 use crate::{
@@ -100,7 +101,7 @@ pub fn explain_address(snapshot: &Snapshot, namespace: &str, address: &Address) 
         let place = if scope.is_empty() { String::new() } else { format!(" in the namespace {scope}") };
         let cause = Cause::new(format!("No route or Ingress{place} matches the host {host}."))
             .followed_by("A gateway responds to unknown hosts with 404 or a TLS error.")
-            .run("Publish an application", format!("stay expose deployment/NAME -n {namespace} --host {host}"));
+            .run("Publish an application", command!("stay expose deployment/NAME -n {} --host {}", namespace, host));
         return steps.into_diagnosis(object, Some(cause));
     };
     let object = best.object.clone();
@@ -110,7 +111,7 @@ pub fn explain_address(snapshot: &Snapshot, namespace: &str, address: &Address) 
         steps.problem(object.clone(), format!("matches {how} {}", best.path));
         let cause = Cause::new(format!("No rule for {host} matches {path}, so the response is 404."))
             .followed_by(format!("The rules match only {paths}."))
-            .run("Add the path", format!("stay edit {}", argument(&object)));
+            .run("Add the path", command!("stay edit {}", argument(&object)));
         return steps.into_diagnosis(object, Some(cause));
     }
     steps.ok(object.clone(), format!("matches {host}{path} with the path {}", best.path));

@@ -12,6 +12,7 @@ use proto::{
     k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, Taint},
 };
 use scheduler::filter::Reason;
+use shell_command::command;
 
 use super::Unfit;
 use crate::{
@@ -50,14 +51,6 @@ pub fn cause(snapshot: &Snapshot, pod: &Pod, unfit: &[Unfit]) -> Cause {
     Cause::new(format!("No node fits {}: {}.", ObjectRef::of(pod), clauses.join("; "))).with(remedies)
 }
 
-fn advice(text: impl Into<String>) -> Remedy {
-    Remedy { text: text.into(), command: String::new() }
-}
-
-fn command(text: &str, command: String) -> Remedy {
-    Remedy { text: text.to_owned(), command }
-}
-
 fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
     let is_one = unfit.count == 1;
     let nodes = match (unfit.nodes.as_slice(), is_one) {
@@ -74,24 +67,24 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
         Reason::Taint { key, value } => taints(snapshot, pod, unfit, &nodes, key, value),
         Reason::TooManyPods => (
             format!("{nodes} {have} reached the pod limit"),
-            vec![advice("Add a node, or raise the kubelet's --max-pods")],
+            vec![Remedy::advice("Add a node, or raise the kubelet's --max-pods")],
         ),
         Reason::Unschedulable => (
             format!("{nodes} {are} cordoned"),
-            vec![command("Make the node schedulable again", format!("stay uncordon {node}"))],
+            vec![Remedy::new("Make the node schedulable again", command!("stay uncordon {}", node))],
         ),
         Reason::NodeAffinity => affinity(snapshot, pod, &nodes, is_one),
         Reason::HostPorts => ports(snapshot, pod, unfit, &nodes),
         Reason::PodAffinity => {
             let field = remedies::field(pod, "affinity.podAffinity");
-            let remedy = advice(format!("Start those pods first, or correct {field}"));
+            let remedy = Remedy::advice(format!("Start those pods first, or correct {field}"));
             (format!("{nodes} {have} none of the pods that its podAffinity requires"), vec![remedy])
         }
         Reason::PodAntiAffinity => (
             format!("{nodes} {have} a pod that its podAntiAffinity excludes"),
             vec![
-                advice("Add a node, or run fewer replicas"),
-                advice(format!(
+                Remedy::advice("Add a node, or run fewer replicas"),
+                Remedy::advice(format!(
                     "Or make the rule a preference: preferredDuringSchedulingIgnoredDuringExecution in {}",
                     remedies::field(pod, "affinity.podAntiAffinity")
                 )),
@@ -99,48 +92,49 @@ fn judge(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit) -> Judgement {
         ),
         Reason::ExistingPodAntiAffinity => (
             format!("{nodes} {have} a pod whose podAntiAffinity excludes it"),
-            vec![advice("Add a node, or relax the podAntiAffinity of those pods")],
+            vec![Remedy::advice("Add a node, or relax the podAntiAffinity of those pods")],
         ),
         Reason::VolumeNodeAffinity => volumes(snapshot, pod, &nodes),
         Reason::NoVolume => {
             let (claims, namespace) = (claims_of(pod), &pod.meta().namespace);
             let claim = claims.first().map_or("CLAIM", |used| &used.claim);
-            let see = command("Find out why the claim is not ready", format!("stay why pvc/{claim} -n {namespace}"));
+            let see =
+                Remedy::new("Find out why the claim is not ready", command!("stay why pvc/{} -n {}", claim, namespace));
             (format!("{nodes} {have} no volume for its claims"), vec![see])
         }
         Reason::TooManyVolumes => (
             format!("{nodes} {have} reached the volume limit of its CSI driver"),
-            vec![advice("Add a node, or remove pods with volumes that use this driver")],
+            vec![Remedy::advice("Add a node, or remove pods with volumes that use this driver")],
         ),
         Reason::NotEnoughStorage => (
             format!("{nodes} {have} insufficient storage for its claims"),
-            vec![advice("Request less storage, or add capacity to the driver's pool")],
+            vec![Remedy::advice("Request less storage, or add capacity to the driver's pool")],
         ),
         Reason::VolumeZone => (
             format!("{nodes} {are} in a different zone from its volume"),
-            vec![advice("Add a node in the volume's zone")],
+            vec![Remedy::advice("Add a node in the volume's zone")],
         ),
         Reason::NotEnoughDevices => (
             format!("{nodes} {have} too few free devices for its ResourceClaims"),
-            vec![command(
+            vec![Remedy::new(
                 "List the devices and their taint rules",
-                "stay get resourceslices,devicetaintrules".to_owned(),
+                command!("stay get resourceslices,devicetaintrules"),
             )],
         ),
         Reason::DevicesElsewhere => (
             format!("{nodes} cannot use the devices allocated to its ResourceClaim"),
-            vec![advice(
+            vec![Remedy::advice(
                 "Make room for the pod on a node that can use the devices, or delete the other pods that use the claim",
             )],
         ),
         Reason::DiskConflict => (
             format!("another pod on {nodes} is using its disk"),
-            vec![advice("Delete the other pod, or use another disk")],
+            vec![Remedy::advice("Delete the other pod, or use another disk")],
         ),
         Reason::TopologySpread | Reason::MissingTopologyLabel => spread(pod, &nodes, &reason),
         Reason::ClaimInUse => (
             "another pod is using its claim, and the access mode ReadWriteOncePod allows only one pod".to_owned(),
-            vec![advice("Delete the other pod, or use the access mode ReadWriteOnce")],
+            vec![Remedy::advice("Delete the other pod, or use the access mode ReadWriteOnce")],
         ),
         _ => as_said(),
     }
@@ -163,18 +157,18 @@ fn shown(resource: &str, amount: i64) -> String {
 }
 
 fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement {
-    let lower = remedies::set(pod, "Lower the request", "resources", &format!("--requests={resource}=AMOUNT"));
+    let lower = remedies::set(pod, "Lower the request", "resources", command!("--requests={}=AMOUNT", resource));
     let have = if unfit.count == 1 { "has" } else { "have" };
     let by_node = || unfit.nodes.iter().zip(&unfit.shortages);
     let Some((largest, whole)) = by_node().max_by_key(|(_, shortage)| shortage.allocatable) else {
         let wanted = pod_requests(pod).get(resource);
         let text = format!("{nodes} {have} insufficient {resource}: the pod requests {wanted}");
-        return (text, vec![lower, advice("Or add a node, or remove pods that are not needed")]);
+        return (text, vec![lower, Remedy::advice("Or add a node, or remove pods that are not needed")]);
     };
     let wanted = shown(resource, whole.requested);
     if whole.allocatable <= 0 {
         let text = format!("it requests {resource} {wanted}, but {nodes} {have} none");
-        return (text, vec![advice(format!("Add a node that has {resource}")), lower]);
+        return (text, vec![Remedy::advice(format!("Add a node that has {resource}")), lower]);
     }
     if whole.allocatable < whole.requested {
         let most = shown(resource, whole.allocatable);
@@ -182,7 +176,7 @@ fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement
             1 => format!("it requests {resource} {wanted}, but {largest} has only {most} in total"),
             _ => format!("it requests {resource} {wanted}, but the largest node, {largest}, has only {most} in total"),
         };
-        return (text, vec![lower, advice("Or add a larger node")]);
+        return (text, vec![lower, Remedy::advice("Or add a larger node")]);
     }
     let left = |shortage: &scheduler::explain::Shortage| (shortage.allocatable - shortage.used).max(0);
     let most = by_node().max_by_key(|(_, shortage)| left(shortage));
@@ -195,13 +189,13 @@ fn resources(pod: &Pod, unfit: &Unfit, nodes: &str, resource: &str) -> Judgement
             most.0, most.1
         ),
     };
-    (text, vec![lower, advice("Or add a node, or remove pods that are not needed")])
+    (text, vec![lower, Remedy::advice("Or add a node, or remove pods that are not needed")])
 }
 
 fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str, value: &str) -> Judgement {
     let (is, have) = if unfit.count == 1 { ("is", "has") } else { ("are", "have") };
     let node = unfit.nodes.first().map_or("NODE", String::as_str);
-    let see = || vec![command("Find out why the node is not ready", format!("stay why node/{node}"))];
+    let see = || vec![Remedy::new("Find out why the node is not ready", command!("stay why node/{}", node))];
     match key {
         taint::NOT_READY | taint::UNREACHABLE => {
             return (format!("{nodes} {is} not ready"), see());
@@ -210,7 +204,7 @@ fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str,
         taint::DISK_PRESSURE => return (format!("{nodes} {is} low on disk space"), see()),
         taint::PID_PRESSURE => return (format!("{nodes} {is} low on process IDs"), see()),
         taint::UNSCHEDULABLE => {
-            let uncordon = command("Make the node schedulable again", format!("stay uncordon {node}"));
+            let uncordon = Remedy::new("Make the node schedulable again", command!("stay uncordon {}", node));
             return (format!("{nodes} {is} cordoned"), vec![uncordon]);
         }
         _ => {}
@@ -227,8 +221,8 @@ fn taints(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str, key: &str,
     (
         format!("{nodes} {have} the taint {shown}, which the pod does not tolerate"),
         vec![
-            advice(format!("Tolerate the taint: add {toleration} to {}", remedies::field(pod, "tolerations"))),
-            command("Or remove the taint", format!("stay taint nodes {node} {key}:{effect}-")),
+            Remedy::advice(format!("Tolerate the taint: add {toleration} to {}", remedies::field(pod, "tolerations"))),
+            Remedy::new("Or remove the taint", command!("stay taint nodes {} {}:{}-", node, key, effect)),
         ],
     )
 }
@@ -248,8 +242,8 @@ fn affinity(snapshot: &Snapshot, pod: &Pod, nodes: &str, is_one: bool) -> Judgem
                 format!("{nodes} {lack} the labels required by its nodeSelector ({})", wanted.join(","))
             }
         };
-        let label = command("Label the intended node", format!("stay label node NODE {key}={value}"));
-        return (text, vec![label, advice(format!("Or correct {}", remedies::field(pod, "nodeSelector")))]);
+        let label = Remedy::new("Label the intended node", command!("stay label node NODE {}={}", key, value));
+        return (text, vec![label, Remedy::advice(format!("Or correct {}", remedies::field(pod, "nodeSelector")))]);
     }
     let affinity = spec(pod).affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
     let required = affinity.and_then(|affinity| affinity.required_during_scheduling_ignored_during_execution.as_ref());
@@ -267,7 +261,7 @@ fn affinity(snapshot: &Snapshot, pod: &Pod, nodes: &str, is_one: bool) -> Judgem
     let field = remedies::field(pod, "affinity.nodeAffinity");
     (
         format!("{nodes} {} not match its nodeAffinity{unmet}", if is_one { "does" } else { "do" }),
-        vec![advice(format!("Label the intended nodes, or correct {field}"))],
+        vec![Remedy::advice(format!("Label the intended nodes, or correct {field}"))],
     )
 }
 
@@ -280,7 +274,7 @@ fn ports(snapshot: &Snapshot, pod: &Pod, unfit: &Unfit, nodes: &str) -> Judgemen
         wanted.iter().any(|(_, wanted_protocol, wanted)| wanted_protocol == protocol && wanted == port)
     });
     let field = remedies::field(pod, "containers[].ports[].hostPort");
-    let remedy = advice(format!("Remove {field} and use a Service, or run at most one of these pods per node"));
+    let remedy = Remedy::advice(format!("Remove {field} and use a Service, or run at most one of these pods per node"));
     let text = match taken {
         Some((other, protocol, port)) => {
             let node = &spec(other).node_name;
@@ -297,9 +291,9 @@ fn spread(pod: &Pod, nodes: &str, reason: &Reason<'_>) -> Judgement {
     let keys: Vec<&str> = required.iter().map(|one| one.topology_key.as_str()).collect();
     let keys = keys.join(", ");
     let field = remedies::field(pod, "topologySpreadConstraints");
-    let prefer = advice(format!("Or make the rule a preference: whenUnsatisfiable: ScheduleAnyway in {field}"));
+    let prefer = Remedy::advice(format!("Or make the rule a preference: whenUnsatisfiable: ScheduleAnyway in {field}"));
     if *reason == Reason::MissingTopologyLabel {
-        let label = advice(format!("Label the nodes with {keys}"));
+        let label = Remedy::advice(format!("Label the nodes with {keys}"));
         return (
             format!("{nodes} lack the label {keys} required by its topologySpreadConstraints"),
             vec![label, prefer],
@@ -309,7 +303,9 @@ fn spread(pod: &Pod, nodes: &str, reason: &Reason<'_>) -> Judgement {
     (
         format!("placing it on {nodes} would spread the pods too unevenly across {keys} (maxSkew is {skew})"),
         vec![
-            advice(format!("Add nodes to the topology domain with the fewest pods, or raise maxSkew in {field}")),
+            Remedy::advice(format!(
+                "Add nodes to the topology domain with the fewest pods, or raise maxSkew in {field}"
+            )),
             prefer,
         ],
     )
@@ -324,7 +320,10 @@ fn volumes(snapshot: &Snapshot, pod: &Pod, nodes: &str) -> Judgement {
         volume.spec.as_ref()?.node_affinity.as_ref().map(|_| (used.claim, volume))
     });
     let Some((claim, volume)) = found else {
-        return (format!("{nodes} cannot reach its volumes"), vec![advice("Add a node that can reach the volumes")]);
+        return (
+            format!("{nodes} cannot reach its volumes"),
+            vec![Remedy::advice("Add a node that can reach the volumes")],
+        );
     };
     let all = snapshot.list::<Node>("").unwrap_or_default();
     let restore = local::is_local(volume).then(|| node::restore_elsewhere(snapshot, &format!("{namespace}/{claim}")));
@@ -338,11 +337,11 @@ fn volumes(snapshot: &Snapshot, pod: &Pod, nodes: &str) -> Judgement {
         || "a node that has left the cluster".to_owned(),
         |node| format!("{node}, which has left the cluster"),
     );
-    let mut remedies = vec![advice("Bring that node back into the cluster")];
+    let mut remedies = vec![Remedy::advice("Bring that node back into the cluster")];
     remedies.extend(restore);
-    remedies.push(command(
+    remedies.push(Remedy::new(
         "Or discard the data: delete the claim, and recreate it unless a StatefulSet does so",
-        format!("stay delete pvc/{claim} -n {namespace} --wait=false"),
+        command!("stay delete pvc/{} -n {} --wait=false", claim, namespace),
     ));
     (format!("the volume for its claim {claim:?} is on {node}"), remedies)
 }

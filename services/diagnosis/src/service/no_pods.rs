@@ -9,6 +9,7 @@ use proto::{
         core::v1::Pod,
     },
 };
+use shell_command::command;
 
 use super::{Labels, matches, text};
 use crate::{
@@ -56,7 +57,7 @@ pub fn explain(
         return Cause::new(format!("{object} has no pods because its workload no longer exists."));
     }
     let cause = Cause::new(format!("{object} has no pods: none in {namespace} matches its selector, {wanted}."));
-    let edit = format!("stay edit {}", argument(object));
+    let edit = command!("stay edit {}", argument(object));
     let Some(near) = nearest(object, selector, pods) else {
         return cause.run("Correct spec.selector, or start pods that match it", edit);
     };
@@ -70,9 +71,10 @@ pub fn explain(
     let has_common = selector.keys().any(|key| labels.contains_key(key));
     let added = labels.iter().take(usize::from(!has_common)).map(|(key, value)| format!("{key:?}:{value:?}"));
     let corrected = corrected.chain(added).collect::<Vec<_>>().join(",");
+    let patch = format!(r#"{{"spec":{{"selector":{{{corrected}}}}}}}"#);
     cause.followed_by(format!("{} has the labels {}.", ObjectRef::of(&**near), text(&labels))).run(
         format!("To target the pods of {}, select their labels", template_owner(near)),
-        format!("stay patch {} --type=merge -p '{{\"spec\":{{\"selector\":{{{corrected}}}}}}}'", argument(object)),
+        command!("stay patch {} --type=merge -p {}", argument(object), patch),
     )
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use objects::pod::{containers, port_number};
 use proto::k8s::core::v1::{Pod, ServicePort};
+use shell_command::{Command, command};
 
 use crate::{
     remedies::{argument, template_owner},
@@ -39,15 +40,15 @@ fn declared_ports(pod: &Pod) -> Option<String> {
     (!shown.is_empty()).then(|| shown.join(", "))
 }
 
-fn correct(snapshot: &Snapshot, object: &ObjectRef, port: &ServicePort, pod: &Pod) -> String {
+fn correct(snapshot: &Snapshot, object: &ObjectRef, port: &ServicePort, pod: &Pod) -> Command {
     let declared = || containers(pod).flat_map(|it| &it.ports).map(|port| port.container_port.unsigned_abs()).collect();
     let mut ports = Listeners::of(snapshot, pod, protocol(port)).map_or_else(declared, Listeners::ports).into_iter();
     let right = match (ports.next(), ports.next()) {
         (Some(only), None) => only.to_string(),
         _ => "PORT".to_owned(),
     };
-    let patch = format!(r#"'{{"spec":{{"ports":[{{"port":{},"targetPort":{right}}}]}}}}'"#, port.port);
-    format!("stay patch {} -p {patch}", argument(object))
+    let patch = format!(r#"{{"spec":{{"ports":[{{"port":{},"targetPort":{right}}}]}}}}"#, port.port);
+    command!("stay patch {} -p {}", argument(object), patch)
 }
 
 /// A target port that the pod's containers do not declare. One of a number matters only where nothing better is known:
@@ -114,7 +115,7 @@ pub fn connect(
                     "The selector of {object} also matches {}, which is not listening on port {number}, so some requests fail.",
                     template_owner(pod)
                 );
-                return Some(Cause::new(text).run("Narrow spec.selector", format!("stay edit {}", argument(object))));
+                return Some(Cause::new(text).run("Narrow spec.selector", command!("stay edit {}", argument(object))));
             }
             Err(why) => return Some(refused(snapshot, object, port, pod, number, why, steps)),
         }
@@ -142,7 +143,7 @@ fn refused(
         return Cause::new(format!(
             "{object} uses the protocol {used} for port {number}, but {reference} listens on {other}."
         ))
-        .run("Correct the port's protocol", format!("stay edit {}", argument(object)));
+        .run("Correct the port's protocol", command!("stay edit {}", argument(object)));
     }
     let is_local = listeners.map(|found| found.has(number) && !found.accepts(number));
     if is_local.unwrap_or_else(|| snapshot.port(pod, number, true) == Some(Ok(()))) {
@@ -158,5 +159,5 @@ fn refused(
     };
     Cause::new(format!("{object} routes to port {number} of {reference}, but nothing is listening there.{declared}"))
         .run("If the application listens on another port, correct targetPort", correct(snapshot, object, port, pod))
-        .run("If the port is correct, read the application's log", format!("stay logs {}", argument(&reference)))
+        .run("If the port is correct, read the application's log", command!("stay logs {}", argument(&reference)))
 }

@@ -7,6 +7,7 @@ use proto::{
     Kind,
     k8s::core::v1::{Pod, ServicePort, ServiceSpec},
 };
+use shell_command::command;
 
 use super::{HEADLESS, port};
 use crate::{
@@ -20,7 +21,7 @@ use crate::{
 
 /// Pods that are tried one by one where the Service's address does not answer.
 const TRIED_MAX: usize = 5;
-const LOG: &str = "journalctl -u 'forestay-*' -n 50";
+const LOG: &str = "journalctl -u forestay-* -n 50";
 
 /// `ready` accept connections, as their own nodes say.
 pub fn explain(
@@ -61,7 +62,7 @@ pub fn explain(
         steps.problem(policy.clone(), "does not allow the connection");
         return Some(
             Cause::new(format!("The NetworkPolicy {} does not allow {from} to connect to {object}.", policy.name))
-                .run("Allow the connection", format!("stay edit {}", argument(&policy))),
+                .run("Allow the connection", command!("stay edit {}", argument(&policy))),
         );
     }
     broken(snapshot, object, port, (client, ready), why, steps)

@@ -14,6 +14,7 @@ use proto::{
     Kind,
     k8s::batch::v1::{CronJob, CronJobSpec, Job},
 };
+use shell_command::command;
 
 use super::job;
 use crate::{
@@ -30,10 +31,10 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
     let status = cron.status.clone().unwrap_or_default();
     if spec.suspend == Some(true) {
         steps.ok(object.clone(), "is suspended");
-        let patch = r#"'{"spec":{"suspend":false}}'"#;
+        let patch = r#"{"spec":{"suspend":false}}"#;
         return Some(
             Cause::normal(format!("{object} is not starting Jobs because it is suspended."))
-                .run("Resume it", format!("stay patch {} -p {patch}", argument(&object))),
+                .run("Resume it", command!("stay patch {} -p {}", argument(&object), patch)),
         );
     }
     let next = match next_run(&spec, snapshot.now) {
@@ -42,7 +43,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
             steps.problem(object.clone(), format!("has an invalid schedule {:?}", spec.schedule));
             return Some(
                 Cause::new(format!("{object} is not starting Jobs: {}.", quoted(&error)))
-                    .run("Correct spec.schedule or spec.timeZone", format!("stay edit {}", argument(&object))),
+                    .run("Correct spec.schedule or spec.timeZone", command!("stay edit {}", argument(&object))),
             );
         }
     };
@@ -76,7 +77,7 @@ pub fn explain(snapshot: &Snapshot, cron: &CronJob, steps: &mut Steps) -> Option
                 steps.evidence(&warning.message);
                 return Some(
                     Cause::new(format!("{object} has not started a Job: {}.", quoted(&warning.message)))
-                        .run("Fix the reported problem", format!("stay edit {}", argument(&object))),
+                        .run("Fix the reported problem", command!("stay edit {}", argument(&object))),
                 );
             }
         }

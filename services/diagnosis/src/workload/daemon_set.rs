@@ -10,6 +10,7 @@ use proto::{
         core::v1::{Node, Taint},
     },
 };
+use shell_command::command;
 
 use super::{hidden_problem, pods_of, unready};
 use crate::{
@@ -71,6 +72,6 @@ fn no_node(snapshot: &Snapshot, set: &DaemonSet, object: &ObjectRef) -> Cause {
         "{object} has no pods: no node has the labels {} required by its nodeSelector.",
         labels.join(",")
     ))
-    .run("Label the intended nodes", format!("stay label node NODE {label}"))
+    .run("Label the intended nodes", command!("stay label node NODE {}", label))
     .advise(format!("Or correct spec.template.spec.nodeSelector of {object}"))
 }

@@ -13,6 +13,7 @@ use proto::{
     Kind,
     k8s::apps::v1::{Deployment, DeploymentCondition, ReplicaSet},
 };
+use shell_command::command;
 
 use super::{hidden_problem, pods_of, replicas};
 use crate::{
@@ -59,7 +60,7 @@ pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) 
             Cause::new(format!(
                 "The rollout of {object} is paused: its latest change has not been applied to the pods."
             ))
-            .run("Resume it", format!("stay rollout resume {}", argument(&object))),
+            .run("Resume it", command!("stay rollout resume {}", argument(&object))),
         );
     }
     if let Some(refused) = stuck.filter(|condition| condition.reason == reason::REPLICA_SET_CREATE_ERROR) {
@@ -98,5 +99,5 @@ fn with_undo(cause: Cause, object: &ObjectRef, stuck: Option<&DeploymentConditio
         Some(_) => "Or roll back to the previous template; the rollout has exceeded its deadline",
         None => "Or roll back to the previous template",
     };
-    cause.run(text, format!("stay rollout undo {}", argument(object)))
+    cause.run(text, command!("stay rollout undo {}", argument(object)))
 }

@@ -13,6 +13,7 @@ use proto::{
     Kind,
     k8s::{batch::v1::Job, core::v1::Pod},
 };
+use shell_command::command;
 
 use super::{hidden_problem, pods_of, unready};
 use crate::{
@@ -42,10 +43,10 @@ pub fn explain(snapshot: &Snapshot, job: &Job, steps: &mut Steps) -> Option<Caus
     }
     if spec.suspend() {
         steps.ok(object.clone(), "is suspended");
-        let patch = r#"'{"spec":{"suspend":false}}'"#;
+        let patch = r#"{"spec":{"suspend":false}}"#;
         return Some(
             Cause::normal(format!("{object} is not running because it is suspended."))
-                .run("Resume it", format!("stay patch {} -p {patch}", argument(&object))),
+                .run("Resume it", command!("stay patch {} -p {}", argument(&object), patch)),
         );
     }
     let wanted = spec.completions.map_or_else(|| "any".to_owned(), |completions| completions.to_string());
@@ -113,7 +114,7 @@ fn ended(snapshot: &Snapshot, job: &Job, reason: &str, message: &str, steps: &mu
     match failure {
         Some(cause) => {
             // Not to be deleted: its log is all that is left.
-            let remedies = cause.remedies.iter().filter(|remedy| !remedy.command.starts_with("stay delete")).cloned();
+            let remedies = cause.remedies.iter().filter(|remedy| !remedy.command().starts_with("stay delete")).cloned();
             let remedies = remedies.collect();
             Cause { remedies, ..cause }.after(rule).run(again.0, again.1)
         }

@@ -15,6 +15,7 @@ use proto::{
         core::v1::{Pod, ReplicationController},
     },
 };
+use shell_command::command;
 
 use super::{hidden_problem, pods_of, recent_eviction, unready};
 use crate::{
@@ -107,5 +108,5 @@ fn explain(snapshot: &Snapshot, replicas: &Replicas<'_>, steps: &mut Steps) -> O
 
 pub fn scaled_to_zero(object: &ObjectRef) -> Cause {
     Cause::normal(format!("{object} has no pods because it is scaled to 0."))
-        .run("Scale it up", format!("stay scale {} --replicas=1", argument(object)))
+        .run("Scale it up", command!("stay scale {} --replicas=1", argument(object)))
 }

@@ -10,6 +10,7 @@ use proto::{
     Kind,
     k8s::{apps::v1::StatefulSet, core::v1::Pod},
 };
+use shell_command::command;
 
 use super::{hidden_problem, pods_of, replicas};
 use crate::{
@@ -82,7 +83,7 @@ fn of_pod(
     let stuck = Cause::new(format!(
         "{pod} still has an old template revision: a StatefulSet does not replace a pod that is not ready."
     ))
-    .run("If the template has since been corrected, delete the pod", format!("stay delete {}", argument(&pod)));
+    .run("If the template has since been corrected, delete the pod", command!("stay delete {}", argument(&pod)));
     Some(cause.because(Some(stuck)))
 }
 

@@ -8,6 +8,7 @@ use proto::{
     Kind,
     k8s::core::v1::{ConfigMap, PersistentVolume},
 };
+use shell_command::command;
 
 use super::{Cluster, Problem, warning};
 
@@ -120,7 +121,9 @@ fn check_volumes(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
         warning(
             format!("the backups hold the last copy of a lost volume for {claim}, saved at {copied}"),
             format!(
-                "on {master}, run `forestay restore --to-time now --claims {claim} --volume {uid}`; to permanently delete the volume's files instead, run `forestay backups --give-up-volume {uid}`"
+                "on {master}, run `{}`; to permanently delete the volume's files instead, run `{}`",
+                command!("forestay restore --to-time now --claims {} --volume {}", claim, uid),
+                command!("forestay backups --give-up-volume {}", uid)
             ),
         )
     }));

@@ -16,6 +16,7 @@ use proto::{
     forestay::node::v1::VolumeDirectory,
     k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim},
 };
+use shell_command::{Command, command};
 
 use super::{Cluster, Problem, error, is_ready, warning};
 use crate::inventory::{Inventory, full_name, size};
@@ -52,7 +53,7 @@ fn over_size(claim: &PersistentVolumeClaim, volume: &PersistentVolume, found: &V
     let what = format!("claim {} uses {} on node {node}, more than its size of {limit}", full_name(claim), size(found));
     let patch =
         format!(r#"{{"spec":{{"resources":{{"requests":{{"storage":"{}Mi"}}}}}}}}"#, used.div_ceil(1 << 20) * 2);
-    let expand = format!("stay patch pvc {} -n {} -p '{patch}'", meta.name, meta.namespace);
+    let expand = command!("stay patch pvc {} -n {} -p {}", meta.name, meta.namespace, patch);
     Some(warning(
         what,
         format!(
@@ -62,7 +63,7 @@ fn over_size(claim: &PersistentVolumeClaim, volume: &PersistentVolume, found: &V
 }
 
 fn without_volume(claim: &PersistentVolumeClaim) -> Option<Problem> {
-    let (name, volume) = (full_name(claim), shell_word(&claim.spec.as_ref()?.volume_name));
+    let (name, volume) = (full_name(claim), command!("{}", claim.spec.as_ref()?.volume_name));
     let remedy = "recreate the volume; for a built-in volume, find its directory with `stay volume list` and adopt it";
     let is_lost = claim.status.as_ref()?.phase == phase::claim::LOST;
     is_lost.then(|| error(format!("claim {name} has lost its PersistentVolume {volume}"), remedy))
@@ -80,7 +81,7 @@ fn unavailable(
     if !has_finalizer(volume.meta(), local::FOLDER) && source.is_none() {
         return None;
     }
-    let restore = format!("forestay restore --to-time now --claims {name}");
+    let restore = command!("forestay restore --to-time now --claims {}", name);
     let home = cluster.nodes.iter().find(|found| found.meta().name == node);
     let (what, remedy) = match cluster.examined.volumes.nodes.get(node) {
         Some(Ok(listed)) if listed.directories.iter().any(|deleted| deleted.name == directory) => (
@@ -88,11 +89,11 @@ fn unavailable(
             format!("wait for {node} to move them back; if it does not, check its log"),
         ),
         Some(Ok(listed)) => {
-            let path = shell_word(&format!("{}/{directory}", listed.root));
+            let create = command!("mkdir -p -m 777 {}/{}", listed.root, directory);
             (
                 format!("the directory for claim {name} is missing on node {node}"),
                 format!(
-                    "run `{restore}` on a master; to start with an empty volume and let its backups expire, run `mkdir -p -m 777 {path}` on {node}"
+                    "run `{restore}` on a master; to start with an empty volume and let its backups expire, run `{create}` on {node}"
                 ),
             )
         }
@@ -100,7 +101,7 @@ fn unavailable(
         _ => {
             let state = if home.is_some() { "is not ready" } else { "has left the cluster" };
             let otherwise = match spare_node(cluster) {
-                Some(spare) => format!("run `{restore} --to-node {spare}` on a master"),
+                Some(spare) => format!("run `{}` on a master", command!("{} --to-node {}", restore, spare)),
                 None => "add another node so that the claim can be restored to it from a backup".to_owned(),
             };
             (
@@ -154,7 +155,7 @@ fn orphaned(inventory: &Inventory, orphan: Located, proposed: &mut BTreeSet<Stri
     let mut names = std::iter::once(former.to_owned()).chain((1..u32::MAX).map(|n| format!("{former}-recovered-{n}")));
     let free =
         names.find(|name| !has_volume(name) && proposed.insert(format!("{namespace}/{name}"))).unwrap_or_default();
-    let (name, size) = (shell_word(&directory.name), size(directory));
+    let (name, size) = (command!("{}", directory.name), size(directory));
     let mut what = format!("directory {name} ({size}) on node {node} is orphaned: no volume uses it");
     let mut remedy = format!("to use its files, run `{}`", adopt(orphan, namespace, &free));
     if has_volume(former) {
@@ -172,7 +173,7 @@ pub fn add_largest(inventory: &Inventory, node: &str, problem: &mut Problem) {
     let describe = |(_, directory): &Located| {
         let owner = match inventory.volume_in(node, directory).and_then(|volume| inventory.claim_of(volume)) {
             Some(claim) => format!("claim {}", full_name(claim)),
-            None => format!("directory {}", shell_word(&directory.name)),
+            None => format!("directory {}", command!("{}", directory.name)),
         };
         format!("{owner} ({})", size(directory))
     };
@@ -189,23 +190,12 @@ pub fn add_largest(inventory: &Inventory, node: &str, problem: &mut Problem) {
     }
 }
 
-fn adopt((node, directory): Located, namespace: &str, claim: &str) -> String {
-    let [directory, namespace, claim] = [directory.name.as_str(), namespace, claim].map(shell_word);
-    format!("stay volume adopt {directory} --node {node} --claim {claim} -n {namespace}")
+fn adopt((node, directory): Located, namespace: &str, claim: &str) -> Command {
+    command!("stay volume adopt {} --node {} --claim {} -n {}", directory.name, node, claim, namespace)
 }
 
-fn purge((node, directory): Located) -> String {
-    format!("stay volume purge {} --node {node} --delete-files", shell_word(&directory.name))
-}
-
-/// Nodes and tenants choose these names, and administrators paste them into a shell. None may become a command or a flag.
-fn shell_word(text: &str) -> String {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-".contains(character);
-    let prefix = if text.starts_with('-') { "./" } else { "" };
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return format!("{prefix}{text}");
-    }
-    format!("'{prefix}{}'", text.replace(|character: char| character.is_control() || "'`".contains(character), "?"))
+fn purge((node, directory): Located) -> Command {
+    command!("stay volume purge {} --node {} --delete-files", directory.name, node)
 }
 
 #[cfg(test)]

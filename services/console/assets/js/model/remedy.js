@@ -11,7 +11,8 @@ import { KNOWN, PODS, WORKLOADS } from "../api/resources.js";
  * @returns {Place | undefined}
  */
 export function pageFor(command) {
-  const [program, verb = "", ...words] = command.split(" ");
+  // A quoted argument is one word, and never contains a quote.
+  const [program, verb = "", ...words] = Array.from(command.matchAll(/'[^']*'|\S+/g), ([word]) => word);
   if (program !== "stay") return undefined;
   const valueOf = (/** @type {string} */ flag) => (words.includes(flag) ? (words[words.indexOf(flag) + 1] ?? "") : "");
   const namespace = valueOf("-n");

@@ -52,11 +52,29 @@ pub fn of_pod(snapshot: &Snapshot, pod: &Pod, changes: &[Change]) -> Vec<Outdate
     let mut found = Vec::new();
     for container in pod::containers(pod) {
         let Some(started) = started_at(pod, &container.name) else { continue };
-        found.extend(inputs(pod, container).iter().filter_map(|input| input.check(snapshot, pod, started, changes)));
+        found.extend(
+            merged(inputs(pod, container)).iter().filter_map(|input| input.check(snapshot, pod, started, changes)),
+        );
     }
     found.sort_by_key(|one| (one.source.clone(), one.is_refreshed));
     found.dedup_by(|one, other| one.source == other.source);
     found
+}
+
+/// Joins the uses of each source, because every check copies its data. Sorts their keys.
+fn merged(mut inputs: Vec<Input<'_>>) -> Vec<Input<'_>> {
+    inputs.sort_by_key(|input| (input.is_secret, input.name, input.is_refreshed));
+    inputs.dedup_by(|next, kept| {
+        let is_same = (next.is_secret, next.name, next.is_refreshed) == (kept.is_secret, kept.name, kept.is_refreshed);
+        match (&mut kept.keys, &mut next.keys) {
+            _ if !is_same => {}
+            (Some(keys), Some(more)) => keys.append(more),
+            (keys, _) => *keys = None,
+        }
+        is_same
+    });
+    inputs.iter_mut().filter_map(|input| input.keys.as_mut()).for_each(|keys| keys.sort_unstable());
+    inputs
 }
 
 /// The ConfigMaps and Secrets that a pod's containers read, including optional ones.
@@ -121,7 +139,7 @@ impl Input<'_> {
 
     fn data(&self, object: &Value) -> Data {
         let all = ["data", "binaryData"].into_iter().filter_map(|field| object[field].as_object()).flatten();
-        all.filter(|(key, _)| self.keys.as_ref().is_none_or(|keys| keys.contains(&key.as_str())))
+        all.filter(|(key, _)| self.keys.as_ref().is_none_or(|keys| keys.binary_search(&key.as_str()).is_ok()))
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect()
     }

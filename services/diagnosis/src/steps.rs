@@ -35,6 +35,8 @@ pub const ABSENT: &str = "does not exist";
 const MESSAGE_CHARS_MAX: usize = 400;
 /// Names that the text has of one kind, or of one finding.
 const NAMES_MAX: usize = 5;
+/// The longest name of an object.
+const NAME_BYTES_MAX: usize = 253;
 
 impl Steps {
     /// Adds an object that works.
@@ -152,7 +154,8 @@ pub fn similar<'a>(wanted: &str, names: impl Iterator<Item = &'a str>) -> Option
     let distance = |name: &&str| strsim::damerau_levenshtein(&name.to_lowercase(), &wanted.to_lowercase());
     let is_near =
         |name: &&str| distance(name) <= (wanted.len() / 3).min(2) || name.contains(wanted) || wanted.contains(*name);
-    names.filter(is_near).min_by_key(distance)
+    // The distance takes time and memory in the product of both lengths.
+    names.filter(|name| name.len().max(wanted.len()) <= NAME_BYTES_MAX).filter(is_near).min_by_key(distance)
 }
 
 impl Cause {

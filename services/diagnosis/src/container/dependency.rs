@@ -32,6 +32,8 @@ use crate::{
 const ADDRESSES_MAX: usize = 8;
 /// Bytes of a setting that are searched for addresses.
 const SETTING_BYTES_MAX: usize = 32 << 10;
+/// The same for all settings of a container, which can repeat one value any number of times.
+const ALL_SETTINGS_BYTES_MAX: usize = 512 << 10;
 /// If a Service has been gone this long without an error in the log, the container does not use it.
 const UNNOTICED_SECONDS: i64 = 3600;
 const HTTP_PORT: i32 = 80;
@@ -65,24 +67,25 @@ fn configured(subject: Subject<'_>) -> Vec<Address> {
     let probes = [&container.startup_probe, &container.readiness_probe, &container.liveness_probe];
     let probes =
         probes.into_iter().filter_map(|probe| Some(probe.as_ref()?.handler.as_ref()?.exec.as_ref()?.command.join(" ")));
-    let mut texts: Vec<String> = [Vec::from_iter(subject.arguments()).join(" ")].into_iter().chain(probes).collect();
-    for variable in &variables {
-        let Some(value) = &variable.value else { continue };
-        texts.push(match variable.name.strip_suffix("HOST") {
-            Some(prefix) => {
-                let port = variables.iter().find(|other| other.name.strip_suffix("PORT") == Some(prefix));
-                format!("--host {value} --port {}", port.and_then(|port| port.value.as_deref()).unwrap_or_default())
-            }
-            None => value.clone(),
-        });
-    }
-    for mount in subject.mounts().filter(|mount| mount.source.as_ref().is_some_and(|it| it.kind == ConfigMap::KIND)) {
-        let files =
-            subject.files(&mount).unwrap_or_default().into_values().filter(|file| file.len() <= SETTING_BYTES_MAX);
-        texts.extend(files.map(|file| String::from_utf8_lossy(file).into_owned()));
-    }
+    let commands = [Vec::from_iter(subject.arguments()).join(" ")].into_iter().chain(probes);
+    let text = |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(SETTING_BYTES_MAX)]).into_owned();
+    let values = variables.iter().filter_map(|variable| {
+        let value = text(variable.value?);
+        let Some(prefix) = variable.name.strip_suffix("HOST") else { return Some(value) };
+        let name = format!("{prefix}PORT");
+        let port = variables.binary_search_by(|other| other.name.cmp(&name)).ok().and_then(|at| variables[at].value);
+        Some(format!("--host {value} --port {}", text(port.unwrap_or_default())))
+    });
+    let mounts = subject.mounts().filter(|mount| mount.source.as_ref().is_some_and(|it| it.kind == ConfigMap::KIND));
+    let files = mounts.flat_map(|mount| subject.files(&mount).unwrap_or_default().into_values());
+    let files = files.filter(|file| file.len() <= SETTING_BYTES_MAX).map(text);
+    let mut bytes = 0;
+    let texts = commands.chain(values).chain(files).take_while(|text| {
+        bytes += size_of::<String>() + text.len();
+        bytes <= ALL_SETTINGS_BYTES_MAX
+    });
     let mut found: Vec<Address> = Vec::new();
-    for address in texts.iter().flat_map(|text| address::in_setting(text)) {
+    for address in texts.flat_map(|text| address::in_setting(&text)) {
         if found.len() < ADDRESSES_MAX && !address.is_loopback() && !found.contains(&address) {
             found.push(address);
         }

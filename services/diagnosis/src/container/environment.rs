@@ -1,5 +1,7 @@
 //! Explains errors by the container's variables and arguments. The values of variables are never shown.
 
+use std::cell::LazyCell;
+
 use objects::pod::spec;
 use proto::{
     Kind,
@@ -22,6 +24,8 @@ use crate::{
 };
 
 const CREDENTIAL_WORDS: [&str; 5] = ["PASS", "AUTH", "TOKEN", "SECRET", "PWD"];
+/// Variables of a client, and of its server, that are compared.
+const CREDENTIALS_MAX: usize = 100;
 
 fn is_name_char(char: char) -> bool {
     char.is_ascii_uppercase() || char.is_ascii_digit() || char == '_'
@@ -71,8 +75,8 @@ pub fn service_link(subject: Subject<'_>, error: &str) -> Option<Cause> {
 /// The error names a variable that has no value.
 pub fn unset(subject: Subject<'_>, error: &str, steps: &mut Steps) -> Option<Cause> {
     let mut names = error.split(|char| !is_name_char(char)).filter(|word| word.len() > 3 && word.contains('_'));
+    let variables = LazyCell::new(|| subject.variables(true));
     names.find_map(|name| {
-        let variables = subject.variables(true);
         let defined = variables.iter().find(|variable| variable.name == name);
         let sources: Vec<ObjectRef> = match defined {
             Some(variable) => variable.source.iter().map(|(source, _)| source.clone()).collect(),
@@ -86,7 +90,7 @@ pub fn unset(subject: Subject<'_>, error: &str, steps: &mut Steps) -> Option<Cau
             (Some(Variable { value: None, source: Some((source, key)), .. }), _) if subject.data(source).is_some() => {
                 format!("{name} is not set because {source} does not contain the optional key {key:?}.")
             }
-            (Some(variable), _) if variable.value.as_deref() == Some("") => {
+            (Some(variable), _) if variable.value.is_some_and(<[u8]>::is_empty) => {
                 format!("{} is empty.", described(variable))
             }
             (Some(_), _) => return None,
@@ -107,12 +111,13 @@ fn described(variable: &Variable) -> String {
     }
 }
 
-fn credentials(subject: Subject<'_>) -> Vec<Variable> {
+fn credentials(subject: Subject<'_>) -> Vec<Variable<'_>> {
     let mut variables = subject.variables(true);
     let is_named =
         |variable: &Variable| CREDENTIAL_WORDS.iter().any(|word| variable.name.to_uppercase().contains(word));
     variables.retain(|it| is_named(it) || it.source.as_ref().is_some_and(|(source, _)| source.kind == Secret::KIND));
     variables.sort_by_key(|variable| !is_named(variable));
+    variables.truncate(CREDENTIALS_MAX);
     variables
 }
 
@@ -123,9 +128,10 @@ pub fn rejected(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Option<C
     let of_server = server
         .into_iter()
         .flat_map(|pod| spec(pod).containers.iter().map(move |container| Subject { snapshot, pod, container }));
-    let of_server: Vec<Variable> = of_server.flat_map(credentials).collect();
-    let has_newline =
-        |it: &&Variable| it.value.as_ref().is_some_and(|value| value.ends_with('\n') && value.lines().count() == 1);
+    let of_server: Vec<Variable> = of_server.flat_map(credentials).take(CREDENTIALS_MAX).collect();
+    let has_newline = |it: &&Variable| {
+        it.value.and_then(|value| value.strip_suffix(b"\n")).is_some_and(|line| !line.contains(&b'\n'))
+    };
     if let Some(variable) = own.iter().chain(&of_server).find(has_newline) {
         let cause = Cause::new(format!("The value of {} ends with a newline.", described(variable)));
         return Some(cause.advise("Store the value without the newline (echo -n), and restart the pods that use it"));

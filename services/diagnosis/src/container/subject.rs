@@ -19,6 +19,9 @@ use crate::{
     snapshot::Snapshot,
 };
 
+/// Memory for the variables of `envFrom`, whose number is the product of its entries and their keys.
+const IMPORTED_BYTES_MAX: usize = 2 << 20;
+
 /// Displayed as `"web" of pod/web-1`.
 #[derive(Clone, Copy)]
 pub struct Subject<'a> {
@@ -27,10 +30,10 @@ pub struct Subject<'a> {
     pub container: &'a Container,
 }
 
-pub struct Variable {
+pub struct Variable<'a> {
     pub name: String,
     /// `None` if it is missing or not known. Must not be shown: it may come from a Secret.
-    pub value: Option<String>,
+    pub value: Option<&'a [u8]>,
     /// The ConfigMap or Secret, and the key.
     pub source: Option<(ObjectRef, String)>,
 }
@@ -127,20 +130,37 @@ impl<'a> Subject<'a> {
         })
     }
 
-    /// The variables that the spec defines. Secrets are read only with `reads_secrets`.
-    pub fn variables(self, reads_secrets: bool) -> Vec<Variable> {
-        let data =
-            |source: &ObjectRef| if reads_secrets || source.kind != Secret::KIND { self.data(source) } else { None };
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let mut found = BTreeMap::new();
-        for (source, prefix) in self.imports() {
-            for (key, value) in data(&source).unwrap_or_default() {
-                found.insert(format!("{prefix}{key}"), (Some(text(value)), Some((source.clone(), key.to_owned()))));
+    fn value(self, source: &ObjectRef, key: &str) -> Option<&'a [u8]> {
+        if source.kind == Secret::KIND {
+            return self
+                .snapshot
+                .get::<Secret>(self.namespace(), &source.name)
+                .present()?
+                .data
+                .get(key)
+                .map(Vec::as_slice);
+        }
+        let map = self.snapshot.get::<ConfigMap>(self.namespace(), &source.name).present()?;
+        map.data.get(key).map(String::as_bytes).or_else(|| map.binary_data.get(key).map(Vec::as_slice))
+    }
+
+    /// The variables that the spec defines, sorted by name. Secrets are read only with `reads_secrets`.
+    pub fn variables(self, reads_secrets: bool) -> Vec<Variable<'a>> {
+        let may_read = |source: &ObjectRef| reads_secrets || source.kind != Secret::KIND;
+        let (mut found, mut bytes) = (BTreeMap::new(), 0);
+        'imports: for (source, prefix) in self.imports().filter(|(source, _)| may_read(source)) {
+            for (key, value) in self.data(&source).unwrap_or_default() {
+                bytes += size_of::<Variable<'_>>() + prefix.len() + 2 * key.len() + source.name.len();
+                if bytes > IMPORTED_BYTES_MAX {
+                    self.snapshot.note_unusable("some variables of containers that import too many");
+                    break 'imports;
+                }
+                found.insert(format!("{prefix}{key}"), (Some(value), Some((source.clone(), key.to_owned()))));
             }
         }
         for variable in &self.container.env {
             let Some(from) = &variable.value_from else {
-                found.insert(variable.name.clone(), (Some(variable.value.clone()), None));
+                found.insert(variable.name.clone(), (Some(variable.value.as_bytes()), None));
                 continue;
             };
             let source = match (&from.config_map_key_ref, &from.secret_key_ref) {
@@ -148,7 +168,10 @@ impl<'a> Subject<'a> {
                 (_, Some(it)) => Some((self.named::<Secret>(it.local_object_reference.as_ref()), it.key.clone())),
                 _ => None,
             };
-            let value = source.as_ref().and_then(|(source, key)| data(source)?.get(key.as_str()).copied().map(text));
+            let value = source
+                .as_ref()
+                .filter(|(source, _)| may_read(source))
+                .and_then(|(source, key)| self.value(source, key));
             found.insert(variable.name.clone(), (value, source));
         }
         found.into_iter().map(|(name, (value, source))| Variable { name, value, source }).collect()

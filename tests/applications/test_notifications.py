@@ -1,10 +1,13 @@
 """Notifications to a webhook. The receivers run on the loopback interface of the cluster's machine."""
 
 import json
+import os
+import shutil
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 import pytest
 from harness import Cluster, StartCluster, eventually
@@ -58,13 +61,13 @@ class Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def receiving(cluster: Cluster) -> Iterator[Receiver]:
+def receiving(cluster: Cluster, *flags: str) -> Iterator[Receiver]:
     with cluster.network():
         receiver = Receiver()
     threading.Thread(target=receiver.serve_forever, daemon=True).start()
     with receiver:
         try:
-            cluster.stay("notify", "set", "-", "--interval=1s", f"--heartbeat-url={receiver.url}", stdin=receiver.url)
+            cluster.stay("notify", "set", "-", "--interval=1s", f"--heartbeat-url={receiver.url}", *flags, stdin=receiver.url)
             yield receiver
         finally:
             receiver.responsive.set()
@@ -102,6 +105,59 @@ def test_problem_is_reported_once_and_resolved_once(start_cluster: StartCluster)
         assert "hunter2" not in failure + status(cluster) + cluster.log.read_text()
         cluster.stay("notify", "disable")
         assert "disabled" in status(cluster)
+
+
+def test_namespace_that_exceeds_the_memory_limit_affects_no_other(start_cluster: StartCluster) -> None:
+    cluster = start_cluster(*FAKE)
+    cluster.stop()
+    # The master believes that it has 512 MiB, and its binary is deleted as by a package upgrade.
+    meminfo = cluster.directory / "meminfo"
+    meminfo.write_text("MemTotal: 524288 kB\nMemFree: 524288 kB\nMemAvailable: 524288 kB\n")
+    cluster.run("mount", "--bind", meminfo, "/proc/meminfo")
+    binary = Path(shutil.copy(cluster.binaries / "forestay", cluster.directory))
+    cluster.env["PATH"] = f"{binary.parent}:{os.environ['PATH']}"
+    cluster.start()
+    binary.unlink()
+    assert "deleted" in cluster.run("readlink", f"/proc/{cluster.pid}/exe").out
+
+    cluster.apply(UNSCHEDULABLE)
+    cluster.stay("create", "namespace", "big")
+    eventually(lambda: cluster.stay("get", "serviceaccount/default", "-n", "big"))
+    spec = {"schedulingGates": [{"name": "never"}], "containers": [{"name": "c", "image": "c", "args": ["x" * 1_000_000]}]}
+    pod = json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"generateName": "p"}, "spec": spec})
+    for _ in range(24):
+        cluster.kubectl("create", "--raw", "/api/v1/namespaces/big/pods", "-f", "-", stdin=pod)
+    assert "memory limit of 42 MiB" in cluster.stay("get", "--raw", "/ui/api/why?namespace=big", check=False).err
+    assert cluster.stay("get", "--raw", "/ui/api/why?namespace=kube-public").json()["problems"] == []
+    with receiving(cluster) as receiver:
+        expected = ("pod/web", "no backup", "namespace/big")
+        eventually(lambda: all(receiver.causes("problems", text) for text in expected), timeout=300)
+        assert "disk" in receiver.causes("problems", "pod/web")[0]
+        assert "memory limit" in receiver.causes("problems", "namespace/big")[0]
+
+
+@pytest.mark.long
+def test_log_text_is_sent_only_on_request(start_cluster: StartCluster) -> None:
+    cluster = start_cluster()
+    cluster.stay("create", "secret", "generic", "db", "--from-literal=PASSWORD=marker-value")
+
+    def fail(name: str) -> None:
+        command = ["sh", "-c", 'echo "error: invalid DSN app:$PASSWORD@tcp(db:3306)/shop"; exit 1']
+        container = {"name": "c", "image": "busybox:1", "command": command, "envFrom": [{"secretRef": {"name": "db"}}]}
+        spec = {"restartPolicy": "Never", "containers": [container]}
+        cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
+        eventually(lambda: cluster.get("pod", name)["status"]["phase"] == "Failed")
+
+    fail("first")
+    with receiving(cluster, "--include-logs") as receiver:
+        assert "marker-value" in eventually(lambda: receiver.causes("problems", "pod/first"))[0]
+        eventually(lambda: "pod/first" in status(cluster))
+    cluster.stay("delete", "pod", "first")
+    with receiving(cluster) as receiver:
+        fail("second")
+        assert "exited with code 1" in eventually(lambda: receiver.causes("problems", "pod/second"))[0]
+        eventually(lambda: receiver.causes("resolved", "pod/first"))
+        assert "marker-value" not in "".join(receiver.bodies)
 
 
 @pytest.mark.long

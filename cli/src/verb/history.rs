@@ -107,7 +107,7 @@ impl History {
             };
             let (mut before, mut wanted) = (u64::MAX, self.limit as usize);
             while before != 0 && wanted > 0 {
-                let page = history_entries::list(&client, &filter, before, wanted, || false).await?;
+                let page = history_entries::list(&client, &filter, before, wanted).await?;
                 (before, wanted) = (page.next, wanted.saturating_sub(page.entries.len()));
                 all.entries.extend(page.entries);
                 all.hidden += page.hidden;

@@ -53,6 +53,9 @@ struct Webhook {
     /// URL to request after every check, so that an external monitor notices if the cluster is down
     #[arg(long, value_name = "URL")]
     heartbeat_url: Option<String>,
+    /// Quote container logs, termination messages and probe output, which can contain secrets
+    #[arg(long)]
+    include_logs: bool,
     /// File with a bearer token for the webhook
     #[arg(long, value_name = "PATH")]
     webhook_token_file: Option<PathBuf>,
@@ -104,6 +107,8 @@ impl Webhook {
             ("severity", self.severity),
             ("interval", self.interval),
             ("heartbeat-url", self.heartbeat_url),
+            // Masters of 0.4 reject the key, so the default is not stored.
+            ("include-logs", self.include_logs.then(|| "true".to_owned())),
             ("token", self.webhook_token_file.map(read).transpose()?),
             ("ca.crt", self.webhook_ca_file.map(read).transpose()?),
         ];

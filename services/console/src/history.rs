@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use api_client::{Error, Target, error::failure};
+use api_client::{Client, Error, Target, error::failure};
 use axum::{
-    body::Body,
+    body::Bytes,
     extract::{Query, State},
     response::Response,
 };
@@ -14,21 +14,16 @@ use diagnosis::{
     readiness,
     undo::{self, ShownPlan},
 };
-use http::Extensions;
 use proto::forestay::api::v1::{ListChangesRequest, PlanUndoRequest, plan_undo_request::Changes};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::{
-    plan::read,
-    why::{Clients, answer},
-    workers::Workers,
-};
+use crate::why::answer;
 
 /// Changes on a page.
 const PAGE: u32 = 50;
 const PROGRAM: &str = "console";
-/// Of one request to wait. With the time to stay ready and the diagnosis, it must fit into a worker's time.
+/// Of one request to wait. With the time to stay ready and the diagnosis, it must fit into the child's time limit.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default, Deserialize)]
@@ -77,13 +72,11 @@ fn bad_request(message: String) -> Error {
     Error::from_status(failure(400, "BadRequest", message))
 }
 
-async fn read_plan(body: Body) -> Result<ShownPlan, Error> {
-    serde_json::from_slice(&read(body).await?).map_err(|error| bad_request(format!("cannot parse the plan: {error}")))
+fn parse_plan(body: &[u8]) -> Result<ShownPlan, Error> {
+    serde_json::from_slice(body).map_err(|error| bad_request(format!("cannot parse the plan: {error}")))
 }
 
-type Shared = State<(Clients, Workers)>;
-
-pub async fn changes(State((clients, workers)): Shared, Query(asked): Query<Parameters>, user: Extensions) -> Response {
+pub async fn changes(State(client): State<Client>, Query(asked): Query<Parameters>) -> Response {
     let request = ListChangesRequest {
         target: Some(asked.target()),
         before_revision: asked.revision,
@@ -92,19 +85,14 @@ pub async fn changes(State((clients, workers)): Shared, Query(asked): Query<Para
         ..Default::default()
     };
     let listed = async {
-        let client = clients(&user)?;
-        let work = workers.run(|is_cancelled| async move {
-            let page = client.history().list(request).await?.into_inner();
-            let shown =
-                page.changes.iter().take_while(|_| !is_cancelled()).map(|change| ShownChange::of(change, false));
-            Ok(json!({ "changes": shown.collect::<Vec<_>>(), "next": page.next_revision }))
-        });
-        work.await
+        let page = client.history().list(request).await?.into_inner();
+        let shown = page.changes.iter().map(|change| ShownChange::of(change, false));
+        Ok(json!({ "changes": shown.collect::<Vec<_>>(), "next": page.next_revision }))
     };
     answer(listed.await)
 }
 
-pub async fn entries(State((clients, workers)): Shared, Query(asked): Query<Parameters>, user: Extensions) -> Response {
+pub async fn entries(State(client): State<Client>, Query(asked): Query<Parameters>) -> Response {
     let (target, Parameters { revision, release, search, controllers, .. }) = (asked.target(), asked);
     let filter = Filter {
         target,
@@ -114,54 +102,29 @@ pub async fn entries(State((clients, workers)): Shared, Query(asked): Query<Para
         grouping: Grouping::Commands,
         ..Filter::default()
     };
-    let listed = async {
-        let client = clients(&user)?;
-        let work = workers.run(move |is_cancelled| async move {
-            history_entries::list(&client, &filter, revision, PAGE as usize, is_cancelled).await
-        });
-        work.await
-    };
-    answer(listed.await)
+    answer(history_entries::list(&client, &filter, revision, PAGE as usize).await)
 }
 
-pub async fn plan(State((clients, workers)): Shared, Query(asked): Query<Parameters>, user: Extensions) -> Response {
-    let planned = async {
-        let client = clients(&user)?;
-        workers.run(|_| async move { undo::plan(&client, &asked.undo()?).await }).await
-    };
-    answer(planned.await)
+pub async fn plan(State(client): State<Client>, Query(asked): Query<Parameters>) -> Response {
+    answer(async { undo::plan(&client, &asked.undo()?).await }.await)
 }
 
 /// The body is the plan that the user has seen.
-pub async fn undo(
-    State((clients, workers)): Shared,
-    Query(asked): Query<Parameters>,
-    user: Extensions,
-    body: Body,
-) -> Response {
-    let undone = async {
-        let client = clients(&user)?;
-        let shown = read_plan(body).await?;
-        workers.run(|_| async move { undo::carry_out(&client, &asked.undo()?, &shown, PROGRAM).await }).await
-    };
-    answer(undone.await)
+pub async fn undo(State(client): State<Client>, Query(asked): Query<Parameters>, body: Bytes) -> Response {
+    answer(async { undo::carry_out(&client, &asked.undo()?, &parse_plan(&body)?, PROGRAM).await }.await)
 }
 
 /// Brings the workloads of an undo back, as `stay undo --wait` does. The body is its plan. The page repeats this until they are ready.
-pub async fn wait(State((clients, workers)): Shared, user: Extensions, body: Body) -> Response {
+pub async fn wait(State(client): State<Client>, body: Bytes) -> Response {
     let waited = async {
-        let client = clients(&user)?;
-        let objects = read_plan(body).await?.objects();
-        let work = workers.run(|_| async move {
-            let options = readiness::Options { timeout: WAIT_TIMEOUT, program: PROGRAM, ..Default::default() };
-            let mut actions = Vec::new();
-            let outcome = readiness::wait(&client, &objects, &options, |action| actions.push(action.to_owned())).await;
-            let mut result = json!(outcome);
-            result["message"] = outcome.to_string().into();
-            result["actions"] = actions.into();
-            Ok(result)
-        });
-        work.await
+        let objects = parse_plan(&body)?.objects();
+        let options = readiness::Options { timeout: WAIT_TIMEOUT, program: PROGRAM, ..Default::default() };
+        let mut actions = Vec::new();
+        let outcome = readiness::wait(&client, &objects, &options, |action| actions.push(action.to_owned())).await;
+        let mut result = json!(outcome);
+        result["message"] = outcome.to_string().into();
+        result["actions"] = actions.into();
+        Ok(result)
     };
     answer(waited.await)
 }

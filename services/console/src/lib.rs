@@ -7,12 +7,15 @@
 
 mod assets;
 mod history;
+mod isolation;
 mod node_history;
 mod plan;
 mod schedule;
 mod why;
-mod workers;
 
+use std::sync::Arc;
+
+use api_client::Client;
 use axum::{
     Router,
     body::Body,
@@ -22,15 +25,15 @@ use axum::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 
-pub use crate::why::{Clients, json, refusal};
-use crate::{assets::Asset, workers::Workers};
-
-/// Explanations that are made at a time. They mostly wait for the API and for nodes.
-const EXPLANATIONS_MAX: usize = 8;
-/// Plans that are made at a time. Each keeps a core busy.
-const PLANS_MAX: usize = 2;
-/// Pages of changes and undos that are made at a time.
-const HISTORIES_MAX: usize = 4;
+use crate::{
+    assets::Asset,
+    isolation::{Children, delegate},
+    why::Clients,
+};
+pub use crate::{
+    isolation::{Caller, Callers},
+    why::{json, refusal},
+};
 
 /// Scripts, styles and connections are those of this server alone, and markup is never made from text.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \
@@ -48,26 +51,44 @@ const HEADERS: [(HeaderName, &str); 6] = [
 ];
 
 /// The routes below `/ui`. The files are for everybody: none says anything of the cluster.
-pub fn router(clients: Clients) -> Router {
-    let of_history = (clients.clone(), Workers::new("history requests", HISTORIES_MAX));
+pub fn router(callers: Callers) -> Router {
+    let children = Arc::new(Children::new(callers.clone()));
+    let clients: Clients = Arc::new(move |user| Ok(Client::from_channel(callers(user)?.channel)));
     Router::new()
+        .route("/ui/api/changes", get(delegate))
+        .route("/ui/api/deleted-pods", get(delegate))
+        .route("/ui/api/history", get(delegate))
+        .route("/ui/api/plan", post(delegate))
+        .route("/ui/api/undo", get(delegate).post(delegate))
+        .route("/ui/api/undo/wait", post(delegate))
+        .route("/ui/api/why", get(delegate))
+        .with_state(children)
         .merge(node_history::router(clients.clone()))
-        .route("/ui/api/schedule", get(schedule::serve).with_state(clients.clone()))
-        .route("/ui/api/changes", get(history::changes).with_state(of_history.clone()))
-        .route("/ui/api/history", get(history::entries).with_state(of_history.clone()))
-        .route(
-            "/ui/api/undo/wait",
-            post(history::wait).with_state((clients.clone(), Workers::new("waits for workloads", HISTORIES_MAX))),
-        )
-        .route("/ui/api/undo", get(history::plan).post(history::undo).with_state(of_history))
-        .route(
-            "/ui/api/why",
-            get(why::serve).with_state((clients.clone(), Workers::new("explanations", EXPLANATIONS_MAX))),
-        )
-        .route("/ui/api/plan", post(plan::serve).with_state((clients, Workers::new("plans", PLANS_MAX))))
+        .route("/ui/api/schedule", get(schedule::serve).with_state(clients))
         .route("/ui", get(|| async { (StatusCode::PERMANENT_REDIRECT, [(header::LOCATION, "ui/")]) }))
         .route("/ui/", get(|headers: HeaderMap| async move { serve("index.html", &headers) }))
         .route("/ui/{*path}", get(|Path(path): Path<String>, headers: HeaderMap| async move { serve(&path, &headers) }))
+}
+
+/// The routes that [`router`] delegates to a child process.
+fn child_router(client: Client) -> Router {
+    Router::new()
+        .route("/ui/api/changes", get(history::changes))
+        .route("/ui/api/deleted-pods", get(node_history::deleted_pods))
+        .route("/ui/api/history", get(history::entries))
+        .route("/ui/api/plan", post(plan::serve))
+        .route("/ui/api/undo", get(history::plan).post(history::undo))
+        .route("/ui/api/undo/wait", post(history::wait))
+        .route("/ui/api/why", get(why::serve))
+        .with_state(client)
+}
+
+/// Serves one request and exits if this process was started for that. A binary that uses [`router`] must call this first.
+pub fn exit_if_asked() {
+    subprocess::exit_if_asked(isolation::COMMAND, async |request| {
+        let client = Client::from_channel(subprocess::channel_to_parent()).with_field_manager("console");
+        isolation::serve(child_router(client), &request).await
+    });
 }
 
 fn serve(path: &str, request: &HeaderMap) -> Response {
@@ -105,11 +126,9 @@ fn lists(headers: &HeaderMap, name: HeaderName, value: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use api_client::{Error, error::failure};
     use client_testing::fake::FakeApi;
-    use http::{Extensions, Request};
+    use http::Request;
     use http_body_util::BodyExt;
     use proto::k8s::core::v1::Pod;
     use serde_json::{Value, json};
@@ -171,30 +190,27 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn explanations_are_made_with_the_clients_of_their_users() {
+    async fn objects_and_namespaces_are_explained_after_a_login() {
         let (client, _fake) = FakeApi::start().await;
         let mut pod = Pod::default();
         proto::Kind::meta_mut(&mut pod).name = "web".to_owned();
         proto::Kind::meta_mut(&mut pod).namespace = "default".to_owned();
         client.create(&pod).await.unwrap();
-        let router = router(Arc::new(move |user: &Extensions| match user.get::<&str>() {
-            Some(&"ann") => Ok(client.clone()),
-            _ => Err(unauthorized()),
-        }));
-        let ask = async |query: &str, user: &'static str| {
-            let request = Request::get(format!("/ui/api/why?{query}")).extension(user).body(Body::empty()).unwrap();
+        let router = child_router(client);
+        let ask = async |query: &str| {
+            let request = Request::get(format!("/ui/api/why?{query}")).body(Body::empty()).unwrap();
             let response = router.clone().oneshot(request).await.unwrap();
             let code = response.status().as_u16();
             (code, serde_json::from_slice::<Value>(&body_of(response).await).unwrap())
         };
-        let (code, found) = ask("resource=pods&namespace=default&name=web", "ann").await;
+        let (code, found) = ask("resource=pods&namespace=default&name=web").await;
         assert_eq!((code, &found["object"]["kind"]), (200, &Value::from("Pod")), "{found}");
         assert!(found["steps"].is_array() && found["remedies"].is_array(), "{found}");
-        let (code, found) = ask("namespace=default", "ann").await;
+        let (code, found) = ask("namespace=default").await;
         assert!(code == 200 && found["problems"].is_array(), "{found}");
-        assert_eq!(ask("resource=pods&namespace=default&name=none", "ann").await.0, 404);
-        assert_eq!(ask("name=web", "ann").await.0, 400);
-        assert_eq!(ask("namespace=default", "bob").await.0, 401);
+        assert_eq!(ask("resource=pods&namespace=default&name=none").await.0, 404);
+        assert_eq!(ask("name=web").await.0, 400);
+        assert_eq!(get("/ui/api/why", &[]).await.status(), 401);
     }
 
     #[tokio::test]
@@ -202,7 +218,7 @@ mod tests {
         let (client, _fake) = FakeApi::start().await;
         let ask = async |body: Value| {
             let client = client.clone();
-            let router = router(Arc::new(move |_: &Extensions| Ok(client.clone())));
+            let router = child_router(client);
             let request = Request::post("/ui/api/plan").body(Body::from(body.to_string())).unwrap();
             let response = router.oneshot(request).await.unwrap();
             (response.status().as_u16(), serde_json::from_slice::<Value>(&body_of(response).await).unwrap())
@@ -218,7 +234,7 @@ mod tests {
     #[tokio::test]
     async fn plans_that_would_fill_the_memory_are_refused_before_they_are_made() {
         let (client, _fake) = FakeApi::start().await;
-        let router = router(Arc::new(move |_: &Extensions| Ok(client.clone())));
+        let router = child_router(client);
         let ask = async |objects: Vec<Value>| {
             let written = |object: &Value| json!({"change": "created", "yaml": object.to_string()});
             let body = Body::from(objects.iter().map(written).collect::<Value>().to_string());

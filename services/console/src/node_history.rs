@@ -1,6 +1,6 @@
 //! `/ui/api/deleted-pods` and `/ui/api/usage`: `forestay.node.v1.NodeHistory` as JSON, with the user's permissions.
 
-use api_client::{Error, error::failure};
+use api_client::{Client, Error, error::failure};
 use axum::{
     Router,
     extract::{Query, State},
@@ -27,7 +27,7 @@ const LOG_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Parameters {
+pub struct Parameters {
     namespace: String,
     name: String,
     uid: String,
@@ -52,17 +52,13 @@ impl Parameters {
 }
 
 pub fn router(clients: Clients) -> Router {
-    Router::new()
-        .route("/ui/api/deleted-pods", get(deleted_pods))
-        .route("/ui/api/deleted-pods/log", get(log))
-        .route("/ui/api/usage", get(usage))
-        .with_state(clients)
+    Router::new().route("/ui/api/deleted-pods/log", get(log)).route("/ui/api/usage", get(usage)).with_state(clients)
 }
 
-async fn deleted_pods(State(clients): State<Clients>, Query(query): Query<Parameters>, user: Extensions) -> Response {
+pub async fn deleted_pods(State(client): State<Client>, Query(query): Query<Parameters>) -> Response {
     let request = ListDeletedPodsRequest { limit: query.limit, selector: Some(query.into_selector()) };
     let found = async {
-        let found = clients(&user)?.node_history().list_deleted_pods(request).await?.into_inner();
+        let found = client.node_history().list_deleted_pods(request).await?.into_inner();
         let pods: Value = found.pods.iter().map(describe_pod).collect();
         Ok::<_, Error>(
             json!({"pods": pods, "skippedNodes": skipped(&found.skipped_nodes), "truncated": found.is_truncated}),

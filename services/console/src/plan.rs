@@ -1,26 +1,15 @@
 //! `/ui/api/plan`: where the pods of changed objects would run, with the user's rights. Changes nothing.
 
-use std::{fmt::Display, time::Duration};
+use std::fmt::Display;
 
-use api_client::{Error, error::failure};
-use axum::{
-    body::{Body, Bytes, to_bytes},
-    extract::State,
-    response::Response,
-};
+use api_client::{Client, Error, error::failure};
+use axum::{body::Bytes, extract::State, response::Response};
 use diagnosis::plan::{Change, Declared, Limits, plan_within};
-use http::Extensions;
 use proto::{Object, codec};
 use serde::Deserialize;
 
-use crate::{
-    why::{Clients, answer, refusal},
-    workers::Workers,
-};
+use crate::why::answer;
 
-const BODY_BYTES_MAX: usize = 2 << 20;
-/// How long a client may take to send the body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const OBJECTS_MAX: usize = 1000;
 /// Values in an object. The parser needs much more memory than the text has bytes.
 const VALUES_MAX: usize = 100_000;
@@ -38,39 +27,12 @@ pub struct Written {
     yaml: String,
 }
 
-pub async fn serve(State((clients, workers)): State<(Clients, Workers)>, user: Extensions, body: Body) -> Response {
-    let client = match clients(&user) {
-        Ok(client) => client,
-        Err(error) => return refusal(&error),
-    };
-    let body = match read(body).await {
-        Ok(body) => body,
-        Err(error) => return refusal(&error),
-    };
-    let planned = workers.run(|is_cancelled| async move {
-        let limits = Limits {
-            pods_and_claims_max: PODS_AND_CLAIMS_MAX,
-            bytes_max: DECODED_BYTES_MAX,
-            is_cancelled: &*is_cancelled,
-        };
-        plan_within(&client, &all_declared(&body, limits)?, limits).await
-    });
-    answer(planned.await)
+pub async fn serve(State(client): State<Client>, body: Bytes) -> Response {
+    let limits = Limits { pods_and_claims_max: PODS_AND_CLAIMS_MAX, bytes_max: DECODED_BYTES_MAX };
+    answer(async { plan_within(&client, &all_declared(&body)?, limits).await }.await)
 }
 
-pub async fn read(body: Body) -> Result<Bytes, Error> {
-    match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await {
-        Ok(Ok(body)) => Ok(body),
-        // A client that has aborted reads no answer.
-        Ok(Err(_)) => Err(too_large(format!("the request exceeds {BODY_BYTES_MAX} bytes"))),
-        Err(_) => {
-            let message = format!("the request body was not received within {} s", BODY_TIMEOUT.as_secs());
-            Err(Error::from_status(failure(504, "Timeout", message)))
-        }
-    }
-}
-
-fn all_declared(body: &[u8], limits: Limits<'_>) -> Result<Vec<Declared>, Error> {
+fn all_declared(body: &[u8]) -> Result<Vec<Declared>, Error> {
     let written: Vec<Written> = serde_json::from_slice(body).map_err(unreadable)?;
     if written.len() > OBJECTS_MAX {
         return Err(too_large(format!(
@@ -79,7 +41,7 @@ fn all_declared(body: &[u8], limits: Limits<'_>) -> Result<Vec<Declared>, Error>
         )));
     }
     let (mut all, mut bytes) = (Vec::new(), 0);
-    for one in written.iter().take_while(|_| !(limits.is_cancelled)()) {
+    for one in &written {
         let Some(one) = declared(one)? else { continue };
         bytes += one.object.raw.len();
         if bytes > ENCODED_BYTES_MAX {

@@ -12,8 +12,6 @@ use http::{Extensions, HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::workers::Workers;
-
 /// Makes a client with the rights of a request's user. Fails for users who have not logged in.
 pub type Clients = Arc<dyn Fn(&Extensions) -> Result<Client, Error> + Send + Sync>;
 
@@ -28,22 +26,14 @@ pub struct Subject {
     name: String,
 }
 
-pub async fn serve(
-    State((clients, workers)): State<(Clients, Workers)>,
-    Query(subject): Query<Subject>,
-    user: Extensions,
-) -> Response {
-    let client = match clients(&user) {
-        Ok(client) => client,
-        Err(error) => return refusal(&error),
-    };
+pub async fn serve(State(client): State<Client>, Query(subject): Query<Subject>) -> Response {
     let Subject { group, version, resource, namespace, name } = subject;
     if name.is_empty() {
-        let survey = workers.run(|_| async move {
+        let survey = async {
             let mut survey = diagnosis::diagnose_namespace(&client, &namespace).await?;
             survey.add_changes(&client).await;
             Ok(survey)
-        });
+        };
         return answer(survey.await);
     }
     if resource.is_empty() {
@@ -51,11 +41,11 @@ pub async fn serve(
         return refusal(&Error::from_status(failure(400, "BadRequest", message)));
     }
     let target = Target { group, version, resource, namespace, name, subresource: String::new() };
-    let found = workers.run(|_| async move {
+    let found = async {
         let mut found = diagnosis::diagnose(&client, &target).await?;
         diagnosis::add_changes(&client, &mut found).await;
         Ok(found)
-    });
+    };
     answer(found.await)
 }
 

@@ -161,19 +161,13 @@ impl Collector {
 ///
 /// # Errors
 /// Returns an error if the cluster keeps no history, or the user may not read it.
-pub async fn list(
-    client: &Client,
-    filter: &Filter,
-    mut before_revision: u64,
-    limit: usize,
-    is_cancelled: impl Fn() -> bool,
-) -> Result<Page, Error> {
+pub async fn list(client: &Client, filter: &Filter, mut before_revision: u64, limit: usize) -> Result<Page, Error> {
     let mut collector = Collector::default();
     for _ in 0..PAGES_MAX {
         let (target, since) = (Some(filter.target.clone()), filter.since);
         let request = ListChangesRequest { target, since, before_revision, limit: PAGE, grouped: true };
         let listed = client.history().list(request).await?.into_inner();
-        for change in listed.changes.iter().take_while(|_| !is_cancelled()) {
+        for change in &listed.changes {
             collector.close_after(change.revision, filter);
             if collector.open.is_empty() && collector.page.entries.len() >= limit {
                 return Ok(Page { next: change.revision + 1, ..collector.page });

@@ -224,7 +224,7 @@ pub fn quote(messages: &[String]) -> String {
     shortened(&Vec::from_iter(text.split(' ').map(without_credentials)).join(" "), QUOTE_CHARS_MAX)
 }
 
-/// Masks the user and password of a URL, because notifications send causes out of the cluster.
+/// Masks the user and password of a URL. Other secrets in a log cannot be recognized.
 fn without_credentials(word: &str) -> String {
     let parts = word.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
     parts.map_or_else(|| word.to_owned(), |(scheme, host)| format!("{scheme}://***@{host}"))

@@ -119,11 +119,16 @@ async fn complete_diagnosis(source: Source, mut snapshot: Snapshot, subject: &Ta
 pub async fn diagnose_namespace(source: impl Into<Source>, namespace: &str) -> Result<Survey, Error> {
     let source = source.into();
     let mut snapshot = Snapshot::unread(now());
-    let pods = Query::Objects(target::<Pod>(namespace, ""));
-    let answer = read(&source, &pods).await?;
-    snapshot.answer(pods, Ok(answer))?;
+    pods(&source, &mut snapshot, namespace).await?;
     let found = complete(&source, &mut snapshot, |snapshot| survey(snapshot, namespace)).await?;
     Ok(Survey { unreadable: snapshot.unreadable(), ..found })
+}
+
+/// Reads the pods of a namespace, without which a survey would be meaningless.
+pub async fn pods(source: &Source, snapshot: &mut Snapshot, namespace: &str) -> Result<(), Error> {
+    let pods = Query::Objects(target::<Pod>(namespace, ""));
+    let answer = read(source, &pods).await?;
+    snapshot.answer(pods, Ok(answer))
 }
 
 /// Repeats a pure function until nothing that it asks for is missing.

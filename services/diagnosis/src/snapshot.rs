@@ -5,16 +5,18 @@
 
 pub mod cluster;
 mod evidence;
+mod redaction;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::{Arc, OnceLock},
 };
 
-use api_client::{DynamicObject, Error, Target, events::WARNING, target};
+use api_client::{DynamicObject, Error, Target, events::WARNING, target, target_of};
 use parking_lot::Mutex;
 use proto::{
     Kind, Object, ObjectError, Resource,
+    codec::schema,
     k8s::{
         admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration},
         apiextensions::v1::CustomResourceDefinition,
@@ -182,6 +184,10 @@ pub struct Snapshot {
     unusable: Arc<Mutex<BTreeSet<String>>>,
     /// Nothing else exists.
     is_whole: bool,
+    /// Nothing that containers have printed is known.
+    is_redacted: bool,
+    /// Namespaced resources are not listed across all namespaces.
+    is_confined: bool,
     /// Whether ports of pods are tried, and the network from them.
     tries_ports: bool,
     /// Namespace and name of the pod from which Services are tried; without one, any that may.
@@ -200,6 +206,11 @@ impl Snapshot {
     #[must_use]
     pub fn trying_ports(self) -> Self {
         Self { tries_ports: true, ..self }
+    }
+
+    /// Makes explanations work as for a user who cannot list objects across namespaces.
+    pub(crate) fn confine(&mut self) {
+        self.is_confined = true;
     }
 
     /// Lets explanations try Services from this pod.
@@ -265,7 +276,15 @@ impl Snapshot {
     }
 
     fn insert(&mut self, target: &Target, object: &Object) -> Result<(), Error> {
-        if !self.tables.insert(object)? {
+        if self.is_redacted && object.arm == Pod::ARM {
+            let mut pod = object.decode_as()?;
+            redaction::pod(&mut pod);
+            self.put(pod);
+        } else if self.is_redacted && object.arm == Event::ARM {
+            let mut event = object.decode_as()?;
+            redaction::event(&mut event);
+            self.put(event);
+        } else if !self.tables.insert(object)? {
             let object = DynamicObject::of(object)?;
             let (namespace, name) = (object.metadata.namespace.clone(), object.metadata.name.clone());
             self.others.insert([target.group.clone(), target.resource.clone(), namespace, name], Arc::new(object));
@@ -297,6 +316,8 @@ impl Snapshot {
             examined: self.examined.clone(),
             answers: self.answers.clone(),
             is_whole: self.is_whole,
+            is_redacted: self.is_redacted,
+            is_confined: self.is_confined,
             tries_ports: self.tries_ports,
             client: self.client.clone(),
             missing: self.missing.clone(),
@@ -354,6 +375,7 @@ impl Snapshot {
             return true;
         }
         let wider = match &query {
+            Query::Objects(target) if self.is_confined && spans_namespaces(target) => return false,
             Query::Objects(target) => {
                 let all = Target { name: String::new(), ..target.clone() };
                 vec![Query::Objects(Target { namespace: String::new(), ..all.clone() }), Query::Objects(all)]
@@ -451,6 +473,13 @@ impl Snapshot {
 
     /// A result that is not an object. If there is none, `may_ask` records the query as missing.
     fn result(&self, query: Query, may_ask: bool) -> Option<&QueryResult> {
+        let has_output = matches!(
+            query,
+            Query::Log { .. } | Query::RecentLog { .. } | Query::DeletedLog { .. } | Query::DeletedPods(_)
+        );
+        if self.is_redacted && has_output {
+            return None;
+        }
         let known = self.results.get(&query);
         if known.is_none() && may_ask {
             self.is_known(query);
@@ -510,6 +539,15 @@ impl Snapshot {
     pub fn cluster(&self) -> Option<&SchedulerSnapshot> {
         self.cluster.get_or_init(|| cluster::of(self)).as_ref()
     }
+}
+
+/// Custom resources are assumed to be namespaced.
+fn spans_namespaces(list: &Target) -> bool {
+    let cluster_scoped = schema().resources().iter().filter(|info| !info.resource.namespaced);
+    let mut lists = cluster_scoped.map(|info| target_of(&info.resource, "", ""));
+    list.namespace.is_empty()
+        && list.name.is_empty()
+        && !lists.any(|it| it.group == list.group && it.resource == list.resource)
 }
 
 /// Seconds since 1970.

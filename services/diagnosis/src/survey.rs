@@ -20,7 +20,7 @@ use crate::{
     explain::{Explain, diagnosis},
     history::local_time,
     ingress, namespace as of_namespace, node, pod,
-    report::{Diagnosis, undo_advice, write_unreadable},
+    report::{Diagnosis, ObjectRef, undo_advice, write_unreadable},
     route, service,
     snapshot::{Snapshot, Stored},
     workload::{self, cron_job, daemon_set, deployment, job, replicas, stateful_set},
@@ -40,11 +40,47 @@ pub struct Survey {
 
 /// Explains everything in a namespace that does not work; in the whole cluster, for the namespace "". Pure.
 pub fn survey(snapshot: &Snapshot, namespace: &str) -> Survey {
-    let mut found = Collection { snapshot, namespace, survey: Survey::default() };
-    if namespace.is_empty() {
-        found.add::<Node>(node::explain, false);
-        found.add::<Namespace>(of_namespace::explain, false);
+    of_selection(snapshot, Selection::of(namespace))
+}
+
+/// The objects that a survey explains.
+#[derive(Clone, Copy)]
+pub struct Selection<'a> {
+    pub nodes: bool,
+    /// "" for all namespaces.
+    pub namespace: Option<&'a str>,
+    /// Includes the Namespace objects themselves.
+    pub namespace_objects: bool,
+}
+
+impl<'a> Selection<'a> {
+    pub fn of(namespace: &'a str) -> Self {
+        Self { nodes: namespace.is_empty(), namespace: Some(namespace), namespace_objects: namespace.is_empty() }
     }
+}
+
+pub fn of_selection(snapshot: &Snapshot, selection: Selection<'_>) -> Survey {
+    let mut survey = Survey::default();
+    each(snapshot, selection, &|_| true, &mut |found, may_wait| survey.record(found, may_wait));
+    survey
+}
+
+/// Calls `record` with the diagnosis of each wanted object, and whether its kind can be waiting.
+pub fn each(
+    snapshot: &Snapshot,
+    selection: Selection<'_>,
+    is_wanted: &dyn Fn(&ObjectRef) -> bool,
+    record: &mut dyn FnMut(Diagnosis, bool),
+) {
+    if selection.nodes {
+        Collection { snapshot, namespace: "", is_wanted, record }.add::<Node>(node::explain, false);
+    }
+    let Some(namespace) = selection.namespace else { return };
+    if selection.namespace_objects {
+        let is_wanted = &|object: &ObjectRef| (namespace.is_empty() || object.name == namespace) && is_wanted(object);
+        Collection { snapshot, namespace: "", is_wanted, record }.add::<Namespace>(of_namespace::explain, false);
+    }
+    let mut found = Collection { snapshot, namespace, is_wanted, record };
     found.add::<Deployment>(deployment::explain, true);
     found.add::<StatefulSet>(stateful_set::explain, true);
     found.add::<DaemonSet>(daemon_set::explain, true);
@@ -56,17 +92,17 @@ pub fn survey(snapshot: &Snapshot, namespace: &str) -> Survey {
     found.add::<PersistentVolumeClaim>(claim::explain, false);
     found.add::<Service>(service::explain, false);
     found.add::<Ingress>(ingress::explain, false);
-    for of_route in route::survey(snapshot, namespace) {
-        found.record(of_route, false);
+    for of_route in route::survey(snapshot, namespace).into_iter().filter(|route| is_wanted(&route.object)) {
+        (found.record)(of_route, false);
     }
     found.add::<HorizontalPodAutoscaler>(autoscaler::explain, false);
-    found.survey
 }
 
 struct Collection<'a> {
     snapshot: &'a Snapshot,
     namespace: &'a str,
-    survey: Survey,
+    is_wanted: &'a dyn Fn(&ObjectRef) -> bool,
+    record: &'a mut dyn FnMut(Diagnosis, bool),
 }
 
 impl Collection<'_> {
@@ -77,13 +113,20 @@ impl Collection<'_> {
             controller_of(object.meta()).is_some_and(|owner| workload::KINDS.contains(&owner.kind.as_str()))
         };
         for object in objects.into_iter().filter(|object| !is_covered(object)) {
-            let found = diagnosis(self.snapshot, &**object, explain);
-            self.record(found, may_wait);
+            if (self.is_wanted)(&ObjectRef::of(&**object)) {
+                (self.record)(diagnosis(self.snapshot, &**object, explain), may_wait);
+            }
         }
+    }
+}
+
+impl Survey {
+    pub fn is_problem(&self) -> bool {
+        !self.problems.is_empty()
     }
 
     fn record(&mut self, found: Diagnosis, may_wait: bool) {
-        let Survey { problems, waiting, .. } = &mut self.survey;
+        let Self { problems, waiting, .. } = self;
         // A Service has the same cause as its workload.
         let is_known = problems
             .iter()
@@ -100,12 +143,6 @@ impl Collection<'_> {
 fn is_client(problem: &Diagnosis) -> bool {
     let mut after_pod = problem.steps.iter().skip_while(|step| step.object.kind != Pod::KIND);
     after_pod.any(|step| step.object.kind == Service::KIND)
-}
-
-impl Survey {
-    pub fn is_problem(&self) -> bool {
-        !self.problems.is_empty()
-    }
 }
 
 impl fmt::Display for Survey {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use api_client::{Client, Error, error::failure};
+use api_client::{Error, error::failure};
 use apiserver::{
     WeakServer,
     api::RequestContext,
@@ -29,20 +29,20 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The routes below `/ui`.
 pub fn routes(local: LocalMachine, server: WeakServer) -> Router {
-    let clients: console::Clients = Arc::new(move |extensions: &Extensions| {
+    let callers: console::Callers = Arc::new(move |extensions: &Extensions| {
         let user = extensions.get::<Arc<RequestContext>>().filter(|user| !is_anonymous(user));
         let user =
             user.ok_or_else(|| Error::from_status(failure(401, "Unauthorized", "Unauthorized: log in first")))?;
         let stopping = || Error::from_status(failure(503, "ServiceUnavailable", "this server is shutting down"));
         let channel =
             server.upgrade().ok_or_else(stopping)?.channel_within_request(RequestContext::clone(user), extensions);
-        Ok(Client::from_channel(channel).with_field_manager("console"))
+        Ok(console::Caller { name: user.user.clone(), channel })
     });
     let masters = move |user: Extensions| {
         let local = local.clone();
         async move { masters(&local, &user).await }
     };
-    console::router(clients).route("/ui/api/masters", get(masters))
+    console::router(callers).route("/ui/api/masters", get(masters))
 }
 
 /// The status of all masters, for those who may ask each of them (`forestay.cluster.v1.Cluster/Status`).

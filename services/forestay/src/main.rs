@@ -60,7 +60,7 @@ use raft_store::allocator::Allocator;
 
 /// mimalloc, as in the store's own binary: requests move many small allocations between threads.
 #[global_allocator]
-static ALLOCATOR: Allocator = Allocator;
+static ALLOCATOR: subprocess::Limited<Allocator> = subprocess::Limited(Allocator);
 
 /// Forestay: Kubernetes in Rust. Run each role as a separate process, or all roles in one process with `up`.
 #[derive(Parser)]
@@ -161,6 +161,9 @@ fn grammar_for(first_argument: &str) -> clap::Command {
 
 fn main() {
     gateway_node::child::exit_if_asked();
+    name_service::configure(cfg!(target_feature = "crt-static"));
+    console::exit_if_asked();
+    forestay_notifications::exit_if_asked();
     match forestay::async_runtime::builder().build() {
         Ok(runtime) => runtime.block_on(async {
             tokio::select! {
@@ -185,7 +188,6 @@ async fn run() -> Result<()> {
     });
     c_allocator::configure();
     process_runtime::tick::enable();
-    name_service::configure(cfg!(target_feature = "crt-static"));
     // Before the umask and the limits change: the command of a sandbox inherits them.
     if let Some(code) = forestay_sandbox::run_if_asked(grammar).await {
         shutdown::exit_with(code?);

@@ -40,6 +40,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("netfilter", &["objects"]),
     ("shell-command", &[]),
     ("spdy", &[]),
+    ("subprocess", &[]),
     (
         "gateway-node",
         &[
@@ -159,7 +160,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "diagnosis",
         &["api-client", "model", "objects", "process-runtime", "proto", "scheduler", "shell-command", "user-time"],
     ),
-    ("console", &["api-client", "diagnosis", "objects", "proto"]),
+    ("console", &["api-client", "diagnosis", "objects", "proto", "subprocess"]),
     ("controllers", &["api-client", "controller-runtime", "objects", "process-runtime", "proto"]),
     ("health", &["api-client", "objects", "process-runtime", "proto", "shell-command"]),
     ("kubelet-history", &["files", "kubelet-host", "objects", "proto"]),
@@ -175,6 +176,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "http-client",
             "process-runtime",
             "proto",
+            "shell-command",
+            "subprocess",
             "user-time",
         ],
     ),

@@ -9,7 +9,8 @@ use proto::k8s::core::v1::Secret;
 
 pub const NAMESPACE: &str = "kube-system";
 pub const SECRET: &str = "forestay-notifications";
-const KEYS: [&str; 8] = ["url", "format", "token", "ca.crt", "cluster", "interval", "severity", "heartbeat-url"];
+const KEYS: [&str; 9] =
+    ["url", "format", "token", "ca.crt", "cluster", "interval", "severity", "heartbeat-url", "include-logs"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -28,6 +29,8 @@ pub struct Config {
     pub cluster: String,
     pub interval: Duration,
     pub includes_warnings: bool,
+    /// Whether messages may quote what containers have printed.
+    pub includes_logs: bool,
     pub heartbeat_url: Option<Url>,
 }
 
@@ -72,6 +75,7 @@ impl Config {
             cluster: cluster.unwrap_or_else(|| "Forestay".to_owned()),
             interval: interval.unwrap_or(Duration::from_secs(60)),
             includes_warnings: includes_warnings.unwrap_or(true),
+            includes_logs: setting(data, "include-logs", "true or false", |text| text.parse().ok())?.unwrap_or(false),
             heartbeat_url: setting(data, "heartbeat-url", URL, parse_url)?,
         })
     }
@@ -126,6 +130,12 @@ mod tests {
             assert!(error.contains(key) && !error.contains("hunter2"), "{error}");
         }
         assert!(parse("interval", b"0s").is_err() && parse("url", b"https://a:b@hook.example").is_err());
+    }
+
+    #[test]
+    fn logs_are_included_only_on_request() {
+        assert!(!parse("format", b"json").unwrap().includes_logs);
+        assert!(parse("include-logs", b"true").unwrap().includes_logs);
     }
 
     #[test]

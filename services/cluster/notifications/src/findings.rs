@@ -1,10 +1,12 @@
-//! Runs the checks of `stay doctor` and `stay why -A`, and gives each problem a stable identity.
+//! The problems that checks find, each with a stable identity and a bounded size.
 
-use diagnosis::Diagnosis;
-use health::{Cluster, Problem, Severity, Source, machines::Failure};
-use jiff::Timestamp;
+use std::collections::BTreeSet;
+
+use diagnosis::{Diagnosis, Remedy};
+use health::{Problem, Severity};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+use shell_command::Command;
 
 const TEXT_BYTES_MAX: usize = 500;
 
@@ -18,6 +20,8 @@ pub struct Finding {
     pub is_error: bool,
     pub cause: String,
     pub remedy: String,
+    /// Whether the text is known to quote nothing that a container has printed. False in the records of 0.4.
+    pub is_redacted: bool,
 }
 
 /// The result of one check.
@@ -30,9 +34,20 @@ pub struct Observation {
     pub diagnosis_error: Option<String>,
     /// A failed read or an unreachable node may hide the problems of some objects.
     pub is_partial: bool,
+    /// Some problems outside of namespaces may be hidden.
+    pub is_cluster_partial: bool,
+    /// The namespaces that were not checked completely.
+    pub unchecked: BTreeSet<String>,
 }
 
 impl Finding {
+    /// Removes text that was recorded while logs were included. Doctor reads no logs.
+    pub fn redact(&mut self) {
+        if !self.is_redacted && !self.object.is_empty() {
+            (self.cause, self.remedy) = ("The cause is omitted because it may quote a log.".to_owned(), String::new());
+        }
+    }
+
     pub fn subject(&self) -> String {
         match (self.object.as_str(), self.namespace.as_str()) {
             ("", _) => "cluster".to_owned(),
@@ -47,45 +62,42 @@ impl Observation {
     pub fn covers(&self, finding: &Finding) -> bool {
         let mut words = finding.cause.split([' ', ':', ',', ';']);
         let is_hidden = finding.object.is_empty() && words.any(|word| self.unreachable.iter().any(|name| name == word));
-        self.diagnosis_error.is_none() && !is_hidden
+        let namespace = finding.object.strip_prefix("namespace/").unwrap_or(&finding.namespace);
+        self.diagnosis_error.is_none() && !is_hidden && !self.unchecked.contains(namespace)
     }
-}
 
-pub async fn observe(source: &Source) -> Observation {
-    // The master renews its own client certificate, which is not a user's kubeconfig.
-    let cluster = Cluster { credentials: None, ..Box::pin(Cluster::examine(source)).await };
-    let problems = cluster.problems(Timestamp::now());
-    let nodes = cluster.examined.nodes.iter().filter(|(_, node)| matches!(node, Err(Failure::Unreachable(_))));
-    let masters = cluster.masters.iter().filter(|(_, master)| master.is_err()).map(|(name, _)| name.clone());
-    let has_unreachable_node = nodes.clone().next().is_some();
-    let unreachable = masters.chain(nodes.map(|(name, _)| name.clone())).collect();
-    drop(cluster);
-    let survey = Box::pin(diagnosis::diagnose_namespace(&source.client(), "")).await;
-    let diagnoses = survey.iter().flat_map(|survey| &survey.problems).filter(|found| !is_duplicate(found, &problems));
-    let findings = problems.iter().map(of_problem).chain(diagnoses.map(of_diagnosis)).collect();
-    // Failed reads have their reason in parentheses, unlike the survey's fixed limits.
-    let has_failed_read = survey.iter().flat_map(|survey| &survey.unreadable).any(|what| what.contains('('));
-    Observation {
-        findings,
-        unreachable,
-        is_partial: has_unreachable_node || has_failed_read,
-        diagnosis_error: survey.err().map(|error| error.to_string()),
+    /// Whether a problem may have been overlooked.
+    pub fn may_hide(&self, finding: &Finding) -> bool {
+        (self.is_partial && !finding.object.is_empty()) || (self.is_cluster_partial && finding.namespace.is_empty())
     }
 }
 
 /// Both `doctor` and `why` examine nodes and claims.
-fn is_duplicate(Diagnosis { object, .. }: &Diagnosis, problems: &[Problem]) -> bool {
-    let prefixes = match object.kind.as_str() {
-        "Node" => ["is", "has"].map(|verb| format!("node {} {verb} ", object.name)),
-        "PersistentVolumeClaim" => {
-            ["uses", "has"].map(|verb| format!("claim {}/{} {verb} ", object.namespace, object.name))
+pub fn is_duplicate(new: &Finding, known: &[Finding]) -> bool {
+    let prefixes = match new.object.split_once('/') {
+        Some(("node", name)) => ["is", "has"].map(|verb| format!("node {name} {verb} ")),
+        Some(("persistentvolumeclaim", name)) => {
+            ["uses", "has"].map(|verb| format!("claim {}/{name} {verb} ", new.namespace))
         }
         _ => return false,
     };
-    problems.iter().any(|problem| prefixes.iter().any(|prefix| problem.what.starts_with(prefix)))
+    known.iter().any(|known| known.object.is_empty() && prefixes.iter().any(|prefix| known.cause.starts_with(prefix)))
 }
 
-fn of_problem(problem: &Problem) -> Finding {
+/// A part of the check has failed. `command` does the same without the master's limits.
+pub fn of_failure(namespace: &str, what: &str, error: &anyhow::Error, command: Command) -> Finding {
+    Finding {
+        id: id(&format!("unchecked {namespace} {what}")),
+        object: if namespace.is_empty() { String::new() } else { format!("namespace/{namespace}") },
+        namespace: namespace.to_owned(),
+        is_error: true,
+        cause: one_line(&format!("The master cannot check {what}: {error:#}.")),
+        remedy: Remedy::new("Run the check on your own machine", command).to_string(),
+        is_redacted: true,
+    }
+}
+
+pub fn of_problem(problem: &Problem) -> Finding {
     Finding {
         id: id(&problem.topic()),
         is_error: problem.severity == Severity::Error,
@@ -96,7 +108,7 @@ fn of_problem(problem: &Problem) -> Finding {
 }
 
 /// The cause is not part of the identity: it changes with each restart and pod name.
-fn of_diagnosis(found: &Diagnosis) -> Finding {
+pub fn of_diagnosis(found: &Diagnosis, is_redacted: bool) -> Finding {
     let (object, namespace) = (found.object.to_string(), found.object.namespace.clone());
     Finding {
         id: id(&format!("{namespace}/{object}")),
@@ -104,8 +116,15 @@ fn of_diagnosis(found: &Diagnosis) -> Finding {
         namespace,
         is_error: true,
         cause: one_line(&found.cause),
-        remedy: found.remedies.first().map(|remedy| one_line(&remedy.to_string())).unwrap_or_default(),
+        remedy: found.remedies.first().map(remedy_line).unwrap_or_default(),
+        is_redacted,
     }
+}
+
+/// A truncated command could lose its namespace, so a long one is omitted.
+fn remedy_line(remedy: &Remedy) -> String {
+    let whole = remedy.to_string();
+    one_line(if whole.len() <= TEXT_BYTES_MAX { &whole } else { &remedy.text })
 }
 
 fn id(identity: &str) -> String {
@@ -113,8 +132,22 @@ fn id(identity: &str) -> String {
 }
 
 /// Causes quote logs, which must not be able to imitate further lines of a message.
-fn one_line(text: &str) -> String {
+pub fn one_line(text: &str) -> String {
     let kept = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
     let line = kept.replace(|character: char| character.is_control() || character.is_whitespace(), " ");
     if kept.len() < text.len() { line + "…" } else { line }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finding_stored_by_0_4_loses_its_log_text() {
+        let stored =
+            r#"{"id":"1","object":"pod/a","namespace":"b","isError":true,"cause":"hunter2","remedy":"hunter2"}"#;
+        let mut finding: Finding = serde_json::from_str(stored).unwrap();
+        finding.redact();
+        assert!(finding.object == "pod/a" && !format!("{finding:?}").contains("hunter2"));
+    }
 }

@@ -8,26 +8,22 @@ use forestay_machine::local_machine::LocalMachine;
 use forestay_operations::store_records::Records;
 use forestay_pki::certificates::Holder;
 use futures::future::BoxFuture;
-use health::Source;
 use jiff::Timestamp;
 use proto::Kind as _;
 use serde::{Deserialize, Serialize};
-use tokio::{
-    runtime::Handle,
-    sync::oneshot,
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::{
+    check::Checker,
     config::{Config, NAMESPACE, SECRET, read_secret},
-    findings::{self, Observation},
+    findings::Observation,
+    observer::Observer,
     tracker::{Incident, Tracker},
     webhook,
 };
 
 pub const RECORD: &str = "notifications";
-const CHECK_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// What the next leader needs to know. It is not an object, so neither undo nor RBAC reaches it.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -48,6 +44,7 @@ struct Notifier {
     /// Ahead of `stored` while the store rejects writes: a full disk must be reported, and only once.
     current: Record,
     tracker: Tracker,
+    observer: Observer,
     is_heartbeat_failing: bool,
 }
 
@@ -55,8 +52,8 @@ struct Notifier {
 pub fn run(local: LocalMachine) -> BoxFuture<'static, Infallible> {
     Box::pin(async move {
         let Some(records) = local.store.clone().map(Records) else { return std::future::pending().await };
-        let (stored, current, tracker) = Default::default();
-        let mut notifier = Notifier { local, records, stored, current, tracker, is_heartbeat_failing: false };
+        let (stored, current, tracker, observer) = Default::default();
+        let mut notifier = Notifier { local, records, stored, current, tracker, observer, is_heartbeat_failing: false };
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
         loop {
             match notifier.until_reconfigured().await {
@@ -106,7 +103,8 @@ impl Notifier {
             self.tracker = Tracker::resume(&self.current.reported);
             return Ok(());
         }
-        let observation = observe(&self.local).await?;
+        let checker = checker(&self.local, config)?;
+        let observation = self.observer.observe(|part| checker.run(part)).await;
         // This read needs a quorum, so a deposed leader sends nothing.
         let (stored, revision) = self.records.get::<Record>(RECORD).await?;
         if !self.is_leader().await? {
@@ -135,7 +133,10 @@ impl Notifier {
 
     async fn report(&mut self, config: &Config, observation: &Observation) {
         let now = Timestamp::now().as_second();
-        let Some(news) = self.tracker.observe(observation, config.includes_warnings, now) else { return };
+        let Some(mut news) = self.tracker.observe(observation, config.includes_warnings, now) else { return };
+        if !config.includes_logs {
+            news.problems.iter_mut().chain(&mut news.resolved).for_each(|incident| incident.finding.redact());
+        }
         match webhook::send(config, &news).await.map_err(|error| format!("{error:#}")) {
             Ok(()) => {
                 info!(problems = news.problems.len(), resolved = news.resolved.len(), "sent a notification");
@@ -156,28 +157,14 @@ impl Notifier {
     }
 }
 
-/// Diagnosing a large cluster computes for long, so it gets its own thread. That also contains a panic.
-async fn observe(local: &LocalMachine) -> Result<Observation> {
+fn checker(local: &LocalMachine, config: &Config) -> Result<Checker> {
     let certificates = local.certificates();
-    let config = api_client::Config {
+    let identity = certificates.identity(&Holder::Admin)?;
+    Ok(Checker {
         servers: local.servers(),
         ca_pem: certificates.cluster_ca()?,
-        identity: Some(certificates.identity(&Holder::Admin)?),
-        namespace: String::new(),
-    };
-    let source = Source { channel: config.channel()?, config, kubeconfig: None, probes_disks: false };
-    let ((mut sender, receiver), runtime) = (oneshot::channel(), Handle::current());
-    tokio::task::spawn_blocking(move || {
-        let observed = runtime.block_on(async {
-            tokio::select! {
-                biased;
-                () = sender.closed() => None,
-                observation = findings::observe(&source) => Some(observation),
-            }
-        });
-        if let Some(observation) = observed {
-            let _ = sender.send(observation);
-        }
-    });
-    timeout(CHECK_TIMEOUT, receiver).await.context("the checks timed out")?.context("the checks panicked")
+        cert_pem: identity.cert_pem,
+        key_pem: identity.key_pem,
+        includes_logs: config.includes_logs,
+    })
 }

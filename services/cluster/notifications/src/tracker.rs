@@ -85,8 +85,7 @@ impl Tracker {
     /// Records one check, and returns what to send now. That is offered again until [`Self::delivered`] is called.
     pub fn observe(&mut self, observation: &Observation, includes_warnings: bool, now: i64) -> Option<News> {
         for tracked in self.tracked.values_mut().filter(|tracked| observation.covers(&tracked.latest.finding)) {
-            let is_uncertain =
-                observation.is_partial && tracked.reported.is_some() && !tracked.latest.finding.object.is_empty();
+            let is_uncertain = tracked.reported.is_some() && observation.may_hide(&tracked.latest.finding);
             tracked.partial_checks = if is_uncertain { (tracked.partial_checks + 1) % PARTIAL_CHECKS } else { 0 };
             tracked.absences = tracked.absences.saturating_add((tracked.partial_checks == 0).into());
         }
@@ -173,7 +172,7 @@ mod tests {
                 findings: Vec::from_iter("ewEr".contains(check).then_some(finding)),
                 unreachable: Vec::from_iter((check == 'u').then(|| "n1".to_owned())),
                 diagnosis_error: (check == '?').then(String::new),
-                is_partial: false,
+                ..Observation::default()
             };
             let Some(news) = tracker.observe(&observation, true, 0).filter(|_| !"E_".contains(check)) else {
                 return ' ';

@@ -16,17 +16,12 @@ use super::{Declared, pods::Workload};
 use crate::snapshot::Snapshot;
 
 /// Adds the declared claims, and those that are created for pods.
-pub fn observe(
-    after: &mut Snapshot,
-    declared: &[Declared],
-    workloads: &[Option<Workload>],
-    is_cancelled: &(dyn Fn() -> bool + Sync),
-) {
+pub fn observe(after: &mut Snapshot, declared: &[Declared], workloads: &[Option<Workload>]) {
     let accepted = declared.iter().filter(|one| one.refusal.is_empty());
     let own = accepted.filter(|one| one.object.arm == PersistentVolumeClaim::ARM);
     let own: Vec<PersistentVolumeClaim> = own.filter_map(|one| one.object.decode_as().ok()).collect();
     let made = workloads.iter().flatten().flat_map(Workload::pods).flat_map(|(_, claims)| claims);
-    for claim in own.into_iter().chain(made).take_while(|_| !is_cancelled()) {
+    for claim in own.into_iter().chain(made) {
         let meta = claim.meta();
         // A StatefulSet keeps the claims of its former pods.
         let present = after.get::<PersistentVolumeClaim>(&meta.namespace, &meta.name).present();

@@ -11,21 +11,17 @@ const NAME_BYTES_MAX: usize = 253;
 
 /// What a plan may take.
 #[derive(Clone, Copy)]
-pub struct Limits<'a> {
+pub struct Limits {
     /// New pods of all objects, and the claims that are created for them.
     pub pods_and_claims_max: usize,
     /// Memory of the objects, and that of their pods and claims.
     pub bytes_max: usize,
-    /// Whether nobody waits for the plan any more.
-    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
 }
 
-impl Limits<'static> {
+impl Limits {
     /// For a plan in its user's own process: as many pods as the largest clusters have.
-    pub const LOCAL: Self = Self { pods_and_claims_max: 150_000, bytes_max: 4 << 30, is_cancelled: &|| false };
-}
+    pub const LOCAL: Self = Self { pods_and_claims_max: 150_000, bytes_max: 4 << 30 };
 
-impl Limits<'_> {
     /// Checks the objects before they are decoded.
     pub(super) fn check_objects(&self, declared: &[Declared]) -> Result<(), Error> {
         self.check_bytes(declared.iter().map(|one| bytes_of_object(&one.object)).sum())?;
@@ -62,14 +58,6 @@ impl Limits<'_> {
         }
         let (needed, limit) = (bytes.div_ceil(1 << 20), self.bytes_max >> 20);
         Err(too_large(&format!("would need {needed} MiB of memory, but the limit is {limit} MiB")))
-    }
-
-    pub(super) fn check_cancelled(&self) -> Result<(), Error> {
-        if (self.is_cancelled)() {
-            Err(Error::from_status(failure(504, "Timeout", "the plan was canceled")))
-        } else {
-            Ok(())
-        }
     }
 }
 

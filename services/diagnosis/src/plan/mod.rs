@@ -60,7 +60,7 @@ pub async fn plan(source: impl Into<Source>, declared: &[Declared]) -> Result<Pl
 ///
 /// # Errors
 /// The server does not answer, or the plan is beyond the limits.
-pub async fn plan_within(source: impl Into<Source>, declared: &[Declared], limits: Limits<'_>) -> Result<Plan, Error> {
+pub async fn plan_within(source: impl Into<Source>, declared: &[Declared], limits: Limits) -> Result<Plan, Error> {
     limits.check_objects(declared)?;
     let source = source.into();
     let mut snapshot = Snapshot::unread(read::now());
@@ -68,11 +68,9 @@ pub async fn plan_within(source: impl Into<Source>, declared: &[Declared], limit
     let workloads = read::complete(&source, &mut snapshot, |snapshot| {
         // Asks for all that placing will need.
         let _ = snapshot.cluster();
-        let wanted = declared.iter().take_while(|_| !(limits.is_cancelled)());
-        wanted.map(|one| pods::workload(snapshot, one)).collect::<Vec<_>>()
+        declared.iter().map(|one| pods::workload(snapshot, one)).collect::<Vec<_>>()
     })
     .await?;
-    limits.check_cancelled()?;
     limits.check_workloads(&workloads)?;
     let mut admitted = Vec::new();
     for workload in workloads {
@@ -83,30 +81,28 @@ pub async fn plan_within(source: impl Into<Source>, declared: &[Declared], limit
     }
     // Admission may have added to the pods.
     limits.check_workloads(&admitted)?;
-    let found = read::complete(&source, &mut snapshot, |snapshot| place(snapshot, declared, &admitted, limits)).await?;
-    limits.check_cancelled()?;
+    let found = read::complete(&source, &mut snapshot, |snapshot| place(snapshot, declared, &admitted)).await?;
     Ok(Plan { unreadable: snapshot.unreadable(), ..found })
 }
 
 /// As [`plan`], without limits and without an API server that judges the objects. Pure.
 pub fn of_snapshot(snapshot: &Snapshot, declared: &[Declared]) -> Plan {
     let workloads: Vec<_> = declared.iter().map(|one| pods::workload(snapshot, one)).collect();
-    place(snapshot, declared, &workloads, Limits::LOCAL)
+    place(snapshot, declared, &workloads)
 }
 
-/// Places the pods of all workloads, in the order of their objects. Pure. A cancelled plan is incomplete.
-fn place(snapshot: &Snapshot, declared: &[Declared], workloads: &[Option<Workload>], limits: Limits<'_>) -> Plan {
-    let is_cancelled = limits.is_cancelled;
+/// Places the pods of all workloads, in the order of their objects. Pure.
+fn place(snapshot: &Snapshot, declared: &[Declared], workloads: &[Option<Workload>]) -> Plan {
     let mut after = snapshot.copy();
     observe(&mut after, declared);
     for workload in workloads.iter().flatten() {
         references::assume_root_ca(&mut after, &workload.template);
     }
-    claims::observe(&mut after, declared, workloads, is_cancelled);
+    claims::observe(&mut after, declared, workloads);
     let mut quotas = Quotas::of(snapshot, declared);
     let mut cluster = cluster::of(&after);
     let names: BTreeSet<_> = declared.iter().map(|one| ObjectPlan::of(one).object).collect();
-    let objects = declared.iter().zip(workloads).take_while(|_| !is_cancelled()).map(|(one, workload)| {
+    let objects = declared.iter().zip(workloads).map(|(one, workload)| {
         let mut planned = ObjectPlan::of(one);
         let template = workload.as_ref().map(|workload| &workload.template);
         planned.warnings = references::warnings(&after, one, template);
@@ -125,7 +121,7 @@ fn place(snapshot: &Snapshot, declared: &[Declared], workloads: &[Option<Workloa
         }
         if let (Some(workload), Some(cluster)) = (&workload, &mut cluster) {
             planned.is_periodic = workload.is_periodic;
-            let mut trial = Trial { after: &mut after, cluster, quotas: &mut quotas, is_cancelled };
+            let mut trial = Trial { after: &mut after, cluster, quotas: &mut quotas };
             (planned.pods, planned.replaced) = trial.run(workload);
         }
         planned

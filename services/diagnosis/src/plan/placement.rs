@@ -17,7 +17,6 @@ pub struct Trial<'a> {
     pub after: &'a mut Snapshot,
     pub cluster: &'a mut SchedulerSnapshot,
     pub quotas: &'a mut Quotas,
-    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
 }
 
 impl Trial<'_> {
@@ -28,8 +27,7 @@ impl Trial<'_> {
         }
         // Jobs that come and go take nothing from the workloads that stay.
         let (mut after, mut cluster, mut quotas) = (self.after.copy(), self.cluster.clone(), self.quotas.clone());
-        let is_cancelled = self.is_cancelled;
-        Trial { after: &mut after, cluster: &mut cluster, quotas: &mut quotas, is_cancelled }.place_all(workload)
+        Trial { after: &mut after, cluster: &mut cluster, quotas: &mut quotas }.place_all(workload)
     }
 
     fn place_all(&mut self, workload: &Workload) -> (Vec<PodPlan>, usize) {
@@ -41,8 +39,7 @@ impl Trial<'_> {
         let mut planned: Vec<PodPlan> = Vec::new();
         let mut problems = BTreeMap::new();
         let mut running = 0;
-        let is_cancelled = self.is_cancelled;
-        for (pod, _) in workload.pods().take_while(|_| !is_cancelled()) {
+        for (pod, _) in workload.pods() {
             if !workload.refusal.is_empty() {
                 planned.push(PodPlan { problem: workload.refusal.clone(), ..PodPlan::default() }.named(workload, &pod));
                 continue;

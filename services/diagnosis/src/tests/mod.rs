@@ -6,12 +6,13 @@
 //! write the texts anew, run the tests with `UPDATE_EXPECT=1`, and read the difference.
 
 mod evidence;
+mod hostile;
 mod impact;
 mod plan;
 mod readiness;
 mod survey;
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, sync::LazyLock};
 
 use api_client::{CUSTOM_ARM, DynamicObject, Target, target_of};
 use expect_test::{ExpectFile, expect_file};
@@ -117,10 +118,10 @@ fn encoded(kind: &str, mut whole: Value) -> Object {
 impl Cluster {
     /// The objects of a case, with the sets of fixtures that it names.
     pub fn of(case: &Value) -> Self {
-        let fixtures = value(include_str!("fixtures.yaml"));
+        static FIXTURES: LazyLock<Value> = LazyLock::new(|| value(include_str!("fixtures.yaml")));
         let mut objects = Value::Object(Map::new());
         for name in case["with"].as_array().into_iter().flatten() {
-            let set = &fixtures[name.as_str().unwrap()];
+            let set = &FIXTURES[name.as_str().unwrap()];
             assert!(set.is_object(), "no fixtures are called {name}");
             objects = patch::merge(&objects, set.to_string().as_bytes()).unwrap();
         }

@@ -60,6 +60,11 @@ impl Examination {
 impl Cluster {
     /// [`Cluster::observe`], and all that takes longer.
     pub async fn examine(source: &Source) -> Self {
+        Self::examine_with(source, true).await
+    }
+
+    /// Without `reads_workloads`, omits the checks that list the objects of all namespaces.
+    pub async fn examine_with(source: &Source, reads_workloads: bool) -> Self {
         let (mut cluster, config) = (Self::observe(source).await, &source.config);
         let began = Instant::now();
         let (masters, nodes) =
@@ -75,8 +80,13 @@ impl Cluster {
                 cluster.servers.is_empty() && super::credentials::is_ca_dropped(config).await;
             return cluster;
         }
-        Box::pin(cluster.examine_workloads(source)).await;
-        Box::pin(cluster.examine_volumes(source)).await;
+        if reads_workloads {
+            Box::pin(cluster.examine_workloads(source)).await;
+            Box::pin(cluster.examine_volumes(source)).await;
+        } else {
+            // Backups cannot be compared with claims that were not read.
+            cluster.saved_volumes = Default::default();
+        }
         cluster.examined.upgrade = super::upgrades::observe(source).await;
         cluster.examined.unready = unready(source).await;
         let keys = keys::observe(source).await;

@@ -11,11 +11,11 @@ mod table;
 mod versioned;
 
 pub use backend::{Backend, BackendProtocol, BackendTls};
-pub use listener::{Certificate, ClientValidation, KeyPair, Listener, Protocol};
+pub use listener::{Certificate, ClientValidation, HostOwners, KeyPair, Listener, Protocol};
 pub use prost::{DecodeError, Message};
 pub use route::{
     Affinity, Attachment, Cors, Filters, Header, HeaderChanges, Match, Mirror, PathKind, PathRewrite, Policy, Redirect,
     Route, Rule, Target, ValueMatch, compile_regex,
 };
-pub use table::{Table, Update};
+pub use table::{Table, Update, namespace_of};
 pub use versioned::VersionedTable;

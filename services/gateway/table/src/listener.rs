@@ -1,6 +1,6 @@
 //! Listeners and their certificates.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use prost::{Enumeration, Message};
 
@@ -20,6 +20,16 @@ pub struct Listener {
     /// of them falls through to the routes of wildcards, and to those without a host name.
     #[prost(bool, tag = "5")]
     pub exclusive_hosts: bool,
+    /// The owners of exact or wildcard names, whether or not these have routes. The most specific entry applies.
+    #[prost(btree_map = "string, message", tag = "6")]
+    pub reserved_hosts: BTreeMap<String, HostOwners>,
+}
+
+/// The only namespaces whose routes and certificates may serve a host name.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct HostOwners {
+    #[prost(string, repeated, tag = "1")]
+    pub namespaces: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Enumeration)]

@@ -10,7 +10,7 @@ use crate::{
     route::Route,
 };
 
-/// Everything that the proxy of one Gateway serves. Keys are free-form, and appear in access logs and metrics.
+/// Everything that the proxy of one Gateway serves. Keys appear in access logs and metrics; see [`namespace_of`].
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Table {
     #[prost(btree_map = "string, message", tag = "1")]
@@ -30,6 +30,12 @@ pub struct Table {
     /// CIDRs of the load balancers in front of the Gateway, whose `X-Forwarded-*` headers are trusted.
     #[prost(string, repeated, tag = "7")]
     pub trusted_proxies: Vec<String>,
+}
+
+/// The namespace of a route or certificate whose key starts with `KIND/NAMESPACE/NAME`. Other entries are the Gateway's own.
+#[must_use]
+pub fn namespace_of(key: &str) -> Option<&str> {
+    Some(key.split_once('/')?.1.split_once('/')?.0)
 }
 
 /// An atomic change to a table.

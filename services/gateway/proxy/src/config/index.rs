@@ -1,4 +1,6 @@
 //! Finds the listener, certificate and rule for a port, host name and request.
+//!
+//! A host name is first resolved to its [`Owner`]. The routes and certificates of other namespaces are then ignored.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -6,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use gateway_table::namespace_of;
 use http::request::Parts;
 use rustls::{SignatureScheme, sign::CertifiedKey};
 
@@ -25,7 +28,36 @@ pub struct Site {
     pub listener: Arc<Listener>,
     /// Sorted by first path segment, then by precedence.
     hosts: HashMap<Arc<str>, Vec<Arc<Candidate>>>,
-    certificates: HashMap<Arc<str>, Vec<Arc<CertifiedKey>>>,
+    certificates: HashMap<Arc<str>, Vec<Presented>>,
+    /// The namespaces that have reserved a pattern.
+    reserved: HashMap<Arc<str>, Vec<String>>,
+}
+
+struct Presented {
+    key: Arc<CertifiedKey>,
+    /// `None` for automatic certificates and those of the listener.
+    namespace: Option<Arc<str>>,
+}
+
+enum Owner<'a> {
+    Nobody,
+    Reserved(&'a [String]),
+    /// The most specific pattern with routes. The namespace is unknown if it has no route of its own on this listener.
+    Claimed {
+        pattern: &'a str,
+        namespace: Option<&'a str>,
+    },
+}
+
+impl Owner<'_> {
+    /// Whether an entry of `namespace` for the pattern `found` may serve the host.
+    fn permits(&self, namespace: Option<&str>, found: &str) -> bool {
+        namespace.is_none_or(|namespace| match *self {
+            Self::Nobody => true,
+            Self::Reserved(owners) => owners.iter().any(|owner| owner == namespace),
+            Self::Claimed { pattern, namespace: owner } => found == pattern || owner == Some(namespace),
+        })
+    }
 }
 
 /// The key of a host name: `shop.example.com`, `.example.com` for a wildcard, or empty for all names.
@@ -52,6 +84,12 @@ impl Index {
             listener: listener.clone(),
             hosts: HashMap::new(),
             certificates: HashMap::new(),
+            reserved: listener
+                .source
+                .reserved_hosts
+                .iter()
+                .map(|(host, owners)| (pattern(host), owners.namespaces.clone()))
+                .collect(),
         };
         let mut sites: BTreeMap<_, _> = listeners.iter().map(|(name, listener)| (name, site(listener))).collect();
         for route in routes.values() {
@@ -62,11 +100,14 @@ impl Index {
                 }
             }
         }
-        for certificate in certificates.values() {
+        for (name, certificate) in certificates {
+            let namespace: Option<Arc<str>> = namespace_of(name).map(Arc::from);
             for listener in &certificate.listeners {
                 let Some(site) = sites.get_mut(listener) else { continue };
                 for pattern in &certificate.patterns {
-                    site.certificates.entry(pattern.clone()).or_default().push(certificate.key.clone());
+                    let namespace = namespace.clone().filter(|_| !pattern.is_empty());
+                    let presented = Presented { key: certificate.key.clone(), namespace };
+                    site.certificates.entry(pattern.clone()).or_default().push(presented);
                 }
             }
         }
@@ -93,10 +134,32 @@ impl Index {
 }
 
 impl Site {
+    fn owner(&self, host: &str) -> Owner<'_> {
+        if !self.listener.source.exclusive_hosts {
+            return Owner::Nobody;
+        }
+        if let Some(namespaces) = matching(host).find_map(|pattern| self.reserved.get(pattern)) {
+            return Owner::Reserved(namespaces);
+        }
+        // Rules without a host, and wildcards like `*.com`, own nothing.
+        let mut owning = matching(host).filter(|pattern| !pattern.is_empty() && pattern.rfind('.') != Some(0));
+        let Some((pattern, candidates)) = owning.find_map(|pattern| self.hosts.get_key_value(pattern)) else {
+            return Owner::Nobody;
+        };
+        Owner::Claimed {
+            pattern,
+            namespace: candidates.iter().find_map(|candidate| candidate.rule.namespace.as_deref()),
+        }
+    }
+
     pub fn find(&self, host: &str, path: &str, request: &Parts) -> Option<&Arc<Candidate>> {
+        let owner = self.owner(host);
         for (labels, pattern) in matching(host).enumerate() {
             let Some(candidates) = self.hosts.get(pattern) else { continue };
-            let covers_host = |candidate: &Candidate| labels < 2 || pattern.is_empty() || !candidate.is_single_label;
+            let covers_host = |candidate: &Candidate| {
+                (labels < 2 || pattern.is_empty() || !candidate.is_single_label)
+                    && owner.permits(candidate.rule.namespace.as_deref(), pattern)
+            };
             let best_in = |segment: &str| {
                 let start = candidates.partition_point(|candidate| candidate.matcher.segment() < segment);
                 let mut group =
@@ -115,16 +178,26 @@ impl Site {
 
     /// The rule for a TLS or TCP connection.
     pub fn find_for_stream(&self, server_name: &str) -> Option<&Arc<Candidate>> {
-        matching(server_name).find_map(|pattern| self.hosts.get(pattern))?.first()
+        let owner = self.owner(server_name);
+        matching(server_name).find_map(|pattern| {
+            self.hosts
+                .get(pattern)?
+                .iter()
+                .find(|candidate| owner.permits(candidate.rule.namespace.as_deref(), pattern))
+        })
     }
 
     pub fn certificate(&self, server_name: &str, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        match matching(server_name).find_map(|pattern| self.certificates.get(pattern))?.as_slice() {
-            [only] => Some(only.clone()),
-            several => {
-                let usable = several.iter().filter(|key| key.key.choose_scheme(schemes).is_some());
-                usable.min_by_key(|key| !key.cert.first().is_some_and(|leaf| tls::has_name(leaf, server_name))).cloned()
-            }
+        let owner = self.owner(server_name);
+        let keys = matching(server_name).find_map(|pattern| {
+            let permitted =
+                self.certificates.get(pattern)?.iter().filter(|it| owner.permits(it.namespace.as_deref(), pattern));
+            Some(Vec::from_iter(permitted.map(|it| &it.key))).filter(|keys| !keys.is_empty())
+        })?;
+        if let [only] = keys[..] {
+            return Some(only.clone());
         }
+        let usable = keys.into_iter().filter(|key| key.key.choose_scheme(schemes).is_some());
+        usable.min_by_key(|key| !key.cert.first().is_some_and(|leaf| tls::has_name(leaf, server_name))).cloned()
     }
 }

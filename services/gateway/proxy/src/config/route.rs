@@ -42,6 +42,8 @@ pub(super) struct Specificity {
 }
 
 pub struct Rule {
+    /// `None` for the Gateway's own rules.
+    pub namespace: Option<Arc<str>>,
     pub metrics: Arc<RouteMetrics>,
     pub targets: Box<[Target]>,
     filters: Option<Box<Filters>>,
@@ -77,10 +79,18 @@ impl Route {
         problems: &mut Vec<String>,
     ) -> Self {
         let metrics = old.map_or_else(|| Arc::new(RouteMetrics::new(name.to_owned())), |old| old.metrics.clone());
+        let namespace: Option<Arc<str>> = table::namespace_of(name).map(Arc::from);
         let mut failing = |error: Invalid| {
             problems.push(format!("a rule in route {name} will respond with status 500: {error}"));
             let status = Some(StatusCode::INTERNAL_SERVER_ERROR);
-            Arc::new(Rule { metrics: metrics.clone(), targets: Box::new([]), filters: None, policy: None, status })
+            Arc::new(Rule {
+                namespace: namespace.clone(),
+                metrics: metrics.clone(),
+                targets: Box::new([]),
+                filters: None,
+                policy: None,
+                status,
+            })
         };
         let mut candidates = Vec::new();
         for mut rule in source.rules {
@@ -88,7 +98,7 @@ impl Route {
             if matches.is_empty() {
                 matches.push(table::Match::default());
             }
-            let rule = Rule::new(rule, metrics.clone()).map_or_else(&mut failing, Arc::new);
+            let rule = Rule::new(rule, namespace.clone(), metrics.clone()).map_or_else(&mut failing, Arc::new);
             for conditions in &matches {
                 let (matcher, rule) = match Matcher::new(conditions, expressions) {
                     Ok(compiled) => (compiled, rule.clone()),
@@ -126,7 +136,7 @@ impl Specificity {
 }
 
 impl Rule {
-    fn new(source: table::Rule, metrics: Arc<RouteMetrics>) -> Result<Self, Invalid> {
+    fn new(source: table::Rule, namespace: Option<Arc<str>>, metrics: Arc<RouteMetrics>) -> Result<Self, Invalid> {
         let filters =
             |source: Option<Box<table::Filters>>| source.map(|source| Filters::new(*source).map(Box::new)).transpose();
         let mut targets = Vec::with_capacity(source.targets.len());
@@ -138,6 +148,7 @@ impl Rule {
             });
         }
         Ok(Self {
+            namespace,
             metrics,
             targets: targets.into(),
             filters: filters(source.filters)?,

@@ -3,6 +3,7 @@
 mod changes;
 mod harness;
 mod limits;
+mod ownership;
 mod protocols;
 mod routing;
 mod tls;

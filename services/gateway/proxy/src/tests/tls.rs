@@ -64,7 +64,7 @@ impl Identity {
     }
 
     /// Empty if TLS fails.
-    async fn get(&self, proxy: &Proxy, client: Option<&Self>, host: &str) -> String {
+    pub async fn get(&self, proxy: &Proxy, client: Option<&Self>, host: &str) -> String {
         let Ok(mut stream) = self.connect(proxy, client, "http/1.1").await else { return String::new() };
         let _ = stream.write_all(request("GET /", host, "").as_bytes()).await;
         read_all(stream).await

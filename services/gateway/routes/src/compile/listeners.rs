@@ -167,6 +167,7 @@ impl<'a> Listener<'a> {
             hostname: self.spec.hostname.clone(),
             client_validation: self.client_validation.clone(),
             exclusive_hosts,
+            ..table::Listener::default()
         };
         table.listeners.insert(self.id.clone(), listener);
         for (secret, pair) in &self.certificates {

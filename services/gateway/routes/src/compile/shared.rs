@@ -6,7 +6,7 @@ use std::{
 };
 
 use gateway_table::{
-    Attachment, Certificate, KeyPair, Protocol, Route, Rule, Table,
+    Attachment, Certificate, HostOwners, KeyPair, Protocol, Route, Rule, Table,
     managed::{self, Record, Wanted},
 };
 use objects::gateway::{CertificateState, HostReport, Report};
@@ -167,6 +167,7 @@ impl<'a> Shared<'a> {
     /// Rejects requests for owned hosts on the listeners where they have no route, which would otherwise reach the wildcard
     /// or default route of another namespace. Returns the certificates to issue.
     pub fn finish(self, gateway: &mut Gateway<'_>) -> Wanted {
+        reserve_hosts(gateway);
         let mut attachments = Vec::new();
         for listener in gateway
             .own_listeners()
@@ -198,6 +199,22 @@ impl<'a> Shared<'a> {
             gateway.table.routes.insert(UNROUTED.to_owned(), Route { attachments, rules, ..Route::default() });
         }
         self.wanted
+    }
+}
+
+/// Tells the proxy who has reserved which names on the Gateway's own listeners.
+fn reserve_hosts(gateway: &mut Gateway<'_>) {
+    let mut reserved: BTreeMap<String, HostOwners> = BTreeMap::new();
+    for (key, entry) in gateway.resolver.snapshot.reserving_namespaces() {
+        let Content::Namespace { hosts, .. } = &entry.content else { continue };
+        for host in hosts {
+            reserved.entry(host.clone()).or_default().namespaces.push(key.name.to_string());
+        }
+    }
+    for own in gateway.parents.get(gateway.key).into_iter().flatten().flatten() {
+        if let Some(listener) = gateway.table.listeners.get_mut(&own.id) {
+            listener.reserved_hosts.clone_from(&reserved);
+        }
     }
 }
 

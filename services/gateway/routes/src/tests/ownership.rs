@@ -48,6 +48,11 @@ fn namespace_annotation_reassigns_and_shares_hosts() {
     assert!(cluster.serves("a/r") && !cluster.serves("b/r"));
     cluster.apply(Kind::Namespace, "b", RESERVE);
     assert!(cluster.serves("a/r") && cluster.serves("b/r"));
+    for listener in ["http", "https"] {
+        assert_eq!(cluster.table().listeners[listener].reserved_hosts["*.shop.test"].namespaces, ["a", "b"]);
+    }
+    cluster.apply(Kind::Namespace, "a", "metadata: {annotations: null}");
+    assert_eq!(cluster.table().listeners["http"].reserved_hosts["*.shop.test"].namespaces, ["b"]);
 }
 
 #[test]

@@ -68,8 +68,8 @@ impl Options {
         self.one_for_every(512 * 1024) / self.workers.max(1)
     }
 
-    pub(crate) fn expressions_max(&self) -> usize {
-        self.one_for_every(256 * 1024)
+    pub(crate) fn expression_bytes_max(&self) -> usize {
+        self.one_for_every(4)
     }
 
     /// A backend with more requests in flight gets no further ones while memory is scarce.

@@ -4,6 +4,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod backend;
+mod expression;
 mod listener;
 pub mod managed;
 mod route;
@@ -11,11 +12,12 @@ mod table;
 mod versioned;
 
 pub use backend::{Backend, BackendProtocol, BackendTls};
+pub use expression::{Expression, Groups, InvalidExpression, compile_regex};
 pub use listener::{Certificate, ClientValidation, HostOwners, KeyPair, Listener, Protocol};
 pub use prost::{DecodeError, Message};
 pub use route::{
     Affinity, Attachment, Cors, Filters, Header, HeaderChanges, Match, Mirror, PathKind, PathRewrite, Policy, Redirect,
-    Route, Rule, Target, ValueMatch, compile_regex,
+    Route, Rule, Target, ValueMatch,
 };
 pub use table::{Table, Update, namespace_of};
 pub use versioned::VersionedTable;

@@ -1,7 +1,6 @@
 //! Routes: which requests they match, and how these are handled.
 
 use prost::{Enumeration, Message};
-use regex::bytes::{Regex, RegexBuilder};
 
 /// An HTTPRoute, GRPCRoute, TLSRoute, or one host of an Ingress.
 ///
@@ -77,7 +76,7 @@ pub enum PathKind {
     /// Whole segments: `/a` matches `/a/b`, but not `/ab`.
     Prefix = 0,
     Exact = 1,
-    /// See [`compile_regex`].
+    /// See [`crate::compile_regex`].
     Regex = 2,
     /// Characters, as in nginx: `/a` also matches `/ab`.
     StringPrefix = 3,
@@ -89,7 +88,7 @@ pub struct ValueMatch {
     pub name: String,
     #[prost(string, tag = "2")]
     pub value: String,
-    /// See [`compile_regex`].
+    /// See [`crate::compile_regex`].
     #[prost(bool, tag = "3")]
     pub is_regex: bool,
 }
@@ -237,20 +236,4 @@ pub struct Affinity {
     /// Appended to the cookie, as in `Path=/; Max-Age=3600`. The proxy adds `HttpOnly`, and `Secure` with TLS.
     #[prost(string, tag = "2")]
     pub cookie_attributes: String,
-}
-
-/// Bounds the memory of one expression, and of its cache on each thread.
-const REGEX_BYTES_MAX: usize = 128 * 1024;
-
-/// Compiles an expression as the proxy does. It must match the whole value, and its classes are ASCII.
-///
-/// # Errors
-/// Returns an error if the expression is invalid or too large.
-pub fn compile_regex(pattern: &str) -> Result<Regex, regex::Error> {
-    let build = |pattern: &str| {
-        RegexBuilder::new(pattern).unicode(false).size_limit(REGEX_BYTES_MAX).dfa_size_limit(REGEX_BYTES_MAX).build()
-    };
-    // Unbalanced parentheses would escape the anchors.
-    build(pattern)?;
-    build(&format!("^(?:{pattern})$"))
 }

@@ -141,13 +141,13 @@ fn rewritten(original: &str, rewrite: &PathRewrite, matched: &Path) -> Result<St
 }
 
 /// Substitutes `$1` to `$9` as nginx does: `$1a` is group 1 followed by a letter.
-fn expand(template: &str, groups: Option<&regex::bytes::Captures<'_>>) -> Result<String, Failure> {
+fn expand(template: &str, groups: Option<&table::Groups<'_>>) -> Result<String, Failure> {
     let mut parts = template.split('$');
     let mut expanded = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         if let Some(digit @ b'1'..=b'9') = part.bytes().next() {
             let group = groups.and_then(|groups| groups.get(usize::from(digit - b'0')));
-            expanded.extend(group.map(|group| String::from_utf8_lossy(group.as_bytes())));
+            expanded.extend(group.map(|group| String::from_utf8_lossy(group)));
             expanded.push_str(&part[1..]);
         } else {
             expanded.extend(["$", part]);

@@ -1,13 +1,12 @@
 //! The conditions of one match.
 
-use std::{borrow::Cow, collections::HashMap, sync::Arc};
+use std::{borrow::Cow, sync::Arc};
 
-use gateway_table::{self as table, PathKind};
+use gateway_table::{self as table, Expression, PathKind};
 use http::{HeaderName, Method, request::Parts};
 use percent_encoding::percent_decode_str;
-use regex::bytes::Regex;
 
-use super::Invalid;
+use super::{Invalid, expressions::Expressions};
 use crate::{headers, path};
 
 pub struct Matcher {
@@ -20,7 +19,7 @@ pub enum Path {
     /// Without a trailing slash.
     Prefix(String),
     StringPrefix(String),
-    Regex(Arc<Regex>),
+    Regex(Arc<Expression>),
 }
 
 enum Condition {
@@ -32,42 +31,7 @@ enum Condition {
 
 enum Value {
     Exact(String),
-    Regex(Arc<Regex>),
-}
-
-/// Shares compiled expressions between routes, and bounds their number.
-#[derive(Default)]
-pub(super) struct Expressions {
-    compiled: HashMap<String, Arc<Regex>>,
-    count_max: usize,
-    /// Counts the expressions for which there was no room.
-    pub refusals: usize,
-}
-
-impl Expressions {
-    pub fn prune(&mut self, count_max: usize) {
-        self.compiled.retain(|_, regex| Arc::strong_count(regex) > 1);
-        self.count_max = count_max;
-    }
-
-    pub fn has_room(&self) -> bool {
-        self.compiled.len() < self.count_max
-    }
-
-    fn get(&mut self, pattern: &str) -> Result<Arc<Regex>, Invalid> {
-        if !self.compiled.contains_key(pattern) {
-            if self.compiled.len() >= self.count_max {
-                self.refusals += 1;
-                let count = self.count_max;
-                return Err(format!(
-                    "the Gateway has reached its limit of {count} regular expressions; raise gateway-memory-limit"
-                )
-                .into());
-            }
-            self.compiled.insert(pattern.to_owned(), Arc::new(table::compile_regex(pattern)?));
-        }
-        Ok(self.compiled[pattern].clone())
-    }
+    Regex(Arc<Expression>),
 }
 
 pub fn first_segment(path: &str) -> &str {
@@ -76,17 +40,17 @@ pub fn first_segment(path: &str) -> &str {
 }
 
 impl Matcher {
-    pub(super) fn new(source: &table::Match, expressions: &mut Expressions) -> Result<Self, Invalid> {
+    pub(super) fn new(source: &table::Match, namespace: &str, expressions: &mut Expressions) -> Result<Self, Invalid> {
         let literal = || path::normalize(if source.path.is_empty() { "/" } else { &source.path });
         let path = match PathKind::try_from(source.path_kind)? {
             PathKind::Exact => Path::Exact(literal()?.into_owned()),
             PathKind::Prefix => Path::Prefix(literal()?.trim_end_matches('/').to_owned()),
             PathKind::StringPrefix => Path::StringPrefix(literal()?.into_owned()),
-            PathKind::Regex => Path::Regex(expressions.get(&source.path)?),
+            PathKind::Regex => Path::Regex(expressions.get(namespace, &source.path)?),
         };
         let mut value = |source: &table::ValueMatch| {
             if source.is_regex {
-                expressions.get(&source.value).map(Value::Regex)
+                expressions.get(namespace, &source.value).map(Value::Regex)
             } else {
                 Ok(Value::Exact(source.value.clone()))
             }

@@ -2,6 +2,7 @@
 
 pub mod backend;
 mod cors;
+mod expressions;
 pub mod filters;
 pub mod index;
 pub mod matcher;
@@ -19,8 +20,8 @@ use ipnet::IpNet;
 
 use self::{
     backend::Backend,
+    expressions::Expressions,
     index::Index,
-    matcher::Expressions,
     route::Route,
     tls::{Certificate, Listener},
 };
@@ -60,7 +61,7 @@ impl Compiler {
             update.removed_certificates = missing(self.certificates.keys(), &table.certificates);
             update.removed_backends = missing(self.config.backends.keys(), &table.backends);
         }
-        self.expressions.prune(options.expressions_max());
+        self.expressions.prune(options.expression_bytes_max());
         let keeps_index = table.routes.is_empty()
             && table.certificates.is_empty()
             && update.removed_routes.is_empty()
@@ -82,11 +83,12 @@ impl Compiler {
 
     /// Call this after the previous [`Config`] is dropped, which frees its expressions. Returns whether routes changed.
     pub fn retry_postponed(&mut self, options: &Options) -> bool {
-        self.expressions.prune(options.expressions_max());
-        if self.postponed.is_empty() || !self.expressions.has_room() {
+        self.expressions.prune(options.expression_bytes_max());
+        let has_room = |name: &str| self.expressions.has_room(table::namespace_of(name).unwrap_or_default());
+        let routes: BTreeMap<_, _> = self.postponed.extract_if(.., |name, _| has_room(name)).collect();
+        if routes.is_empty() {
             return false;
         }
-        let routes = std::mem::take(&mut self.postponed);
         self.update_routes(routes, &[]);
         self.problems.clear();
         self.config.index = Arc::new(Index::new(&self.listeners, &self.routes, &self.certificates));

@@ -6,13 +6,7 @@ use gateway_table::{self as table, PathKind};
 use http::StatusCode;
 use ipnet::IpNet;
 
-use super::{
-    Invalid,
-    filters::Filters,
-    index::patterns,
-    matcher::{Expressions, Matcher},
-    networks,
-};
+use super::{Invalid, expressions::Expressions, filters::Filters, index::patterns, matcher::Matcher, networks};
 use crate::{failure::Failure, headers::contains, metrics::RouteMetrics};
 
 pub struct Route {
@@ -100,10 +94,11 @@ impl Route {
             }
             let rule = Rule::new(rule, namespace.clone(), metrics.clone()).map_or_else(&mut failing, Arc::new);
             for conditions in &matches {
-                let (matcher, rule) = match Matcher::new(conditions, expressions) {
-                    Ok(compiled) => (compiled, rule.clone()),
-                    Err(error) => (Matcher::covering(conditions), failing(error)),
-                };
+                let (matcher, rule) =
+                    match Matcher::new(conditions, namespace.as_deref().unwrap_or_default(), expressions) {
+                        Ok(compiled) => (compiled, rule.clone()),
+                        Err(error) => (Matcher::covering(conditions), failing(error)),
+                    };
                 let rank = (Reverse(Specificity::of(conditions)), source.created);
                 candidates.push(Arc::new(Candidate {
                     matcher,

@@ -145,8 +145,10 @@ async fn route_beyond_the_expression_limit_recovers() {
         Proxy::start_with(Options { memory_bytes_max: 2 << 20, ..options() }, (0..8).map(regex).collect()).await;
     let problems =
         proxy.change(|table| table.routes.insert("late".into(), route(&["shop.test"], vec![regex(8)]))).await;
-    has(problems.concat(), &["limit of 8 regular expressions"]);
+    has(problems.concat(), &["no memory left for regular expressions"]);
     has(proxy.get("/8").await, &["500 Internal"]);
+    proxy.change(|table| table.routes.insert("HTTPRoute/other/r".into(), route(&["other.test"], vec![regex(9)]))).await;
+    has(proxy.send("GET /9", "other.test", "").await, &["<a>"]);
     proxy.change(|table| table.routes.remove("main")).await;
     has(proxy.get("/8").await, &["<a>"]);
 }

@@ -13,6 +13,8 @@ pub enum Total {
     BackendUses(Key, String),
     /// An upper bound of what a namespace adds to any table.
     TableBytes(Arc<str>),
+    /// An upper bound of the size of a namespace's Secrets on the shared Gateway.
+    CertificateBytes(Arc<str>),
     /// An upper bound of what a namespace adds to the record of host owners.
     RecordBytes(Arc<str>),
     /// The Ingresses of this controller.
@@ -38,7 +40,7 @@ impl Ledger {
         let sum = self.totals.entry(total.clone()).or_default();
         *sum += amount;
         self.may_exceed_limit |= match total {
-            Total::TableBytes(_) => *sum > BYTES_MAX,
+            Total::TableBytes(_) | Total::CertificateBytes(_) => *sum > BYTES_MAX,
             Total::RecordBytes(_) => *sum >= RECORD_BYTES_MAX,
             _ => false,
         };

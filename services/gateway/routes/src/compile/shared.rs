@@ -13,6 +13,7 @@ use objects::gateway::{CertificateState, HostReport, Report};
 use proto::time;
 
 use super::{
+    budget::excess_secrets,
     gateway::Gateway,
     ledger::Total,
     ownership::{Claim, Owners},
@@ -33,6 +34,7 @@ pub struct Shared<'a> {
     pub owners: Owners<'a>,
     /// The owned host names, each with the Secret that its owner provides.
     hosts: HashMap<&'a str, Option<&'a Key>>,
+    excess_secrets: BTreeSet<&'a Key>,
     /// The listeners that present the certificates of routes.
     automatic: Vec<String>,
     presented: HashSet<&'a str>,
@@ -84,6 +86,7 @@ impl<'a> Shared<'a> {
             resolver,
             owners,
             hosts,
+            excess_secrets: excess_secrets(resolver, &claims),
             automatic: usable().filter(|listener| listener.is_automatic).map(|listener| listener.id.clone()).collect(),
             presented: HashSet::with_capacity(claims.len()),
             wanted: Wanted { addresses: addresses.collect(), ..Wanted::default() },
@@ -114,6 +117,10 @@ impl<'a> Shared<'a> {
         if let Some(&Some(secret)) = self.hosts.get(host) {
             report.issuer = truncated(format!("secret/{}", secret.name));
             match self.resolver.key_pair(secret, INVALID) {
+                Ok(_) if self.excess_secrets.contains(secret) => {
+                    report.error =
+                        format!("the TLS Secrets of namespace {namespace} exceed 32 MiB; use fewer or smaller ones");
+                }
                 Ok((pair, expiry)) => {
                     report.expires = time::format(expiry);
                     self.present(host, certificate_id(secret), || pair.clone(), table);

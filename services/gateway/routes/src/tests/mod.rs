@@ -3,6 +3,7 @@
 mod gateways;
 mod incremental;
 mod ingresses;
+mod memory;
 mod ownership;
 
 use std::collections::BTreeMap;

@@ -127,6 +127,8 @@ def test_proxy_serves_through_restart_upgrade_and_crash(start_cluster: StartClus
         cluster.run("kill", "-KILL", second)
         eventually(lambda: second not in proxies(cluster))
         assert status(client, cluster.address) == 301
+        events = ("get", "events", "--namespace=kube-system", "--field-selector=reason=ProxyFailed")
+        eventually(lambda: f"Restarting the proxy on node {cluster.node}" in cluster.kubectl(*events).out)
 
     cluster.stop()
     cluster.forestay("reset", "--data-dir", cluster.data_dir, "--runtime=fake")

@@ -3,14 +3,17 @@
 use std::{convert::Infallible, future::pending, sync::Arc};
 
 use anyhow::Result;
-use api_client::Client;
+use api_client::{Client, events::Recorder};
 use controller_runtime::leader_election::Term;
 use forestay_config::roles::Role;
 use gateway_controller::{Outputs, Tables};
 use gateway_node::{Supervisor, service};
 use gateway_table::managed::Wanted;
 use objects::ip_family::Family;
-use process_runtime::{ports_and_paths, shutdown::Shutdown};
+use process_runtime::{
+    ports_and_paths,
+    shutdown::{Shutdown, Tasks},
+};
 use proto::forestay::cluster::v1::gateways_server::GatewaysServer;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -94,12 +97,14 @@ pub(super) async fn run_proxy(context: &ProcessContext, mut options: proxy::Opti
     let (directory, node) = (settings.directories().gateways(), Role::Kubelet.holder(settings));
     let addresses =
         settings.service_cidr.families().map(|family| ports_and_paths::dns(family == Family::IPv6).ip()).collect();
+    let tasks = Tasks::new();
     let supervisor = Supervisor::adopt(gateway_node::Options {
         node_name: settings.node_name(),
         directory: directory.clone(),
         addresses,
         memory_bytes_max: settings.gateways.gateway_memory_limit.bytes,
         gateways_max: settings.gateways.max_gateways.into(),
+        recorder: Recorder::start(client.clone(), "gateway", &settings.node_name(), &tasks, shutdown.clone()),
     })
     .await;
     let roles = [Role::RaftStore, Role::Apiserver, Role::Controllers, Role::Scheduler, Role::Kubelet, Role::Proxy];

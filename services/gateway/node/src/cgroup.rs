@@ -28,6 +28,13 @@ pub fn processes(instance: &str) -> Vec<i32> {
     listed.lines().filter_map(|pid| pid.parse().ok()).filter(|pid| *pid > 0).collect()
 }
 
+/// Whether the kernel has killed a process in the cgroup for lack of memory.
+pub fn was_oom_killed(instance: &str) -> bool {
+    let file = path(instance).join(if is_v2() { "memory.events" } else { "memory.oom_control" });
+    let counters = fs::read_to_string(file).unwrap_or_default();
+    counters.lines().filter_map(|line| line.strip_prefix("oom_kill ")).any(|count| count != "0")
+}
+
 /// Returns whether the cgroup is gone. It stays while it has processes.
 pub fn remove(instance: &str) -> bool {
     let path = path(instance);

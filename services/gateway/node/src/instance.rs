@@ -110,6 +110,11 @@ impl Instance {
         self.record().map(|record| record.configuration) == configuration(memory_bytes_max).ok()
     }
 
+    /// This is known only until the instance is removed.
+    pub fn was_oom_killed(&self) -> bool {
+        cgroup::was_oom_killed(&self.id)
+    }
+
     /// Makes the process stop accepting connections, and exit after its last one.
     pub fn drain(&self) {
         self.signal(Signal::SIGTERM);

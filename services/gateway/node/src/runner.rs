@@ -11,10 +11,14 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use api_client::Backoff;
+use api_client::{
+    Backoff,
+    events::{EventRecord, Recorder, WARNING},
+};
 use gateway_proxy::{Control, Socket};
 use gateway_table::VersionedTable;
 use process_runtime::tick;
+use proto::k8s::core::v1::ObjectReference;
 use proxy::gateways::{Proxies, Proxy};
 use socket2::{Domain, Type};
 use tokio::{
@@ -33,8 +37,9 @@ const ADOPTION_TIMEOUT: Duration = Duration::from_secs(25);
 const STOP_GRACE: Duration = Duration::from_secs(30);
 /// With two IP families, this stays within the descriptors that one control message can carry.
 const PORTS_MAX: usize = 125;
+const OUT_OF_MEMORY: &str = "the process ran out of memory; raise the gateway-memory-limit setting";
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Options {
     pub node_name: String,
     /// The parent of the Gateways' directories.
@@ -43,6 +48,7 @@ pub struct Options {
     pub addresses: Vec<IpAddr>,
     pub memory_bytes_max: u64,
     pub gateways_max: usize,
+    pub recorder: Recorder,
 }
 
 /// The table that a proxy should serve, with the updates that led to it.
@@ -111,6 +117,7 @@ impl Runner {
                     self.process = Some(Process { instance, control, version: 0, is_up_to_date, has_sockets: true });
                     self.publish(String::new());
                 }
+                Ok(_) if instance.was_oom_killed() => self.record_failure(OUT_OF_MEMORY),
                 Ok(_) => instance.drain(),
                 Err(_) => kill(&instance).await,
             }
@@ -123,6 +130,7 @@ impl Runner {
         while let Err(error) = self.serve(&mut desired, &mut backoff).await {
             let error = format!("{error:#}");
             warn!(gateway = self.directory.key(), error, "the gateway proxy failed; retrying");
+            self.record_failure(&error);
             if desired.borrow().table.version() == 0 {
                 // No process can start without a table, so connections must not queue.
                 self.sockets.clear();
@@ -152,7 +160,7 @@ impl Runner {
             tokio::select! {
                 _ = desired.changed() => {}
                 () = exited(self.process.as_mut()) => {
-                    return Err(self.discard(anyhow!("the process exited: see its error.log, and check --gateway-memory-limit")).await);
+                    return Err(self.discard(anyhow!("the process exited; see its error.log")).await);
                 }
                 () = sleep_until(check_at) => {
                     self.check().await?;
@@ -197,7 +205,9 @@ impl Runner {
         };
         let started = starting.await;
         if started.is_err() {
+            let was_oom_killed = instance.was_oom_killed();
             kill(&instance).await;
+            ensure!(!was_oom_killed, OUT_OF_MEMORY);
         }
         started.map_err(|error| match self.directory.last_error() {
             Some(line) => anyhow!("{error:#} (last log line: {line})"),
@@ -245,10 +255,28 @@ impl Runner {
 
     /// Kills the process that has failed with `error`.
     async fn discard(&mut self, error: anyhow::Error) -> anyhow::Error {
-        if let Some(process) = self.process.take() {
-            kill(&process.instance).await;
-        }
+        let Some(process) = self.process.take() else { return error };
+        let error = if process.instance.was_oom_killed() { anyhow!(OUT_OF_MEMORY) } else { error };
+        kill(&process.instance).await;
         error
+    }
+
+    /// Records an event on the Gateway, because a quick restart leaves no trace in its status.
+    fn record_failure(&self, cause: &str) {
+        let gateway = self.directory.gateway.clone();
+        self.options.recorder.record(EventRecord {
+            regarding: ObjectReference {
+                api_version: objects::gateway::API_VERSION.to_owned(),
+                kind: "Gateway".to_owned(),
+                namespace: gateway.namespace,
+                name: gateway.name,
+                uid: gateway.uid,
+                ..ObjectReference::default()
+            },
+            r#type: WARNING.to_owned(),
+            reason: "ProxyFailed".to_owned(),
+            message: format!("Restarting the proxy on node {}: {cause}", self.options.node_name),
+        });
     }
 
     fn publish(&self, error: String) {

@@ -1,9 +1,8 @@
 //! Tracks client connections, and decides which to close. One periodic sweep replaces timers on the request path.
 
 use std::{
-    collections::HashMap,
     future::poll_fn,
-    net::{IpAddr, Ipv6Addr},
+    net::IpAddr,
     sync::{
         Arc, Weak,
         atomic::{AtomicU8, Ordering},
@@ -16,9 +15,10 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
 use crate::{
-    budget::{Budget, Reservation},
-    failure::Failure,
-    limits::{CONNECTION_BYTES, Timeouts},
+    budget::{Budget, EXHAUSTED, Holder, Payer, Reservation},
+    eviction::{Candidate, Shortfall, State, victims},
+    limits::{HTTP2_BYTES, Timeouts},
+    meter::{Meter, Meters},
 };
 
 /// A connection may cancel 100 requests per second, in bursts of 500.
@@ -39,16 +39,16 @@ pub struct Connection {
     usage: Mutex<Usage>,
     close: AtomicU8,
     waker: AtomicWaker,
-    budget: Arc<Budget>,
-    _reservation: Reservation,
+    /// The payer of the latest request, which also pays for the socket.
+    payer: Mutex<Arc<Payer>>,
+    pub meter: Arc<Meter>,
 }
 
 #[derive(Clone, Copy)]
 struct Usage {
     /// When a request last started, ended, or transferred data. Partial headers and pings do not count.
     progress: Instant,
-    /// Reserved by requests in flight; 0 while idle.
-    bytes: u64,
+    activities: u32,
     /// Bodies that are waiting for the client.
     blocked: u32,
     is_new: bool,
@@ -59,36 +59,56 @@ struct Usage {
 /// A request, upload or tunnel in flight.
 pub struct Activity {
     connection: Arc<Connection>,
-    reservation: Reservation,
+    pub reservation: Reservation,
     is_blocked: bool,
 }
 
 impl Connection {
-    pub fn admit(peer: IpAddr, budget: &Arc<Budget>) -> Option<Arc<Self>> {
-        let now = Instant::now();
+    pub fn new(peer: IpAddr, budget: &Arc<Budget>, meters: &Meters) -> Arc<Self> {
+        let (now, payer) = (Instant::now(), budget.payer(Holder::unrouted(peer), Arc::default()));
         let usage =
-            Usage { progress: now, bytes: 0, blocked: 0, is_new: true, is_http2: false, cancellations_paid: now };
-        Some(Arc::new(Self {
+            Usage { progress: now, activities: 0, blocked: 0, is_new: true, is_http2: false, cancellations_paid: now };
+        Arc::new(Self {
             peer,
             usage: Mutex::new(usage),
             close: AtomicU8::new(0),
             waker: AtomicWaker::new(),
-            budget: budget.clone(),
-            _reservation: budget.reserve(CONNECTION_BYTES)?,
-        }))
+            meter: meters.open(&payer),
+            payer: Mutex::new(payer),
+        })
     }
 
-    pub fn begin(self: &Arc<Self>, bytes: u32) -> Result<Activity, Failure> {
-        let reservation = self.budget.reserve(bytes).ok_or(Failure::Overloaded)?;
+    pub fn payer(&self) -> Arc<Payer> {
+        self.payer.lock().clone()
+    }
+
+    /// Charges the connection and its next activities to `holder`.
+    pub fn assign(&self, holder: Holder) -> Arc<Payer> {
+        let mut payer = self.payer.lock();
+        if payer.holder != holder {
+            *payer = payer.budget.payer(holder, payer.totals.clone());
+            self.meter.assign(Some(&payer));
+        }
+        payer.clone()
+    }
+
+    pub fn begin(self: &Arc<Self>, bytes: usize) -> Activity {
+        let payer = self.payer();
+        payer.record_delivery();
         let mut usage = self.usage.lock();
-        usage.bytes += reservation.bytes;
+        // Even refusals take memory until the client reads them.
+        if usage.is_http2 && payer.budget.is_below(EXHAUSTED) && payer.admit_data().is_err() {
+            self.close(Close::Now);
+        }
+        usage.activities += 1;
         usage.is_new = false;
         usage.progress = Instant::now();
-        Ok(Activity { connection: self.clone(), reservation, is_blocked: false })
+        Activity { connection: self.clone(), reservation: payer.reserve(bytes), is_blocked: false }
     }
 
     pub fn set_http2(&self) {
         self.usage.lock().is_http2 = true;
+        self.meter.add_protocol(HTTP2_BYTES);
     }
 
     pub fn record_progress(&self) {
@@ -141,7 +161,7 @@ impl Activity {
 impl Drop for Activity {
     fn drop(&mut self) {
         let mut usage = self.connection.usage.lock();
-        usage.bytes -= self.reservation.bytes;
+        usage.activities -= 1;
         usage.blocked -= u32::from(self.is_blocked);
         usage.progress = Instant::now();
     }
@@ -162,22 +182,30 @@ impl Connections {
     }
 
     /// Closes expired connections, and evicts others if memory is scarce. Returns the number of evictions.
-    pub fn sweep(&self, timeouts: &Timeouts, budget: &Budget, is_draining: bool) -> usize {
+    pub fn sweep(&self, timeouts: &Timeouts, mut shortfall: Shortfall, is_draining: bool) -> usize {
         let (open, now) = (self.open(), Instant::now());
-        let (mut excess, mut remaining, mut usages) = (budget.excess(), Vec::new(), Vec::new());
+        let (mut remaining, mut candidates) = (Vec::new(), Vec::new());
         for connection in &open {
             let usage = *connection.usage.lock();
             if let Some(how) = expiry(&usage, timeouts, is_draining, now) {
                 connection.close(how);
             }
+            let payer = connection.payer();
+            let bytes = payer.totals.reserved.load(Ordering::Relaxed) + payer.totals.queued.swap(0, Ordering::Relaxed);
             if connection.must_close(Close::Now) {
-                excess = excess.saturating_sub(usage.total_bytes());
-            } else if excess > 0 {
+                shortfall.scarce = shortfall.scarce.saturating_sub(bytes);
+                shortfall.critical = shortfall.critical.saturating_sub(bytes);
+            } else if shortfall.scarce > 0 {
                 remaining.push(connection);
-                usages.push((client_network(connection.peer), usage));
+                candidates.push(Candidate {
+                    holder: payer.holder.clone(),
+                    bytes,
+                    progress: usage.progress,
+                    state: usage.state(now),
+                });
             }
         }
-        let victims = victims(&usages, excess, budget.bytes_max / 8, now);
+        let victims = victims(&candidates, shortfall);
         for &index in &victims {
             remaining[index].close(Close::Now);
         }
@@ -186,8 +214,13 @@ impl Connections {
 }
 
 impl Usage {
-    fn total_bytes(&self) -> u64 {
-        self.bytes + u64::from(CONNECTION_BYTES)
+    fn state(&self, now: Instant) -> State {
+        match self {
+            _ if now <= self.progress + GRACE => State::Active,
+            Self { activities: 0, .. } => State::Idle,
+            Self { blocked: 0, .. } => State::Active,
+            _ => State::Stalled,
+        }
     }
 }
 
@@ -195,7 +228,7 @@ fn expiry(usage: &Usage, timeouts: &Timeouts, is_draining: bool, now: Instant) -
     let quiet = now.saturating_duration_since(usage.progress);
     let limit = match usage {
         Usage { is_new: true, .. } => timeouts.first_request,
-        Usage { bytes: 0, .. } => timeouts.idle + GRACE,
+        Usage { activities: 0, .. } => timeouts.idle + GRACE,
         Usage { blocked: 0, .. } => timeouts.silent,
         _ => timeouts.stalled,
     };
@@ -204,41 +237,8 @@ fn expiry(usage: &Usage, timeouts: &Timeouts, is_draining: bool, now: Instant) -
     }
     // Closing an HTTP/1 connection races with its next request, so a busy one is closed by a response header instead.
     let idle = if is_draining { timeouts.idle_draining } else { timeouts.idle };
-    let is_idle = !usage.is_new && usage.bytes == 0 && quiet > idle;
+    let is_idle = !usage.is_new && usage.activities == 0 && quiet > idle;
     (is_idle || is_draining && usage.is_http2).then_some(Close::Gracefully)
-}
-
-/// One IPv6 client usually controls a whole /64.
-fn client_network(peer: IpAddr) -> IpAddr {
-    match peer {
-        IpAddr::V4(_) => peer,
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-    }
-}
-
-/// Selects connections worth `excess` bytes, longest inactive first: idle ones, then those that stall a body, then any
-/// of a client that holds more than `share` bytes.
-fn victims(usages: &[(IpAddr, Usage)], mut excess: u64, share: u64, now: Instant) -> Vec<usize> {
-    let mut held: HashMap<IpAddr, u64> = HashMap::new();
-    for (client, usage) in usages {
-        *held.entry(*client).or_default() += usage.total_bytes();
-    }
-    let rank = |(index, (client, usage)): (usize, &(IpAddr, Usage))| {
-        let is_inactive = usage.progress + GRACE < now;
-        let classes = [is_inactive && usage.bytes == 0, is_inactive && usage.blocked > 0, held[client] > share];
-        Some((classes.iter().position(|&applies| applies)?, usage.progress, index))
-    };
-    let mut candidates: Vec<_> = usages.iter().enumerate().filter_map(rank).collect();
-    candidates.sort_unstable();
-    let mut victims = Vec::new();
-    for (_, _, index) in candidates {
-        if excess == 0 {
-            break;
-        }
-        excess = excess.saturating_sub(usages[index].1.total_bytes());
-        victims.push(index);
-    }
-    victims
 }
 
 #[cfg(test)]
@@ -246,29 +246,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn eviction_spares_active_requests_of_small_clients() {
-        let start = Instant::now();
-        let usage = |peer: &str, second, bytes, blocked| {
-            let progress = start + Duration::from_secs(second);
-            let usage = Usage { progress, bytes, blocked, is_new: false, is_http2: false, cancellations_paid: start };
-            (client_network(peer.parse().unwrap()), usage)
-        };
-        let usages = [
-            usage("192.0.2.1", 0, 1, 0),
-            usage("2001:db8::1", 10, 1, 0),
-            usage("2001:db8::2", 9, 1, 0),
-            usage("192.0.2.2", 1, 1, 1),
-            usage("192.0.2.3", 2, 0, 0),
-            usage("192.0.2.4", 10, 0, 0),
-        ];
-        let now = start + Duration::from_secs(10);
-        assert_eq!(victims(&usages, u64::MAX, 100_000, now), [4, 3, 2, 1]);
-        assert_eq!(victims(&usages, 1, 100_000, now), [4]);
-    }
-
-    #[test]
     fn burst_of_cancellations_closes_the_connection() {
-        let connection = Connection::admit([192, 0, 2, 1].into(), &Budget::new(1 << 20)).unwrap();
+        let connection = Connection::new([192, 0, 2, 1].into(), &Budget::new(1 << 20, u64::MAX), &Meters::default());
         (0..500).for_each(|_| connection.record_cancellation());
         assert!(!connection.must_close(Close::Now));
         (0..10_000).for_each(|_| connection.record_cancellation());

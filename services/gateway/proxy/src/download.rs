@@ -12,7 +12,7 @@ use http::{HeaderValue, Response};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::{connections::Activity, exchange::Exchange, failure::Failure, headers, pool::Lease};
+use crate::{connections::Activity, exchange::Exchange, failure::Failure, flow::Flow, headers, pool::Lease};
 
 pub struct Download {
     source: Source,
@@ -46,6 +46,7 @@ pub enum Source {
 
 pub struct BackendBody {
     body: Incoming,
+    flow: Flow,
     lease: Option<Lease>,
     deadline: Option<Instant>,
     read_timeout: Option<Duration>,
@@ -55,8 +56,14 @@ pub struct BackendBody {
 }
 
 impl BackendBody {
-    pub fn new(body: Incoming, lease: Lease, deadline: Option<Instant>, read_timeout: Option<Duration>) -> Self {
-        Self { body, lease: Some(lease), deadline, read_timeout, timer: None, is_finished: false }
+    pub fn new(
+        body: Incoming,
+        flow: Flow,
+        lease: Lease,
+        deadline: Option<Instant>,
+        read_timeout: Option<Duration>,
+    ) -> Self {
+        Self { body, flow, lease: Some(lease), deadline, read_timeout, timer: None, is_finished: false }
     }
 
     /// The connection, if the response was read completely.
@@ -68,10 +75,11 @@ impl BackendBody {
         if self.deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             return Poll::Ready(Some(Err(Failure::Timeout)));
         }
-        if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) {
+        let polled = Pin::new(&mut self.body).poll_frame(context).map_err(|error| Failure::backend(&error));
+        if let Poll::Ready(frame) = self.flow.charge(polled) {
             self.timer = None;
             self.is_finished = frame.as_ref().is_none_or(|frame| frame.as_ref().is_ok_and(Frame::is_trailers));
-            return Poll::Ready(frame.map(|frame| frame.map_err(|error| Failure::backend(&error))));
+            return Poll::Ready(frame);
         }
         let read_deadline = self.read_timeout.map(|timeout| Instant::now() + timeout);
         let Some(deadline) = self.deadline.into_iter().chain(read_deadline).min() else { return Poll::Pending };

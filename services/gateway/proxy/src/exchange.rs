@@ -8,7 +8,14 @@ use std::{
 
 use http::{HeaderValue, Method, Uri};
 
-use crate::{access_log::Entry, config::route::Rule, connections::Activity, failure::Failure, state::Session};
+use crate::{
+    access_log::Entry,
+    budget::{Holder, Payer},
+    config::route::Rule,
+    connections::Activity,
+    failure::Failure,
+    state::Session,
+};
 
 /// nginx's status for a client that left before the response.
 const CANCELED: u16 = 499;
@@ -27,10 +34,6 @@ pub struct Exchange {
     pub bytes: u64,
     pub failure: Option<Failure>,
     pub activity: Option<Activity>,
-    /// The reservation for the receive window of an HTTP/2 backend.
-    pub window: Option<Activity>,
-    /// Counts the request toward its backend's share.
-    pub in_flight: Option<Arc<()>>,
 }
 
 impl Exchange {
@@ -47,9 +50,25 @@ impl Exchange {
             bytes: 0,
             failure: None,
             activity: None,
-            window: None,
-            in_flight: None,
         })
+    }
+
+    /// Charges the connection to the namespace of the route, and to `backend`.
+    pub fn assign(&self, backend: Arc<str>) -> Arc<Payer> {
+        let namespace = self.rule.as_ref().and_then(|rule| rule.namespace.clone()).unwrap_or_default();
+        self.session.connection.assign(Holder::new(namespace, backend, self.client))
+    }
+
+    /// Copies what the log needs out of the read buffer, which a long response would otherwise keep allocated.
+    pub fn detach(&mut self) {
+        if let Ok(host) = HeaderValue::from_bytes(self.host.as_bytes()) {
+            self.host = host;
+        }
+        if let Some((_, uri)) = &mut self.request
+            && let Ok(path) = Uri::try_from(uri.path())
+        {
+            *uri = path;
+        }
     }
 }
 

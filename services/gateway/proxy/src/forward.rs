@@ -7,11 +7,13 @@ use hyper::body::Body;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::{
+    budget::Payer,
     config::{backend::Backend, route::Policy},
     download::BackendBody,
     failure::Failure,
+    flow::Flow,
     headers,
-    limits::REQUEST_BYTES,
+    limits::{BACKEND_WINDOW_BYTES, BUFFER_BYTES, WAITING_BYTES},
     pool::{self, Lease, RequestBody, Stream},
     state::Worker,
     upload::{self, MIRROR_FRAMES_MAX, Progress, Upload},
@@ -26,6 +28,7 @@ const MIRROR_TIMEOUT: Duration = Duration::from_secs(10);
 /// The attempts to reach one backend.
 pub struct Attempts<'a> {
     worker: &'a Worker,
+    payer: &'a Arc<Payer>,
     backend: Arc<Backend>,
     policy: &'a Policy,
     tried: Vec<SocketAddr>,
@@ -35,8 +38,8 @@ pub struct Attempts<'a> {
 }
 
 impl<'a> Attempts<'a> {
-    pub fn new(worker: &'a Worker, backend: Arc<Backend>, policy: &'a Policy) -> Self {
-        Self { worker, backend, policy, tried: Vec::new(), endpoint_id: None, address: None }
+    pub fn new(worker: &'a Worker, payer: &'a Arc<Payer>, backend: Arc<Backend>, policy: &'a Policy) -> Self {
+        Self { worker, payer, backend, policy, tried: Vec::new(), endpoint_id: None, address: None }
     }
 
     /// A request is repeated if it was not written at all, or if it is idempotent and has no body.
@@ -57,7 +60,7 @@ impl<'a> Attempts<'a> {
             let address = self.choose()?;
             // After a failure, the other pooled connections may be stale too.
             let pooled = if std::mem::take(&mut is_first) {
-                self.worker.pool.take(&self.backend, address, idle_max)
+                self.worker.pool.take(&self.backend, address, idle_max, self.payer)
             } else {
                 None
             };
@@ -78,7 +81,10 @@ impl<'a> Attempts<'a> {
             };
             let mut error = match result {
                 Ok(response) => {
-                    return Ok(response.map(|body| Box::new(BackendBody::new(body, lease, deadline, read_timeout))));
+                    let flow = Flow::new(self.payer, if self.backend.is_http2 { BACKEND_WINDOW_BYTES } else { 0 });
+                    return Ok(
+                        response.map(|body| Box::new(BackendBody::new(body, flow, lease, deadline, read_timeout)))
+                    );
                 }
                 Err(error) => error,
             };
@@ -99,8 +105,9 @@ impl<'a> Attempts<'a> {
 
     /// `None` asks for another attempt.
     async fn connect(&mut self, address: SocketAddr, deadline: Option<Instant>) -> Result<Option<Lease>, Failure> {
+        let meter = self.worker.shared.meters.open(self.payer);
         let result = tokio::select! {
-            result = self.worker.pool.connect(&self.backend, address, self.connect_timeout()) => result,
+            result = self.worker.pool.connect(&self.backend, address, meter, self.connect_timeout()) => result,
             () = expiry(deadline, None, None) => return Err(Failure::Timeout),
         };
         result.map(Some).or_else(|failure| self.retry_elsewhere(failure).map(|()| None))
@@ -110,7 +117,8 @@ impl<'a> Attempts<'a> {
     pub async fn dial(&mut self) -> Result<Box<dyn Stream>, Failure> {
         loop {
             let address = self.choose()?;
-            match pool::dial(&self.backend, address, self.connect_timeout()).await {
+            let meter = self.worker.shared.meters.open(self.payer);
+            match pool::dial(&self.backend, address, &meter, self.connect_timeout(), pool::configure).await {
                 Ok(stream) => return Ok(stream),
                 Err(failure) => self.retry_elsewhere(failure)?,
             }
@@ -189,14 +197,26 @@ fn adapt(head: &mut Parts, body: &RequestBody, backend: &Backend) -> Result<(), 
 }
 
 /// Sends a copy of a request in the background, unless more than half of the memory is in use.
-pub fn mirror(worker: &Arc<Worker>, backend: Arc<Backend>, head: &Parts, upload: Option<&mut Upload>) {
-    let budget = &worker.shared.budget;
-    let bytes = REQUEST_BYTES + upload.as_ref().map_or(0, |_| MIRROR_FRAMES_MAX * 32 * 1024);
-    let Some(reservation) = budget.reserve(bytes).filter(|_| budget.used() < budget.bytes_max / 2) else { return };
+pub fn mirror(
+    worker: &Arc<Worker>,
+    payer: &Arc<Payer>,
+    backend: Arc<Backend>,
+    head: &Parts,
+    upload: Option<&mut Upload>,
+) {
+    if payer.budget.is_below(2) {
+        return;
+    }
+    let frames = upload.as_ref().map_or(0, |_| MIRROR_FRAMES_MAX as usize * BUFFER_BYTES);
+    let reservation = payer.reserve(WAITING_BYTES + headers::size(&head.headers) + frames);
     let (worker, head, body) = (worker.clone(), head.clone(), upload.map_or_else(upload::empty, Upload::mirror));
     tokio::spawn(timeout(MIRROR_TIMEOUT, async move {
-        let (_reservation, policy) = (reservation, Policy::default());
-        let Ok(mut response) = Attempts::new(&worker, backend, &policy).send(head, body, None).await else { return };
+        let (reservation, policy) = (reservation, Policy::default());
+        let Ok(mut response) =
+            Attempts::new(&worker, &reservation.payer, backend, &policy).send(head, body, None).await
+        else {
+            return;
+        };
         while let Some(Ok(_)) = poll_fn(|context| response.body_mut().poll_frame(context)).await {}
         if let Some(lease) = response.body_mut().take_lease() {
             worker.pool.release(lease);

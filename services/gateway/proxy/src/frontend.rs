@@ -3,13 +3,14 @@
 use std::{
     future::poll_fn,
     io,
-    pin::{Pin, pin},
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
 
+use futures::future::BoxFuture;
 use gateway_table::Protocol;
 use hyper::{
     server::conn::{http1, http2},
@@ -27,7 +28,8 @@ use crate::{
     connections::{Close, Connection},
     framing::LengthDetector,
     headers,
-    limits::{BUFFER_BYTES, CLIENT_WINDOW_BYTES, HEAD_BYTES_MAX, STREAMS_MAX},
+    limits::{BUFFER_BYTES, CLIENT_WINDOW_BYTES, HEAD_BYTES_MAX, STREAMS_MAX, TLS_BYTES, WAITING_BYTES},
+    meter::Metered,
     pool::Stream,
     request::{self, Http1},
     state::{Session, Worker},
@@ -41,6 +43,7 @@ const STREAM_ERRORS_MAX: usize = 200;
 
 pub async fn serve(worker: Arc<Worker>, connection: Arc<Connection>, stream: std::net::TcpStream, port: u16) {
     let Ok(stream) = TcpStream::from_std(stream) else { return };
+    let stream = connection.meter.attach(stream);
     let peer_header = headers::address_value(connection.peer);
     let session =
         Session { worker, connection: connection.clone(), port, tls: None, peer_header, port_header: port.into() };
@@ -52,7 +55,7 @@ pub async fn serve(worker: Arc<Worker>, connection: Arc<Connection>, stream: std
 }
 
 /// The futures are boxed so that a connection only has the memory of its own protocol.
-async fn dispatch(session: Session, stream: TcpStream) {
+async fn dispatch(session: Session, stream: Metered) {
     let protocol = session.worker.config.read().index.first(session.port).and_then(|site| site.listener.protocol());
     match protocol {
         None => {}
@@ -67,14 +70,18 @@ async fn dispatch(session: Session, stream: TcpStream) {
         }
         Some(Protocol::Https | Protocol::TlsPassthrough | Protocol::TlsTerminate) => {
             let shared = session.worker.shared.clone();
-            if Box::pin(serve_tls(session, stream)).await.is_err() {
-                shared.metrics.handshake_failures.add(1);
+            let accepted = Box::pin(accept_tls(session, stream)).await;
+            match accepted {
+                Ok(serving) => serving.await,
+                Err(_) => shared.metrics.handshake_failures.add(1),
             }
         }
     }
 }
 
-async fn serve_tls(mut session: Session, mut stream: TcpStream) -> io::Result<()> {
+/// Returns the future that serves the connection, so that the memory of the handshake is freed first.
+async fn accept_tls(mut session: Session, mut stream: Metered) -> io::Result<BoxFuture<'static, ()>> {
+    let mut handshake = session.connection.payer().reserve(WAITING_BYTES);
     let (accepted, received) = read_client_hello(&mut stream).await?;
     let name = accepted.client_hello().server_name().unwrap_or_default().trim_end_matches('.').to_ascii_lowercase();
     let (listener, certificate) = {
@@ -87,30 +94,29 @@ async fn serve_tls(mut session: Session, mut stream: TcpStream) -> io::Result<()
     };
     let protocol = listener.protocol();
     if protocol == Some(Protocol::TlsPassthrough) {
-        drop(accepted);
-        Box::pin(tunnel::serve(session, Box::new(stream), &name, received)).await;
-        return Ok(());
+        return Ok(Box::pin(async move { tunnel::serve(session, Box::new(stream), &name, received).await }));
     }
     drop(received);
+    session.connection.meter.add_protocol(TLS_BYTES);
     let mut config = listener.tls.clone().ok_or(io::ErrorKind::InvalidData)?;
     if let Some(certificate) = certificate {
+        handshake.resize(WAITING_BYTES + certificate.cert.iter().map(|der| der.len()).sum::<usize>());
         config.cert_resolver = Arc::new(SingleCertAndKey::from(certificate));
     }
     let mut stream = Box::new(StartHandshake::from_parts(accepted, stream).into_stream(Arc::new(config)).await?);
     stream.get_mut().1.set_buffer_limit(Some(BUFFER_BYTES / 2));
     session.tls = Some(listener);
     if protocol == Some(Protocol::TlsTerminate) {
-        Box::pin(tunnel::serve(session, stream, &name, Vec::new())).await;
+        Ok(Box::pin(async move { tunnel::serve(session, stream, &name, Vec::new()).await }))
     } else if stream.get_ref().1.alpn_protocol() == Some(b"h2") {
-        Box::pin(serve_http2(session, stream)).await;
+        Ok(Box::pin(serve_http2(session, stream)))
     } else {
-        Box::pin(serve_http1(session, stream)).await;
+        Ok(Box::pin(serve_http1(session, stream)))
     }
-    Ok(())
 }
 
 /// Also returns the bytes that were read, which a passthrough route sends on.
-async fn read_client_hello(stream: &mut TcpStream) -> io::Result<(Accepted, Vec<u8>)> {
+async fn read_client_hello(stream: &mut Metered) -> io::Result<(Accepted, Vec<u8>)> {
     let (mut acceptor, mut received) = (Acceptor::default(), Vec::with_capacity(2048));
     loop {
         let start = received.len();
@@ -138,10 +144,10 @@ async fn serve_http1(session: Session, stream: Box<dyn Stream>) {
         .header_read_timeout(None)
         .serve_connection(stream, service)
         .with_upgrades();
-    drive(serving, &session.connection, http1::UpgradeableConnection::graceful_shutdown).await;
+    drive(Box::pin(serving), &session.connection, http1::UpgradeableConnection::graceful_shutdown).await;
     let accepted = upgrade.lock().take();
     if let Some(accepted) = accepted {
-        accepted.run().await;
+        Box::pin(accepted.run()).await;
     }
 }
 
@@ -157,12 +163,12 @@ async fn serve_http2(session: Session, stream: Box<dyn Stream>) {
         .initial_connection_window_size(8 * CLIENT_WINDOW_BYTES)
         .max_send_buf_size(BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service_fn(|request| request::handle(&session, request, None)));
-    drive(serving, &session.connection, http2::Connection::graceful_shutdown).await;
+    drive(Box::pin(serving), &session.connection, http2::Connection::graceful_shutdown).await;
 }
 
 /// Runs hyper's connection to its end. Protocol errors only concern the client, and are not logged.
-async fn drive<F: Future>(serving: F, connection: &Connection, shut_down: fn(Pin<&mut F>)) {
-    let (mut serving, mut is_closing) = (pin!(serving), false);
+async fn drive<F: Future>(mut serving: Pin<Box<F>>, connection: &Connection, shut_down: fn(Pin<&mut F>)) {
+    let mut is_closing = false;
     poll_fn(|context| {
         if !is_closing && connection.must_close(Close::Gracefully) {
             is_closing = true;

@@ -118,6 +118,11 @@ pub fn detach(headers: &mut HeaderMap) {
     }
 }
 
+/// The memory of the fields and their entries in the map.
+pub fn size(headers: &HeaderMap) -> usize {
+    headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 100).sum()
+}
+
 pub fn contains(networks: &[IpNet], address: IpAddr) -> bool {
     networks.iter().any(|network| network.contains(&address))
 }

@@ -6,18 +6,22 @@
 
 mod access_log;
 mod budget;
+mod capacity;
 mod config;
 mod connections;
 mod control;
 mod download;
 mod error;
+mod eviction;
 mod exchange;
 mod failure;
+mod flow;
 mod forward;
 mod framing;
 mod frontend;
 mod headers;
 mod limits;
+mod meter;
 mod metrics;
 mod path;
 mod pool;

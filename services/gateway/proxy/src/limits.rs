@@ -11,9 +11,17 @@ pub const STREAMS_MAX: u32 = 100;
 /// HTTP/2 receive windows for each stream.
 pub const CLIENT_WINDOW_BYTES: u32 = 128 * 1024;
 pub const BACKEND_WINDOW_BYTES: u32 = 64 * 1024;
-/// What a connection and a request reserve for their buffers.
-pub const CONNECTION_BYTES: u32 = 64 * 1024;
-pub const REQUEST_BYTES: u32 = 128 * 1024;
+/// The fixed costs, which `tests/bench/gateway --streams` compares with real memory. Data is charged by its size.
+pub const KERNEL_SOCKET_BYTES: usize = 4 * 1024;
+pub const SOCKET_BYTES: usize = KERNEL_SOCKET_BYTES + 1024;
+pub const HTTP_BYTES: usize = 10 * 1024;
+pub const HTTP2_BYTES: usize = 32 * 1024;
+pub const TLS_BYTES: usize = 6 * 1024;
+pub const REQUEST_BYTES: usize = 2 * 1024;
+/// Added during a TLS handshake, and until a request has the headers of its response.
+pub const WAITING_BYTES: usize = 12 * 1024;
+/// File descriptors for listeners, logs and threads.
+pub const OWN_FILES: u64 = 96;
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -59,22 +67,12 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The rest is for the table, idle backend connections and the allocator.
-    pub(crate) fn buffer_bytes_max(&self) -> u64 {
-        self.memory_bytes_max / 8 * 5
-    }
-
     pub(crate) fn pooled_per_worker_max(&self) -> usize {
         self.one_for_every(512 * 1024) / self.workers.max(1)
     }
 
     pub(crate) fn expression_bytes_max(&self) -> usize {
         self.one_for_every(4)
-    }
-
-    /// A backend with more requests in flight gets no further ones while memory is scarce.
-    pub(crate) fn backend_share(&self) -> usize {
-        self.one_for_every(2 << 20)
     }
 
     fn one_for_every(&self, bytes: u64) -> usize {

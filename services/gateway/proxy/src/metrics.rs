@@ -14,6 +14,8 @@ const FAMILIES: &[(&str, &str, &str)] = &[
     ("connections", "gauge", "Open client connections."),
     ("buffer_reserved_bytes", "gauge", "Memory reserved by connections and requests."),
     ("buffer_limit_bytes", "gauge", "Memory that connections and requests may reserve."),
+    ("namespace_reserved_bytes", "gauge", "Memory reserved by the connections and requests of a namespace."),
+    ("socket_queue_bytes", "gauge", "Memory of the kernel's socket queues."),
     ("evictions_total", "counter", "Connections closed because of memory pressure."),
     ("retries_total", "counter", "Backend request retries."),
     ("tls_handshake_failures_total", "counter", "Failed TLS handshakes with clients."),
@@ -117,7 +119,7 @@ impl Samples {
     }
 }
 
-fn escape(label: &str) -> String {
+pub fn escape(label: &str) -> String {
     label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 

@@ -15,7 +15,7 @@ use hyper::{
     body::Incoming,
     client::conn::{TrySendError, http1, http2},
 };
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
@@ -25,14 +25,20 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use crate::{
+    budget::Payer,
     config::backend::Backend,
     failure::Failure,
-    limits::{BACKEND_WINDOW_BYTES, BUFFER_BYTES, HEAD_BYTES_MAX, STREAMS_MAX},
+    limits::{BACKEND_WINDOW_BYTES, BUFFER_BYTES, HEAD_BYTES_MAX, HTTP2_BYTES, STREAMS_MAX, TLS_BYTES},
+    meter::Meter,
 };
 
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The kernel would grow it to megabytes, which stay in use when a fast client stops reading.
 const RECEIVE_BUFFER_BYTES: usize = 128 * 1024;
+/// How long an HTTP backend may leave data or a ping unacknowledged.
+const ACKNOWLEDGMENT_TIMEOUT: Duration = Duration::from_mins(1);
+/// gRPC servers close a connection that pings more often than every five minutes.
+const PING_INTERVAL: Duration = Duration::from_mins(6);
 
 pub type RequestBody = UnsyncBoxBody<Bytes, Failure>;
 
@@ -59,7 +65,7 @@ struct Key {
 }
 
 enum Sender {
-    Http1(http1::SendRequest<RequestBody>),
+    Http1(http1::SendRequest<RequestBody>, Arc<Meter>),
     /// The reference count is one more than the number of streams.
     Http2(Arc<http2::SendRequest<RequestBody>>),
 }
@@ -82,7 +88,13 @@ impl Pool {
     }
 
     /// An open connection. With HTTP/1, it has been idle for at most `idle_max`.
-    pub fn take(&self, backend: &Backend, address: SocketAddr, idle_max: Duration) -> Option<Lease> {
+    pub fn take(
+        &self,
+        backend: &Backend,
+        address: SocketAddr,
+        idle_max: Duration,
+        payer: &Arc<Payer>,
+    ) -> Option<Lease> {
         let key = Key::new(backend, address);
         let Entries { by_key, count } = &mut *self.entries.lock();
         let senders = by_key.get_mut(&key)?;
@@ -97,26 +109,41 @@ impl Pool {
         }
         while let Some((sender, used)) = senders.pop() {
             *count -= 1;
-            if matches!(&sender, Sender::Http1(sender) if sender.is_ready()) && used.elapsed() < idle_max {
+            if let Sender::Http1(idle, meter) = &sender
+                && idle.is_ready()
+                && used.elapsed() < idle_max
+            {
+                meter.assign(Some(payer));
                 return Some(Lease { key, sender });
             }
         }
         None
     }
 
-    pub async fn connect(&self, backend: &Backend, address: SocketAddr, timeout: Duration) -> Result<Lease, Failure> {
+    pub async fn connect(
+        &self,
+        backend: &Backend,
+        address: SocketAddr,
+        meter: Arc<Meter>,
+        timeout: Duration,
+    ) -> Result<Lease, Failure> {
         let key = Key::new(backend, address);
-        let stream = TokioIo::new(dial(backend, address, timeout).await?);
+        let stream = TokioIo::new(dial(backend, address, &meter, timeout, configure_http).await?);
         if !key.is_http2 {
             let handshake = http1::Builder::new().max_buf_size(BUFFER_BYTES).handshake(stream);
             let (sender, connection) = handshake.await.map_err(|error| Failure::backend(&error))?;
             tokio::spawn(connection.with_upgrades());
-            return Ok(Lease { key, sender: Sender::Http1(sender) });
+            return Ok(Lease { key, sender: Sender::Http1(sender, meter) });
         }
+        meter.share();
+        meter.add_protocol(HTTP2_BYTES);
         // The connection's window covers all streams, so that a slow client does not block the others.
         let handshake = http2::Builder::new(TokioExecutor::new())
             .initial_stream_window_size(BACKEND_WINDOW_BYTES)
             .initial_connection_window_size(2 * STREAMS_MAX * BACKEND_WINDOW_BYTES)
+            .timer(TokioTimer::new())
+            .keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(ACKNOWLEDGMENT_TIMEOUT)
             .max_header_list_size(HEAD_BYTES_MAX)
             .max_send_buf_size(BUFFER_BYTES)
             .handshake(stream);
@@ -129,7 +156,10 @@ impl Pool {
 
     /// Takes a connection back after a complete response.
     pub fn release(&self, lease: Lease) {
-        if matches!(&lease.sender, Sender::Http1(sender) if !sender.is_closed()) {
+        if let Sender::Http1(sender, meter) = &lease.sender
+            && !sender.is_closed()
+        {
+            meter.assign(None);
             self.insert(lease.key, lease.sender);
         }
     }
@@ -148,7 +178,7 @@ impl Pool {
         let idle_max = if *count > self.count_max / 4 * 3 { Duration::from_secs(1) } else { IDLE_TIMEOUT };
         by_key.retain(|_, senders| {
             senders.retain(|(sender, used)| match sender {
-                Sender::Http1(sender) => !sender.is_closed() && used.elapsed() < idle_max,
+                Sender::Http1(sender, _) => !sender.is_closed() && used.elapsed() < idle_max,
                 Sender::Http2(shared) => {
                     !shared.is_closed() && (used.elapsed() < idle_max || Arc::strong_count(shared) > 1)
                 }
@@ -167,7 +197,7 @@ impl Lease {
     ) -> impl Future<Output = Result<Response<Incoming>, TrySendError<Request<RequestBody>>>> {
         use futures::future::Either;
         match &mut self.sender {
-            Sender::Http1(sender) => Either::Left(sender.try_send_request(request)),
+            Sender::Http1(sender, _) => Either::Left(sender.try_send_request(request)),
             Sender::Http2(shared) => {
                 let mut sender = (**shared).clone();
                 Either::Right(Box::pin(async move { sender.try_send_request(request).await }))
@@ -176,12 +206,20 @@ impl Lease {
     }
 }
 
-pub async fn dial(backend: &Backend, address: SocketAddr, timeout: Duration) -> Result<Box<dyn Stream>, Failure> {
+pub async fn dial(
+    backend: &Backend,
+    address: SocketAddr,
+    meter: &Arc<Meter>,
+    timeout: Duration,
+    configure: fn(&SockRef<'_>) -> io::Result<()>,
+) -> Result<Box<dyn Stream>, Failure> {
     let connect = async {
         let stream = TcpStream::connect(address).await?;
         configure(&SockRef::from(&stream))?;
         SockRef::from(&stream).set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
+        let stream = meter.attach(stream);
         let Some(tls) = &backend.tls else { return io::Result::<Box<dyn Stream>>::Ok(Box::new(stream)) };
+        meter.add_protocol(TLS_BYTES);
         let name = tls.server_name.clone().unwrap_or_else(|| address.ip().into());
         let mut stream = TlsConnector::from(tls.config.clone()).connect(name, stream).await?;
         stream.get_mut().1.set_buffer_limit(Some(BUFFER_BYTES / 2));
@@ -194,8 +232,15 @@ pub async fn dial(backend: &Backend, address: SocketAddr, timeout: Duration) -> 
 
 /// Detects peers that vanished, and keeps the kernel from queueing megabytes for a slow one.
 pub fn configure(socket: &SockRef<'_>) -> io::Result<()> {
-    let keepalive = TcpKeepalive::new().with_time(Duration::from_mins(1)).with_interval(Duration::from_secs(10));
+    let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10));
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_notsent_lowat(32 * 1024)?;
     socket.set_tcp_keepalive(&keepalive)
+}
+
+/// Keepalive does not apply while data is being retransmitted, so a request to a failed node would wait for 15 minutes.
+/// TCP and TLS routes have no such timeout, because it also ends a connection whose backend pauses reading.
+fn configure_http(socket: &SockRef<'_>) -> io::Result<()> {
+    configure(socket)?;
+    socket.set_tcp_user_timeout(Some(ACKNOWLEDGMENT_TIMEOUT))
 }

@@ -16,6 +16,7 @@ use hyper::{
 };
 
 use crate::{
+    budget::Payer,
     config::{
         Config,
         backend::Backend,
@@ -29,7 +30,7 @@ use crate::{
     failure::Failure,
     forward::{self, Attempts},
     headers,
-    limits::{BACKEND_WINDOW_BYTES, CLIENT_WINDOW_BYTES, HEADERS_MAX, REQUEST_BYTES},
+    limits::{CLIENT_WINDOW_BYTES, HEADERS_MAX, REQUEST_BYTES, WAITING_BYTES},
     path,
     state::Session,
     tunnel::{PendingUpgrade, Upgrade},
@@ -55,11 +56,13 @@ struct Handler {
     target: Option<usize>,
     /// The endpoint in the client's affinity cookie.
     affinity: Option<u64>,
+    /// What the request holds until its response ends.
+    bytes: usize,
 }
 
 enum Action {
     Respond(Response<Bytes>),
-    Forward(Arc<Rule>, Arc<Backend>, Option<Upload>),
+    Forward(Arc<Rule>, Arc<Backend>, Arc<Payer>, Option<Upload>),
 }
 
 /// Routes the request at once, so that it is accounted for even if the future is never polled.
@@ -79,21 +82,29 @@ pub fn handle(
         upgrade: None,
         target: None,
         affinity: None,
+        bytes: REQUEST_BYTES,
     };
     let action = handler.decide(&session.worker.config.read(), &mut head, body);
-    async move {
+    handler.bytes += headers::size(&head.headers) + head.uri.path_and_query().map_or(0, |target| target.as_str().len());
+    if !matches!(action, Ok(Action::Forward(..)) | Err(Failure::Overloaded)) {
+        handler.exchange.assign(Arc::default());
+    }
+    handler.exchange.activity = Some(session.connection.begin(handler.bytes + WAITING_BYTES));
+    // hyper keeps the space of this future for as long as the response lasts.
+    Box::pin(async move {
         let result = match action {
             Ok(Action::Respond(response)) => Ok(response.map(Source::Local)),
-            Ok(Action::Forward(rule, backend, upload)) => handler.forward(&rule, backend, head, upload).await,
+            Ok(Action::Forward(rule, backend, payer, upload)) => {
+                handler.forward(&rule, backend, &payer, head, upload).await
+            }
             Err(failure) => Err(failure),
         };
         Ok(handler.respond(result))
-    }
+    })
 }
 
 impl Handler {
     fn decide(&mut self, config: &Config, head: &mut Parts, body: Incoming) -> Result<Action, Failure> {
-        self.exchange.activity = Some(self.exchange.session.connection.begin(REQUEST_BYTES)?);
         self.sanitize(head)?;
         self.identify_client(config, &mut head.headers)?;
         let authority = self.exchange.host.clone();
@@ -238,7 +249,7 @@ impl Handler {
         })
     }
 
-    /// Reserves what forwarding needs, changes the headers, and starts the mirrors.
+    /// Admits the request, changes the headers, and starts the mirrors.
     fn prepare(
         &mut self,
         config: &Config,
@@ -249,19 +260,13 @@ impl Handler {
         let Session { worker, connection, .. } = &*self.exchange.session;
         let backend = self.target.and_then(|target| config.backends.get(rule.targets[target].backend.as_str()));
         let backend = backend.ok_or(Failure::NoBackend)?;
-        if worker.shared.budget.excess() > 0
-            && Arc::strong_count(&backend.in_flight) > worker.shared.options.backend_share()
-        {
-            return Err(Failure::Overloaded);
-        }
-        self.exchange.in_flight = Some(backend.in_flight.clone());
-        if backend.is_http2 {
-            self.exchange.window = Some(connection.begin(BACKEND_WINDOW_BYTES)?);
-        }
+        let payer = self.exchange.assign(backend.name.clone());
+        payer.admit()?;
         let mut upload = None;
         if !body.is_end_stream() {
-            let activity = connection.begin(CLIENT_WINDOW_BYTES)?;
-            upload = Some(Upload::new(body, activity, rule.policy().body_bytes_max, self.is_grpc && backend.is_http2)?);
+            let window = if self.http1.is_some() { 0 } else { CLIENT_WINDOW_BYTES };
+            let may_pause = self.is_grpc && backend.is_http2;
+            upload = Some(Upload::new(body, connection.begin(0), window, rule.policy().body_bytes_max, may_pause)?);
         }
         for filters in rule.filters(self.target) {
             filters.request_headers.apply(&mut head.headers);
@@ -271,22 +276,23 @@ impl Handler {
                 && rand::random_range(0..mirror.denominator.max(1)) < mirror.numerator
                 && let Some(backend) = config.backends.get(mirror.backend.as_str())
             {
-                forward::mirror(worker, backend.clone(), head, upload.as_mut());
+                forward::mirror(worker, &payer, backend.clone(), head, upload.as_mut());
             }
         }
-        Ok(Action::Forward(rule.clone(), backend.clone(), upload))
+        Ok(Action::Forward(rule.clone(), backend.clone(), payer, upload))
     }
 
     async fn forward(
         &mut self,
         rule: &Rule,
         backend: Arc<Backend>,
+        payer: &Arc<Payer>,
         head: Parts,
         upload: Option<Upload>,
     ) -> Result<Response<Source>, Failure> {
         let progress = upload.as_ref().map(|upload| upload.progress.clone());
         let body = upload.map_or_else(upload::empty, BodyExt::boxed_unsync);
-        let mut attempts = Attempts::new(&self.exchange.session.worker, backend, rule.policy());
+        let mut attempts = Attempts::new(&self.exchange.session.worker, payer, backend, rule.policy());
         attempts.endpoint_id = self.affinity;
         let result = attempts.send(head, body, progress.as_deref()).await;
         let Attempts { endpoint_id, address, .. } = attempts;
@@ -337,6 +343,12 @@ impl Handler {
                 cors.apply(self.origin.as_ref(), response.headers_mut());
             }
             filters.response_headers.apply(response.headers_mut());
+        }
+        if let Some(activity) = &mut exchange.activity {
+            activity.reservation.resize(self.bytes + headers::size(response.headers()));
+        }
+        if !response.headers().contains_key(header::CONTENT_LENGTH) {
+            exchange.detach();
         }
         match (self.http1, self.upgrade) {
             (Some(http1), Some((_, client))) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {

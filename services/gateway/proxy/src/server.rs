@@ -12,7 +12,7 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use gateway_table::Update;
@@ -30,7 +30,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     access_log::AccessLog,
-    budget::Budget,
+    budget::{Budget, EXHAUSTED},
+    capacity::{Capacity, resident_bytes},
     config::Compiler,
     connections::{Connection, Connections},
     control::{
@@ -39,8 +40,9 @@ use crate::{
     },
     error::Error,
     frontend,
-    limits::Options,
-    metrics::{Metrics, Samples},
+    limits::{OWN_FILES, Options},
+    meter::Meters,
+    metrics::{Metrics, Samples, escape},
     pool::{self, Pool},
     state::{Shared, Worker},
 };
@@ -95,10 +97,12 @@ pub fn raise_file_limit() -> io::Result<()> {
 /// # Errors
 /// Returns an error if threads cannot be started.
 pub fn serve(options: Options, control: UnixListener, log: File, stop: impl Future<Output = ()>) -> Result<(), Error> {
-    let budget = Budget::new(options.buffer_bytes_max());
+    let sockets_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).saturating_sub(OWN_FILES);
+    let budget = Budget::new(Capacity::new(options.memory_bytes_max).bytes(), sockets_max);
     let shared = Arc::new(Shared {
         options,
         budget,
+        meters: Meters::default(),
         metrics: Metrics::default(),
         log: AccessLog::default(),
         is_draining: AtomicBool::new(false),
@@ -226,7 +230,11 @@ impl Server {
         }
         samples.add("connections", "", self.connections.open().len());
         samples.add("buffer_reserved_bytes", "", self.shared.budget.used());
-        samples.add("buffer_limit_bytes", "", self.shared.budget.bytes_max);
+        samples.add("buffer_limit_bytes", "", self.shared.budget.capacity.load(Relaxed));
+        samples.add("socket_queue_bytes", "", self.shared.budget.queued.load(Relaxed));
+        for (namespace, bytes) in self.shared.budget.used_by_namespace() {
+            samples.add("namespace_reserved_bytes", &format!(",namespace=\"{}\"", escape(&namespace)), bytes);
+        }
         samples.add("access_log_dropped_total", "", self.shared.log.dropped.get());
         samples.text
     }
@@ -261,12 +269,12 @@ impl Server {
                 continue;
             };
             // Further clients wait in the kernel's backlog until an eviction has made room.
-            let connection = loop {
-                match Connection::admit(peer.ip().to_canonical(), &self.shared.budget) {
-                    Some(connection) => break connection,
-                    None => sleep(PAUSE).await,
-                }
-            };
+            let Shared { budget, meters, .. } = &*self.shared;
+            while budget.is_below(EXHAUSTED) {
+                budget.scarce.notify_one();
+                sleep(PAUSE).await;
+            }
+            let connection = Connection::new(peer.ip().to_canonical(), budget, meters);
             self.connections.insert(&connection);
             self.accepted.notify_one();
             // Each connection holds a reference to its worker.
@@ -278,16 +286,22 @@ impl Server {
 
     /// Sleeps while there are no connections.
     async fn sweep(self: Arc<Self>) {
-        let Shared { options, budget, metrics, is_draining, .. } = &*self.shared;
+        let Shared { options, budget, meters, metrics, is_draining, .. } = &*self.shared;
+        let mut capacity = Capacity::new(options.memory_bytes_max);
         loop {
-            let evicted = self.connections.sweep(&options.timeouts, budget, is_draining.load(Relaxed));
+            let (started, queued) = (Instant::now(), meters.measure_queues());
+            let shortfall = capacity.update(budget, resident_bytes(), queued);
+            let evicted = self.connections.sweep(&options.timeouts, shortfall, is_draining.load(Relaxed));
+            budget.remove_unused_accounts();
+            // With many connections, sweeps must leave time for accepting.
+            let pause = (4 * started.elapsed()).clamp(PAUSE, SWEEP_INTERVAL);
             metrics.evictions.add(evicted as u64);
             let is_unused = budget.used() == 0;
             if self.workers.iter().map(|(worker, _)| worker.pool.sweep()).sum::<usize>() == 0 && is_unused {
                 self.accepted.notified().await;
             }
-            sleep(PAUSE).await;
-            let _ = timeout(SWEEP_INTERVAL, budget.scarce.notified()).await;
+            sleep(pause).await;
+            let _ = timeout(SWEEP_INTERVAL.saturating_sub(pause), budget.scarce.notified()).await;
         }
     }
 }

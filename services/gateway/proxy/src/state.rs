@@ -11,6 +11,7 @@ use crate::{
     config::{Config, tls::Listener},
     connections::Connection,
     limits::Options,
+    meter::Meters,
     metrics::Metrics,
     pool::Pool,
 };
@@ -18,6 +19,7 @@ use crate::{
 pub struct Shared {
     pub options: Options,
     pub budget: Arc<Budget>,
+    pub meters: Meters,
     pub metrics: Metrics,
     pub log: AccessLog,
     pub is_draining: AtomicBool,

@@ -1,17 +1,25 @@
 //! Copies bytes in both directions, for WebSockets and for TLS and TCP routes.
 
-use std::sync::Arc;
+use std::{
+    future::poll_fn,
+    io,
+    mem::MaybeUninit,
+    pin::Pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use http::HeaderValue;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tokio::io::{AsyncWriteExt, copy_bidirectional_with_sizes};
-use tokio_util::io::InspectReader;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, split};
 
-use crate::{exchange::Exchange, failure::Failure, forward::Attempts, pool::Stream, state::Session};
+use crate::{
+    connections::Connection, exchange::Exchange, failure::Failure, forward::Attempts, limits::REQUEST_BYTES,
+    pool::Stream, state::Session,
+};
 
-const COPY_BUFFER_BYTES: u32 = 16 * 1024;
+const COPY_BUFFER_BYTES: usize = 16 * 1024;
 
 /// Passes an accepted upgrade from the request to the task of its connection.
 pub type PendingUpgrade = Arc<Mutex<Option<Upgrade>>>;
@@ -25,9 +33,6 @@ pub struct Upgrade {
 impl Upgrade {
     pub async fn run(mut self) {
         let Ok((client, backend)) = tokio::try_join!(self.client, self.backend) else { return };
-        if let Ok(smaller) = self.exchange.session.connection.begin(2 * COPY_BUFFER_BYTES) {
-            self.exchange.activity = Some(smaller);
-        }
         copy(Box::new(TokioIo::new(client)), Box::new(TokioIo::new(backend)), &mut self.exchange).await;
     }
 }
@@ -38,7 +43,7 @@ pub async fn serve(session: Session, client: Box<dyn Stream>, server_name: &str,
     if let Ok(host) = HeaderValue::from_str(server_name) {
         exchange.host = host;
     }
-    match connect(&mut exchange, server_name, received).await {
+    match Box::pin(connect(&mut exchange, server_name, received)).await {
         Ok(backend) => copy(client, backend, &mut exchange).await,
         Err(failure) => exchange.failure = Some(failure),
     }
@@ -46,7 +51,6 @@ pub async fn serve(session: Session, client: Box<dyn Stream>, server_name: &str,
 
 async fn connect(exchange: &mut Exchange, server_name: &str, received: Vec<u8>) -> Result<Box<dyn Stream>, Failure> {
     let session = exchange.session.clone();
-    exchange.activity = Some(session.connection.begin(2 * COPY_BUFFER_BYTES)?);
     let (rule, backend) = {
         let config = session.worker.config.read();
         let candidate = config.index.site(session.port, server_name).and_then(|site| site.find_for_stream(server_name));
@@ -57,7 +61,11 @@ async fn connect(exchange: &mut Exchange, server_name: &str, received: Vec<u8>) 
     };
     exchange.rule = Some(rule.clone());
     rule.admit(exchange.client)?;
-    let mut attempts = Attempts::new(&session.worker, backend.ok_or(Failure::NoBackend)?, rule.policy());
+    let backend = backend.ok_or(Failure::NoBackend)?;
+    let payer = exchange.assign(backend.name.clone());
+    payer.admit()?;
+    exchange.activity = Some(session.connection.begin(REQUEST_BYTES));
+    let mut attempts = Attempts::new(&session.worker, &payer, backend, rule.policy());
     let result = attempts.dial().await;
     exchange.endpoint = attempts.address;
     let mut stream = result?;
@@ -67,13 +75,39 @@ async fn connect(exchange: &mut Exchange, server_name: &str, received: Vec<u8>) 
 }
 
 async fn copy(client: Box<dyn Stream>, backend: Box<dyn Stream>, exchange: &mut Exchange) {
-    let (connection, bytes) = (&exchange.session.connection, &mut exchange.bytes);
-    let mut client = InspectReader::new(client, |_: &[u8]| connection.record_progress());
-    let mut backend = InspectReader::new(backend, |data: &[u8]| {
-        *bytes += data.len() as u64;
-        connection.record_progress();
-    });
-    let size = COPY_BUFFER_BYTES as usize;
+    let (connection, mut uploaded) = (&exchange.session.connection, 0);
+    connection.payer().totals.is_tunnel.store(true, Relaxed);
+    let ((from_client, to_client), (from_backend, to_backend)) = (split(client), split(backend));
     // A reset is a common way to end a tunnel.
-    let _ = copy_bidirectional_with_sizes(&mut client, &mut backend, size, size).await;
+    let _ = tokio::try_join!(
+        relay(from_client, to_backend, connection, &mut uploaded),
+        relay(from_backend, to_client, connection, &mut exchange.bytes),
+    );
+}
+
+/// Copies one direction. It has no buffer while it waits for data.
+async fn relay(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    connection: &Connection,
+    copied: &mut u64,
+) -> io::Result<()> {
+    let payer = connection.payer();
+    loop {
+        let reading = poll_fn(|context| {
+            let mut space = [MaybeUninit::uninit(); COPY_BUFFER_BYTES];
+            let mut buffer = ReadBuf::uninit(&mut space);
+            Pin::new(&mut from).poll_read(context, &mut buffer).map_ok(|()| buffer.filled().to_vec())
+        });
+        let data = reading.await?;
+        if data.is_empty() {
+            return to.shutdown().await;
+        }
+        *copied += data.len() as u64;
+        connection.record_progress();
+        payer.record_delivery();
+        let _reservation = payer.reserve(data.len());
+        to.write_all(&data).await?;
+        to.flush().await?;
+    }
 }

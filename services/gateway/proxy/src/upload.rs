@@ -3,7 +3,7 @@
 use std::{
     pin::Pin,
     sync::{Arc, OnceLock},
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
 };
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
 use tokio::{sync::mpsc, time::Instant};
 
-use crate::{connections::Activity, failure::Failure, headers, pool::RequestBody};
+use crate::{connections::Activity, failure::Failure, flow::Flow, headers, pool::RequestBody};
 
 /// A mirror that is further behind is canceled, because it must not slow down the request.
 pub const MIRROR_FRAMES_MAX: u32 = 16;
@@ -20,6 +20,7 @@ pub const MIRROR_FRAMES_MAX: u32 = 16;
 pub struct Upload {
     body: Incoming,
     activity: Activity,
+    flow: Flow,
     bytes_left: u64,
     /// Whether the client may pause, as in a gRPC stream.
     may_pause: bool,
@@ -39,13 +40,20 @@ pub fn empty() -> RequestBody {
 }
 
 impl Upload {
-    pub fn new(body: Incoming, activity: Activity, bytes_max: Option<u64>, may_pause: bool) -> Result<Self, Failure> {
+    pub fn new(
+        body: Incoming,
+        activity: Activity,
+        window_bytes: u32,
+        bytes_max: Option<u64>,
+        may_pause: bool,
+    ) -> Result<Self, Failure> {
         let bytes_left = bytes_max.unwrap_or(u64::MAX);
         if body.size_hint().lower() > bytes_left {
             return Err(Failure::BodyTooLarge);
         }
         let progress = Arc::new(Progress { last_frame: Mutex::new(Instant::now()), failure: OnceLock::new() });
-        Ok(Self { body, activity, bytes_left, may_pause, mirrors: Vec::new(), progress })
+        let flow = Flow::new(&activity.reservation.payer, window_bytes);
+        Ok(Self { body, activity, flow, bytes_left, may_pause, mirrors: Vec::new(), progress })
     }
 
     pub fn mirror(&mut self) -> RequestBody {
@@ -84,11 +92,11 @@ impl Body for Upload {
         let this = self.get_mut();
         let polled = Pin::new(&mut this.body).poll_frame(context);
         this.activity.set_blocked(polled.is_pending() && !this.may_pause);
-        let Some(frame) = ready!(polled) else {
+        if matches!(polled, Poll::Ready(None)) {
             this.copy(None);
-            return Poll::Ready(None);
-        };
-        Poll::Ready(Some(this.inspect(frame).map_err(|failure| this.progress.failure.get_or_init(|| failure).clone())))
+        }
+        let inspected = polled.map(|frame| frame.map(|frame| this.inspect(frame)));
+        this.flow.charge(inspected).map_err(|failure| this.progress.failure.get_or_init(|| failure).clone())
     }
 
     fn is_end_stream(&self) -> bool {

@@ -31,8 +31,6 @@ pub struct Backend {
     pub name: Arc<str>,
     pub is_http2: bool,
     pub tls: Option<Arc<BackendTls>>,
-    /// Every request in flight holds a clone.
-    pub in_flight: Arc<()>,
     endpoints: Vec<Endpoint>,
     next: AtomicUsize,
 }
@@ -80,9 +78,8 @@ impl Backend {
             (Some(tls), _) => Some(Arc::new(BackendTls::new(*tls, is_http2)?)),
             (None, _) => None,
         };
-        let in_flight = old.map(|old| old.in_flight.clone()).unwrap_or_default();
         let next = AtomicUsize::new(old.map_or(0, |old| old.next.load(Relaxed)));
-        Ok(Self { name: name.into(), is_http2, tls, in_flight, endpoints, next })
+        Ok(Self { name: name.into(), is_http2, tls, endpoints, next })
     }
 
     pub fn endpoint(&self, id: u64) -> Option<&Endpoint> {

@@ -1,6 +1,11 @@
 //! A proxy on its own threads, backends that describe what they receive, and clients.
 
-use std::{convert::Infallible, net::SocketAddr, os::unix::net::UnixListener};
+use std::{
+    convert::Infallible,
+    net::SocketAddr,
+    os::{fd::OwnedFd, unix::net::UnixListener},
+    process::Stdio,
+};
 
 use bytes::Bytes;
 use gateway_table::{Attachment, Backend, Listener, Match, Route, Rule, Table, Target, Update};
@@ -19,11 +24,14 @@ use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
+    process::{Child, Command},
     sync::oneshot,
     task::JoinSet,
 };
 
 use crate::{Control, Options, Socket, Timeouts, pool::Stream};
+
+pub const PROCESS_LIMIT_KIB: u64 = 32 << 10;
 
 pub type Body = UnsyncBoxBody<Bytes, hyper::Error>;
 
@@ -53,6 +61,22 @@ impl Proxy {
         let mut proxy = Self::attach(directory, rules).await;
         proxy.running = Some(running);
         proxy
+    }
+
+    /// Starts a proxy whose memory can be measured. Its process runs the calling `test` again, up to this call.
+    pub async fn start_process(test: &str, rules: Vec<Rule>) -> (Self, Child) {
+        const CHILD: &str = "GATEWAY_PROXY_TEST_CHILD";
+        if std::env::var_os(CHILD).is_some() {
+            let options = Options { memory_bytes_max: PROCESS_LIMIT_KIB << 10, ..options() };
+            std::thread::spawn(|| crate::run(options)).join().unwrap().unwrap();
+            std::process::exit(0);
+        }
+        crate::server::raise_file_limit().unwrap();
+        let directory = TempDir::new().unwrap();
+        let socket = OwnedFd::from(UnixListener::bind(directory.path().join("control")).unwrap());
+        let mut command = Command::new("/proc/self/exe");
+        let child = command.arg(test).env(CHILD, "1").stdin(socket).stdout(Stdio::null()).kill_on_drop(true).spawn();
+        (Self::attach(directory, rules).await, child.unwrap())
     }
 
     /// Configures the listener `web` on port 80, the route `main`, and the backends `a` and `b`.
@@ -115,6 +139,11 @@ impl Proxy {
             .map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap())
             .sum()
     }
+}
+
+pub fn status_kib(child: &Child, field: &str) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", child.id().unwrap())).unwrap();
+    status.split_once(field).unwrap().1.split_whitespace().next().unwrap().parse().unwrap()
 }
 
 pub fn request(line: &str, host: &str, headers: &str) -> String {

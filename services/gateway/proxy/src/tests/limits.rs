@@ -1,10 +1,6 @@
 //! Malformed, oversized, slow and excessive requests.
 
-use std::{
-    os::{fd::OwnedFd, unix::net::UnixListener},
-    process::Stdio,
-    time::Duration,
-};
+use std::time::Duration;
 
 use eventually::{eventually, satisfies};
 use gateway_table::Policy;
@@ -13,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::{harness::*, tls::Identity};
 use crate::{
     Options, Timeouts,
-    limits::{CONNECTION_BYTES, REQUEST_BYTES},
+    limits::{HTTP_BYTES, HTTP2_BYTES, REQUEST_BYTES, SOCKET_BYTES},
 };
 
 const PREFACE: &str = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -129,9 +125,10 @@ async fn queued_http2_responses_keep_their_reservation() {
     let window = |bytes: u32| frame(SETTINGS, 0, 0, &[&[0, 4][..], &bytes.to_be_bytes()].concat());
     client.write_all(&[window(1), get(0, "/"), get(1, "/")].concat()).await.unwrap();
     eventually("both responses are complete", async || proxy.metric("requests_total").await == 2).await;
-    assert_eq!(proxy.metric("buffer_reserved").await, u64::from(CONNECTION_BYTES + 2 * REQUEST_BYTES));
+    let idle = (SOCKET_BYTES + HTTP_BYTES + HTTP2_BYTES) as u64;
+    assert!(proxy.metric("buffer_reserved").await > idle + 2 * REQUEST_BYTES as u64);
     client.write_all(&window(65535)).await.unwrap();
-    eventually("both are sent", async || proxy.metric("buffer_reserved").await == u64::from(CONNECTION_BYTES)).await;
+    eventually("both are sent", async || proxy.metric("buffer_reserved").await == idle).await;
 }
 
 #[tokio::test]
@@ -153,28 +150,10 @@ async fn route_beyond_the_expression_limit_recovers() {
     has(proxy.get("/8").await, &["<a>"]);
 }
 
-/// The proxy runs in a child process, which is this test again, so that its peak memory can be measured.
 #[tokio::test]
 async fn overload_stays_within_the_memory_limit() {
-    const CHILD: &str = "GATEWAY_PROXY_TEST_CHILD";
-    const LIMIT_KIB: u64 = 32 << 10;
-    if std::env::var_os(CHILD).is_some() {
-        return std::thread::spawn(|| crate::run(Options { memory_bytes_max: LIMIT_KIB << 10, ..options() }))
-            .join()
-            .unwrap()
-            .unwrap();
-    }
-    crate::server::raise_file_limit().unwrap();
-    let directory = tempfile::TempDir::new().unwrap();
-    let socket = OwnedFd::from(UnixListener::bind(directory.path().join("control")).unwrap());
-    let mut command = tokio::process::Command::new("/proc/self/exe");
-    command.arg("overload_stays_within").env(CHILD, "1").stdin(socket).stdout(Stdio::null()).kill_on_drop(true);
-    let child = command.spawn().unwrap();
-    let peak_kib = || {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", child.id().unwrap())).unwrap();
-        status.split_once("VmHWM:").unwrap().1.split_whitespace().next().unwrap().parse::<u64>().unwrap()
-    };
-    let mut proxy = Proxy::attach(directory, vec![rule("/", "a"), rule("/b", "b")]).await;
+    let (mut proxy, child) = Proxy::start_process("overload_stays_within", vec![rule("/", "a"), rule("/b", "b")]).await;
+    let peak_kib = || status_kib(&child, "VmHWM:");
     has(proxy.get("/").await, &["<a>"]);
     let program_kib = peak_kib();
 
@@ -200,5 +179,5 @@ async fn overload_stays_within_the_memory_limit() {
         println!("{count} connections: {} KiB", peak_kib() - program_kib);
     }
     assert!(proxy.metric("evictions_total").await > 0);
-    assert!(peak_kib() - program_kib < LIMIT_KIB);
+    assert!(peak_kib() - program_kib < PROCESS_LIMIT_KIB);
 }

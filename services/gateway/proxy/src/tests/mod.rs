@@ -6,4 +6,5 @@ mod limits;
 mod ownership;
 mod protocols;
 mod routing;
+mod sharing;
 mod tls;

@@ -214,7 +214,8 @@ fn reserve_hosts(gateway: &mut Gateway<'_>) {
     let mut reserved: BTreeMap<String, HostOwners> = BTreeMap::new();
     for (key, entry) in gateway.resolver.snapshot.reserving_namespaces() {
         let Content::Namespace { hosts, .. } = &entry.content else { continue };
-        for host in hosts {
+        // Entries such as `*` reserve nothing, but the proxy would read them as wildcards.
+        for host in hosts.iter().filter(|host| !host.is_empty() && (!host.starts_with('*') || host.starts_with("*."))) {
             reserved.entry(host.clone()).or_default().namespaces.push(key.name.to_string());
         }
     }

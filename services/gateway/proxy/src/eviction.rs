@@ -1,0 +1,107 @@
+//! Chooses the connections to close when memory is scarce.
+
+use std::{cmp::Reverse, collections::HashMap, hash::Hash, time::Instant};
+
+use crate::budget::Holder;
+
+#[derive(Clone, Copy)]
+pub struct Shortfall {
+    /// The bytes to release by closing inactive connections.
+    pub scarce: u64,
+    /// The part of them to release even by closing active ones.
+    pub critical: u64,
+    /// A namespace that holds less loses connections only to a critical shortfall.
+    pub share: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    Idle,
+    /// The client neither sends its body nor reads the response.
+    Stalled,
+    Active,
+}
+
+pub struct Candidate {
+    pub holder: Holder,
+    pub bytes: u64,
+    pub progress: Instant,
+    pub state: State,
+}
+
+/// Selects the inactive connections of large namespaces, then other idle ones, then those of the largest client in the
+/// largest namespace.
+pub fn victims(all: &[Candidate], shortfall: Shortfall) -> Vec<usize> {
+    let mut held: HashMap<&str, u64> = HashMap::new();
+    for candidate in all {
+        *held.entry(&candidate.holder.namespace).or_default() += candidate.bytes;
+    }
+    let (mut inactive, mut idle, mut active) = (Vec::new(), Vec::new(), Vec::new());
+    for (index, Candidate { holder, state, .. }) in all.iter().enumerate() {
+        match state {
+            State::Idle | State::Stalled if held[&*holder.namespace] > shortfall.share => inactive.push(index),
+            State::Idle => idle.push(index),
+            State::Stalled | State::Active => active.push(index),
+        }
+    }
+    inactive.sort_by_key(|&index| (all[index].state, all[index].progress));
+    if shortfall.critical > 0 {
+        idle.sort_by_key(|&index| all[index].progress);
+        active.sort_by_key(|&index| (all[index].bytes.checked_ilog2(), Reverse(all[index].progress)));
+        interleave(all, &mut active, |holder| (&holder.namespace, holder.client));
+        interleave(all, &mut active, |holder| &holder.namespace);
+        active.reverse();
+    }
+    let (mut victims, mut released) = (Vec::new(), 0);
+    for (order, wanted) in [(inactive, shortfall.scarce), (idle, shortfall.critical), (active, shortfall.critical)] {
+        for index in order {
+            if released >= wanted {
+                break;
+            }
+            released += all[index].bytes;
+            victims.push(index);
+        }
+    }
+    victims
+}
+
+/// Sorts by the running total of each group, so that removing from the end always takes from the largest group.
+fn interleave<'a, K: Eq + Hash>(all: &'a [Candidate], order: &mut [usize], group: impl Fn(&'a Holder) -> K) {
+    let (mut totals, mut running) = (HashMap::new(), vec![0; all.len()]);
+    for &index in &*order {
+        let total = totals.entry(group(&all[index].holder)).or_insert(0);
+        *total += all[index].bytes;
+        running[index] = *total;
+    }
+    order.sort_by_key(|&index| running[index]);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn eviction_spares_small_namespaces_and_clients() {
+        let start = Instant::now();
+        let all = [
+            ("small", "2001:db8::1", 0, State::Stalled),
+            ("large", "192.0.2.1", 0, State::Active),
+            ("large", "2001:db8::1", 3, State::Active),
+            ("large", "2001:db8::2", 1, State::Active),
+            ("large", "2001:db8::3", 2, State::Active),
+            ("large", "192.0.2.2", 4, State::Stalled),
+            ("small", "192.0.2.3", 5, State::Idle),
+        ]
+        .map(|(namespace, client, second, state)| Candidate {
+            holder: Holder::new(namespace.into(), "web".into(), client.parse().unwrap()),
+            bytes: 10,
+            progress: start + Duration::from_secs(second),
+            state,
+        });
+        assert_eq!(victims(&all, Shortfall { scarce: 70, critical: 0, share: 20 }), [5]);
+        assert_eq!(victims(&all, Shortfall { scarce: 70, critical: 20, share: 20 }), [5, 6]);
+        assert_eq!(victims(&all, Shortfall { scarce: 70, critical: 40, share: 20 }), [5, 6, 3, 4]);
+    }
+}

@@ -1,6 +1,6 @@
 //! Attaches a route to the listeners of one Gateway.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gateway_table::{self as table, Attachment};
 use objects::gateway::{CertificateState, Report};
@@ -162,12 +162,33 @@ impl<'a> Candidate<'a> {
                 .and_then(|listener| listener.port.try_into().ok())
         };
         (report.http_port, report.https_port) = (port(table::Protocol::Http), port(table::Protocol::Https));
-        let is_secure =
-            !report.hosts.is_empty() && report.hosts.iter().all(|host| host.certificate == CertificateState::Ready);
-        if self.route.redirects_to_https && is_secure {
-            redirect_to_https(&mut compiled.rules, &report);
+        if self.route.redirects_to_https && !compiled.rules.is_empty() {
+            self.redirect(gateway, &report, compiled);
         }
         report
+    }
+
+    /// Redirects the hosts that have a certificate. The others move to a copy of the route without the redirect.
+    fn redirect(self, gateway: &mut Gateway<'a>, report: &Report, compiled: &mut table::Route) {
+        let ready = report.hosts.iter().filter(|host| host.certificate == CertificateState::Ready);
+        let ready: BTreeSet<&String> = ready.map(|host| &host.name).collect();
+        if ready.is_empty() {
+            return;
+        }
+        // Without room for the copy, all hosts are redirected.
+        if report.hosts.iter().any(|host| !ready.contains(&host.name))
+            && gateway.backends.budget.charge_route(self.key, 0, &compiled.rules).is_ok()
+        {
+            let mut plain = compiled.clone();
+            for (route, is_ready) in [(&mut plain, false), (&mut *compiled, true)] {
+                route.attachments.retain_mut(|attachment| {
+                    attachment.hostnames.retain(|host| ready.contains(host) == is_ready);
+                    !attachment.hostnames.is_empty()
+                });
+            }
+            gateway.table.routes.insert(format!("{}/without-certificate", self.key.id()), plain);
+        }
+        redirect_to_https(&mut compiled.rules, report);
     }
 }
 

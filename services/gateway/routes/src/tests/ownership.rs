@@ -111,6 +111,27 @@ fn automatic_certificate_is_reported_and_enables_the_redirect() {
 }
 
 #[test]
+fn host_without_a_certificate_does_not_disable_the_redirect_of_another() {
+    let mut cluster = Cluster::new();
+    cluster.claim("a/r", "shop.test', 'www.test");
+    cluster.apply(Kind::HttpRoute, "a/r", "metadata: {annotations: {forestay.dev/https-redirect: 'true'}}");
+    for (host, expected) in [("shop.test", [[true], [false]]), ("www.test", [[true], [true]])] {
+        let record = Record { host: host.into(), chain_pem: "chain".into(), expires: 1, ..Record::default() };
+        cluster.secret(
+            &format!("kube-system/{}", managed::secret_name(host)),
+            managed::SECRET_TYPE,
+            record.into_data(),
+        );
+        let redirects = ["shop.test", "www.test"].map(|host| {
+            let routes = cluster.table().routes.values();
+            let routes = routes.filter(|route| route.attachments[0].hostnames.iter().any(|name| name == host));
+            Vec::from_iter(routes.map(|route| route.rules[0].policy.is_some()))
+        });
+        assert_eq!(redirects, expected);
+    }
+}
+
+#[test]
 fn long_proof_5000_routes_compile_with_linear_allocations() {
     const ROUTES: usize = 5000;
     let mut cluster = Cluster::new();

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     desired::{Desired, Problem, truncated},
     entry::Content,
-    ingress::{Canary, Host, HttpsRedirect, Ingress},
+    ingress::{Canary, Host, HttpsRedirect, Ingress, closed, is_restricted},
     key::{Key, Kind},
     route::Transport,
     snapshot::Snapshot,
@@ -37,8 +37,19 @@ pub struct Ingresses<'a> {
     selected: Vec<Selected<'a>>,
     locations: HashSet<Location<'a>>,
     canaries: HashMap<Location<'a>, (&'a Key, &'a Canary, &'a [Target])>,
-    /// The namespaces and hosts with a regular expression among their paths.
-    regex_hosts: HashSet<(&'a str, &'a str)>,
+    /// By namespace and host.
+    hosts: HashMap<(&'a str, &'a str), HostSettings<'a>>,
+}
+
+/// What one Ingress imposes on all Ingresses of a host.
+#[derive(Clone, Copy, Default)]
+struct HostSettings<'a> {
+    /// Whether any match is a regular expression.
+    has_regex: bool,
+    /// See [`Host::uses_regex`].
+    uses_regex: bool,
+    /// An Ingress with its [`Ingress::host_restriction`].
+    restriction: Option<(&'a Key, &'a str)>,
 }
 
 impl<'a> Ingresses<'a> {
@@ -67,6 +78,10 @@ impl<'a> Ingresses<'a> {
 
     fn index(&mut self, key: &'a Key, ingress: &'a Ingress) {
         for (name, host) in &ingress.hosts {
+            let settings = self.hosts.entry((&key.namespace, name)).or_default();
+            settings.uses_regex |= host.uses_regex;
+            settings.restriction =
+                settings.restriction.or(ingress.host_restriction.as_deref().map(|annotation| (key, annotation)));
             for path in &host.paths {
                 let location = (&*key.namespace, name.as_str(), path.text.as_str());
                 match &ingress.canary {
@@ -76,9 +91,7 @@ impl<'a> Ingresses<'a> {
                     Some(_) => {}
                     None => self.locations.extend([location]),
                 }
-                if path.rule.matches.iter().any(|matched| matched.path_kind() == PathKind::Regex) {
-                    self.regex_hosts.insert((&key.namespace, name));
-                }
+                settings.has_regex |= path.rule.matches.iter().any(|matched| matched.path_kind() == PathKind::Regex);
             }
         }
     }
@@ -144,7 +157,7 @@ impl<'a> Ingresses<'a> {
         let Selected { key, created, ingress } = selected;
         shared.owners.check(name, &key.namespace)?;
         let mut attachments = attachments(gateway, &key.namespace, name)?;
-        let (id, mut rules) = (format!("{}/{name}", key.id()), self.rules(&key.namespace, name, host));
+        let (id, mut rules) = (format!("{}/{name}", key.id()), self.rules(&key.namespace, name, host, report));
         if let Err(problem) = gateway.backends.budget.charge_route(key, 1, &rules) {
             if rules.iter().any(is_restricted) {
                 // Another Ingress for this host would otherwise serve these paths without the restriction.
@@ -187,11 +200,29 @@ impl<'a> Ingresses<'a> {
         Ok(())
     }
 
-    fn rules(&self, namespace: &str, name: &str, host: &Host) -> Vec<Rule> {
-        let has_regex = self.regex_hosts.contains(&(namespace, name));
+    fn rules(&self, namespace: &str, name: &str, host: &Host, report: &mut Report) -> Vec<Rule> {
+        let HostSettings { has_regex, uses_regex, restriction } =
+            self.hosts.get(&(namespace, name)).copied().unwrap_or_default();
+        if let Some((other, annotation)) = restriction.filter(|_| host.paths.iter().any(|path| path.rule.status == 0)) {
+            report.errors.push(truncated(format!(
+                "host {name:?} is not being served: annotation {annotation} of {other} restricts the whole host and cannot be enforced; see the events of that Ingress"
+            )));
+        }
         let mut rules = Vec::with_capacity(host.paths.len());
         for path in &host.paths {
-            let mut rule = path.rule.clone();
+            let mut rule = if restriction.is_some() { closed(path.rule.matches.clone()) } else { path.rule.clone() };
+            match path.as_regex.as_ref().filter(|_| uses_regex) {
+                Some(Ok(matched)) => rule.matches.push(matched.clone()),
+                Some(Err(covering)) => {
+                    rule.matches.push(covering.clone());
+                    rule = closed(rule.matches);
+                    report.errors.push(truncated(format!(
+                        "host {name:?} uses regular expressions, but a restricted path is not a valid expression and responds with 503; correct the path {:?}",
+                        path.text
+                    )));
+                }
+                None => {}
+            }
             // ingress-nginx tries the longest path first, whether or not it is a regular expression.
             for matched in rule.matches.iter_mut().filter(|matched| has_regex && matched.priority == 0) {
                 let length = if matched.path_kind() == PathKind::Exact { usize::MAX } else { path.text.len() - 1 };
@@ -215,14 +246,6 @@ impl<'a> Ingresses<'a> {
         let (winner, ..) = self.canaries.get(&location).filter(|(winner, ..)| *winner != key)?;
         Some(format!("{winner} is already the canary for {host}{path}"))
     }
-}
-
-fn is_restricted(rule: &Rule) -> bool {
-    rule.status != 0
-        || rule
-            .policy
-            .as_ref()
-            .is_some_and(|policy| !policy.allowed_sources.is_empty() || !policy.denied_sources.is_empty())
 }
 
 /// An Ingress attaches wherever an HTTPRoute of its namespace could.

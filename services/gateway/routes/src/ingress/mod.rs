@@ -2,6 +2,9 @@
 
 mod annotations;
 mod canary;
+mod expression;
+mod foreign;
+mod known;
 mod reader;
 
 use std::collections::BTreeMap;
@@ -22,7 +25,7 @@ pub use self::{
 use crate::{
     hostname::covers,
     key::{Key, Kind},
-    route::{BackendRef, Transport, boxed, check_regex},
+    route::{BackendRef, Transport, boxed},
 };
 
 /// The API does not bound the paths and hosts of an Ingress, and each has a copy of what the annotations configure.
@@ -41,6 +44,8 @@ pub struct Ingress {
     pub transport: Transport,
     pub upstream_tls: Option<UpstreamTls>,
     pub canary: Option<Canary>,
+    /// An unenforced annotation that also closes the other Ingresses of these hosts.
+    pub host_restriction: Option<String>,
     /// Why the Ingress is not served.
     pub errors: Vec<String>,
     pub warnings: Vec<String>,
@@ -51,6 +56,8 @@ pub struct Host {
     pub paths: Vec<Path>,
     pub secret: Option<Key>,
     pub https: HttpsRedirect,
+    /// As in ingress-nginx, the paths of other Ingresses for this host are then regular expressions too.
+    pub uses_regex: bool,
 }
 
 #[derive(PartialEq)]
@@ -58,6 +65,50 @@ pub struct Path {
     /// As in the spec, and empty for the default backend.
     pub text: String,
     pub rule: Rule,
+    /// What the path also matches if its host uses regular expressions. `Err` has the requests to reject instead, because
+    /// the path is restricted but is not a valid expression.
+    pub as_regex: Option<Result<Match, Match>>,
+}
+
+impl Path {
+    fn new(text: &str, rule: Rule) -> Self {
+        Self { text: text.to_owned(), rule, as_regex: None }
+    }
+
+    fn is_regex(&self) -> bool {
+        self.rule.matches.iter().any(|matched| matched.path_kind() == PathKind::Regex)
+    }
+
+    /// Unrestricted paths without operators stay literal, which saves the proxy's memory.
+    fn prepare_regex(&mut self) {
+        let (has_operators, is_restricted) = (expression::has_operators(&self.text), is_restricted(&self.rule));
+        if self.is_regex() || self.text.len() <= 1 || !(has_operators || is_restricted) {
+            return;
+        }
+        let covering = expression::covering(&self.text);
+        if self.rule.status == 0 {
+            let parsed = expression::parse(&self.text).map_err(|_| covering);
+            self.as_regex = Some(parsed).filter(|parsed| is_restricted || parsed.is_ok());
+        } else if has_operators {
+            // The unsupported annotation may be the one that makes the path a pattern.
+            self.rule.matches.push(covering);
+        } else {
+            self.as_regex = Some(Ok(covering));
+        }
+    }
+}
+
+pub fn is_restricted(rule: &Rule) -> bool {
+    rule.status != 0
+        || rule
+            .policy
+            .as_ref()
+            .is_some_and(|policy| !policy.allowed_sources.is_empty() || !policy.denied_sources.is_empty())
+}
+
+/// A rule that responds with 503.
+pub fn closed(matches: Vec<Match>) -> Rule {
+    Rule { matches, status: 503, ..Rule::default() }
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -90,9 +141,8 @@ impl Ingress {
             ingress.canary = Some(Canary::parse(&mut reader));
         } else {
             behavior = annotations::behavior(&mut reader);
-            behavior.forces_https |=
-                annotations.get("kubernetes.io/ingress.allow-http").is_some_and(|value| value == "false");
         }
+        foreign::apply(&mut reader, &mut behavior);
         let count = spec
             .rules
             .iter()
@@ -122,6 +172,11 @@ impl Ingress {
         if !ingress.errors.is_empty() {
             ingress.block();
         }
+        ingress.host_restriction = reader.host_restriction.filter(|_| ingress.canary.is_none());
+        for host in ingress.hosts.values_mut() {
+            host.uses_regex = host.paths.iter().any(Path::is_regex);
+            host.paths.iter_mut().for_each(Path::prepare_regex);
+        }
         ingress
     }
 
@@ -130,7 +185,7 @@ impl Ingress {
         self.backends.clear();
         self.transport = Transport::Http;
         for path in self.hosts.values_mut().flat_map(|host| &mut host.paths) {
-            path.rule = Rule { matches: std::mem::take(&mut path.rule.matches), status: 503, ..Rule::default() };
+            path.rule = closed(std::mem::take(&mut path.rule.matches));
         }
     }
 
@@ -149,7 +204,7 @@ impl Ingress {
                     _ => path_match(PathKind::StringPrefix, text),
                 };
                 let targets = self.targets(key, path.backend.as_ref(), reader);
-                added.push(Path { text: text.to_owned(), rule: rule(matched, filters, targets, behavior) });
+                added.push(Path::new(text, rule(matched, filters, targets, behavior)));
             }
             self.hosts.entry(host.host.clone()).or_default().paths.append(&mut added);
         }
@@ -162,7 +217,7 @@ impl Ingress {
         let matched = Match { priority: -1, ..path_match(PathKind::Prefix, "/") };
         let fallback = rule(matched, filters, self.targets(key, Some(backend), reader), behavior);
         for host in self.hosts.values_mut() {
-            host.paths.push(Path { text: String::new(), rule: fallback.clone() });
+            host.paths.push(Path::new("", fallback.clone()));
         }
     }
 
@@ -189,7 +244,7 @@ impl Ingress {
     fn add_redirects(&mut self, behavior: &Behavior) {
         let root = |kind, redirect| {
             let filters = Filters { redirect: Some(redirect), ..Filters::default() };
-            Path { text: "/".to_owned(), rule: rule(path_match(kind, "/"), filters, Vec::new(), behavior) }
+            Path::new("/", rule(path_match(kind, "/"), filters, Vec::new(), behavior))
         };
         if let Some(location) = &behavior.app_root {
             for host in self.hosts.values_mut() {
@@ -246,11 +301,10 @@ fn path_match(kind: PathKind, path: &str) -> Match {
     Match { path_kind: kind.into(), path: path.to_owned(), ..Match::default() }
 }
 
-/// ingress-nginx ignores case, and anchors only the start. An invalid expression yields its literal prefix, to be blocked.
+/// An invalid expression yields a wider match, to be blocked.
 fn regex_match(path: &str, reader: &mut Reader<'_>) -> Match {
-    let pattern = format!("(?i)(?:{path}).*");
-    let Err(problem) = check_regex(&pattern) else { return path_match(PathKind::Regex, &pattern) };
-    reader.errors.push(check_regex(path).err().unwrap_or(problem).message);
-    let literal = path.split(|c: char| !c.is_ascii_alphanumeric() && !"/-_".contains(c)).next();
-    path_match(PathKind::StringPrefix, literal.unwrap_or("/"))
+    expression::parse(path).unwrap_or_else(|problem| {
+        reader.errors.push(problem.message);
+        expression::covering(path)
+    })
 }

@@ -2,51 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::known::{self, Class, NGINX};
 use crate::desired::truncated;
 
-const PREFIX: &str = "nginx.ingress.kubernetes.io/";
-/// Parts of the annotation domains of Ingress controllers. Other annotations are not addressed to the gateway.
-const CONTROLLER_DOMAINS: [&str; 12] = [
-    "ingress.",
-    "nginx.",
-    "traefik.",
-    "haproxy",
-    "konghq.",
-    "projectcontour.",
-    "apisix.",
-    "higress.",
-    "zalando.",
-    "ngrok.",
-    "pomerium.",
-    "kgateway.",
-];
-/// Parts of the names of annotations that may restrict access.
-const ACCESS_WORDS: [&str; 24] = [
-    "auth",
-    "oidc",
-    "client-ca",
-    "snippet",
-    "satisfy",
-    "security",
-    "owasp",
-    "waf",
-    "whitelist",
-    "allowlist",
-    "allow-list",
-    "allowed",
-    "deny",
-    "blacklist",
-    "blocklist",
-    "source-range",
-    "cidrs",
-    "middlewares",
-    "plugin",
-    "filter",
-    "jwt",
-    "policy",
-    "policies",
-    "tls.options",
-];
+/// Lists annotations that the owner of the Ingress has declared safe to ignore.
+const IGNORE: &str = "forestay.dev/ignore-annotations";
 /// Bounds the size of the report.
 const MESSAGES_MAX: usize = 20;
 /// Values are copied into the rule of every path.
@@ -54,20 +14,39 @@ const VALUE_BYTES_MAX: usize = 16 << 10;
 
 pub struct Reader<'a> {
     annotations: &'a BTreeMap<String, String>,
+    ignored: BTreeSet<&'a str>,
     used: BTreeSet<&'a str>,
     /// Reasons not to serve the Ingress.
     pub errors: Vec<String>,
     pub warnings: Vec<String>,
+    /// An unenforced annotation that restricts whole hosts.
+    pub host_restriction: Option<String>,
 }
 
 impl<'a> Reader<'a> {
     pub fn new(annotations: &'a BTreeMap<String, String>) -> Self {
-        Self { annotations, used: BTreeSet::new(), errors: Vec::new(), warnings: Vec::new() }
+        let ignored = annotations.get(IGNORE).into_iter().flat_map(|list| list.split(',')).map(str::trim).collect();
+        Self {
+            annotations,
+            ignored,
+            used: BTreeSet::new(),
+            errors: Vec::new(),
+            warnings: Vec::new(),
+            host_restriction: None,
+        }
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.annotations.keys().map(String::as_str)
     }
 
     /// Parses the ingress-nginx annotation `name`. `expected` describes the valid values.
     pub fn parse<T>(&mut self, name: &str, expected: &str, parse: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
-        let (key, value) = self.annotations.get_key_value(&format!("{PREFIX}{name}"))?;
+        self.parse_key(&format!("{NGINX}{name}"), expected, parse)
+    }
+
+    pub fn parse_key<T>(&mut self, key: &str, expected: &str, parse: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
+        let (key, value) = self.annotations.get_key_value(key)?;
         self.used.insert(key);
         if value.len() > VALUE_BYTES_MAX {
             self.report(key, "exceeds 16 KiB");
@@ -81,11 +60,7 @@ impl<'a> Reader<'a> {
     }
 
     pub fn flag(&mut self, name: &str) -> Option<bool> {
-        self.parse(name, "true or false", |value| match value.to_ascii_lowercase().as_str() {
-            "true" | "t" | "1" | "on" => Some(true),
-            "false" | "f" | "0" | "off" => Some(false),
-            _ => None,
-        })
+        self.parse(name, "true or false", boolean)
     }
 
     pub fn is_set(&mut self, name: &str) -> bool {
@@ -108,34 +83,49 @@ impl<'a> Reader<'a> {
     }
 
     fn report(&mut self, key: &str, problem: &str) {
-        if restricts_access(key) {
-            self.errors
-                .push(format!("annotation {key} cannot be ignored because it may restrict access, but it {problem}"));
-        } else {
-            self.warnings.push(format!("annotation {key} is ignored: it {problem}"));
-        }
+        let remedy = match known::class(key) {
+            _ if self.ignored.contains(key) => return,
+            Some(Class::Routing) if self.used.contains(key) => "correct the value".to_owned(),
+            None | Some(Class::Harmless | Class::Routing) => {
+                return self.warnings.push(format!("annotation {key} is ignored: it {problem}"));
+            }
+            Some(Class::Restriction(remedy)) => remedy.to_owned(),
+            Some(Class::HostRestriction(remedy)) => {
+                self.host_restriction = Some(key.to_owned());
+                remedy.to_owned()
+            }
+            Some(Class::Unknown) => format!("if it is not needed, remove it or list it in the annotation {IGNORE}"),
+        };
+        self.errors.push(format!(
+            "annotation {key} cannot be ignored because it may restrict access, but it {problem}; {remedy}"
+        ));
     }
 
     /// Returns the errors and warnings, including those for annotations that were never read.
-    pub fn finish(mut self) -> [Vec<String>; 2] {
+    pub fn finish(&mut self) -> [Vec<String>; 2] {
         for (key, value) in self.annotations {
-            let domain = key.split('/').next().unwrap_or_default();
-            let is_disabled = restricts_access(key) && ["", "false", "off"].contains(&value.trim());
-            if !self.used.contains(key.as_str())
-                && !is_disabled
-                && CONTROLLER_DOMAINS.iter().any(|part| domain.contains(part))
-            {
+            let is_set = match known::class(key) {
+                None => false,
+                Some(Class::Restriction(_) | Class::HostRestriction(_)) => {
+                    !["", "false", "off"].contains(&value.trim())
+                }
+                Some(_) => !value.trim().is_empty(),
+            };
+            if is_set && !self.used.contains(key.as_str()) {
                 self.report(key, "is not supported, or does not apply to this Ingress");
             }
         }
-        [self.errors, self.warnings].map(|messages| messages.into_iter().take(MESSAGES_MAX).map(truncated).collect())
+        [&mut self.errors, &mut self.warnings]
+            .map(|messages| messages.drain(..).take(MESSAGES_MAX).map(truncated).collect())
     }
 }
 
-fn restricts_access(key: &str) -> bool {
-    let name = key.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
-    // `limit-whitelist` exempts clients from rate limits.
-    name == "proxy-ssl-verify" || (!name.starts_with("limit-") && ACCESS_WORDS.iter().any(|word| name.contains(word)))
+pub fn boolean(value: &str) -> Option<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "t" | "1" | "on" => Some(true),
+        "false" | "f" | "0" | "off" => Some(false),
+        _ => None,
+    }
 }
 
 pub fn is_word(text: &str) -> bool {

@@ -7,7 +7,7 @@ const HOSTS: &str = "a.test|b.test|c.test|d.test|*.test|*.x.test|a.x.test|b.x.te
 const PARENTS: &str = "{namespace: kube-system, name: forestay}|{namespace: kube-system, name: forestay, sectionName: https}|\
     {namespace: a, name: own}|{namespace: a, name: own}, {namespace: kube-system, name: forestay}|\
     {kind: ListenerSet, namespace: a, name: set}";
-const ANNOTATIONS: &str = "||@canary: 'true', @canary-weight: '10'|@use-regex: 'true'|@ssl-passthrough: 'true'|@auth-url: x|\
+const ANNOTATIONS: &str = "||@canary: 'true', @canary-weight: '10'|@use-regex: 'true'|@ssl-passthrough: 'true'|@auth-tls-secret: x|\
     @backend-protocol: HTTPS, @proxy-ssl-secret: a/tls|kubernetes.io/ingress.class: other";
 const ROUTE: &str = "metadata: {annotations: {<|forestay.dev/tls-secret: tls|forestay.dev/https-redirect: 'true'>}}, \
     spec: {parentRefs: [<PARENTS>], hostnames: ['<HOSTS>'<|||, b.test>], \

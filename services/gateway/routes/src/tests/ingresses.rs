@@ -70,6 +70,14 @@ fn unsupported_access_annotation_blocks_all_paths() {
         "backend-protocol: HTTPS, proxy-ssl-secret: b/tls",
         "traefik.ingress.kubernetes.io/router.middlewares: login",
         "haproxy.org/auth-type: basic-auth",
+        "traefik.ingress.kubernetes.io/router.entrypoints: vpn",
+        "traefik.ingress.kubernetes.io/router.pathmatcher: Path",
+        "alb.ingress.kubernetes.io/scheme: internal",
+        "konghq.com/methods: GET",
+        "nginx.org/server-snippets: 'deny all;'",
+        "ingress.example.com/public: 'false'",
+        "whitelist-source-ranges: 10.0.0.0/8",
+        "rewrite-target: /public/$uri",
     ] {
         let cluster = served("/admin", annotations);
         assert_eq!((cluster.rules("a/i")[0].status, cluster.address("a/i")), (503, None), "{annotations}");
@@ -84,7 +92,13 @@ fn unsupported_access_annotation_blocks_all_paths() {
 
 #[test]
 fn unknown_or_invalid_annotation_gives_one_warning() {
-    for annotation in ["proxy-buffering: 'on'", "proxy-body-size: large", "cors-max-age: '5'"] {
+    for annotation in [
+        "proxy-buffering: 'on'",
+        "proxy-body-size: large",
+        "cors-max-age: '5'",
+        "server-snippets: x",
+        "nginx.org/websocket-services: web",
+    ] {
         let cluster = served("/", &format!("{annotation}, cert-manager.io/issuer: x, enable-global-auth: 'false'"));
         assert_eq!((cluster.rules("a/i")[0].status, cluster.events.len()), (0, 1), "{:?}", cluster.events);
         assert!(cluster.events[0].starts_with("IgnoredSetting: annotation nginx."));
@@ -116,7 +130,58 @@ fn regular_expressions_follow_ingress_nginx() {
     assert_eq!(&compile_regex(&first("a/i").matches[0].path).unwrap().captures(b"/a/b").unwrap()[1], b"a/b");
     assert!(first("a/longer").matches[0].priority > first("a/i").matches[0].priority);
     assert_eq!(first("a/same").filters, None);
-    assert_eq!((first("a/invalid").matches[0].path.as_str(), first("a/invalid").status), ("/x/", 503));
+    assert_eq!((first("a/invalid").matches[0].path.as_str(), first("a/invalid").status), ("(?i)(?:/x/).*", 503));
+}
+
+#[test]
+fn annotations_of_other_controllers_can_require_https() {
+    for (annotation, redirects) in [
+        ("traefik.ingress.kubernetes.io/router.entrypoints: websecure", true),
+        ("traefik.ingress.kubernetes.io/router.entrypoints: 'web, websecure'", false),
+        ("traefik.ingress.kubernetes.io/router.tls: 'true'", true),
+        ("traefik.ingress.kubernetes.io/router.tls.certresolver: acme", true),
+        ("konghq.com/protocols: https", true),
+        ("kubernetes.io/ingress.allow-http: 'false'", true),
+        ("ingress.kubernetes.io/force-ssl-redirect: 'true'", true),
+        ("konghq.com/methods: GET, forestay.dev/ignore-annotations: konghq.com/methods", false),
+    ] {
+        let cluster = served("/", annotation);
+        let rule = &cluster.rules("a/i")[0];
+        assert_eq!((rule.status, rule.policy.is_some()), (0, redirects), "{annotation}");
+    }
+}
+
+#[test]
+fn restricted_path_precedes_a_public_expression_of_its_host() {
+    const OFFICE: &str = "whitelist-source-range: 192.0.2.0/24";
+    for (path, annotations, request, status) in [
+        ("/(admin|metrics)", OFFICE, "/admin", 0),
+        ("/admin", OFFICE, "/ADMIN.php", 0),
+        ("/admins?(?!x)", OFFICE, "/Admin", 503),
+        ("/a(?!x)|/b", OFFICE, "/b", 503),
+        ("/admin", "auth-type: basic", "/ADMIN", 503),
+        ("/admin/*", "alb.ingress.kubernetes.io/auth-type: oidc", "/admin/users", 503),
+    ] {
+        let mut cluster = served("/", "use-regex: 'true'");
+        cluster.ingress("a/private", path, annotations);
+        let rule = &cluster.rules("a/private")[0];
+        let matched = &rule.matches[1];
+        assert!(compile_regex(&matched.path).unwrap().is_match(request.as_bytes()), "{path}");
+        assert!(matched.priority > cluster.rules("a/i")[0].matches[0].priority, "{path}");
+        assert_eq!((rule.status, cluster.events.is_empty()), (status, status == 0), "{path}");
+    }
+}
+
+#[test]
+fn restriction_of_a_whole_host_closes_the_owners_other_ingresses() {
+    let mut cluster = served("/", "");
+    for (name, status) in [("b/mutual", 0), ("a/mutual", 503)] {
+        cluster.ingress(name, "/api", "auth-tls-secret: a/ca");
+        assert_eq!(cluster.rules("a/i")[0].status, status);
+    }
+    assert!(cluster.report(Kind::Ingress, "a/i").unwrap().errors[0].contains("a/mutual restricts the whole host"));
+    cluster.delete(Kind::Ingress, "a/mutual");
+    assert_eq!(cluster.rules("a/i")[0].status, 0);
 }
 
 #[test]

@@ -20,6 +20,8 @@ use crate::{
 
 /// The server sends progress notifications at least every 10 s.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// Discovery can lag behind the event of a CRD, so it is repeated with the first message after this delay.
+const REDISCOVERY_DELAY: Duration = Duration::from_secs(5);
 /// The number of waiting watch messages that are applied before one compilation.
 const BATCH_MAX: usize = 1024;
 /// Compiling may use a whole core for about this long, and a quarter of a core afterwards.
@@ -57,6 +59,7 @@ impl Controller {
         let (mut is_synced, mut revision, mut resume) = (false, 0, Instant::now());
         // The time at which the work so far is paid off.
         let mut paid = resume;
+        let mut rediscover_at = None;
         self.term.mark_changed();
         loop {
             let messages = tokio::select! {
@@ -76,14 +79,18 @@ impl Controller {
                 events.extend(message.events);
             }
             resume = Instant::now();
-            if events.is_empty() && is_synced == was_synced {
-                continue;
-            }
             let has_definitions =
                 events.iter().any(|event| state.kinds.get(event.set as usize) == Some(&Kind::Definition));
-            if is_synced && (has_definitions || !was_synced) && self.kinds().await? != state.kinds {
-                writer.finish().await;
-                return Ok(());
+            let may_differ = has_definitions || !was_synced;
+            if is_synced && (may_differ || rediscover_at.is_some_and(|at| at <= resume)) {
+                rediscover_at = may_differ.then(|| resume + REDISCOVERY_DELAY);
+                if self.kinds().await? != state.kinds {
+                    writer.finish().await;
+                    return Ok(());
+                }
+            }
+            if events.is_empty() && is_synced == was_synced {
+                continue;
             }
             let (settings, outputs, started) = (self.settings, self.outputs.clone(), Instant::now());
             state = spawn_blocking(move || {

@@ -433,7 +433,7 @@ async fn silent_resolvers_hold_up_neither_the_clusters_names_nor_each_other() {
     }
     let heard = |silent: &Resolver| silent.asked.lock().iter().cloned().collect::<BTreeSet<_>>().len();
     let before = heard(&silent);
-    // A client's limit is a quarter of 128.
+    // A client's limit is 32.
     assert!(before < FLOOD / 4, "one client had {before} questions under way at once");
 
     // The resolver now counts as down: most queries fail without an attempt.

@@ -10,6 +10,7 @@
 mod caches;
 mod message;
 mod server;
+mod slots;
 mod upstream;
 pub mod zone;
 
@@ -34,8 +35,6 @@ use crate::rules::{Backend, Backends, Frontend, Origin, Protocol, Rule, RuleSet,
 pub use caches::watch;
 pub use server::bind_tcp;
 
-/// Concurrent queries to the node's resolvers; each holds some sockets.
-const FORWARDS_MAX: usize = 128;
 const PORT: u16 = 53;
 
 #[derive(Clone, Debug)]
@@ -93,7 +92,7 @@ pub fn start(
         zone: zone::Zone { domain, server: address, services, pods },
         caches: caches::Caches::of(reflector),
         upstream: upstream::Upstream::new(options.resolv_conf.clone(), own, tasks, shutdown),
-        forwards: server::Server::forward_limiter(),
+        forwards: slots::Slots::default(),
     });
     let (udp_server, synced, stop) = (server.clone(), reflector.clone(), shutdown.clone());
     tasks.spawn("dns over udp", async move {

@@ -14,7 +14,7 @@ use std::{
 
 use hickory_proto::op::{Message, Query};
 use nix::sys::socket::{self, sockopt};
-use process_runtime::{connection_limit::ClientLimiter, shutdown::Shutdown};
+use process_runtime::shutdown::Shutdown;
 use socket2::{Domain, Socket, Type};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -24,19 +24,14 @@ use tokio::{
 use tracing::{debug, error};
 
 use super::{
-    FORWARDS_MAX,
     caches::Caches,
     message::{self, Packet},
+    slots::Slots,
     upstream::Upstream,
     zone::{Answer, Zone, answer},
 };
 use crate::handover;
 
-/// Concurrent forwarded queries of one client.
-const CLIENT_FORWARDS_MAX: usize = FORWARDS_MAX / 4;
-/// Concurrent TCP connections: few clients need one, and each holds a file descriptor of the process.
-const CONNECTIONS_MAX: usize = 128;
-const CLIENT_CONNECTIONS_MAX: usize = CONNECTIONS_MAX / 4;
 /// How long a connection may be idle (RFC 7766 recommends a few seconds).
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Queries are far smaller. A longer datagram is truncated, and rejected as malformed.
@@ -53,7 +48,7 @@ pub struct Server {
     pub zone: Zone,
     pub caches: Caches,
     pub upstream: Arc<Upstream>,
-    pub forwards: Arc<ClientLimiter>,
+    pub forwards: Slots,
 }
 
 /// The result of a query that can be given without waiting.
@@ -76,10 +71,6 @@ impl PendingQuery {
 }
 
 impl Server {
-    pub fn forward_limiter() -> Arc<ClientLimiter> {
-        ClientLimiter::new(FORWARDS_MAX, CLIENT_FORWARDS_MAX)
-    }
-
     /// Handles a packet; `None` if it is no query. The second part is the maximum size of a UDP response to this
     /// client.
     fn handle(&self, packet: &[u8]) -> Option<(Outcome, u16)> {
@@ -149,7 +140,7 @@ impl Server {
     }
 
     pub async fn serve_tcp(self: Arc<Self>, listener: TcpListener) {
-        let limiter = ClientLimiter::new(CONNECTIONS_MAX, CLIENT_CONNECTIONS_MAX);
+        let limiter = Slots::default();
         let mut pending = JoinSet::new();
         loop {
             while pending.try_join_next().is_some() {}

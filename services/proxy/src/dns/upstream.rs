@@ -241,7 +241,7 @@ impl Resolvers {
         options.use_hosts_file = ResolveHosts::Never;
         // Its cache limits the number of entries, ours their size.
         options.cache_size = 0;
-        options.max_active_requests = super::FORWARDS_MAX;
+        options.max_active_requests = super::slots::TOTAL;
         builder.build().inspect_err(|error| warn!(%server, %error, "cannot use one of the node's DNS resolvers")).ok()
     }
 

@@ -140,11 +140,12 @@ impl Controller for LoadBalancers {
     }
 
     fn plan((snapshot, unsettled): &Self::Snapshot) -> Vec<Action> {
-        let actions = plan::plan(snapshot);
+        let mut actions = plan::plan(snapshot);
         // `remember` is not called for an empty plan, and planning in `observe` would block the caches.
         if actions.is_empty() {
             unsettled.lock().clear();
         }
+        actions.extend(snapshot.on_nodes.iter().flat_map(|cluster| cluster.pod_warnings.clone()));
         actions
     }
 }
@@ -225,18 +226,14 @@ impl LoadBalancers {
     fn observe_nodes(&self, caches: &Reflector, services: &[Arc<Service>]) -> on_nodes::Cluster {
         let gateway_nodes = gateway_nodes(caches);
         let all = relevant_nodes(caches, services, &gateway_nodes);
-        let mut nodes: BTreeMap<&str, Candidate> =
+        let nodes: BTreeMap<&str, Candidate> =
             all.iter().map(|node| (node.meta().name.as_str(), Candidate::of(node))).collect();
         let ports: BTreeSet<String> = services.iter().flat_map(|service| service_ports(service)).collect();
         let mut pods: Vec<_> = ports.iter().flat_map(|port| caches.cache::<Pod>().by_index(BY_PORT, port)).collect();
         pods.sort_by_cached_key(|pod| key(pod.meta()));
-        for pod in &pods {
-            if let Some(node) = nodes.get_mut(pod::spec(pod).node_name.as_str()) {
-                node.ports.extend(host_ports(pod).map(|port| (port, format!("the pod {}", key(pod.meta())))));
-            }
-        }
+        pods.dedup_by_key(|pod| key(pod.meta()));
         let local = services.iter().filter(|service| is_local(service));
-        on_nodes::Cluster {
+        let mut cluster = on_nodes::Cluster {
             nodes: nodes.into_values().collect(),
             gateway_nodes,
             has_cloud_provider: caches.cache::<Node>().count_by_index(IN_CLOUD, "") > 0,
@@ -245,7 +242,10 @@ impl LoadBalancers {
             has_metallb: caches
                 .entries::<Definition>(Crd::GROUP, Crd::PLURAL)
                 .is_some_and(|crds| crds.get("", METALLB).is_some()),
-        }
+            pod_warnings: Vec::new(),
+        };
+        cluster.add_host_ports(&pods, services);
+        cluster
     }
 }
 
@@ -284,7 +284,8 @@ fn changed_ports(before: &Node, after: &Node) -> Option<Vec<String>> {
     let ports: Vec<String> = ports.filter(|port| old.ports.get(*port) != new.ports.get(*port)).cloned().collect();
     let [old, new] = [old, new].map(|node| Candidate { ports: BTreeMap::new(), gateways: BTreeMap::new(), ..node });
     let has_same_provider = node::has_cloud_provider(before) == node::has_cloud_provider(after);
-    (old == new && rank(before) == rank(after) && has_same_provider).then_some(ports)
+    let has_same_limits = ports.iter().all(|key| key.contains('/'));
+    (has_same_limits && old == new && rank(before) == rank(after) && has_same_provider).then_some(ports)
 }
 
 fn is_same_slice(before: &Packed<EndpointSlice>, after: &Packed<EndpointSlice>) -> bool {

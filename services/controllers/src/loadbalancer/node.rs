@@ -22,7 +22,8 @@ pub struct Candidate {
     pub external: Vec<IpAddr>,
     pub is_ready: bool,
     pub is_excluded: bool,
-    /// The holder of each requested port, such as `80/TCP`; empty if the port is free.
+    /// The holder of each requested port, such as `80/TCP`; empty if the port is free. The other keys are those of
+    /// [`Candidate::exceeded_limit`].
     pub ports: BTreeMap<String, String>,
     /// The error of each Gateway's proxy, by uid; empty if the proxy is serving.
     pub gateways: BTreeMap<String, String>,
@@ -63,6 +64,11 @@ impl Candidate {
     /// The address that clients outside the cluster should use.
     pub fn public_address(&self, family: Family) -> Option<IpAddr> {
         self.external.iter().chain(&self.internal).copied().find(|address| Family::of(*address) == family)
+    }
+
+    /// Explains why the node checks no further ports of this namespace.
+    pub fn exceeded_limit(&self, namespace: &str) -> Option<&String> {
+        self.ports.get(namespace).or_else(|| self.ports.get("*"))
     }
 
     pub fn serves_gateway(&self, uid: &str) -> bool {

@@ -10,19 +10,21 @@ use std::{
     sync::Arc,
 };
 
-use api_client::events::NORMAL;
+use api_client::events::{NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::Timestamp;
 use objects::{
     load_balancer::{self, ALLOCATED, GATEWAY_LABEL, ON_NODES, PORT_IN_USE, find_condition},
     meta::key,
+    pod,
 };
 use proto::{
     Kind,
-    k8s::core::v1::{LoadBalancerIngress, LoadBalancerStatus, PortStatus, Service, ServicePort},
+    k8s::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Pod, PortStatus, Service, ServicePort},
 };
 
 use super::{
+    host_ports,
     node::Candidate,
     status::{Outcome, families},
 };
@@ -43,6 +45,8 @@ pub struct Cluster {
     pub node_ports: RangeInclusive<i32>,
     pub has_metallb: bool,
     pub has_cloud_provider: bool,
+    /// Events for the pods whose host ports a Gateway holds.
+    pub pod_warnings: Vec<Action>,
 }
 
 /// The Service that holds each port, such as `80/TCP`.
@@ -59,6 +63,31 @@ impl Cluster {
             && (has_class || !self.has_metallb && (has_node_addresses(service) || is_unclaimed()))
     }
 
+    /// Records pods as the holders of their host ports, except for the ports that a Gateway already has.
+    pub fn add_host_ports(&mut self, pods: &[Arc<Pod>], services: &[Arc<Service>]) {
+        let mut gateways = Holders::new();
+        for service in services.iter().filter(|service| service.meta().labels.contains_key(GATEWAY_LABEL)) {
+            hold(&mut gateways, service, granted(load_balancer::ingress(service)));
+        }
+        let mut nodes: BTreeMap<&String, _> = self.nodes.iter_mut().map(|node| (&node.name, &mut node.ports)).collect();
+        for pod in pods {
+            let spec = pod::spec(pod);
+            let Some(ports) = nodes.get_mut(&spec.node_name) else { continue };
+            // A pod in the host's network is a program on the host.
+            let yields = !spec.host_network && self.gateway_nodes.contains(&spec.node_name);
+            for port in host_ports(pod) {
+                if let Some(service) = gateways.get(&port).filter(|_| yields) {
+                    let message = format!(
+                        "host port {port} belongs to a Gateway (Service {service}) on this node: use another port or node, or delete the Gateway"
+                    );
+                    self.pod_warnings.push(Action::event(&**pod, WARNING, "HostPortConflict", message));
+                } else {
+                    ports.insert(port, format!("the pod {}", key(pod.meta())));
+                }
+            }
+        }
+    }
+
     /// Plans the Services in `own`. Services keep their ports. Free ports go to the cluster's own Gateways, then by age.
     pub fn plan(&self, mut own: Vec<&Arc<Service>>, all: &[Arc<Service>], now: Timestamp) -> Vec<Action> {
         own.sort_by_cached_key(|it| {
@@ -69,6 +98,10 @@ impl Cluster {
             hold(&mut holders, service, granted(load_balancer::ingress(service)));
         }
         for service in all.iter().filter(|service| self.has_node_as_external_ip(service)) {
+            hold(&mut holders, service, ports(service).iter().map(|port| port_name(port.port, &port.protocol)));
+        }
+        // Otherwise a waiting Service would take these ports while no node serves the Gateway.
+        for service in own.iter().filter(|service| is_system_gateway(service)) {
             hold(&mut holders, service, ports(service).iter().map(|port| port_name(port.port, &port.protocol)));
         }
         let mut actions = Vec::new();
@@ -131,7 +164,12 @@ impl Cluster {
             let mut statuses = Vec::new();
             for (port, conflict) in ports(service).iter().zip(&conflicts) {
                 let name = port_name(port.port, &port.protocol);
-                let Some(holder) = node.ports.get(&name) else { continue };
+                let Some(holder) = node.ports.get(&name) else {
+                    let limit = node.exceeded_limit(&service.meta().namespace);
+                    let limit = limit.filter(|limit| !is_system_gateway(service) && !problems.contains(limit));
+                    problems.extend(limit.cloned());
+                    continue;
+                };
                 if conflict.is_none() && !holder.is_empty() {
                     problems.push(format!("port {name} is used by {holder} on node {}", node.name));
                 }

@@ -1,5 +1,8 @@
 use objects::{label, load_balancer::GATEWAY_NODE_LABEL};
-use proto::k8s::{core::v1::ServiceSpec, meta::v1::ObjectMeta};
+use proto::k8s::{
+    core::v1::{Container, ContainerPort, ServiceSpec},
+    meta::v1::ObjectMeta,
+};
 
 use super::*;
 use crate::{
@@ -37,6 +40,7 @@ fn cluster() -> Cluster {
         node_ports: 30000..=32767,
         has_metallb: false,
         has_cloud_provider: false,
+        pod_warnings: Vec::new(),
     }
 }
 
@@ -167,5 +171,30 @@ fn gateway_nodes_are_labelled_then_control_plane_then_oldest() {
         assert!(!label::is_allowed_for_kubelet(pair.0));
         nodes[at].labels = labels(&[pair]);
         assert_eq!(chosen(&nodes), expected);
+    }
+}
+
+#[test]
+fn unchecked_port_is_explained_by_the_exceeded_limit() {
+    for (scope, is_named) in [("default", true), ("*", true), ("other", false)] {
+        let mut cluster = cluster();
+        cluster.nodes.iter_mut().for_each(|node| _ = node.ports.insert(scope.into(), "limit".into()));
+        assert_eq!(alone(&cluster, service("a", &[81, 82])).1 == "limit", is_named);
+        assert_eq!(alone(&cluster, service("a", &[80])), (BOTH.into(), String::new()));
+    }
+}
+
+#[test]
+fn host_port_cannot_take_a_port_that_a_gateway_has() {
+    let (mut gateway, mut pod) = (service("a", &[80]), named::<Pod>("p"));
+    gateway.meta_mut().labels = labels(&[(GATEWAY_LABEL, "uid")]);
+    let ports = vec![ContainerPort { host_port: 80, ..ContainerPort::default() }];
+    let spec = pod.spec.get_or_insert_default();
+    (spec.node_name, spec.containers) = ("n2".into(), vec![Container { ports, ..Container::default() }]);
+    let (mut objects, pods) = (FakeObjects::default().with([gateway]), [Arc::new(pod)]);
+    for (count, served, warnings) in [(1, "", 0), (0, "192.0.2.2:80", 0), (1, "192.0.2.2:80", 1)] {
+        let mut cluster = cluster();
+        cluster.add_host_ports(&pods[..count], &objects.list());
+        assert_eq!((settle(&cluster, &mut objects, "a").0.as_str(), cluster.pod_warnings.len()), (served, warnings));
     }
 }

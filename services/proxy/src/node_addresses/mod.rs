@@ -4,6 +4,7 @@
 //! ports are free. The node never relies on that status alone: it forwards a port only while the host does not use it.
 
 mod guard;
+mod quota;
 mod sockets;
 
 use std::{
@@ -43,8 +44,6 @@ const IDLE_SCAN_INTERVAL: Duration = Duration::from_secs(10);
 const SETTLE_DELAY: Duration = Duration::from_secs(30);
 /// A program that restarts within this time keeps its port.
 const RELEASE_DELAY: Duration = Duration::from_secs(15);
-/// Bounds the size of the node's annotation.
-const PORTS_MAX: usize = 2000;
 /// Ports that are refused even while nothing listens on them.
 const RESERVED: [(Protocol, u16, &str); 5] = [
     (Protocol::Tcp, 22, "SSH"),
@@ -83,7 +82,7 @@ pub(crate) struct Monitor {
     /// IPVS cannot forward the loopback address.
     forwards_loopback: bool,
     frontends: watch::Sender<Frontends>,
-    /// The holder of each requested port; empty if the port is free.
+    /// The holder of each requested port; empty if the port is free. Also the exceeded limits.
     report: watch::Sender<BTreeMap<String, String>>,
     /// The host's programs on requested ports, and when they were last seen.
     holders: BTreeMap<Port, (String, Instant)>,
@@ -158,24 +157,25 @@ impl Monitor {
         }
     }
 
-    /// Services with addresses come first, so that [`PORTS_MAX`] does not displace them.
+    /// Oldest first.
     fn services(&self) -> Vec<Arc<Service>> {
         let mut services = self.reflector.cache::<Service>().by_index(INDEX, ON_NODES);
         services.sort_by_cached_key(|it| {
             let created = it.meta().creation_timestamp.map(|time| time.seconds);
-            (load_balancer::ingress(it).is_empty(), created, it.meta().uid.clone())
+            (created, it.meta().uid.clone())
         });
         services
     }
 
     async fn scan(&mut self, services: &[Arc<Service>]) {
         let (mut frontends, mut holders) = (Frontends::new(), BTreeMap::new());
+        let quota::Selected { ports, limits } = quota::select(services);
         if !services.is_empty() {
             match sockets::listeners() {
                 Ok(listeners) => {
                     let addresses: Vec<IpAddr> =
                         own_addresses().into_iter().filter(|it| !is_of_each_node(*it)).collect();
-                    holders = self.find_holders(services, &listeners, &addresses).await;
+                    holders = self.find_holders(ports, &listeners, &addresses).await;
                     for service in services {
                         let key = ServiceKey {
                             namespace: service.meta().namespace.clone(),
@@ -196,18 +196,18 @@ impl Monitor {
         publish(&self.frontends, frontends);
         let named =
             holders.into_iter().map(|((protocol, port), holder)| (format!("{port}/{}", protocol.name()), holder));
-        publish(&self.report, named.collect());
+        publish(&self.report, named.chain(limits).collect());
     }
 
     async fn find_holders(
         &mut self,
-        services: &[Arc<Service>],
+        ports: BTreeSet<Port>,
         listeners: &[Listener],
         addresses: &[IpAddr],
     ) -> BTreeMap<Port, String> {
         self.holders.retain(|_, (_, seen)| seen.elapsed() < RELEASE_DELAY);
         let mut holders = BTreeMap::new();
-        for port in requested(services) {
+        for port in ports {
             let holder = if let Some(holder) = reserved(port, &self.options.cluster_ports) {
                 holder
             } else if let Some(inode) = listener_on(listeners, port, addresses) {
@@ -239,9 +239,8 @@ impl Monitor {
         let entries = load_balancer::ingress(service).iter().filter(|entry| is_own(&entry.ip));
         let granted = entries.flat_map(|entry| &entry.ports).filter(|status| status.error.is_none());
         // Local programs trust the loopback address, so tenants' Services never get it.
-        let is_system_gateway =
-            service.meta().namespace == "kube-system" && service.meta().labels.contains_key(GATEWAY_LABEL);
-        let loopback = (is_system_gateway && self.forwards_loopback).then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        let loopback =
+            (is_system_gateway(service) && self.forwards_loopback).then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let mut frontends = BTreeSet::new();
         for (protocol, port) in granted.filter_map(|status| parse_port(&status.protocol, status.port)) {
             if holders.get(&(protocol, port)).is_some_and(String::is_empty) {
@@ -299,12 +298,8 @@ fn parse_port(protocol: &str, port: i32) -> Option<Port> {
     Protocol::parse(protocol).filter(|protocol| *protocol != Protocol::Sctp).zip(u16::try_from(port).ok())
 }
 
-fn requested(services: &[Arc<Service>]) -> BTreeSet<Port> {
-    /// The controller rejects Services with more.
-    const SERVICE_PORTS_MAX: usize = 100;
-    let specs = services.iter().filter_map(|service| service.spec.as_ref());
-    let ports = specs.flat_map(|spec| spec.ports.iter().take(SERVICE_PORTS_MAX));
-    ports.filter_map(|port| parse_port(&port.protocol, port.port)).take(PORTS_MAX).collect()
+fn is_system_gateway(service: &Service) -> bool {
+    service.meta().namespace == "kube-system" && service.meta().labels.contains_key(GATEWAY_LABEL)
 }
 
 /// Default ports are reserved too, because another role may start on this machine later.

@@ -31,6 +31,17 @@ kind: Service
 metadata: {name: echo}
 spec: {selector: {app: echo}, ports: [{name: main, port: 80}, {name: canary, port: 81}]}
 """
+POLICY = """
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: echo}
+spec:
+  podSelector: {}
+  ingress:
+    - from:
+        - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}
+          podSelector: {matchLabels: {app.kubernetes.io/name: forestay-gateway}}
+"""
 
 
 def fetch(cluster: Cluster, host: str, path: str = "/", **headers: str) -> tuple[int, str]:
@@ -83,6 +94,16 @@ def test_ingresses_are_served_with_their_annotations(cluster: Cluster, ns: Names
     eventually(lambda: "proxy-buffering is ignored" in ns.stay("get", "events").out)
     eventually(lambda: "auth-type cannot be ignored" in ns.stay("get", "events").out)
     assert "gateway-" not in ns.stay("history").out
+
+
+def test_isolated_pod_is_served_only_if_a_policy_admits_the_gateway(cluster: Cluster, ns: Namespace) -> None:
+    host = f"{ns.name}.test"
+    ns.apply(f"{BACKEND}---\n{yaml.safe_dump(ingress('main', host, '/', {}))}")
+    eventually(lambda: fetch(cluster, host)[0] == 200)
+    ns.apply(POLICY.replace("forestay-gateway", "other"))
+    eventually(lambda: fetch(cluster, host)[0] == 502)
+    ns.apply(POLICY)
+    eventually(lambda: fetch(cluster, host)[0] == 200)
 
 
 def test_host_stays_with_its_namespace_until_it_is_released(cluster: Cluster, ns: Namespace) -> None:

@@ -2,10 +2,19 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use objects::load_balancer::GATEWAY_LABEL;
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use objects::{
+    ip_family::Family,
+    load_balancer::{self, GATEWAY_LABEL, ON_NODES},
+};
 use proto::{Kind, k8s::core::v1::Service};
 
-use crate::rules::{Backend, Backends, Protocol, RuleSet};
+use crate::rules::{Backend, Backends, Origin, Protocol, RuleSet, source_ranges};
+
+/// Each proxy runs as this ID plus its process ID. Accounts, subordinate IDs and systemd's containers use lower ranges.
+pub const FIRST_USER: u32 = 0x7000_0000;
+/// Process IDs have at most 22 bits.
+pub(crate) const LAST_USER: u32 = FIRST_USER + (1 << 22);
 
 /// The proxies on this node, by the uid of their Gateway.
 pub type Proxies = BTreeMap<String, Proxy>;
@@ -32,6 +41,7 @@ pub(crate) fn redirect(service: &Service, proxies: &Proxies, rules: &mut RuleSet
         });
         let mut backends: Backends =
             sockets.map(|(_, address)| Backend { address: *address, is_local: true }).collect();
+        backends.is_gateway = rule.origin != Origin::ExternalIp;
         if backends.is_empty() {
             backends = rule.backends.iter().copied().filter(|backend| !backend.is_local).collect();
             backends.internal = rule.backends.internal.take();
@@ -41,9 +51,38 @@ pub(crate) fn redirect(service: &Service, proxies: &Proxies, rules: &mut RuleSet
     }
 }
 
+/// Whether the source ranges of a Gateway's Service also cover its node ports. An external load balancer may connect to these
+/// from addresses of its own.
+pub(crate) fn restricts_node_ports(service: &Service) -> bool {
+    let is_external = !load_balancer::ingress(service).is_empty()
+        && !load_balancer::is_allocated(service)
+        && load_balancer::find_condition(service, ON_NODES).is_none();
+    !is_external && service.spec.as_ref().is_some_and(|spec| !spec.load_balancer_source_ranges.is_empty())
+}
+
+/// Applies the source ranges to the node ports that lead to a proxy. Other nodes stay allowed, because they forward the
+/// traffic of the cluster IP to these ports.
+pub(crate) fn restrict(
+    service: &Service,
+    families: &[Family],
+    other_nodes: impl Fn() -> Vec<IpNet>,
+    rules: &mut RuleSet,
+) {
+    let Some(spec) = service.spec.as_ref().filter(|_| restricts_node_ports(service)) else { return };
+    let of_family = |family: &Family| {
+        let all = if *family == Family::IPv4 { IpNet::V4(Ipv4Net::default()) } else { IpNet::V6(Ipv6Net::default()) };
+        let mut ranges = source_ranges(spec, *family).unwrap_or_else(|| vec![all]);
+        ranges.extend(other_nodes().into_iter().filter(|node| all.contains(node)));
+        IpNet::aggregate(&ranges)
+    };
+    for (_, rule) in rules.iter_mut().filter(|(frontend, rule)| frontend.address.is_none() && rule.backends.is_gateway)
+    {
+        rule.backends.source_ranges = Some(families.iter().flat_map(of_family).collect());
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use objects::ip_family::Family;
     use proto::k8s::core::v1::{ServicePort, ServiceSpec};
 
     use super::*;

@@ -10,6 +10,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod announce;
+mod budget;
 pub mod conntrack;
 mod control_plane;
 pub mod dataplane;
@@ -24,6 +25,7 @@ pub mod iptables;
 pub mod ipvs;
 pub mod nftables;
 pub mod node_addresses;
+mod nodes;
 mod options;
 pub mod policy;
 mod reconciler;

@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use api_client::{Cache, Change, Changes as CacheChanges, Reflector};
+use api_client::{
+    Cache, Change, Changes as CacheChanges, Reflector,
+    events::{Recorder, WARNING},
+};
 use jiff::Timestamp;
 use objects::{
     ip_family::{Cidrs, Family},
@@ -27,6 +30,7 @@ use tokio::{sync::watch, time::Instant};
 use tracing::{debug, info, warn};
 
 use crate::{
+    budget::Budget,
     conntrack,
     control_plane::{self, ControlPlane, Reserved},
     dataplane::{Dataplane, Maintenance},
@@ -35,6 +39,7 @@ use crate::{
     gateways::{self, Proxies},
     health::{HealthCheck, HealthChecks},
     node_addresses::{self, Frontends},
+    nodes::OtherNodes,
     rules::{self, RuleSet, ServiceKey, Snapshot, local_endpoints, rules_with},
 };
 
@@ -42,6 +47,9 @@ use crate::{
 const COALESCE: Duration = Duration::from_millis(5);
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// The limit of [`rules::multiplied_entries`] in a namespace.
+pub const ENTRIES_MAX: usize = 100_000;
 
 /// Index of EndpointSlices by "namespace/service".
 pub const BY_SERVICE: &str = "service";
@@ -65,6 +73,9 @@ pub struct Reconciler {
     /// The frontends on this node's own addresses.
     pub on_node: watch::Receiver<Frontends>,
     pub proxies: watch::Receiver<Proxies>,
+    pub other_nodes: OtherNodes,
+    pub budget: Budget,
+    pub recorder: Recorder,
     pub rule_state: Arc<RwLock<RuleState>>,
     pub sync_status: watch::Sender<SyncStatus>,
     pub checks: watch::Sender<HealthChecks>,
@@ -113,6 +124,11 @@ impl Reconciler {
     pub async fn run(mut self, mut events: CacheChanges, shutdown: Shutdown) -> Box<dyn Dataplane> {
         // The Service of each slice: a deleted slice no longer has its label.
         let mut owners = HashMap::new();
+        // The first rules after a restart must not lock other nodes out of a Gateway.
+        let exposed = self.services.by_index(node_addresses::INDEX, GATEWAY_LABEL);
+        if !self.proxies.borrow().is_empty() && exposed.iter().any(|it| gateways::restricts_node_ports(it)) {
+            self.other_nodes.prefetch().await;
+        }
         self.load(&mut owners);
         let mut state = self.rebuild(RETRY_FIRST).await;
         loop {
@@ -143,6 +159,10 @@ impl Reconciler {
                     continue;
                 }
                 Ok(()) = self.proxies.changed() => {
+                    state = self.refresh(GATEWAY_LABEL, state).await;
+                    continue;
+                }
+                Ok(()) = self.other_nodes.addresses.changed() => {
                     state = self.refresh(GATEWAY_LABEL, state).await;
                     continue;
                 }
@@ -216,7 +236,33 @@ impl Reconciler {
         self.recompute(affected)
     }
 
-    fn recompute(&self, affected: BTreeSet<ServiceKey>) -> Changes {
+    fn entries(&self, key: &ServiceKey, service: &Service) -> usize {
+        let slices = || self.slices.by_index(BY_SERVICE, &key.to_string());
+        rules::multiplied_entries(service, || slices().iter().map(|slice| slice.endpoints.len()).sum())
+    }
+
+    /// Charges the `affected` Services to their namespaces, and adds those that this rejects or admits.
+    fn charge(&mut self, affected: &mut BTreeSet<ServiceKey>) {
+        for key in &*affected {
+            let entries = self.services.get(&key.namespace, &key.name).map_or(0, |service| self.entries(key, &service));
+            self.budget.set(&key.namespace, &key.name, [entries, 0]);
+        }
+        for (namespace, name) in self.budget.settle() {
+            if let Some(service) =
+                self.services.get(&namespace, &name).filter(|_| self.budget.rejects(&namespace, &name))
+            {
+                let message = format!(
+                    "the Service is not served, because its namespace would exceed the limit of {ENTRIES_MAX} rules (ports x addresses x endpoints): remove ports, external IPs or source ranges"
+                );
+                warn!(namespace, name, "{message}");
+                self.recorder.event(&*service, WARNING, "TooManyRules", message);
+            }
+            affected.insert(ServiceKey { namespace, name });
+        }
+    }
+
+    fn recompute(&mut self, mut affected: BTreeSet<ServiceKey>) -> Changes {
+        self.charge(&mut affected);
         let mut changes = Changes::default();
         let revision = self.reflector.revision();
         let computed: Vec<_> = affected.into_iter().map(|key| (self.compute(&key), key)).collect();
@@ -234,7 +280,11 @@ impl Reconciler {
         let slices = self.slices.by_index(BY_SERVICE, &key.to_string());
         let slices: Vec<&EndpointSlice> = slices.iter().map(|slice| &**slice).collect();
         let (mut wanted, mut local) = (RuleSet::new(), None);
-        if let Some(service) = self.services.get(&key.namespace, &key.name) {
+        // The Service may have grown since it was charged.
+        if let Some(service) = self.services.get(&key.namespace, &key.name)
+            && !self.budget.rejects(&key.namespace, &key.name)
+            && self.entries(key, &service) <= ENTRIES_MAX
+        {
             let families: Vec<Family> = self.service_cidr.families().collect();
             let (node, zone) = (self.node_name.as_str(), self.zone.as_str());
             let snapshot = Snapshot { node, zone, families: &families, service: &service, slices: &slices };
@@ -242,6 +292,7 @@ impl Reconciler {
             let on_node = self.on_node.borrow().get(key).filter(|_| is_on_nodes).cloned().unwrap_or_default();
             (wanted, local) = (rules_with(&snapshot, &on_node), local_endpoints(&snapshot));
             gateways::redirect(&service, &self.proxies.borrow(), &mut wanted);
+            gateways::restrict(&service, &families, || self.other_nodes.ranges(), &mut wanted);
             // A rule that rejects connections would also block a host program that starts listening on the port.
             wanted.retain(|frontend, rule| !on_node.contains(frontend) || !rule.backends.is_empty());
         }

@@ -98,8 +98,11 @@ pub struct Backends {
     list: Vec<Backend>,
     /// Other backends for clients inside the cluster, if they have any. Only for external addresses and node ports.
     pub internal: Option<Vec<Backend>>,
-    /// The allowed clients as disjoint ranges (`loadBalancerSourceRanges`); absent: all. Only for external addresses.
+    /// The allowed clients as disjoint ranges (`loadBalancerSourceRanges`); absent: all. Only for external addresses, and the
+    /// node ports of Gateways.
     pub source_ranges: Option<Vec<IpNet>>,
+    /// Whether the backend is a Gateway's proxy on this node. Host ports cannot take such a frontend.
+    pub is_gateway: bool,
 }
 
 impl Backends {
@@ -113,6 +116,9 @@ impl Backends {
         self.list.retain(is_of_family);
         if let Some(internal) = &mut self.internal {
             internal.retain(is_of_family);
+        }
+        if let Some(ranges) = &mut self.source_ranges {
+            ranges.retain(|range| Family::of_network(*range) == family);
         }
     }
 
@@ -254,6 +260,23 @@ pub(crate) fn rules_with(
     rules
 }
 
+/// Estimates the kernel entries of a Service that multiplies its endpoints or source ranges by many frontends. Other Services
+/// count as 0, because their entries are proportional to their objects' size.
+pub(crate) fn multiplied_entries(service: &Service, endpoints: impl FnOnce() -> usize) -> usize {
+    const FRONTENDS_FREE: usize = 32;
+    let Some(spec) = service.spec.as_ref().filter(|spec| !cluster_addresses(spec).is_empty()) else { return 0 };
+    let by_type = match spec.r#type.as_str() {
+        "LoadBalancer" => 3,
+        "NodePort" => 2,
+        _ => 1,
+    };
+    let frontends = spec.ports.len().saturating_mul(by_type + spec.external_ips.len());
+    if frontends <= FRONTENDS_FREE {
+        return 0;
+    }
+    frontends.saturating_mul(1 + endpoints() + spec.load_balancer_source_ranges.len())
+}
+
 /// For a Service with `externalTrafficPolicy: Local`: its health check port, and the number of ready endpoints on
 /// this node.
 pub fn local_endpoints(Snapshot { node, service, slices, .. }: &Snapshot) -> Option<(u16, usize)> {
@@ -308,7 +331,7 @@ pub(crate) fn is_of_each_node(address: IpAddr) -> bool {
 
 /// The `loadBalancerSourceRanges` of an IP family, unless they allow everybody. With IPv6 ranges only, no IPv4 client is
 /// allowed.
-fn source_ranges(spec: &ServiceSpec, family: Family) -> Option<Vec<IpNet>> {
+pub(crate) fn source_ranges(spec: &ServiceSpec, family: Family) -> Option<Vec<IpNet>> {
     let ranges = &spec.load_balancer_source_ranges;
     let parsed = ranges.iter().filter_map(|range| range.trim().parse::<IpNet>().ok()).map(|range| range.trunc());
     let of_family = parsed.filter(|range| Family::of_network(*range) == family).collect();

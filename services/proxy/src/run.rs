@@ -3,7 +3,7 @@
 use std::{convert::Infallible, net::IpAddr, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, anyhow, bail};
-use api_client::{Cache, Changes as CacheChanges, Client, Reflector, Selection};
+use api_client::{Cache, Changes as CacheChanges, Client, Reflector, Selection, events::Recorder};
 use ipnet::IpNet;
 use objects::ip_family::Family;
 use parking_lot::RwLock;
@@ -21,6 +21,7 @@ use tracing::{info, warn};
 
 use crate::{
     announce::{self, Announcer},
+    budget::Budget,
     control_plane::{self, Reserved},
     dataplane::{CHECK_INTERVAL, Dataplane},
     dns,
@@ -33,9 +34,10 @@ use crate::{
     ipvs::{self, Ipvs},
     nftables::{self, Nftables, Ranges},
     node_addresses::{self, Monitor},
+    nodes::OtherNodes,
     options::{Mode, Options},
     policy,
-    reconciler::{BY_SERVICE, Reconciler, RuleState, SyncStatus, service_of},
+    reconciler::{BY_SERVICE, ENTRIES_MAX, Reconciler, RuleState, SyncStatus, service_of},
     route::Routes,
     sysctl,
 };
@@ -109,7 +111,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
         let node_ip = node_address(&options, &reflector.cache(), family);
         if let Some(node_ip) = node_ip.filter(|_| host_network.is_some()) {
             let announcer = Announcer {
-                client,
+                client: client.clone(),
                 node_name: options.node_name.clone(),
                 node_ip: options.node_ip_changes.clone().unwrap_or_else(|| watch::channel(node_ip).1),
                 control_plane: options.control_plane.clone(),
@@ -128,6 +130,9 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
         let reconciler = Reconciler {
             on_node,
             proxies,
+            other_nodes: OtherNodes::start(client.clone(), options.node_name.clone(), &tasks, &shutdown),
+            budget: Budget::new(|[entries, _]| entries <= ENTRIES_MAX),
+            recorder: Recorder::start(client, "kube-proxy", &options.node_name, &tasks, shutdown.clone()),
             rebuild_due: rebuild_due.clone(),
             node_name: options.node_name.clone(),
             zone: String::new(),
@@ -214,6 +219,10 @@ async fn enforce_policies(
         node_name: options.node_name.clone(),
         hook: if is_ipvs { policy::Hook::Postrouting } else { policy::Hook::Forward },
         state_dir: options.state_dir.clone(),
+        proxies: options
+            .node_addresses
+            .as_ref()
+            .map_or_else(|| watch::Sender::default().subscribe(), |own| own.proxies.clone()),
     };
     tasks.spawn("network policies", enforcer.run(tasks.clone(), shutdown.clone()));
     Ok(())

@@ -12,7 +12,7 @@ use proto::{
     Kind,
     forestay::proxy::v1::{RulesRequest, proxy_client::ProxyClient},
     k8s::{
-        core::v1::{Node, NodeSpec, Service, ServicePort, ServiceSpec, Taint},
+        core::v1::{Event, Node, NodeSpec, Service, ServicePort, ServiceSpec, Taint},
         discovery::v1::{Endpoint, EndpointHints, EndpointPort, EndpointSlice, ForZone},
     },
 };
@@ -234,6 +234,26 @@ async fn external_ip_is_ignored_while_it_is_a_control_plane_endpoint() {
     recording.until(|rules| frontends(rules) == ["10.96.0.10:80 TCP", "192.0.2.2:80 TCP"]).await;
     masters.send_replace(["192.0.2.2:80".parse().unwrap()].into());
     recording.until(|rules| frontends(rules) == ["10.96.0.10:80 TCP", "192.0.2.1:80 TCP"]).await;
+    shutdown.trigger();
+    running.await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_service_is_rejected_and_others_are_served() {
+    let (client, api) = FakeApi::start().await;
+    let mut large = service("large", "10.96.0.11");
+    let spec = large.spec.get_or_insert_default();
+    spec.ports = (1..=500).map(|port| ServicePort { port, ..ServicePort::default() }).collect();
+    spec.external_ips = (1..=200).map(|host| format!("192.0.2.{host}")).collect();
+    api.put(&large);
+    api.put(&service("web", "10.96.0.10"));
+    let (recording, shutdown) = (Recording::default(), Shutdown::new());
+    let running = tokio::spawn(proxy::run(options(&recording), client, shutdown.clone()));
+    eventually("an event names the limit", async || api.list::<Event>().iter().any(|it| it.reason == "TooManyRules"))
+        .await;
+    recording.until(|rules| rules.len() == 1).await;
+    api.put(&service("large", "10.96.0.11"));
+    recording.until(|rules| rules.len() == 2).await;
     shutdown.trigger();
     running.await.unwrap().unwrap();
 }

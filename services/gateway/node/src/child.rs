@@ -7,15 +7,14 @@ use nix::{
     sys::prctl,
     unistd::{Gid, Uid, setgid, setgroups, setsid, setuid},
 };
+use proxy::gateways::FIRST_USER;
 
 use crate::{
     cgroup,
     instance::{self, COMMAND},
 };
 
-/// Each proxy runs as this ID plus its process ID. Accounts, subordinate IDs and systemd's containers use lower ranges.
-const FIRST_USER: u32 = 0x7000_0000;
-/// The fallback in user namespaces that do not map that range.
+/// The fallback in user namespaces that do not map the range of [`FIRST_USER`].
 const NOBODY: u32 = 65534;
 
 /// Runs the proxy and exits if this process was started as one. Call it before starting any thread.

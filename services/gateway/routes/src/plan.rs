@@ -24,6 +24,7 @@ use crate::{
 
 /// On a Gateway's Service: the keys of the labels and annotations that this controller has set.
 const MANAGED_KEYS: &str = "forestay.dev/gateway-managed-keys";
+const POLICIES_ANNOTATION: &str = "forestay.dev/enforce-network-policies";
 /// Leaves room for the object's own annotations.
 const REPORT_BYTES_MAX: usize = 64 << 10;
 
@@ -88,7 +89,12 @@ pub fn plan(snapshot: &Snapshot, compiled: &Compiled, key: &Key, now: i64) -> Op
 fn create(key: &Key, desired: &Desired) -> Option<Object> {
     match desired {
         Desired::BuiltIn => definitions::built_in(key),
-        Desired::Service(service) => Some(Object::of(&updated_service(service, service))),
+        Desired::Service(service) => {
+            let mut service = updated_service(service, service);
+            // Existing Services never get this, so an upgrade does not block traffic that policies used to let through.
+            service.meta_mut().annotations.entry(POLICIES_ANNOTATION.to_owned()).or_insert_with(|| true.to_string());
+            Some(Object::of(&service))
+        }
         Desired::Owners(changes) => {
             let data =
                 changes.iter().filter_map(|(host, owner)| Some((host.replace('*', "_"), owner.clone()?))).collect();

@@ -206,6 +206,9 @@ impl Dataplane for Ipvs {
         }
         if self.next_check <= Instant::now() {
             self.next_check = tick::deadline(CHECK_INTERVAL).into_std();
+            if self.nft_table.has_many_unused_chains() {
+                return Ok(Maintenance::RebuildNeeded("the nftables table for IPVS mode has many unused chains"));
+            }
             if !self.check.passes(nftables::table_exists(self.ranges.family())).await {
                 return Ok(Maintenance::RebuildNeeded("the nftables table for IPVS mode was deleted"));
             }

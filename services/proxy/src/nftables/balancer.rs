@@ -106,6 +106,12 @@ impl Balancer {
         }
     }
 
+    /// Whether more than `limit` chains are no longer used.
+    pub fn has_unused_chains(&self, limit: usize) -> bool {
+        let known = self.known_chains.len();
+        known > limit && known > limit + BTreeSet::from_iter(self.chains.values()).len()
+    }
+
     /// Whether the table remembers the clients of a frontend.
     pub fn has_affinity(&self, key: &Frontend) -> bool {
         self.sticky.contains_key(key)

@@ -4,6 +4,7 @@ mod affinity;
 mod balancer;
 mod client_maps;
 mod connections;
+mod gateway_ports;
 mod script;
 mod set_elements;
 mod source_ranges;
@@ -82,6 +83,9 @@ impl Dataplane for Nftables {
 
     async fn maintain(&mut self) -> anyhow::Result<Maintenance> {
         self.next_check = tick::deadline(CHECK_INTERVAL);
+        if self.table_state.has_many_unused_chains() {
+            return Ok(Maintenance::RebuildNeeded("the service table has many unused chains"));
+        }
         Ok(if self.check.passes(table_exists(self.ranges.family())).await {
             Maintenance::Done
         } else {

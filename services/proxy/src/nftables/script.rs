@@ -10,6 +10,7 @@ use objects::ip_family::{Cidrs, Family};
 use super::{
     affinity::AffinityEntries,
     balancer::{Balancer, ClientScope},
+    gateway_ports,
     set_elements::{self, ElementCounts, Elements},
     source_ranges::{self, SourceRangeFilter},
 };
@@ -78,6 +79,12 @@ impl TableState {
         super::list_affinity(family, keys).await
     }
 
+    /// Changes never delete chains, so a Service that keeps changing its affinity or source ranges would fill the table.
+    pub fn has_many_unused_chains(&self) -> bool {
+        const UNUSED_MAX: usize = 1000;
+        self.balancer.has_unused_chains(UNUSED_MAX) || self.source_ranges.has_unused_chains(UNUSED_MAX)
+    }
+
     /// An empty table for all clients.
     pub fn for_all(family: Family) -> Self {
         Self::new(ClientScope::All, family, set_elements::elements)
@@ -138,11 +145,12 @@ pub fn guard(services: &IpNet, more: &str, input_priority: i32) -> String {
   {ip} daddr {services} goto refuse
 {more}  {ip} daddr . meta l4proto . th dport @rejected goto refuse
  }}
-{}{}{}{}",
+{}{}{}{}{}",
         hook("filter", "guard", "input", input_priority),
         hook("filter", "guard", "forward", 0),
         hook("filter", "guard", "output", 0),
-        source_ranges::base(family)
+        source_ranges::base(family),
+        gateway_ports::base(family)
     )
 }
 

@@ -325,3 +325,22 @@ fn an_unreadable_list_of_clients_is_an_error() {
     }
     assert!(AffinityEntries::parse(&[listed("").into_bytes()]).is_ok());
 }
+
+#[test]
+fn chains_left_by_a_changing_service_cause_a_rebuild() {
+    let edits: [fn(&mut Rule, u32); 2] = [
+        |rule, step| rule.affinity_seconds = Some(step),
+        |rule, step| rule.backends.source_ranges = Some(vec![std::net::IpAddr::from(step.to_be_bytes()).into()]),
+    ];
+    for edit in edits {
+        let (mut state, mut before) = (TableState::for_all(Family::IPv4), RuleSet::new());
+        for step in 1..=1002 {
+            let mut edited = rule("web", &[("10.244.1.1", 80)]);
+            edit(&mut edited, step);
+            let after = RuleSet::from([(key("192.0.2.1", 80), edited)]);
+            state.change(&ranges(), &diff(&before, &after), &AffinityEntries::default());
+            assert_eq!(state.has_many_unused_chains(), step == 1002);
+            before = after;
+        }
+    }
+}

@@ -74,6 +74,9 @@ pub fn elements(ranges: &Ranges, key: &Frontend, rule: &Rule) -> Vec<Element> {
     if rule.backends.is_empty() && key.address.is_some_and(|address| !ranges.services.contains(&address)) {
         elements.push(("rejected", target(key)));
     }
+    if rule.backends.is_gateway {
+        elements.push((if key.address.is_some() { "gateway_frontends" } else { "gateway_ports" }, target(key)));
+    }
     for backend in rule.backends.all_backends().filter(|backend| backend.is_local) {
         let ip = backend.address.ip();
         elements.push(("local_endpoints", ip.to_string()));

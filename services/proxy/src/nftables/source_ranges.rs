@@ -3,7 +3,10 @@
 //! Each distinct set of ranges has a chain, and a map leads restricted frontends to theirs. Only the first packet of
 //! a connection is checked, before NAT.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+};
 
 use ipnet::IpNet;
 use netfilter::{address_type, header};
@@ -26,13 +29,15 @@ pub struct SourceRangeFilter {
 impl SourceRangeFilter {
     /// The nft script for a change.
     pub fn change(&mut self, family: Family, changes: &Changes) -> String {
-        let (mut script, mut gone, mut come) = (String::new(), Vec::new(), Vec::new());
+        let (mut script, mut maps) = (String::new(), BTreeMap::<&str, [Vec<String>; 2]>::new());
         for (key, change) in &changes.0 {
             let sources = change.after.as_ref().and_then(|rule| rule.backends.source_ranges.as_ref());
             let chain = sources.map(|sources| self.chain(family, sources, &mut script));
             if self.keys.get(key) == chain.as_ref() {
                 continue;
             }
+            let [gone, come] =
+                maps.entry(if key.address.is_some() { "restricted" } else { "restricted_ports" }).or_default();
             if self.keys.remove(key).is_some() {
                 gone.push(target(key));
             }
@@ -41,9 +46,16 @@ impl SourceRangeFilter {
                 self.keys.insert(*key, chain);
             }
         }
-        command(&mut script, family, "delete", "restricted", &gone);
-        command(&mut script, family, "add", "restricted", &come);
+        for (map, [gone, come]) in maps {
+            command(&mut script, family, "delete", map, &gone);
+            command(&mut script, family, "add", map, &come);
+        }
         script
+    }
+
+    /// Whether more than `limit` chains are no longer used.
+    pub fn has_unused_chains(&self, limit: usize) -> bool {
+        self.chains.len() > limit && self.chains.len() > limit + BTreeSet::from_iter(self.keys.values()).len()
     }
 
     /// The number of the chain for these ranges, which is created if it is missing.
@@ -63,7 +75,8 @@ impl SourceRangeFilter {
     }
 }
 
-/// Declares map and chains. They run before load balancing, also before IPVS.
+/// Declares map and chains. They run before load balancing, also before IPVS. Restricted node ports lead to a Gateway's
+/// proxy on this node, so their packets always pass the input hook.
 pub fn base(family: Family) -> String {
     let (ip, kind) = (header(family), address_type(family));
     let of_protocol = |protocol| {
@@ -75,6 +88,11 @@ pub fn base(family: Family) -> String {
  chain admit {{
   ct state != new return
 {} }}
+ map restricted_ports {{ type inet_proto . inet_service : verdict; }}
+ chain admit_node_ports {{
+  type filter hook input priority 0; policy accept;
+  ct state new meta l4proto tcp meta l4proto . ct original proto-dst vmap @restricted_ports
+ }}
 {}{}{}",
         Protocol::ALL.map(nft_protocol).map(of_protocol).concat(),
         hook("filter", "admit", "input", 0),

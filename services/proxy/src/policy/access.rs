@@ -12,7 +12,7 @@ use std::{
 
 use super::{
     blocks::Blocks,
-    elements::{ALL_PORTS, Elements, FIRST_NUMBER, Isolation, NO_CLASS, Number},
+    elements::{ALL_PORTS, Elements, FIRST_NUMBER, GATEWAY_CLASS, Isolation, NO_CLASS, Number},
     objects::{Direction, PortRange},
 };
 
@@ -33,6 +33,8 @@ pub enum Ports {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Allowed {
     pub everybody: Ports,
+    /// Absent if no rule names the built-in gateway.
+    pub gateway: Option<Ports>,
     pub peers: BTreeMap<RuleId, Ports>,
 }
 
@@ -96,7 +98,7 @@ impl Access {
             Some(pod) => self.pods.insert(interface.to_owned(), pod),
             None => self.pods.remove(interface),
         };
-        let mut classes = BTreeSet::from([NO_CLASS]);
+        let mut classes = BTreeSet::from([NO_CLASS, GATEWAY_CLASS]);
         for rule in before.iter().flat_map(LocalPod::rules) {
             let uses = self.uses.entry(rule).or_default();
             uses.pods.remove(interface);
@@ -150,7 +152,9 @@ impl Access {
     fn ports(&self, interface: &str, direction: Direction, class: Number) -> Option<Ports> {
         let allowed = self.pods.get(interface)?.allowed(direction)?;
         let mut ports = allowed.everybody.clone();
-        if class != NO_CLASS {
+        if class == GATEWAY_CLASS {
+            ports.add(allowed.gateway.as_ref()?);
+        } else if class != NO_CLASS {
             let named = self.classes.get(class)?.iter();
             let mut named = named.filter_map(|(rule, numbers)| Some((allowed.peers.get(rule)?, numbers))).peekable();
             // Without a rule for the class, that for everybody applies.

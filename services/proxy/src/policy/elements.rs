@@ -9,6 +9,8 @@ pub type Number = u32;
 
 /// The class of addresses that no rule names.
 pub const NO_CLASS: Number = 0;
+/// The class of connections from the built-in gateway.
+pub const GATEWAY_CLASS: Number = 2;
 /// The list of all protocols and ports.
 pub const ALL_PORTS: Number = 1;
 /// The first number of classes, and of lists.

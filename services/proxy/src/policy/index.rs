@@ -8,10 +8,13 @@ use std::{
     sync::Arc,
 };
 
+use objects::gateway::SHARED_NAMESPACE;
+
 use super::{
     access::{Access, Allowed, LocalPod, Ports, RuleId, Signature},
     blocks::Blocks,
     elements::Elements,
+    gateway::Gateway,
     objects::{Direction, ObjectKey, Peer, PodSummary, Policy, Rule, object_key},
     selector_index::{SelectorIndex, required_label},
 };
@@ -26,9 +29,11 @@ pub enum Change {
     Policy(ObjectKey, Option<Policy>),
     /// With its labels.
     Namespace(String, Option<BTreeMap<String, String>>),
+    Gateway(Gateway),
 }
 
 type LabelMap = BTreeMap<String, String>;
+static NO_LABELS: LabelMap = LabelMap::new();
 
 /// All pods, namespaces and policies of the cluster, as seen from one node.
 #[derive(Debug, Default)]
@@ -48,6 +53,7 @@ pub struct Index {
     /// This node's pods, with their interfaces and the rules that apply.
     local_pods: BTreeMap<ObjectKey, (String, BTreeSet<RuleId>)>,
     access: Access,
+    gateway: Gateway,
 }
 
 #[derive(Debug)]
@@ -99,6 +105,11 @@ impl Index {
         self.access.elements()
     }
 
+    /// A change of the gateway requires a new table.
+    pub fn gateway(&self) -> &Gateway {
+        &self.gateway
+    }
+
     /// Forgets what has changed: the kernel has it.
     pub fn commit(&mut self) {
         self.access.commit();
@@ -111,6 +122,10 @@ impl Index {
                 Change::Pod(key, pod) => self.set_pod(key, pod, &mut stale),
                 Change::Policy(key, policy) => self.set_policy(&key, policy, &mut stale),
                 Change::Namespace(name, labels) => self.set_namespace(name, labels, &mut stale),
+                Change::Gateway(gateway) => {
+                    self.gateway = gateway;
+                    stale.local_pods.extend(self.local_pods.keys().cloned());
+                }
             }
         }
         self.find_restricted_pods(&mut stale);
@@ -208,6 +223,9 @@ impl Index {
             None => self.namespaces.remove(&name),
         };
         if before != labels {
+            if name == SHARED_NAMESPACE {
+                stale.local_pods.extend(self.local_pods.keys().cloned());
+            }
             stale.addresses.extend(self.pods_in(&name).flat_map(|(_, pod)| &pod.addresses));
         }
     }
@@ -279,8 +297,9 @@ impl Index {
 
     /// Adds what rules allow at a pod.
     fn allow(&self, allowed: &mut Allowed, rules: &[RuleId], pod: &PodSummary) {
+        let system_labels = self.namespaces.get(SHARED_NAMESPACE).unwrap_or(&NO_LABELS);
         for id in rules {
-            let Some(KnownRule { rule, direction, .. }) = self.rules.get(id) else { continue };
+            let Some(KnownRule { rule, direction, namespace, .. }) = self.rules.get(id) else { continue };
             let mut ports = Ports::default();
             match &rule.ports {
                 None => ports = Ports::All,
@@ -288,6 +307,9 @@ impl Index {
             }
             if *direction == Direction::Ingress {
                 ports.add(&Ports::Ranges(rule.named_ports(pod)));
+                if self.gateway.exists() && self.gateway.is_peer(rule, namespace, system_labels) {
+                    allowed.gateway.get_or_insert_default().add(&ports);
+                }
             }
             if rule.peers.is_none() {
                 allowed.everybody.add(&ports);
@@ -341,8 +363,7 @@ impl Index {
     }
 
     fn selects(&self, known: &KnownRule, key: &ObjectKey, pod: &PodSummary) -> bool {
-        static NONE: LabelMap = LabelMap::new();
-        known.rule.selects(&known.namespace, pod, self.namespaces.get(&key.0).unwrap_or(&NONE))
+        known.rule.selects(&known.namespace, pod, self.namespaces.get(&key.0).unwrap_or(&NO_LABELS))
     }
 
     /// The active rules that name a pod's address; absent if it is like others of its range.

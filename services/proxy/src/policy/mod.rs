@@ -10,6 +10,7 @@
 pub mod access;
 mod blocks;
 pub mod elements;
+mod gateway;
 pub mod index;
 pub mod objects;
 mod reconciler;
@@ -17,6 +18,7 @@ pub mod script;
 mod selector_index;
 mod table;
 
+pub use gateway::Gateway;
 pub use index::{Change, Index};
 pub use reconciler::{Enforcer, remove};
 pub use script::Hook;

@@ -189,6 +189,21 @@ impl Policy {
         }
     }
 
+    /// The number of CIDRs, and the number of ports and of rules with CIDRs. The table can grow with their product, because
+    /// each address range has its own list of rules and ports.
+    pub(crate) fn cost(&self) -> [usize; 2] {
+        let cidrs = |peer: &Peer| if let Peer::Block { except, .. } = peer { 1 + except.len() } else { 0 };
+        self.ingress.iter().chain(&self.egress).flatten().fold([0, 0], |[ranges, entries], rule| {
+            let own: usize = rule.peers.iter().flatten().map(cidrs).sum();
+            [ranges + own, entries + usize::from(own > 0) + rule.ports.as_ref().map_or(0, Vec::len)]
+        })
+    }
+
+    /// The policy still isolates its pods, but allows nothing.
+    pub(crate) fn clear_rules(&mut self) {
+        self.ingress.iter_mut().chain(&mut self.egress).for_each(Vec::clear);
+    }
+
     /// The rules of a direction; absent if the policy does not restrict it.
     pub fn rules(&self, direction: Direction) -> Option<&[Rule]> {
         match direction {

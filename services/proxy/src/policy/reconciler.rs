@@ -2,6 +2,7 @@
 //! and pods are not watched.
 
 use std::{
+    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
     time::Duration,
@@ -12,6 +13,7 @@ use api_client::{
     Cache, Change as CacheChange, Changes, Client, Reflector, Selection,
     events::{Recorder, WARNING},
 };
+use objects::load_balancer::GATEWAY_LABEL;
 use process_runtime::{
     shutdown::{Shutdown, Tasks},
     tick,
@@ -19,19 +21,21 @@ use process_runtime::{
 use proto::{
     Kind,
     k8s::{
-        core::v1::{Namespace, Node, Pod},
+        core::v1::{Namespace, Node, Pod, Service},
         networking::v1::NetworkPolicy,
     },
 };
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 use tracing::{debug, info, warn};
 
 use super::{
+    gateway::Gateway,
     index::{Change, Index},
     objects::{PodSummary, Policy, object_key},
     script::{Hook, TABLE},
     table::Table,
 };
+use crate::{budget::Budget, gateways::Proxies, nodes::NodeSummary};
 
 /// Changes within this time are applied together.
 const COALESCE: Duration = Duration::from_millis(5);
@@ -39,6 +43,8 @@ const COALESCE: Duration = Duration::from_millis(5);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The limit for the product of [`Policy::cost`] in a namespace.
+const ENTRIES_MAX: usize = 500_000;
 
 /// Enforces NetworkPolicies for the pods of one node.
 pub struct Enforcer {
@@ -46,6 +52,7 @@ pub struct Enforcer {
     pub node_name: String,
     pub hook: Hook,
     pub state_dir: PathBuf,
+    pub proxies: watch::Receiver<Proxies>,
 }
 
 impl Enforcer {
@@ -60,12 +67,12 @@ impl Enforcer {
             () = shutdown.triggered() => return,
             () = reflector.synced() => {}
         }
-        if policies.is_empty() {
-            self.remove_table().await;
-        }
         loop {
             if policies.is_empty() {
+                // A table that is left behind drops the packets of every new pod.
+                let is_removed = self.remove_table().await;
                 tokio::select! {
+                    () = tokio::time::sleep(CHECK_INTERVAL), if !is_removed => {}
                     () = shutdown.triggered() => return,
                     changes = events.recv_all() => if changes.is_empty() { return },
                 }
@@ -79,7 +86,6 @@ impl Enforcer {
             if shutdown.is_triggered() {
                 return;
             }
-            self.remove_table().await;
             // This cache may still have the last policy, or already a new one.
             tokio::select! {
                 () = shutdown.triggered() => return,
@@ -99,10 +105,13 @@ impl Enforcer {
         }
     }
 
-    async fn remove_table(&self) {
-        if let Err(error) = remove(&self.state_dir).await {
-            warn!(error = format!("{error:#}"), "cannot remove the network policy table");
-        }
+    async fn remove_table(&self) -> bool {
+        let removed = remove(&self.state_dir).await;
+        removed
+            .inspect_err(|error| {
+                warn!(error = format!("{error:#}"), "cannot remove the network policy table; retrying")
+            })
+            .is_ok()
     }
 
     /// The table, as soon as nftables works on this machine. Reports it if it does not.
@@ -128,13 +137,16 @@ impl Enforcer {
             .watch::<NetworkPolicy>(Selection::default())
             .watch::<Namespace>(Selection::default())
             .watch_entries::<PodSummary>("", "pods", Selection::default())
+            .watch_entries::<NodeSummary>("", "nodes", Selection::default())
+            .watch::<Service>(Selection { labels: GATEWAY_LABEL.to_owned(), ..Selection::default() })
             .start(tasks, watches.clone());
+        let recorder = Recorder::start(self.client.clone(), "kube-proxy", &self.node_name, tasks, watches.clone());
         let events = reflector.changes();
         tokio::select! {
             () = shutdown.triggered() => {}
             () = reflector.synced() => {
                 info!("enforcing network policies");
-                Enforcement::new(&self.node_name, table, &self.state_dir, &reflector).run(events, shutdown).await;
+                Enforcement::new(self, table, &reflector, recorder).run(events, shutdown).await;
             }
         }
         let revision = reflector.read_lock().revision();
@@ -187,17 +199,28 @@ struct Enforcement {
     policies: Cache<NetworkPolicy>,
     namespaces: Cache<Namespace>,
     pods: Cache<PodSummary>,
+    nodes: Cache<NodeSummary>,
+    /// Those of Gateways.
+    services: Cache<Service>,
+    proxies: watch::Receiver<Proxies>,
+    budget: Budget,
+    recorder: Recorder,
 }
 
 impl Enforcement {
-    fn new(node_name: &str, table: Table, state_dir: &Path, reflector: &Reflector) -> Self {
+    fn new(enforcer: &Enforcer, table: Table, reflector: &Reflector, recorder: Recorder) -> Self {
         Self {
             table,
-            index: Index::new(node_name),
-            marker: marker(state_dir),
+            index: Index::new(&enforcer.node_name),
+            marker: marker(&enforcer.state_dir),
             policies: reflector.cache(),
             namespaces: reflector.cache(),
             pods: reflector.entries("", "pods").expect("pods are watched as summaries"),
+            nodes: NodeSummary::cache(reflector),
+            services: reflector.cache(),
+            proxies: enforcer.proxies.clone(),
+            budget: Budget::new(|[ranges, entries]| ranges.saturating_mul(entries) <= ENTRIES_MAX),
+            recorder,
         }
     }
 
@@ -210,14 +233,19 @@ impl Enforcement {
             let batch = tokio::select! {
                 () = shutdown.triggered() => return,
                 () = tokio::time::sleep_until(due) => Vec::new(),
+                Ok(()) = self.proxies.changed() => Vec::new(),
                 first = events.recv() => {
                     let Some(first) = first else { return };
                     tokio::time::sleep(COALESCE).await;
                     std::iter::once(first).chain(events.take()).collect()
                 }
             };
-            let changes: Vec<Change> = batch.iter().filter_map(|change| self.read(change)).collect();
+            let changes = self.read(&batch);
             self.index.update(changes);
+            let concerns_gateway = batch.is_empty() || batch.iter().any(|it| it.is::<Node>() || it.is::<Service>());
+            if concerns_gateway && self.update_gateway() {
+                (is_in_force, due) = (false, Instant::now());
+            }
             let is_due = due <= Instant::now();
             let began = Instant::now();
             let applied = match (is_in_force, is_due) {
@@ -249,29 +277,69 @@ impl Enforcement {
     }
 
     fn load(&mut self) {
-        let policies = self.policies.list().into_iter();
-        let policies = policies.map(|policy| Change::Policy(key(&*policy), Some(Policy::of(&policy))));
+        let policies = self.read_policies(self.policies.names());
         let namespaces = self.namespaces.list().into_iter();
         let namespaces = namespaces
             .map(|namespace| Change::Namespace(namespace.meta().name.clone(), Some(namespace.meta().labels.clone())));
         let pods = self.pods.list().into_iter().map(|pod| Change::Pod(pod.key(), Some(pod)));
-        self.index.update(policies.chain(namespaces).chain(pods));
+        self.index.update(policies.into_iter().chain(namespaces).chain(pods));
+        self.update_gateway();
     }
 
-    /// The present state of a changed object.
-    fn read(&self, change: &CacheChange) -> Option<Change> {
-        let (namespace, name) = (&change.namespace, &change.name);
-        let key = object_key(namespace, name);
-        if change.is::<Pod>() {
-            Some(Change::Pod(key, self.pods.get(namespace, name)))
-        } else if change.is::<NetworkPolicy>() {
-            Some(Change::Policy(key, self.policies.get(namespace, name).map(|policy| Policy::of(&policy))))
-        } else if change.is::<Namespace>() {
-            let labels = self.namespaces.get("", name).map(|namespace| namespace.meta().labels.clone());
-            Some(Change::Namespace(name.clone(), labels))
-        } else {
-            None
+    /// Returns whether the gateway has changed.
+    fn update_gateway(&mut self) -> bool {
+        let nodes = if self.services.is_empty() { Vec::new() } else { self.nodes.list() };
+        let gateway = Gateway::of(&nodes, &self.services.list(), &self.proxies.borrow());
+        let is_changed = gateway != *self.index.gateway();
+        if is_changed {
+            self.index.update([Change::Gateway(gateway)]);
         }
+        is_changed
+    }
+
+    /// The present state of these policies, and of those that the budget rejects or admits as a result.
+    fn read_policies(&mut self, mut names: Vec<(String, String)>) -> Vec<Change> {
+        let mut read = BTreeMap::new();
+        while !names.is_empty() {
+            for (namespace, name) in names {
+                let found = self.policies.get(&namespace, &name).map(|object| (Policy::of(&object), object));
+                self.budget.set(&namespace, &name, found.as_ref().map_or([0, 0], |(policy, _)| policy.cost()));
+                read.insert(object_key(&namespace, &name), found);
+            }
+            names = self.budget.settle();
+            names.retain(|(namespace, name)| !read.contains_key(&object_key(namespace, name)));
+        }
+        for (key, found) in &mut read {
+            if let Some((policy, object)) = found
+                && self.budget.rejects(&key.0, &key.1)
+            {
+                policy.clear_rules();
+                let message = format!(
+                    "the NetworkPolicy allows no traffic, because its namespace would exceed the limit of {ENTRIES_MAX} for CIDRs x (ports + rules with CIDRs): merge rules, CIDRs or ports"
+                );
+                warn!(namespace = key.0, name = key.1, "{message}");
+                self.recorder.event(&**object, WARNING, "TooManyRules", message);
+            }
+        }
+        read.into_iter().map(|(key, found)| Change::Policy(key, found.map(|(policy, _)| policy))).collect()
+    }
+
+    /// The present state of changed pods, policies and namespaces.
+    fn read(&mut self, batch: &[CacheChange]) -> Vec<Change> {
+        let (mut changes, mut policies) = (Vec::new(), Vec::new());
+        for change in batch {
+            let (namespace, name) = (&change.namespace, &change.name);
+            if change.is::<Pod>() {
+                changes.push(Change::Pod(object_key(namespace, name), self.pods.get(namespace, name)));
+            } else if change.is::<NetworkPolicy>() {
+                policies.push((namespace.clone(), name.clone()));
+            } else if change.is::<Namespace>() {
+                let labels = self.namespaces.get("", name).map(|namespace| namespace.meta().labels.clone());
+                changes.push(Change::Namespace(name.clone(), labels));
+            }
+        }
+        changes.extend(self.read_policies(policies));
+        changes
     }
 
     async fn rebuild(&mut self) -> anyhow::Result<()> {
@@ -284,8 +352,4 @@ impl Enforcement {
         }
         Ok(())
     }
-}
-
-fn key(object: &impl Kind) -> super::objects::ObjectKey {
-    object_key(&object.meta().namespace, &object.meta().name)
 }

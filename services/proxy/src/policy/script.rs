@@ -17,7 +17,7 @@ use crate::{nftables::nft_protocol, rules::Protocol};
 
 pub const TABLE: &str = "forestay_policies";
 /// Before `mangle` (-150), and before source addresses are translated.
-const PRIORITY: i32 = -160;
+pub(super) const PRIORITY: i32 = -160;
 /// Elements per command: nft parses several short lines faster than a long one.
 const ELEMENTS_MAX: usize = 1000;
 /// nft accepts comments of up to 128 bytes.
@@ -264,7 +264,7 @@ fn family(address: IpAddr) -> &'static str {
 }
 
 /// A number in the form of traffic classes, which `meta priority` has.
-fn number(number: Number) -> String {
+pub(super) fn number(number: Number) -> String {
     if number == NO_CLASS { "none".to_owned() } else { format!("{:x}:{:x}", number >> 16, number & 0xffff) }
 }
 

@@ -2,6 +2,7 @@
 
 use anyhow::Context as _;
 use netfilter::nft;
+use tracing::warn;
 
 use super::{
     index::Index,
@@ -29,7 +30,18 @@ impl Table {
     /// # Errors
     /// Where nft rejects it; nothing has changed then.
     pub async fn rebuild(&self, index: &mut Index) -> anyhow::Result<()> {
-        let script = script::rebuild(self.hook, index.elements());
+        let mut script = script::rebuild(self.hook, index.elements());
+        if index.gateway().exists() {
+            // A kernel without these features must still enforce the rest.
+            let gateway = index.gateway().script(self.hook);
+            match nft(&["--check", "--file", "-"], &(script::base(self.hook) + &gateway)).await {
+                Ok(_) => script += &gateway,
+                Err(error) => warn!(
+                    error = format!("{error:#}"),
+                    "network policies cannot identify the gateway on this node, and treat it as its node"
+                ),
+            }
+        }
         nft(&["--file", "-"], &script).await.context("cannot build the network policy table")?;
         index.commit();
         Ok(())

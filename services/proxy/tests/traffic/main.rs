@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod announcing;
+mod gateways;
 mod host;
 mod ipv6;
 mod policies;

@@ -448,3 +448,21 @@ fn the_kubelet_names_interfaces_as_policies_expect() {
         assert!(testbed::has_interface(&proxy::policy::objects::interface_name(uid)));
     });
 }
+
+#[test]
+fn oversized_policy_closes_only_its_own_pods() {
+    in_namespace(async |testbed: &mut Testbed| {
+        shop(testbed);
+        let rule =
+            |n: u32| format!("{{from: [{{ipBlock: {{cidr: 0.0.0.0/0, except: [11.0.{}.{}/32]}}}}]}}", n / 256, n % 256);
+        let rules = Vec::from_iter((0..501).map(rule)).join(", ");
+        testbed.apply::<NetworkPolicy>(&format!(
+            "metadata: {{name: large, namespace: shop}}\nspec: {{ingress: [{rules}]}}"
+        ));
+        enforce(testbed).await;
+        assert!(!testbed.pod(OUTSIDE).run(|| is_open("10.244.0.1:8080")));
+        eventually("an event names the limit", || {
+            testbed.api().list::<Event>().iter().any(|it| it.reason == "TooManyRules")
+        });
+    });
+}

@@ -234,3 +234,15 @@ fn one_namespace_cannot_fill_the_table() {
     cluster.refresh();
     assert!(cluster.table().routes.contains_key("HTTPRoute/a/new"));
 }
+
+#[test]
+fn only_new_services_enable_network_policies() {
+    const ANNOTATION: &str = "forestay.dev/enforce-network-policies";
+    let mut cluster = gateway(HTTP);
+    let name = cluster.services().remove(0);
+    let value =
+        |cluster: &Cluster| cluster.objects[&key(Kind::Service, &name)]["metadata"]["annotations"][ANNOTATION].clone();
+    assert_eq!(value(&cluster), "true");
+    cluster.apply(Kind::Service, &name, &format!("metadata: {{annotations: {{{ANNOTATION}: null}}}}"));
+    assert_eq!(value(&cluster), Value::Null);
+}

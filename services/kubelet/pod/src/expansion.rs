@@ -29,6 +29,10 @@ impl Allowance {
         Self { bytes_max, bytes_left: bytes_max }
     }
 
+    pub fn taken(&self) -> usize {
+        self.bytes_max - self.bytes_left
+    }
+
     /// # Errors
     /// Fewer bytes are left.
     pub fn take(&mut self, bytes: usize) -> Result<(), TooLarge> {

@@ -22,7 +22,7 @@ use crate::{
         snapshot::{FailureReason, key, spec},
     },
     runtime::{Image, PullProgress},
-    volume::payload,
+    volume::payload::References,
 };
 
 /// What all pulls of a node share.
@@ -151,7 +151,10 @@ impl PodExecutor {
         if names().next().is_none() {
             return credentials(&reference.repository, std::iter::empty(), node.as_deref());
         }
-        let objects = self.config_watcher.read_for_pod(pod, payload::references(pod)).await?;
+        self.watch_objects(pod);
+        let references = References { secrets: names().map(str::to_owned).collect(), ..Default::default() };
+        let objects = self.config_watcher.read_for_start(pod, references, tokio::time::Instant::now()).await;
+        let objects = objects.map_err(|error| error.message)?;
         let missing: Vec<&str> = names().filter(|name| !objects.secrets.contains_key(*name)).collect();
         if !missing.is_empty() {
             let message = format!(

@@ -14,6 +14,7 @@ mod service_links;
 pub mod start_counts;
 pub mod start_slots;
 mod stop;
+pub mod volumes;
 
 use std::{
     collections::BTreeMap,
@@ -25,7 +26,7 @@ use std::{
 use api_client::{Cache, Client, Reflector};
 use jiff::Timestamp;
 use kubelet_history::deleted_pods::DeletedPods;
-use kubelet_host::{cgroup, path_name::InvalidName, retry::Retry};
+use kubelet_host::{cgroup, path_name::InvalidName, retry::Retry, turns::Turns};
 use kubelet_network::node_ips::NodeIps;
 use objects::reason;
 use proto::k8s::{
@@ -34,7 +35,7 @@ use proto::k8s::{
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::warn;
 
 use crate::{
     config_watcher::{ConfigObjects, ConfigWatcher},
@@ -55,14 +56,7 @@ use crate::{
     resource_claims::ClaimManager,
     runtime::{self, PodState, Runtime, network_status::NetworkProblem},
     static_pods::NodePods,
-    volume::{
-        self, PodFiles, PodVolume, Volumes,
-        certificates::PodCertificates,
-        claims::ClaimedVolumes,
-        env_files,
-        payload::{self, CertificateFiles, FileSources},
-        tokens::{PodTokens, Tokens},
-    },
+    volume::{Volumes, certificates::PodCertificates, claims::ClaimedVolumes, env_files, tokens::PodTokens},
 };
 pub use cgroups::BurstableCpu;
 use image_pull::ImagePulls;
@@ -80,6 +74,8 @@ pub struct PodExecutor {
     pub network_problem: NetworkProblem,
     /// None on hollow nodes: their pods have no files.
     pub volumes: Option<Volumes>,
+    /// Serializes the updates of each volume of a pod.
+    pub volume_turns: Turns<String>,
     pub claimed_volumes: Arc<ClaimedVolumes>,
     pub config_watcher: ConfigWatcher,
     pub tokens: Arc<PodTokens>,
@@ -243,83 +239,22 @@ impl PodExecutor {
         }
     }
 
-    /// Writes the pod's volumes and files. Returns them with the objects that the environment needs.
-    async fn prepare_files(&self, pod: &Pod, ips: &[IpAddr]) -> Result<(ReferencedObjects, PodFiles), ActionError> {
-        let (referenced, mounted) = self.prepare_volumes(pod, ips).await?;
-        let Some(volumes) = &self.volumes else { return Ok((referenced, PodFiles::default())) };
-        let files = volumes.files(pod, ips, mounted).map_err(|error| self.mount_error(pod, &error))?;
-        Ok((referenced, files))
-    }
-
-    async fn prepare_volumes(
-        &self,
-        pod: &Pod,
-        ips: &[IpAddr],
-    ) -> Result<(ReferencedObjects, BTreeMap<String, PodVolume>), ActionError> {
-        let failed = |error: volume::Error| self.mount_error(pod, &error);
-        let tokens = if self.requests_tokens { self.tokens.for_pod(pod).await.map_err(failed)? } else { Tokens::new() };
-        let references =
-            if self.volumes.is_some() { payload::references(pod) } else { payload::references_of_environment(pod) };
-        let objects = self.config_watcher.read_for_pod(pod, references).await;
-        let objects = objects.map_err(action_error(FailureReason::Config))?;
-        let mut referenced =
-            ReferencedObjects { objects, tokens, certificates: CertificateFiles::new(), node: self.node() };
-        let Some(volumes) = &self.volumes else { return Ok((referenced, BTreeMap::new())) };
-        let pod_dir = volumes.pod_dir(&key(pod).uid).map_err(|error| failed(error.into()))?;
-        let mounted = self.claimed_volumes.prepare(pod, &pod_dir).await.map_err(failed)?;
-        // Boxed, so that other pods have no room for it.
-        referenced.certificates = Box::pin(self.certificates.for_pod(pod, &pod_dir)).await.map_err(failed)?;
-        let values = self.sources(pod, ips, &referenced);
-        let sources = FileSources { values, tokens: &referenced.tokens, certificates: &referenced.certificates };
-        let mounted = volumes.prepare(&sources, mounted).map_err(failed)?;
-        self.publish_volumes(volumes, pod, &mounted).await;
-        Ok((referenced, mounted))
-    }
-
-    /// The pod runs without this, too.
-    async fn publish_volumes(&self, volumes: &Volumes, pod: &Pod, mounted: &BTreeMap<String, PodVolume>) {
-        let (uid, mut folders) = (key(pod).uid, self.claimed_volumes.places(pod));
-        let empty_dirs =
-            mounted.iter().filter(|(name, volume)| volumes.empty_dir(&uid, name).is_ok_and(|path| path == volume.path));
-        folders.extend(
-            empty_dirs.map(|(name, volume)| ((volume::published::EMPTY_DIR, name.clone()), volume.path.clone())),
-        );
-        if let Err(error) = volumes.publish(&uid, folders).await {
-            let message = format!("Backup tools will not find the pod's volumes under /var/lib/kubelet: {error}");
-            self.events.warning(pod, "FailedPublishVolumes", &message);
-        }
-    }
-
-    fn mount_error(&self, pod: &Pod, error: &volume::Error) -> ActionError {
-        let message = error.to_string();
-        self.events.warning(pod, reason::FAILED_MOUNT, &message);
-        ActionError { reason: FailureReason::Mount, message }
-    }
-
     fn sources<'a>(
         &'a self,
         pod: &'a Pod,
         pod_ips: &'a [IpAddr],
-        referenced: &'a ReferencedObjects,
+        node: &'a NodeIdentity,
+        objects: &'a ConfigObjects,
     ) -> ValueSources<'a> {
         ValueSources {
             pod,
-            node: &referenced.node,
+            node,
             pod_ips,
-            config_maps: &referenced.objects.config_maps,
-            secrets: &referenced.objects.secrets,
+            config_maps: &objects.config_maps,
+            secrets: &objects.secrets,
             services: &[],
             allocatable: &self.allocatable,
             env_files: None,
-        }
-    }
-
-    /// Updates the volumes of a running pod: a ConfigMap, Secret, trust bundle or pod field changed, or a token or certificate is due.
-    pub async fn refresh_files(&self, pod: &Pod, ips: &[IpAddr]) {
-        if self.requests_tokens
-            && let Err(failed) = self.prepare_volumes(pod, ips).await
-        {
-            debug!(message = failed.message, "cannot update the pod's files");
         }
     }
 
@@ -337,14 +272,15 @@ impl PodExecutor {
             self.mount_images(pod, container).await.map(|()| image)
         };
         let began = Instant::now();
-        let needed = async { tokio::join!(images, self.prepare_files(pod, ips)) };
+        let prepare = || self.prepare_files(pod, ips, Some(container));
+        let needed = async { tokio::join!(async { (images.await, began.elapsed()) }, prepare()) };
         // An image pull may never end.
-        let Some((image, prepared)) = deleted.run_until_cancelled(needed).await else { return Ok(()) };
+        let Some(((image, pull_time), prepared)) = deleted.run_until_cancelled(needed).await else { return Ok(()) };
         let image = image?;
-        let (referenced, files) = match prepared {
-            prepared if began.elapsed() < FILES_FRESH => prepared?,
+        let (objects, files) = match prepared {
+            prepared if pull_time < FILES_FRESH => prepared?,
             // ConfigMaps may have changed during the pull.
-            _ => self.prepare_files(pod, ips).await?,
+            _ => prepare().await?,
         };
         let number = attempt.number;
         let fail = |reason: FailureReason, message: String| {
@@ -356,7 +292,11 @@ impl PodExecutor {
         let env_files = env_files.transpose().map_err(|error| fail(FailureReason::Config, error.to_string()))?;
         let services = self.services.as_ref().map(|cache| service_links::of(pod, cache)).unwrap_or_default();
         let mut config = container_config(
-            &ValueSources { env_files: env_files.as_ref(), services: &services, ..self.sources(pod, ips, &referenced) },
+            &ValueSources {
+                env_files: env_files.as_ref(),
+                services: &services,
+                ..self.sources(pod, ips, &self.node(), &objects)
+            },
             container,
             &image,
             &self.node_config,
@@ -474,11 +414,4 @@ impl PodExecutor {
     pub fn now(&self) -> Timestamp {
         process_runtime::clock::now()
     }
-}
-
-struct ReferencedObjects {
-    objects: Arc<ConfigObjects>,
-    tokens: Tokens,
-    certificates: CertificateFiles,
-    node: NodeIdentity,
 }

@@ -57,7 +57,7 @@ impl PodExecutor {
         };
         let config = self.sandbox_config(pod, attempt, ips).await.map_err(failed)?;
         // Addresses that plugins choose get into the files before the first container starts.
-        let prepared = self.prepare_files(pod, &config.ips);
+        let prepared = self.prepare_files(pod, &config.ips, None);
         if is_retry {
             prepared.await?;
             return self.run_sandbox(pod, &config).await.map(drop).map_err(failed);

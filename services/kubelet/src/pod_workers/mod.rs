@@ -1,6 +1,8 @@
 //! Pod workers: starts a worker for each pod of this node, and wakes it when the API, the runtime or a ConfigMap
 //! changes.
 
+mod refresh;
+mod triggers;
 mod worker;
 
 use std::{
@@ -41,7 +43,11 @@ use crate::{
     },
     static_pods::{Change, name_of},
 };
-use worker::{Desired, Handle, Trigger, WorkerExit};
+use triggers::Trigger;
+use worker::{Desired, Handle, WorkerExit};
+
+/// How often volumes are compared with the node's copies of their sources, even without an event.
+const RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Where changes come from.
 pub struct ChangeSources {
@@ -135,6 +141,7 @@ impl PodWorkers {
         self.relist(is_synced).await;
         let mut relist = tokio::time::interval(self.timings.relist_interval);
         relist.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut resync_at = tick::deadline(RESYNC_INTERVAL);
         loop {
             tokio::select! {
                 () = shutdown.triggered() => break,
@@ -167,6 +174,10 @@ impl PodWorkers {
                     self.handle_worker_exit(exit);
                     self.start_waiting();
                     self.retry_resizes();
+                }
+                () = tokio::time::sleep_until(resync_at), if self.executor.volumes.is_some() => {
+                    resync_at = tick::deadline(RESYNC_INTERVAL);
+                    self.workers.values().for_each(|worker| worker.wake(Trigger::Resync));
                 }
                 _ = relist.tick() => {
                     relist.reset_at(tick::deadline(self.timings.relist_interval));

@@ -34,6 +34,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, warn};
 
+use super::{
+    refresh::VolumeRefresh,
+    triggers::{Trigger, Triggers},
+};
 use crate::{
     executor::{ActionError, PodExecutor},
     panics,
@@ -91,15 +95,6 @@ impl Desired {
     }
 }
 
-/// Why a worker must look at its pod again, besides changes of the pod itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trigger {
-    /// The runtime reported a change.
-    RuntimeChanged,
-    /// A ConfigMap or Secret of the pod changed, or a token is due.
-    ConfigChanged,
-}
-
 /// Connects a worker to [`PodWorkers`](crate::pod_workers::PodWorkers).
 pub struct Handle {
     pub desired: watch::Sender<Desired>,
@@ -107,13 +102,12 @@ pub struct Handle {
     pub rejection: Option<Rejection>,
     /// Since when its resize waits for room. The pod's condition has only whole seconds.
     pub deferred_at: Option<Instant>,
-    triggers: mpsc::Sender<Trigger>,
+    triggers: Arc<Triggers>,
 }
 
 impl Handle {
-    /// Never blocks: if the queue is full, the worker will wake up anyway.
     pub fn wake(&self, trigger: Trigger) {
-        let _ = self.triggers.try_send(trigger);
+        self.triggers.add(trigger);
     }
 }
 
@@ -136,7 +130,7 @@ pub fn spawn(
     shutdown: Shutdown,
 ) -> Handle {
     let (sender, receiver) = watch::channel(desired);
-    let (trigger_sender, triggers) = mpsc::channel(8);
+    let triggers = Arc::new(Triggers::default());
     let (probe_sender, probe_updates) = mpsc::channel(32);
     let first = receiver.borrow().clone();
     let mut worker = Worker {
@@ -146,7 +140,9 @@ pub fn spawn(
         orphaned: first.orphaned,
         rejection: rejection.clone().or(first.eviction),
         desired: receiver,
-        triggers,
+        triggers: triggers.clone(),
+        needs_refresh: false,
+        refresh: None,
         probe_sender,
         probe_updates,
         state: PodState::default(),
@@ -205,7 +201,7 @@ pub fn spawn(
         };
         let _ = exits.send(WorkerExit { uid: key.uid, panics });
     });
-    Handle { desired: sender, rejection, deferred_at: None, triggers: trigger_sender }
+    Handle { desired: sender, rejection, deferred_at: None, triggers }
 }
 
 enum Finished {
@@ -223,7 +219,10 @@ struct Worker {
     /// The node refused the pod, or evicts it: it fails.
     rejection: Option<Rejection>,
     desired: watch::Receiver<Desired>,
-    triggers: mpsc::Receiver<Trigger>,
+    triggers: Arc<Triggers>,
+    /// Stays set until the pod has a sandbox.
+    needs_refresh: bool,
+    refresh: Option<VolumeRefresh>,
     probe_sender: mpsc::Sender<Box<ProbeUpdate>>,
     probe_updates: mpsc::Receiver<Box<ProbeUpdate>>,
     state: PodState,
@@ -299,6 +298,7 @@ impl Worker {
             }
             let now = self.executor.now();
             let wake = if self.is_stale { None } else { self.sync(now) };
+            self.sync_refresh();
             if self.wait(now, wake).await {
                 return;
             }
@@ -428,9 +428,7 @@ impl Worker {
             self.probes = status::known_probe_results(&self.pod, &self.state);
             // A pod that ran before this kubelet: its ConfigMaps may have changed since, and its tokens must be
             // renewed.
-            if !self.orphaned {
-                self.refresh_files();
-            }
+            self.needs_refresh |= self.state.live_sandbox().is_some();
         }
         if let Err(error) = self.tend_network().await {
             if self.network_retry.should_log(&error) {
@@ -575,12 +573,13 @@ impl Worker {
                 }
                 self.update_desired();
             }
-            Some(trigger) = self.triggers.recv() => match trigger {
+            trigger = self.triggers.next() => match trigger {
                 Trigger::RuntimeChanged => self.needs_inspect = true,
                 Trigger::ConfigChanged => {
                     self.retry_after_config_change();
-                    self.refresh_files();
+                    self.needs_refresh = true;
                 }
+                Trigger::Resync => self.needs_refresh = true,
             },
             Some(update) = self.probe_updates.recv() => self.handle_probe_update(*update),
             // The tasks catch their panics. An error means that the process is ending.
@@ -606,11 +605,10 @@ impl Worker {
         let has_new_fields =
             pod.meta().labels != self.pod.meta().labels || pod.meta().annotations != self.pod.meta().annotations;
         if orphaned || is_current(&pod, &self.pod) {
-            self.is_cgroup_outdated |= !resize::has_same_resources(&pod, &self.pod);
+            let is_resized = !resize::has_same_resources(&pod, &self.pod);
+            self.is_cgroup_outdated |= is_resized;
             (self.pod, self.pending_resize) = (pod, pending_resize);
-            if has_new_fields && uses_pod_fields(&self.pod) {
-                self.refresh_files();
-            }
+            self.needs_refresh |= (has_new_fields || is_resized) && uses_pod_fields(&self.pod);
         }
         self.orphaned |= orphaned;
         if self.rejection.is_none() && eviction.is_some() {
@@ -675,13 +673,24 @@ impl Worker {
         self.backoffs = backoffs;
     }
 
-    fn refresh_files(&self) {
-        let Some(sandbox) = self.state.live_sandbox() else { return };
-        let (executor, pod, ips) = (self.executor.clone(), self.pod.clone(), sandbox.ips.clone());
-        tasks::spawn(async move {
-            let _ =
-                contain_async(panics::ACTION, snapshot::key(&pod), Box::pin(executor.refresh_files(&pod, &ips))).await;
-        });
+    /// Passes a pending refresh on to the volumes, unless they are being set up or removed.
+    fn sync_refresh(&mut self) {
+        let is_busy = self.busy.contains(&Target::Sandbox) || self.busy.contains(&Target::Pod);
+        let Some(sandbox) = self.state.live_sandbox().filter(|_| !is_busy && !self.orphaned) else {
+            self.needs_refresh |= self.refresh.take().is_some();
+            return;
+        };
+        if !std::mem::take(&mut self.needs_refresh)
+            || !self.executor.requests_tokens
+            || objects::pod::is_terminal(&self.pod)
+        {
+            return;
+        }
+        let inputs = self.executor.volume_inputs(self.pod.clone(), &sandbox.ips);
+        match &self.refresh {
+            Some(refresh) => refresh.request(inputs),
+            None => self.refresh = Some(VolumeRefresh::start(self.executor.clone(), inputs)),
+        }
     }
 
     /// The action with this target has ended.

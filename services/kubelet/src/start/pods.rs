@@ -75,6 +75,7 @@ pub async fn start_executor(
         network_problem,
         requests_tokens: volumes.is_some() || options.has_realistic_load,
         volumes,
+        volume_turns: Default::default(),
         claimed_volumes,
         config_watcher,
         tokens,

@@ -9,6 +9,7 @@ use std::{
     fs, io,
     os::unix::fs::{PermissionsExt, chown, symlink},
     path::Path,
+    sync::Arc,
 };
 
 use files::file_tree::{self, UntrustedFile};
@@ -19,7 +20,7 @@ const DATA_NEXT: &str = "..data_tmp";
 /// Content and permissions of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct File {
-    pub content: Vec<u8>,
+    pub content: Arc<[u8]>,
     pub mode: u32,
     /// None: the kubelet's user.
     pub owner: Option<u32>,
@@ -36,7 +37,8 @@ pub fn write(dir: &Path, files: &BTreeMap<String, File>, group: Option<i64>) -> 
     if let Some(now) = &now
         && has_files(&dir.join(now), files)
     {
-        return Ok(false);
+        // The last write may have failed after its swap.
+        return link_names(dir, files).map(|()| false);
     }
     let group = group.and_then(|group| u32::try_from(group).ok());
     let stamp = jiff::Timestamp::now().as_nanosecond();
@@ -53,6 +55,11 @@ pub fn write(dir: &Path, files: &BTreeMap<String, File>, group: Option<i64>) -> 
         file_tree::remove(&dir.join(old))?;
     }
     Ok(true)
+}
+
+/// Whether the directory has a complete set of files.
+pub fn is_written(dir: &Path) -> bool {
+    dir.join(DATA).is_dir()
 }
 
 fn fill(new_dir: &Path, files: &BTreeMap<String, File>, group: Option<u32>) -> io::Result<()> {
@@ -119,7 +126,7 @@ mod tests {
     use super::*;
 
     fn files(pairs: &[(&str, &str)]) -> BTreeMap<String, File> {
-        let file = |text: &str| File { content: text.into(), mode: 0o644, owner: None };
+        let file = |text: &str| File { content: text.as_bytes().into(), mode: 0o644, owner: None };
         pairs.iter().map(|(name, text)| ((*name).to_owned(), file(text))).collect()
     }
 

@@ -24,7 +24,7 @@ mod user_namespace;
 pub mod volume_data;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet, HashMap},
     fs, io,
     net::IpAddr,
     os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt},
@@ -49,12 +49,15 @@ use kubelet_pod::{
 };
 use nix::mount::{MsFlags, mount};
 use objects::pod::spec;
+use parking_lot::Mutex;
 use proto::{
     Kind,
     k8s::core::v1::{Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod},
 };
 
 pub use error::Error;
+use lifecycle::Payloads;
+pub use mount_points::MountPoints;
 
 /// Folder of volumes of type emptyDir.
 const EMPTY_DIR: &str = "empty-dir";
@@ -84,6 +87,8 @@ pub struct Volumes {
     plugin_root: Option<PathBuf>,
     /// Held while places for [`Self::publish`] are made.
     publishing: Arc<tokio::sync::Mutex<()>>,
+    /// By pod uid.
+    payloads: Arc<Mutex<HashMap<String, Arc<Mutex<Payloads>>>>>,
 }
 
 /// A volume that is ready to be mounted.
@@ -114,11 +119,26 @@ pub struct PodFiles {
 
 impl Volumes {
     pub fn new(root: PathBuf, dns: ClusterDns, resolv_conf: PathBuf) -> Self {
-        Self { root, dns, resolv_conf, removing: Arc::default(), plugin_root: None, publishing: Arc::default() }
+        Self {
+            root,
+            dns,
+            resolv_conf,
+            removing: Arc::default(),
+            plugin_root: None,
+            publishing: Arc::default(),
+            payloads: Arc::default(),
+        }
     }
 
     pub fn pod_dir(&self, uid: &str) -> Result<PathBuf, InvalidName> {
         Ok(self.root.join("pods").join(FileName::pod_uid(uid)?))
+    }
+
+    /// # Errors
+    /// Returns an error if the uid is invalid or the directory cannot be created.
+    pub fn create_pod_dir(&self, uid: &str) -> Result<PathBuf, Error> {
+        let dir = self.pod_dir(uid)?;
+        create_dir(&dir, 0o750).map(|()| dir)
     }
 
     /// The folder of a volume of type emptyDir.
@@ -136,20 +156,31 @@ impl Volumes {
         Ok(self.pod_dir(uid)?.join(CONTAINERS).join(FileName::container(container)?).join(attempt.to_string()))
     }
 
-    /// Writes the pod's files for /etc. Containers may change them: only the start of one may write
-    /// them again.
+    /// Writes the pod's files for /etc. Edits by containers last until the next container starts, and in resolv.conf
+    /// until the next sandbox starts.
     ///
     /// # Errors
     /// The file system refuses, or the pod's text would break a line of these files.
-    pub fn files(&self, pod: &Pod, ips: &[IpAddr], volumes: BTreeMap<String, PodVolume>) -> Result<PodFiles, Error> {
-        let dir = self.pod_dir(&pod.meta().uid)?;
+    pub fn files(
+        &self,
+        pod: &Pod,
+        ips: &[IpAddr],
+        volumes: BTreeMap<String, PodVolume>,
+        is_new_sandbox: bool,
+    ) -> Result<PodFiles, Error> {
+        let dir = self.create_pod_dir(&pod.meta().uid)?;
         let files = PodFiles {
             volumes,
             hosts: dir.join(HOSTS),
             hostname: dir.join(HOSTNAME),
             resolv_conf: dir.join(RESOLV_CONF),
         };
-        self.write_network_files(pod, ips, &files)?;
+        self.write_hosts(pod, ips, &files)?;
+        if is_new_sandbox || !files.resolv_conf.exists() {
+            // trusted: installed by the administrator
+            let node_conf = fs::read_to_string(&self.resolv_conf).unwrap_or_default();
+            write_if_changed(&files.resolv_conf, &dns::resolv_conf(pod, &self.dns, &node_conf))?;
+        }
         let hostname = match spec(pod).host_network {
             true => read_line("/proc/sys/kernel/hostname"),
             false => dns::hostname(pod, &self.dns.domain)?,
@@ -158,7 +189,7 @@ impl Volumes {
         Ok(files)
     }
 
-    fn write_network_files(&self, pod: &Pod, ips: &[IpAddr], pod_files: &PodFiles) -> Result<(), Error> {
+    fn write_hosts(&self, pod: &Pod, ips: &[IpAddr], pod_files: &PodFiles) -> Result<(), Error> {
         dns::check_lines(pod)?;
         let spec = spec(pod);
         let hosts = match spec.host_network {
@@ -168,10 +199,7 @@ impl Volumes {
             }
             false => dns::hosts(pod, ips, &self.dns.domain),
         };
-        // trusted: installed by the administrator
-        let node_conf = fs::read_to_string(&self.resolv_conf).unwrap_or_default();
-        write_if_changed(&pod_files.hosts, &hosts)?;
-        write_if_changed(&pod_files.resolv_conf, &dns::resolv_conf(pod, &self.dns, &node_conf))
+        write_if_changed(&pod_files.hosts, &hosts)
     }
 
     /// What a pod's files for /etc and its termination logs take of the disk: its containers can write to them.
@@ -201,13 +229,16 @@ fn volume_dir(pod_dir: &Path, kind: &'static str, name: FileName) -> PathBuf {
     pod_dir.join("volumes").join(kind).join(name)
 }
 
-/// Whether a container has the volume. Others are left alone, as in `processPodVolumes`.
-fn is_used(pod: &Pod, volume: &str) -> bool {
-    let has = |container: &Container| {
-        container.volume_mounts.iter().any(|mount| mount.name == volume)
-            || container.volume_devices.iter().any(|device| device.name == volume)
-    };
-    objects::pod::containers(pod).any(has) || ephemeral_containers(spec(pod)).any(|container| has(&container))
+/// The names of the volumes that a container mounts or has as devices.
+pub fn used_by(container: &Container) -> impl Iterator<Item = &str> {
+    let mounts = container.volume_mounts.iter().map(|mount| mount.name.as_str());
+    mounts.chain(container.volume_devices.iter().map(|device| device.name.as_str()))
+}
+
+/// The names of the volumes that any container uses. Others are left alone, as in `processPodVolumes`.
+pub fn used(pod: &Pod) -> BTreeSet<String> {
+    let ephemeral: Vec<Container> = ephemeral_containers(spec(pod)).collect();
+    objects::pod::containers(pod).chain(&ephemeral).flat_map(used_by).map(str::to_owned).collect()
 }
 
 /// For work on files, of which there may be many.
@@ -475,7 +506,7 @@ mod tests {
         let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
         let made =
             PodFiles { hosts: dir.path().join("hosts"), resolv_conf: dir.path().join("r"), ..Default::default() };
-        volumes.write_network_files(&pod, &[], &made).unwrap();
+        volumes.write_hosts(&pod, &[], &made).unwrap();
         let node = fs::read_to_string("/etc/hosts").unwrap_or_default();
         let expected = format!(
             "# Kubernetes-managed hosts file (host network).\n{node}\n# Entries added by HostAliases.\n192.0.2.9\tdb\tdb.example\n"
@@ -492,7 +523,7 @@ mod tests {
         host(&dir.path().join("host/file"), "FileOrCreate").unwrap();
         host(&dir.path().join("any/made"), "").unwrap();
         write_if_changed(&dir.path().join("hosts"), "127.0.0.1 localhost").unwrap();
-        let file = atomic_writer::File { content: b"x".to_vec(), mode: 0o644, owner: None };
+        let file = atomic_writer::File { content: b"x".to_vec().into(), mode: 0o644, owner: None };
         create_dir(&dir.path().join("config"), 0o755).unwrap();
         atomic_writer::write(&dir.path().join("config"), &[("deep/key".to_owned(), file)].into(), None).unwrap();
         for made in ["host", "host/made", "any/made", "config/deep"] {

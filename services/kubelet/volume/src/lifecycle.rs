@@ -1,7 +1,7 @@
 //! Creates and removes the volumes of a pod.
 
 use std::{
-    collections::BTreeMap,
+    collections::{HashMap, HashSet},
     fs, io,
     path::{Path, PathBuf},
 };
@@ -13,67 +13,81 @@ use objects::pod::spec;
 use proto::{Kind, k8s::core::v1::Volume};
 
 use super::{
-    CONTAINERS, EMPTY_DIR, Error, HOSTNAME, HOSTS, IMAGE, LOCAL, PodVolume, RESOLV_CONF, TERMINATION_MESSAGE_BYTES_MAX,
-    Volumes, atomic_writer, blocking, claims, create_dir, empty_dir, host_path, huge_page_size, is_used, mount_points,
-    mount_tmpfs, nfs,
+    CONTAINERS, EMPTY_DIR, Error, HOSTNAME, HOSTS, IMAGE, LOCAL, MountPoints, PodVolume, RESOLV_CONF,
+    TERMINATION_MESSAGE_BYTES_MAX, Volumes, atomic_writer, blocking, claims, create_dir, empty_dir, host_path,
+    huge_page_size, mount_points, mount_tmpfs, nfs,
     payload::{self, FileSources},
     published, remove_mount_points, unmount_below, volume_dir,
 };
 
+/// The configMap, secret, downwardAPI and projected volumes of a pod, by name.
+#[derive(Debug, Default)]
+pub(crate) struct Payloads {
+    /// Their shares of [`payload::POD_BYTES_MAX`].
+    bytes: HashMap<String, usize>,
+    /// Those that this process has written.
+    written: HashSet<String>,
+}
+
+impl Payloads {
+    /// Calls `write` with what the other volumes have left.
+    fn write(&mut self, volume: &str, write: impl FnOnce(&mut Allowance) -> Result<(), Error>) -> Result<(), Error> {
+        let before = self.bytes.remove(volume).unwrap_or(0);
+        let mut allowance = Allowance::new(payload::POD_BYTES_MAX.saturating_sub(self.bytes.values().sum()));
+        let outcome = write(&mut allowance);
+        // After a failure, the volume may have its old or its new files.
+        self.bytes.insert(volume.to_owned(), allowance.taken().max(if outcome.is_ok() { 0 } else { before }));
+        self.written.extend(outcome.is_ok().then(|| volume.to_owned()));
+        outcome
+    }
+}
+
+fn read_only(path: PathBuf) -> PodVolume {
+    PodVolume { path, read_only: true, may_relabel: true, ..Default::default() }
+}
+
 impl Volumes {
-    /// Creates or updates the volumes that a pod uses. `volumes` are those that are not made of API objects.
+    /// A volume of API objects, if it already has files. Those of an earlier kubelet count only if the pod still has
+    /// its sandbox, because a power failure can truncate them.
+    pub fn written(&self, uid: &str, volume: &Volume, has_sandbox: bool) -> Option<PodVolume> {
+        let path =
+            volume_dir(&self.pod_dir(uid).ok()?, payload::directory(volume)?, FileName::volume(&volume.name).ok()?);
+        let payloads = self.payloads.lock().get(uid).cloned();
+        let is_intact = has_sandbox || payloads.is_some_and(|payloads| payloads.lock().written.contains(&volume.name));
+        (is_intact && atomic_writer::is_written(&path)).then(|| read_only(path))
+    }
+
+    /// Creates or updates a volume that is not [claimed](claims::is_claimed).
     ///
     /// # Errors
     /// Names the volume, and the object or path that is missing or refused.
-    pub fn prepare(
-        &self,
-        sources: &FileSources,
-        mut volumes: BTreeMap<String, PodVolume>,
-    ) -> Result<BTreeMap<String, PodVolume>, Error> {
-        let pod = sources.values.pod;
-        let dir = self.pod_dir(&pod.meta().uid)?;
-        create_dir(&dir, 0o750)?;
-        let (mut allowance, mut points) = (Allowance::new(payload::POD_BYTES_MAX), mount_points::nested(pod));
-        for volume in &spec(pod).volumes {
-            if !volumes.contains_key(&volume.name) && is_used(pod, &volume.name) {
-                let points = points.remove(volume.name.as_str()).unwrap_or_default();
-                let made = self.volume(&dir, sources, volume, &points, &mut allowance)?;
-                volumes.insert(volume.name.clone(), made);
-            }
-        }
-        Ok(volumes)
-    }
-
-    fn volume(
-        &self,
-        dir: &Path,
-        sources: &FileSources,
-        volume: &Volume,
-        points: &[PathBuf],
-        allowance: &mut Allowance,
-    ) -> Result<PodVolume, Error> {
+    pub fn prepare(&self, sources: &FileSources, volume: &Volume, points: &MountPoints) -> Result<PodVolume, Error> {
         let pod = sources.values.pod;
         let refuse = |why: String| Error::Volume { volume: volume.name.clone(), why };
         let source = volume.volume_source.clone().unwrap_or_default();
-        let name = FileName::volume(&volume.name)?;
-        let volume_dir = |kind| volume_dir(dir, kind, name);
+        let (dir, name) = (self.pod_dir(&pod.meta().uid)?, FileName::volume(&volume.name)?);
+        let volume_dir = |kind| volume_dir(&dir, kind, name);
         let fs_group = spec(pod).security_context.as_ref().and_then(|context| context.fs_group);
         if let Some(host_path) = &source.host_path {
             return self::host_path(host_path).map(|path| PodVolume { path, ..Default::default() }).map_err(refuse);
         }
-        if let Some(payload) = payload::of_volume(sources, &volume.name, &source, allowance).map_err(&refuse)? {
-            let path = volume_dir(payload.kind);
-            create_dir(&path, 0o755)?;
-            if payload.is_secret {
-                mount_tmpfs(&path, None, 0o755).map_err(|error| refuse(error.to_string()))?;
-            }
-            atomic_writer::write(&path, &payload.files, fs_group).map_err(|error| refuse(error.to_string()))?;
-            for point in points {
-                payload::count(allowance, point, 0).map_err(&refuse)?;
-                let failed = |error| refuse(format!("cannot create the mount point {}: {error}", point.display()));
-                mount_points::create(&path, point).map_err(failed)?;
-            }
-            return Ok(PodVolume { path, read_only: true, may_relabel: true, ..Default::default() });
+        if let Some(path) = payload::directory(volume).map(volume_dir) {
+            let write = |allowance: &mut Allowance| {
+                let payload = payload::of_volume(sources, &volume.name, &source, allowance).map_err(&refuse)?;
+                create_dir(&path, 0o755)?;
+                if payload.is_secret {
+                    mount_tmpfs(&path, None, 0o755).map_err(|error| refuse(error.to_string()))?;
+                }
+                atomic_writer::write(&path, &payload.files, fs_group).map_err(|error| refuse(error.to_string()))?;
+                points.inside(&volume.name).iter().try_for_each(|point| {
+                    payload::count(allowance, point, 0).map_err(&refuse)?;
+                    let failed = |error| refuse(format!("cannot create the mount point {}: {error}", point.display()));
+                    mount_points::create(&path, point).map_err(failed)
+                })
+            };
+            let payloads = self.payloads.lock().entry(pod.meta().uid.clone()).or_default().clone();
+            payloads.lock().write(&volume.name, write)?;
+            return Ok(read_only(path));
         }
         if source.image.is_some() {
             return Ok(PodVolume { path: volume_dir(IMAGE), read_only: true, is_image: true, ..Default::default() });
@@ -93,6 +107,7 @@ impl Volumes {
     /// # Errors
     /// A mount is in use, or a file cannot be removed.
     pub async fn remove(&self, uid: &str) -> io::Result<()> {
+        self.payloads.lock().remove(uid);
         let (dir, published) = (self.pod_dir(uid)?, self.published_dir(uid)?);
         blocking(move || {
             published::withdraw(published.as_deref())?;
@@ -142,4 +157,22 @@ fn cut_to_message(log: &Path, found: &fs::Metadata) -> io::Result<()> {
     // `visit` passes a link in /proc/self/fd.
     let log = UntrustedFile::following_links(log)?;
     log.overwrite(&log.read_end(TERMINATION_MESSAGE_BYTES_MAX)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn separately_written_volumes_share_one_limit() {
+        let mut payloads = Payloads::default();
+        let mut fits = |volume: &str, mebibytes: usize| {
+            let failed = |why| Error::Volume { volume: volume.to_owned(), why };
+            payloads
+                .write(volume, |left| payload::count(left, Path::new("key"), mebibytes << 20).map_err(failed))
+                .is_ok()
+        };
+        assert!(fits("a", 200) && fits("a", 201) && !fits("a", 300) && !fits("b", 100));
+        assert!(fits("a", 100) && fits("b", 100));
+    }
 }

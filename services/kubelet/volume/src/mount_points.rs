@@ -8,6 +8,19 @@ use std::{
 
 use proto::k8s::core::v1::{Pod, VolumeMount};
 
+/// The mount points inside each volume of a pod.
+pub struct MountPoints(BTreeMap<String, Vec<PathBuf>>);
+
+impl MountPoints {
+    pub fn of(pod: &Pod) -> Self {
+        Self(nested(pod).into_iter().map(|(volume, points)| (volume.to_owned(), points)).collect())
+    }
+
+    pub(crate) fn inside(&self, volume: &str) -> &[PathBuf] {
+        self.0.get(volume).map_or(&[], Vec::as_slice)
+    }
+}
+
 /// Where the pod's containers mount something directly inside a volume, relative to it, by volume. Pure.
 pub fn nested(pod: &Pod) -> BTreeMap<&str, Vec<PathBuf>> {
     let ephemeral = objects::pod::spec(pod).ephemeral_containers.iter();

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
+    sync::Arc,
 };
 
 use kubelet_host::path_name::RelativePath;
@@ -12,12 +13,9 @@ use kubelet_pod::{
     lookup::ephemeral_containers,
 };
 use objects::pod::spec;
-use proto::{
-    Kind,
-    k8s::core::v1::{
-        ConfigMap, Container, DownwardApiVolumeFile, KeyToPath, LocalObjectReference, Pod, Secret,
-        ServiceAccountTokenProjection, VolumeSource,
-    },
+use proto::k8s::core::v1::{
+    ConfigMap, Container, DownwardApiVolumeFile, KeyToPath, LocalObjectReference, Pod, Secret,
+    ServiceAccountTokenProjection, Volume, VolumeProjection, VolumeSource,
 };
 
 use super::{
@@ -39,13 +37,17 @@ const ENTRY_BYTES: usize = 4096;
 /// The files of a volume so far, and what the pod's volumes may still take.
 struct Files<'a> {
     by_path: &'a mut BTreeMap<String, File>,
+    /// Equal files share their memory.
+    contents: BTreeSet<Arc<[u8]>>,
     allowance: &'a mut Allowance,
 }
 
 impl Files<'_> {
     fn insert(&mut self, path: String, file: File) -> Result<(), String> {
         count(self.allowance, Path::new(&path), file.content.len())?;
-        self.by_path.insert(path, file);
+        let content = self.contents.get(&file.content).unwrap_or(&file.content).clone();
+        self.contents.insert(content.clone());
+        self.by_path.insert(path, File { content, ..file });
         Ok(())
     }
 }
@@ -75,14 +77,28 @@ pub struct FileSources<'a> {
 /// The files of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Payload {
-    /// Name of the directory below `volumes`.
-    pub kind: &'static str,
     pub files: BTreeMap<String, File>,
     /// Must be stored in memory only.
     pub is_secret: bool,
 }
 
-/// The files of a configMap, secret, downwardAPI or projected volume; None for other types.
+/// The sources of a projected volume.
+pub(crate) fn projections(volume: &Volume) -> impl Iterator<Item = &VolumeProjection> {
+    volume.volume_source.iter().flat_map(|source| &source.projected).flat_map(|projected| &projected.sources)
+}
+
+/// The directory below `volumes` for a configMap, secret, downwardAPI or projected volume; None for other types.
+pub fn directory(volume: &Volume) -> Option<&'static str> {
+    match volume.volume_source.as_ref()? {
+        VolumeSource { config_map: Some(_), .. } => Some("configmap"),
+        VolumeSource { secret: Some(_), .. } => Some("secret"),
+        VolumeSource { downward_api: Some(_), .. } => Some("downward-api"),
+        VolumeSource { projected: Some(_), .. } => Some(PROJECTED),
+        _ => None,
+    }
+}
+
+/// The files of a volume that has a [`directory`].
 ///
 /// # Errors
 /// Names a missing object or key that is not optional. The files do not fit the allowance.
@@ -91,11 +107,10 @@ pub(crate) fn of_volume(
     volume_name: &str,
     source: &VolumeSource,
     allowance: &mut Allowance,
-) -> Result<Option<Payload>, String> {
+) -> Result<Payload, String> {
     let mut payload = Payload::default();
-    let files = &mut Files { by_path: &mut payload.files, allowance };
+    let files = &mut Files { by_path: &mut payload.files, contents: BTreeSet::new(), allowance };
     if let Some(volume) = &source.config_map {
-        payload.kind = "configmap";
         let mode = volume.default_mode.unwrap_or(DEFAULT_MODE);
         config_map(
             &sources.values,
@@ -106,15 +121,12 @@ pub(crate) fn of_volume(
             files,
         )?;
     } else if let Some(volume) = &source.secret {
-        payload.kind = "secret";
         payload.is_secret = true;
         let mode = volume.default_mode.unwrap_or(DEFAULT_MODE);
         secret(&sources.values, &volume.secret_name, &volume.items, volume.optional(), mode, files)?;
     } else if let Some(volume) = &source.downward_api {
-        payload.kind = "downward-api";
         downward_api(&sources.values, &volume.items, volume.default_mode.unwrap_or(DEFAULT_MODE), files)?;
     } else if let Some(volume) = &source.projected {
-        payload.kind = PROJECTED;
         let mode = volume.default_mode.unwrap_or(DEFAULT_MODE);
         for part in &volume.sources {
             if let Some(part) = &part.config_map {
@@ -139,10 +151,8 @@ pub(crate) fn of_volume(
         for ((_, path), content) in certificates.take_while(|((name, _), _)| name == volume_name) {
             files.insert(checked(path)?, private_file(sources.values.pod, content.clone(), mode))?;
         }
-    } else {
-        return Ok(None);
     }
-    Ok(Some(payload))
+    Ok(payload)
 }
 
 fn config_map(
@@ -191,8 +201,8 @@ fn select<'a>(
 ) -> Result<(), String> {
     if items.is_empty() {
         for key in keys {
-            let content = content(key).unwrap_or_default().to_vec();
-            files.insert(checked(key)?, File { content, mode: permissions(mode), owner: None })?;
+            let content = content(key).unwrap_or_default();
+            files.insert(checked(key)?, File { content: content.into(), mode: permissions(mode), owner: None })?;
         }
         return Ok(());
     }
@@ -200,7 +210,7 @@ fn select<'a>(
         match content(&item.key) {
             Some(content) => {
                 let mode = permissions(item.mode.unwrap_or(mode));
-                files.insert(checked(&item.path)?, File { content: content.to_vec(), mode, owner: None })?;
+                files.insert(checked(&item.path)?, File { content: content.into(), mode, owner: None })?;
             }
             None if optional => {}
             None => return Err(format!("{missing_key}: {}", item.key)),
@@ -223,7 +233,7 @@ fn downward_api(
         };
         let content = value.map_err(|error| error.to_string())?.into_bytes();
         let mode = permissions(item.mode.unwrap_or(mode));
-        files.insert(checked(&item.path)?, File { content, mode, owner: None })?;
+        files.insert(checked(&item.path)?, File { content: content.into(), mode, owner: None })?;
     }
     Ok(())
 }
@@ -239,7 +249,7 @@ fn private_file(pod: &Pod, content: Vec<u8>, mode: i32) -> File {
     let context = spec(pod).security_context.as_ref();
     let has_group = context.is_some_and(|context| context.fs_group.is_some());
     let mode = if owner.is_some() || has_group { 0o600 } else { permissions(mode) };
-    File { content, mode, owner }
+    File { content: content.into(), mode, owner }
 }
 
 /// The user whose id the pod gives to all its containers.
@@ -277,9 +287,24 @@ fn name(reference: &Option<LocalObjectReference>) -> Option<String> {
 
 /// Those in the pod's volumes, environment variables and `imagePullSecrets`.
 pub fn references(pod: &Pod) -> References {
+    let mut found = references_of_start(pod);
+    for References { config_maps, secrets } in spec(pod).volumes.iter().map(references_of_volume) {
+        found.config_maps.extend(config_maps);
+        found.secrets.extend(secrets);
+    }
+    found
+}
+
+/// Those in the pod's environment variables and `imagePullSecrets`.
+pub fn references_of_start(pod: &Pod) -> References {
     let mut found = references_of_environment(pod);
     found.secrets.extend(spec(pod).image_pull_secrets.iter().map(|secret| secret.name.clone()));
-    for source in spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref()) {
+    found
+}
+
+pub fn references_of_volume(volume: &Volume) -> References {
+    let mut found = References::default();
+    if let Some(source) = &volume.volume_source {
         found.config_maps.extend(source.config_map.as_ref().and_then(|volume| name(&volume.local_object_reference)));
         found.secrets.extend(source.secret.as_ref().map(|volume| volume.secret_name.clone()));
         for part in source.projected.iter().flat_map(|volume| &volume.sources) {
@@ -307,16 +332,16 @@ pub fn references_of_environment(pod: &Pod) -> References {
     found
 }
 
-/// Whether a file of the pod contains its labels or annotations, which can change while it runs.
+/// Whether a file of the pod may contain its labels, annotations or resources, which can change while it runs.
 pub fn uses_pod_fields(pod: &Pod) -> bool {
-    let has_labels = !pod.meta().labels.is_empty() || !pod.meta().annotations.is_empty();
     let mut sources = spec(pod).volumes.iter().filter_map(|volume| volume.volume_source.as_ref());
-    has_labels && sources.any(|source| source.downward_api.is_some() || source.projected.is_some())
+    sources.any(|source| source.downward_api.is_some() || source.projected.is_some())
 }
 
 #[cfg(test)]
 pub(super) mod tests {
     use kubelet_pod::lookup::NodeIdentity;
+    use proto::Kind;
     use proto::k8s::core::v1::{PodSecurityContext, PodSpec, SecurityContext};
 
     use super::*;
@@ -339,7 +364,6 @@ pub(super) mod tests {
     pub(crate) fn files(pod: &Pod, tokens: &Tokens) -> BTreeMap<String, File> {
         let source = spec(pod).volumes[0].volume_source.as_ref().unwrap();
         with_sources(pod, tokens, |sources| of_volume(sources, "", source, &mut Allowance::new(POD_BYTES_MAX)))
-            .unwrap()
             .unwrap()
             .files
     }
@@ -391,7 +415,11 @@ pub(super) mod tests {
     #[test]
     fn keys_that_leave_the_volume_are_rejected() {
         let is_accepted = |key: &str| {
-            let mut files = Files { by_path: &mut BTreeMap::new(), allowance: &mut Allowance::new(POD_BYTES_MAX) };
+            let mut files = Files {
+                by_path: &mut BTreeMap::new(),
+                contents: BTreeSet::new(),
+                allowance: &mut Allowance::new(POD_BYTES_MAX),
+            };
             select("", [key.to_owned()].iter(), |_| None, &[], false, DEFAULT_MODE, &mut files).is_ok()
         };
         assert_eq!(

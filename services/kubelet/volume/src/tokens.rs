@@ -19,14 +19,14 @@ use proto::{
     Kind,
     k8s::{
         authentication::v1::{BoundObjectReference, TokenRequestSpec, TokenRequestStatus},
-        core::v1::{Pod, ServiceAccountTokenProjection},
+        core::v1::{Pod, ServiceAccountTokenProjection, Volume},
         storage::v1::TokenRequest,
     },
 };
 use tokio::sync::mpsc;
 use tracing::warn;
 
-use super::Error;
+use super::{Error, payload::projections};
 
 /// The life of a token whose volume names none.
 const SECONDS: i64 = 3600;
@@ -36,8 +36,6 @@ const AGE_MAX: SignedDuration = SignedDuration::from_hours(24);
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Delay before a failed renewal is retried.
 const RETRY: SignedDuration = SignedDuration::from_secs(30);
-/// How long a renewal may hold up a container that could start with the present token.
-const RENEWAL_MAX: Duration = Duration::from_secs(5);
 
 /// What a volume wants a token for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -125,13 +123,13 @@ impl PodTokens {
         Ok(serde_json::Value::from(tokens).to_string())
     }
 
-    /// The tokens that the pod's volumes want; renews those that are due.
+    /// The tokens that a volume wants; renews those that are due.
     ///
     /// # Errors
     /// Names the volume. There is no token, or it has expired, and the API gives no new one.
-    pub async fn for_pod(&self, pod: &Pod) -> Result<Tokens, Error> {
+    pub async fn for_volume(&self, pod: &Pod, volume: &Volume) -> Result<Tokens, Error> {
         let mut tokens = Tokens::new();
-        let wanted = wanted(pod);
+        let wanted = wanted(volume);
         if wanted.is_empty() {
             return Ok(tokens);
         }
@@ -140,9 +138,9 @@ impl PodTokens {
         // Before the first request, which may fail: the pod may run already.
         let new = || CachedTokens { tokens: HashMap::new(), renew_at: retry_at, is_failing: false };
         self.held.lock().entry(uid.clone()).or_insert_with(new);
-        for (volume, wanted) in wanted {
+        for wanted in wanted {
             let token = self.token(pod, &wanted).await;
-            let token = token.map_err(|why| Error::Volume { volume: volume.to_owned(), why })?;
+            let token = token.map_err(|why| Error::Volume { volume: volume.name.clone(), why })?;
             tokens.insert(wanted, token);
         }
         if let Some(held) = self.held.lock().get_mut(uid) {
@@ -157,16 +155,10 @@ impl PodTokens {
         let uid = &pod.meta().uid;
         let known = self.held.lock().get(uid).and_then(|held| held.tokens.get(wanted).cloned());
         let now = self.clock.now();
-        let request = self.request(pod, wanted);
-        let answer = match &known {
-            Some(known) if now < known.renew_at() => return Ok(known.text.clone()),
-            Some(known) if now < known.expires_at => match tokio::time::timeout(RENEWAL_MAX, request).await {
-                Ok(answer) => answer,
-                Err(_) => Err(format!("no response within {RENEWAL_MAX:?}")),
-            },
-            _ => request.await,
-        };
-        match (answer, known) {
+        if let Some(known) = known.as_ref().filter(|known| now < known.renew_at()) {
+            return Ok(known.text.clone());
+        }
+        match (self.request(pod, wanted).await, known) {
             (Ok(token), _) => {
                 let text = token.text.clone();
                 if let Some(held) = self.held.lock().get_mut(uid) {
@@ -244,14 +236,8 @@ impl PodTokens {
     }
 }
 
-/// The tokens that a pod's volumes want, with the volumes' names.
-fn wanted(pod: &Pod) -> Vec<(&str, TokenUse)> {
-    let volumes = spec(pod).volumes.iter().filter_map(|volume| {
-        let projected = volume.volume_source.as_ref()?.projected.as_ref()?;
-        Some((volume.name.as_str(), &projected.sources))
-    });
-    let sources = volumes.flat_map(|(name, sources)| sources.iter().map(move |source| (name, source)));
-    sources.filter_map(|(name, source)| Some((name, source.service_account_token.as_ref()?.into()))).collect()
+fn wanted(volume: &Volume) -> Vec<TokenUse> {
+    projections(volume).filter_map(|source| Some(source.service_account_token.as_ref()?.into())).collect()
 }
 
 #[cfg(test)]
@@ -263,7 +249,7 @@ mod tests {
 
     use process_runtime::clock::Manual;
     use proto::k8s::{
-        core::v1::{PodSpec, ProjectedVolumeSource, Volume, VolumeProjection, VolumeSource},
+        core::v1::{PodSpec, ProjectedVolumeSource, VolumeProjection, VolumeSource},
         meta::v1::Time,
     };
 
@@ -331,7 +317,7 @@ mod tests {
         let Fixture { tokens, clock, .. } = fixture();
         let (pod, dir) = (pod(), tempfile::tempdir().unwrap());
         let write = async || {
-            let found = tokens.for_pod(&pod).await.unwrap();
+            let found = tokens.for_volume(&pod, &spec(&pod).volumes[0]).await.unwrap();
             let files = payload::tests::files(&pod, &found);
             let is_changed = atomic_writer::write(dir.path(), &files, None).unwrap();
             (fs::read_to_string(dir.path().join("token")).unwrap(), is_changed)
@@ -371,7 +357,7 @@ mod tests {
     async fn a_token_outlives_an_outage_of_the_api_until_it_expires() {
         let Fixture { tokens, clock, is_down } = fixture();
         let pod = pod();
-        let token = async || match tokens.for_pod(&pod).await {
+        let token = async || match tokens.for_volume(&pod, &spec(&pod).volumes[0]).await {
             Ok(tokens) => tokens.into_values().next().unwrap(),
             Err(error) => error.to_string(),
         };

@@ -35,7 +35,7 @@ use proto::{
     k8s::{
         certificates::v1::{ClusterTrustBundle, PodCertificateRequest},
         core::v1::{
-            ClusterTrustBundleProjection, Node, Pod, PodCertificateProjection, ServiceAccount, VolumeProjection,
+            ClusterTrustBundleProjection, Node, Pod, PodCertificateProjection, ServiceAccount, Volume, VolumeProjection,
         },
     },
 };
@@ -126,17 +126,23 @@ impl PodCertificates {
         Self { setup, bundles, requests, shared: Arc::default() }
     }
 
-    /// The files of the pod's sources; asks for the certificates that are missing or due. `pod_dir` has the present files.
+    /// The files of a volume's sources; asks for the certificates that are missing or due. `pod_dir` has the present files.
     ///
     /// # Errors
     /// Names the volume of a source that cannot be read and has no files yet.
-    pub async fn for_pod(&self, pod: &Pod, pod_dir: &Path) -> Result<CertificateFiles, crate::Error> {
-        let bundles: Vec<_> = sources(pod, |source| source.cluster_trust_bundle.as_ref());
-        let certificates: Vec<_> = sources(pod, |source| source.pod_certificate.as_ref());
+    pub async fn for_volume(
+        &self,
+        pod: &Pod,
+        volume: &Volume,
+        pod_dir: &Path,
+    ) -> Result<CertificateFiles, crate::Error> {
         let mut files = CertificateFiles::new();
-        if bundles.is_empty() && certificates.is_empty() {
+        let has_certificates = payload::projections(volume).any(|source| source.pod_certificate.is_some());
+        if !has_certificates && payload::projections(volume).all(|source| source.cluster_trust_bundle.is_none()) {
             return Ok(files);
         }
+        let mut bundles: Vec<_> = sources(pod, |source| source.cluster_trust_bundle.as_ref());
+        let certificates: Vec<_> = sources(pod, |source| source.pod_certificate.as_ref());
         let new = || {
             Arc::new(PodSources {
                 bundles: bundles.iter().map(|(_, source)| (*source).clone()).collect(),
@@ -148,7 +154,10 @@ impl PodCertificates {
         };
         let known = self.shared.pods.lock().entry(pod.meta().uid.clone()).or_insert_with(new).clone();
         // Requests wait for their signer; the bundles are read after that, and are the latest.
-        let mut outcomes = self.certificates(pod, &certificates, &known).await;
+        let mut outcomes =
+            if has_certificates { self.certificates(pod, &certificates, &known).await } else { Vec::new() };
+        outcomes.retain(|(name, ..)| *name == volume.name);
+        bundles.retain(|(name, _)| *name == volume.name);
         outcomes.extend(self.anchors(&bundles).await);
         for (name, paths, outcome) in outcomes {
             let contents = outcome.or_else(|error| {
@@ -329,13 +338,9 @@ impl Shared {
 
 /// The sources of one kind in the projected volumes that a pod mounts, with the volumes' names.
 fn sources<S>(pod: &Pod, of_kind: fn(&VolumeProjection) -> Option<&S>) -> Vec<(&str, &S)> {
-    let mut found = Vec::new();
-    for volume in &spec(pod).volumes {
-        let all = volume.volume_source.iter().flat_map(|source| &source.projected).flat_map(|all| &all.sources);
-        let mut own = all.filter_map(of_kind).peekable();
-        if own.peek().is_some() && super::is_used(pod, &volume.name) {
-            found.extend(own.map(|source| (volume.name.as_str(), source)));
-        }
+    let (mut found, used) = (Vec::new(), super::used(pod));
+    for volume in spec(pod).volumes.iter().filter(|volume| used.contains(&volume.name)) {
+        found.extend(payload::projections(volume).filter_map(of_kind).map(|source| (volume.name.as_str(), source)));
     }
     found
 }

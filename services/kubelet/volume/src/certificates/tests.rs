@@ -71,7 +71,11 @@ impl Fixture {
 
     /// Writes the volume as the kubelet does, and returns its files by path.
     async fn write(&self) -> Result<BTreeMap<String, String>, String> {
-        let files = self.certificates.for_pod(&self.pod, self.dir.path()).await.map_err(|error| error.to_string())?;
+        let files = self
+            .certificates
+            .for_volume(&self.pod, &spec(&self.pod).volumes[0], self.dir.path())
+            .await
+            .map_err(|error| error.to_string())?;
         let folder = self.dir.path().join("volumes/projected/tls");
         fs::create_dir_all(&folder).unwrap();
         let write = |((_, path), content): ((String, String), Vec<u8>)| {

@@ -9,11 +9,11 @@ use std::{
 
 use kubelet_host::{machine_info::DiskSpace, tasks};
 use process_runtime::{shutdown::Shutdown, tick};
-use proto::k8s::core::v1::Pod;
+use proto::{Kind, k8s::core::v1::Pod};
 use tokio::sync::mpsc;
-use tracing::{debug, warn};
+use tracing::warn;
 
-use super::{ClaimedVolumes, Prepared, PreparedPod, pod_group};
+use super::{ClaimedVolumes, Prepared, pod_group};
 use crate::{
     Error, PodVolume,
     csi::{CsiVolume, not_registered},
@@ -52,19 +52,21 @@ impl ClaimedVolumes {
         }
     }
 
-    /// Has drivers refresh their volumes that want it. The pod does not wait for it.
-    pub(super) fn refresh(&self, pod: &Pod, known: &PreparedPod) {
-        let Some(csi) = self.csi.as_ref().filter(|_| !known.is_released) else { return };
-        let volumes = known.volumes.values().filter_map(|prepared| prepared.csi_volume.as_ref());
-        for volume in volumes.filter(|volume| csi.is_republished(volume)) {
-            let (csi, pod, volume) = (csi.clone(), pod.clone(), volume.clone());
-            tasks::spawn(async move {
-                let group = pod_group(&pod).unwrap_or_default();
-                if let Err(error) = csi.republish(&pod, &volume, group).await {
-                    debug!(volume = volume.record.name, error, "cannot refresh a volume, retrying");
-                }
-            });
-        }
+    /// Publishes a volume again if its driver requires that.
+    ///
+    /// # Errors
+    /// Returns the driver's error. The volume stays mounted.
+    pub async fn republish(&self, pod: &Arc<Pod>, name: &str) -> Result<(), Error> {
+        let of_driver = |known: &super::PreparedPod| known.volumes.get(name)?.csi_volume.clone();
+        let volume = self.prepared.lock().get(&pod.meta().uid).filter(|known| !known.is_released).and_then(of_driver);
+        let wanted = self.csi.clone().zip(volume).filter(|(csi, volume)| csi.is_republished(volume));
+        let Some((csi, volume)) = wanted else { return Ok(()) };
+        let (pod, (sender, outcome)) = (pod.clone(), tokio::sync::oneshot::channel());
+        // The call outlives its caller, so that it cannot overlap with the unmount.
+        tasks::spawn(async move {
+            let _ = sender.send(csi.republish(&pod, &volume, pod_group(&pod).unwrap_or_default()).await);
+        });
+        outcome.await.unwrap_or(Ok(())).map_err(|why| Error::Volume { volume: name.to_owned(), why })
     }
 
     /// The space of a pod's volumes that their drivers measure, by the volumes' names in the pod.

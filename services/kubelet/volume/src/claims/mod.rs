@@ -30,7 +30,7 @@ use prost::Message;
 use proto::{
     Kind,
     k8s::core::v1::{
-        Container, LocalVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSecurityContext,
+        Container, LocalVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSecurityContext, Volume,
     },
 };
 use tokio::time::Instant;
@@ -38,7 +38,7 @@ use tokio::time::Instant;
 use super::{
     Error, LOCAL,
     csi::{CsiVolume, CsiVolumes},
-    host_path, is_used, local_folder, nfs, ownership,
+    host_path, local_folder, nfs, ownership,
     published::{self, Place},
 };
 use crate::PodVolume;
@@ -205,44 +205,50 @@ impl ClaimedVolumes {
         }
     }
 
-    /// Mounts the pod's volumes, unless that is done. `pod_dir` is the folder of the pod's files.
+    /// Mounts a [claimed](is_claimed) volume, unless that is done. `pod_dir` is the folder of the pod's files.
     ///
     /// # Errors
     /// Names the volume, and why it cannot be used.
-    pub async fn prepare(&self, pod: &Pod, pod_dir: &Path) -> Result<BTreeMap<String, PodVolume>, Error> {
-        let known = self.known(pod);
-        self.refresh(pod, &known);
-        if known.is_released {
-            return Ok(paths(&known));
+    pub async fn prepare_volume(&self, pod: &Pod, volume: &Volume, pod_dir: &Path) -> Result<PodVolume, Error> {
+        let failed = |why| Error::Volume { volume: volume.name.clone(), why };
+        if let Some(known) = self.prepared.lock().get(&pod.meta().uid) {
+            match known.volumes.get(&volume.name) {
+                Some(prepared) => return Ok(prepared.volume.clone()),
+                None if known.is_released => return Err(failed("the pod has terminated".to_owned())),
+                None => {}
+            }
         }
-        let remember = |name: &str, prepared: Prepared| {
-            self.prepared.lock().entry(key(pod).uid).or_default().volumes.insert(name.to_owned(), prepared);
-        };
-        for used in missing_claims(pod, &known) {
-            let (claim, volume) =
-                self.volume(pod, &used).await.map_err(|why| Error::Volume { volume: used.volume.clone(), why })?;
+        let used = claims_of(pod).into_iter().find(|used| used.volume == volume.name);
+        let prepared = if let Some(used) = used {
+            let (claim, volume) = self.volume(pod, &used).await.map_err(failed)?;
             let name = volume.meta().name.clone();
             let group = volume.meta().annotations.get(annotation::VOLUME_GROUP).and_then(|id| id.parse().ok());
-            // Boxed, so that pods without claims have no room for it.
             let mounted = Box::pin(self.mount(pod, &used, claim, volume, pod_dir)).await;
             let mut mounted = mounted.map_err(|why| Error::Volume { volume: name, why })?;
             mounted.volume.group = group;
-            remember(&used.volume, mounted);
+            mounted
+        } else if let Some(share) = volume.volume_source.as_ref().and_then(|source| source.nfs.as_ref()) {
+            let mounted = nfs::mount(share, &[], &nfs::folder(pod_dir).join(FileName::volume(&volume.name)?)).await;
+            let place = Some((published::NFS, volume.name.clone()));
+            Prepared { place, ..Prepared::files(mounted.map_err(failed)?, share.read_only) }
+        } else {
+            let csi_volume =
+                CsiVolume::ephemeral(pod, volume).ok_or_else(|| failed("the volume has no source".to_owned()))?;
+            self.mount_csi(pod, csi_volume, pod_dir).await.map_err(failed)?
+        };
+        let mounted = prepared.volume.clone();
+        self.prepared.lock().entry(key(pod).uid).or_default().volumes.insert(volume.name.clone(), prepared);
+        Ok(mounted)
+    }
+
+    /// Mounts all volumes that the pod uses, in order.
+    #[cfg(test)]
+    pub(crate) async fn prepare(&self, pod: &Pod, pod_dir: &Path) -> Result<BTreeMap<String, PodVolume>, Error> {
+        let mut mounted = BTreeMap::new();
+        for volume in spec(pod).volumes.iter().filter(|volume| crate::used(pod).contains(&volume.name)) {
+            mounted.insert(volume.name.clone(), self.prepare_volume(pod, volume, pod_dir).await?);
         }
-        for volume in spec(pod).volumes.iter().filter(|volume| is_missing(pod, &known, &volume.name)) {
-            let failed = |why| Error::Volume { volume: volume.name.clone(), why };
-            if let Some(share) = volume.volume_source.as_ref().and_then(|source| source.nfs.as_ref()) {
-                let mounted = nfs::mount(share, &[], &nfs::folder(pod_dir).join(FileName::volume(&volume.name)?)).await;
-                let place = Some((published::NFS, volume.name.clone()));
-                remember(
-                    &volume.name,
-                    Prepared { place, ..Prepared::files(mounted.map_err(failed)?, share.read_only) },
-                );
-            } else if let Some(csi_volume) = CsiVolume::ephemeral(pod, volume) {
-                remember(&volume.name, self.mount_csi(pod, csi_volume, pod_dir).await.map_err(failed)?);
-            }
-        }
-        Ok(paths(&self.known(pod)))
+        Ok(mounted)
     }
 
     /// A bound claim and its volume.
@@ -350,13 +356,23 @@ impl ClaimedVolumes {
     }
 }
 
-/// Whether a volume is still to be prepared. An ephemeral container can be the first that has it.
-fn is_missing(pod: &Pod, known: &PreparedPod, volume: &str) -> bool {
-    !known.volumes.contains_key(volume) && is_used(pod, volume)
+/// Whether [`ClaimedVolumes`] is responsible for a volume.
+pub fn is_claimed(volume: &Volume) -> bool {
+    volume.volume_source.as_ref().is_some_and(|source| {
+        source.persistent_volume_claim.is_some()
+            || source.ephemeral.is_some()
+            || source.nfs.is_some()
+            || source.csi.is_some()
+    })
 }
 
+/// The claims that are still to be mounted. An ephemeral container can be the first that uses one.
 fn missing_claims(pod: &Pod, known: &PreparedPod) -> Vec<ClaimUse> {
-    claims_of(pod).into_iter().filter(|used| is_missing(pod, known, &used.volume)).collect()
+    let used = crate::used(pod);
+    claims_of(pod)
+        .into_iter()
+        .filter(|it| !known.volumes.contains_key(&it.volume) && used.contains(&it.volume))
+        .collect()
 }
 
 /// Follows `MountOptionFromSpec`: the annotation comes first.
@@ -394,10 +410,6 @@ async fn mount_local(
 async fn on_device(work: impl FnOnce() -> Result<(), device::Error> + Send + 'static) -> Result<(), String> {
     let done = tasks::blocking(work).await.map_err(|error| error.to_string())?;
     done.map_err(|error| error.to_string())
-}
-
-fn paths(pod: &PreparedPod) -> BTreeMap<String, PodVolume> {
-    pod.volumes.iter().map(|(name, known)| (name.clone(), known.volume.clone())).collect()
 }
 
 /// The group that gets the files of volumes.

@@ -2,6 +2,8 @@
 //!
 //! Objects are requested by name, because a node may read only those that its pods refer to.
 
+mod cached;
+
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
@@ -20,16 +22,21 @@ use proto::{
     Kind, Resource,
     k8s::core::v1::{ConfigMap, Pod, Secret},
 };
-use tokio::sync::{Notify, mpsc};
+use tokio::{
+    sync::{Notify, mpsc},
+    time::{Instant, timeout},
+};
 use tracing::{debug, warn};
 
 use crate::volume::payload::References;
+use cached::{Cached, Content};
+pub use cached::{Freshness, ReadError};
 
 /// Delay before a failed watch is retried.
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
-/// How long the API may take if there are objects that were read before.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// How long a container start waits for the API if it could use earlier copies.
+pub const FALLBACK_DELAY: Duration = Duration::from_secs(5);
 /// Objects in one watch: the API server accepts no more.
 const WATCHED_MAX: usize = 256;
 
@@ -40,12 +47,38 @@ pub struct ConfigObjects {
     pub secrets: HashMap<String, Secret>,
 }
 
+impl ConfigObjects {
+    fn new(contents: Vec<Content>) -> Self {
+        let mut objects = Self::default();
+        for content in contents {
+            match content {
+                Content::Missing => {}
+                Content::ConfigMap(map) => _ = objects.config_maps.insert(map.meta().name.clone(), (*map).clone()),
+                Content::Secret(secret) => _ = objects.secrets.insert(secret.meta().name.clone(), (*secret).clone()),
+            }
+        }
+        objects
+    }
+}
+
 /// A reference to a ConfigMap or Secret.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct ObjectRef {
     is_secret: bool,
     namespace: String,
     name: String,
+}
+
+fn object_refs(pod: &Pod, References { config_maps, secrets }: References) -> BTreeSet<ObjectRef> {
+    let of_kind = |is_secret| move |name| ObjectRef { is_secret, namespace: pod.meta().namespace.clone(), name };
+    config_maps.into_iter().map(of_kind(false)).chain(secrets.into_iter().map(of_kind(true))).collect()
+}
+
+#[derive(Default)]
+struct Watched {
+    /// The uids of the pods that refer to the object, and since when they do.
+    users: HashMap<String, Instant>,
+    cached: Arc<Cached>,
 }
 
 /// A handle; clones share their state.
@@ -59,8 +92,8 @@ pub struct ConfigWatcher {
 struct Shared {
     /// By pod uid.
     pods: Mutex<HashMap<String, PodObjects>>,
-    /// The uids of the pods that refer to each object. Locked after `pods`.
-    users: Mutex<HashMap<ObjectRef, BTreeSet<String>>>,
+    /// Locked after `pods`.
+    watched: Mutex<HashMap<ObjectRef, Watched>>,
     /// Notified when an object gets its first user or loses its last.
     changed: Notify,
     /// The revision up to which the changes of each watched object have been sent to its pods.
@@ -76,21 +109,43 @@ impl Shared {
         }
     }
 
+    /// An object that is not watched has no copy.
+    fn cached(&self, name: &ObjectRef) -> Arc<Cached> {
+        self.watched.lock().get(name).map(|watched| watched.cached.clone()).unwrap_or_default()
+    }
+
+    /// Marks the copies as outdated, and returns the uids of their pods.
+    fn invalidate(&self, names: HashSet<&ObjectRef>) -> BTreeSet<String> {
+        let (watched, mut uids) = (self.watched.lock(), BTreeSet::new());
+        for object in names.into_iter().filter_map(|name| watched.get(name)) {
+            object.cached.invalidate();
+            uids.extend(object.users.keys().cloned());
+        }
+        uids
+    }
+
+    /// The last copies of all these objects, if the pod may use them.
+    fn fallback(&self, uid: &str, names: &BTreeSet<ObjectRef>) -> Option<Vec<Content>> {
+        let watched = self.watched.lock();
+        names.iter().map(|name| watched.get(name).and_then(|it| it.cached.fallback(*it.users.get(uid)?))).collect()
+    }
+
     /// Replaces or removes an entry of the locked `pods`.
     fn set(&self, pods: &mut HashMap<String, PodObjects>, uid: &str, objects: Option<PodObjects>) {
-        let mut users = self.users.lock();
-        for name in pods.remove(uid).into_iter().flat_map(|old| old.names) {
-            if users.get_mut(&name).is_some_and(|uids| uids.remove(uid) && uids.is_empty()) {
-                users.remove(&name);
+        let mut watched = self.watched.lock();
+        let is_dropped = |name: &ObjectRef| objects.as_ref().is_none_or(|new| !new.names.contains(name));
+        for name in pods.remove(uid).into_iter().flat_map(|old| old.names).filter(is_dropped) {
+            if watched.get_mut(&name).is_some_and(|it| it.users.remove(uid).is_some() && it.users.is_empty()) {
+                watched.remove(&name);
                 self.changed.notify_one();
             }
         }
         let Some(objects) = objects else { return };
         for name in &objects.names {
-            if !users.contains_key(name) {
+            if !watched.contains_key(name) {
                 self.changed.notify_one();
             }
-            users.entry(name.clone()).or_default().insert(uid.to_owned());
+            watched.entry(name.clone()).or_default().users.entry(uid.to_owned()).or_insert_with(Instant::now);
         }
         pods.insert(uid.to_owned(), objects);
     }
@@ -100,17 +155,8 @@ impl Shared {
 struct PodObjects {
     /// What is watched for the pod.
     names: BTreeSet<ObjectRef>,
-    /// As last read: containers restart with them while the API is unavailable.
-    last_read: Option<Arc<ConfigObjects>>,
     /// The pod was deleted from the API: the node may no longer read its objects.
     is_deleted: bool,
-}
-
-/// Why objects cannot be read.
-enum ReadError {
-    /// The API does not answer. It may answer later.
-    Unavailable(String),
-    Refused(String),
 }
 
 impl ConfigWatcher {
@@ -118,75 +164,70 @@ impl ConfigWatcher {
         Self { client, shared: Arc::default() }
     }
 
-    /// Reads all ConfigMaps and Secrets that the pod refers to, and watches them from now on. While the API does not answer,
-    /// these are the ones that were read last.
-    ///
-    /// Missing objects are no error here: the caller knows which are optional.
+    /// Reads objects in the pod's namespace. Missing ones are not an error: the caller knows which are optional.
     ///
     /// # Errors
-    /// The API has not answered yet, or refuses.
-    pub async fn read_for_pod(&self, pod: &Pod, references: References) -> Result<Arc<ConfigObjects>, String> {
-        if references.config_maps.is_empty() && references.secrets.is_empty() {
-            return Ok(Arc::default());
+    /// Returns an error if a request fails.
+    pub async fn read(
+        &self,
+        pod: &Pod,
+        references: References,
+        freshness: Freshness,
+    ) -> Result<ConfigObjects, ReadError> {
+        let mut contents = Vec::new();
+        for name in object_refs(pod, references) {
+            contents.push(self.shared.cached(&name).read(freshness, self.fetch(&name).boxed()).await?);
         }
-        let (namespace, uid) = (pod.meta().namespace.as_str(), pod.meta().uid.as_str());
-        self.watch_for_pod(pod, namespace, &references.config_maps, &references.secrets);
-        let last_read = self.shared.pods.lock().get(uid).and_then(|objects| objects.last_read.clone());
-        let read = self.read(namespace, references);
-        let answer = match last_read {
-            None => read.await,
-            Some(_) => tokio::time::timeout(ANSWER_MAX, read)
-                .await
-                .unwrap_or_else(|_| Err(ReadError::Unavailable(format!("no response within {ANSWER_MAX:?}")))),
-        };
-        match (answer, last_read) {
-            (Ok(objects), _) => {
-                let objects = Arc::new(objects);
-                if let Some(known) = self.shared.pods.lock().get_mut(uid) {
-                    known.last_read = Some(objects.clone());
-                }
-                Ok(objects)
+        Ok(ConfigObjects::new(contents))
+    }
+
+    /// Reads objects for a start that `began` then. Falls back to the last copies if the API is slow or unavailable.
+    ///
+    /// # Errors
+    /// Returns an error if a request is rejected, or if it fails and there are no copies.
+    pub async fn read_for_start(
+        &self,
+        pod: &Pod,
+        references: References,
+        began: Instant,
+    ) -> Result<ConfigObjects, ReadError> {
+        let fallback = self.shared.fallback(&pod.meta().uid, &object_refs(pod, references.clone()));
+        let read = self.read(pod, references, Freshness::Since(began));
+        let Some(fallback) = fallback else { return read.await };
+        match timeout(FALLBACK_DELAY, read).await {
+            Err(_) | Ok(Err(ReadError { is_transient: true, .. })) => {
+                debug!("starting with cached ConfigMaps and Secrets");
+                Ok(ConfigObjects::new(fallback))
             }
-            (Err(ReadError::Unavailable(error)), Some(last_read)) => {
-                debug!(error, "using cached ConfigMaps and Secrets");
-                Ok(last_read)
-            }
-            (Err(ReadError::Unavailable(error) | ReadError::Refused(error)), _) => Err(error),
+            Ok(read) => read,
         }
     }
 
-    async fn read(&self, namespace: &str, references: References) -> Result<ConfigObjects, ReadError> {
-        let mut objects = ConfigObjects::default();
-        for name in references.config_maps {
-            if let Some(found) = self.get::<ConfigMap>(namespace, &name).await? {
-                objects.config_maps.insert(name, found);
-            }
+    async fn fetch(&self, object: &ObjectRef) -> Result<Content, ReadError> {
+        match object.is_secret {
+            true => self.get(object, Content::Secret).await,
+            false => self.get(object, Content::ConfigMap).await,
         }
-        for name in references.secrets {
-            if let Some(found) = self.get::<Secret>(namespace, &name).await? {
-                objects.secrets.insert(name, found);
-            }
-        }
-        Ok(objects)
     }
 
-    async fn get<K: Resource>(&self, namespace: &str, name: &str) -> Result<Option<K>, ReadError> {
+    async fn get<K: Resource>(&self, object: &ObjectRef, wrap: fn(Arc<K>) -> Content) -> Result<Content, ReadError> {
+        let ObjectRef { namespace, name, .. } = object;
         match self.client.get::<K>(namespace, name).await {
-            Ok(found) => Ok(Some(found)),
-            Err(error) if error.is_not_found() => Ok(None),
+            Ok(found) => Ok(wrap(Arc::new(found))),
+            Err(error) if error.is_not_found() => Ok(Content::Missing),
             Err(error) => {
                 let message = format!("cannot get {} {namespace}/{name}: {error}", K::PLURAL);
-                Err(if error.is_transient() { ReadError::Unavailable(message) } else { ReadError::Refused(message) })
+                Err(ReadError { message, is_transient: error.is_transient() })
             }
         }
     }
 
-    fn watch_for_pod(&self, pod: &Pod, namespace: &str, config_maps: &BTreeSet<String>, secrets: &BTreeSet<String>) {
-        let name = |is_secret| {
-            move |name: &String| ObjectRef { is_secret, namespace: namespace.to_owned(), name: name.clone() }
-        };
-        let names: BTreeSet<ObjectRef> =
-            config_maps.iter().map(name(false)).chain(secrets.iter().map(name(true))).collect();
+    /// Watches and caches these objects for a pod, instead of its earlier ones.
+    pub fn watch_for_pod(&self, pod: &Pod, references: References) {
+        let names = object_refs(pod, references);
+        if names.is_empty() {
+            return;
+        }
         let mut pods = self.shared.pods.lock();
         if pods.get(&pod.meta().uid).is_none_or(|known| !known.is_deleted && known.names != names) {
             self.shared.set(&mut pods, &pod.meta().uid, Some(PodObjects { names, ..Default::default() }));
@@ -222,7 +263,7 @@ impl ConfigWatcher {
 
     /// All objects that a pod refers to.
     fn names(&self) -> BTreeSet<ObjectRef> {
-        self.shared.users.lock().keys().cloned().collect()
+        self.shared.watched.lock().keys().cloned().collect()
     }
 
     /// Returns when the pods refer to other objects than these. Most pods of a namespace refer to the same.
@@ -278,17 +319,20 @@ impl ConfigWatcher {
         };
         let sets: Vec<WatchSet> = names.iter().map(set).collect();
         let mut is_synced = sets.iter().all(|set| set.from_revision > 0);
+        let mut unlisted: HashSet<&ObjectRef> =
+            names.iter().zip(&sets).filter(|(_, set)| set.from_revision == 0).map(|(name, _)| *name).collect();
         let mut stream = self.client.watch(WatchRequest { sets }).await?;
         // The initial state counts as a change: it may differ from what was read before the watch began.
         while let Some(message) = stream.next().await.transpose()? {
             retry.reset();
-            let changed_refs: HashSet<&ObjectRef> =
+            let mut changed_refs: HashSet<&ObjectRef> =
                 message.events.iter().filter_map(|event| names.get(event.set as usize).copied()).collect();
-            let uids: BTreeSet<String> = {
-                let users = self.shared.users.lock();
-                changed_refs.into_iter().filter_map(|name| users.get(name)).flatten().cloned().collect()
-            };
-            for uid in uids {
+            unlisted.retain(|name| !changed_refs.contains(name));
+            if message.synced {
+                // An object that was deleted between two watches has no event.
+                changed_refs.extend(unlisted.drain().filter(|name| self.shared.cached(name).exists()));
+            }
+            for uid in self.shared.invalidate(changed_refs) {
                 if changed.send(uid).await.is_err() {
                     return Ok(());
                 }
@@ -315,10 +359,12 @@ mod tests {
     }
 
     /// The pod `uid` refers to a ConfigMap.
-    fn refer(watcher: &ConfigWatcher, uid: &str, name: &str) {
+    fn refer(watcher: &ConfigWatcher, uid: &str, name: &str) -> (Pod, References) {
         let mut pod = Pod::default();
-        pod.meta_mut().uid = uid.to_owned();
-        watcher.watch_for_pod(&pod, "default", &BTreeSet::from([name.to_owned()]), &BTreeSet::new());
+        (pod.meta_mut().namespace, pod.meta_mut().uid) = ("default".to_owned(), uid.to_owned());
+        let references = References { config_maps: [name.to_owned()].into(), ..Default::default() };
+        watcher.watch_for_pod(&pod, references.clone());
+        (pod, references)
     }
 
     /// The pods whose objects change, until there are so many.
@@ -395,5 +441,19 @@ mod tests {
         }
         api.forbid_watching("refused");
         assert_eq!(changed_pods(watcher, 3).await, ["a", "b", "z"]);
+    }
+
+    #[tokio::test]
+    async fn deletion_before_the_watch_is_delivered() {
+        let (client, api) = FakeApi::start().await;
+        let watcher = ConfigWatcher::new(client);
+        api.put(&map("settings"));
+        let (pod, references) = refer(&watcher, "web", "settings");
+        let count =
+            async || watcher.read(&pod, references.clone(), Freshness::Watched).await.unwrap().config_maps.len();
+        assert_eq!(count().await, 1);
+        api.remove::<ConfigMap>("default", "settings");
+        assert_eq!(changed_pods(watcher.clone(), 1).await, ["web"]);
+        assert_eq!(count().await, 0);
     }
 }

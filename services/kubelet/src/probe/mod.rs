@@ -6,7 +6,7 @@ mod grpc;
 mod http;
 mod threshold;
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 
 use api_client::{
     events::{ProbeFailure, ProbeType},
@@ -27,7 +27,10 @@ use kubelet_network::node_ips::NodeIps;
 
 use crate::{
     panics,
-    pod::snapshot::ProbeResult,
+    pod::{
+        expansion::{Allowance, PROGRAM_BYTES_MAX, expand},
+        snapshot::ProbeResult,
+    },
     runtime::{Error, PodKey, Runtime, fake::Fake},
 };
 use error::ProbeError;
@@ -209,7 +212,7 @@ impl Prober {
             return within(timeout, std::future::pending()).await;
         }
         if let Some(exec) = &handler.exec {
-            self.exec(exec, &target.id, timeout).await.map(|()| String::new())
+            self.exec(&expanded(exec, &target.container)?, &target.id, timeout).await.map(|()| String::new())
         } else if let Some(get) = &handler.http_get {
             self.http(get, target, timeout).await
         } else if let Some(socket) = &handler.tcp_socket {
@@ -305,6 +308,17 @@ impl Prober {
     }
 }
 
+/// Follows `ExpandContainerCommandOnlyStatic`: values are used as written, so one with `valueFrom` is empty. Hooks are
+/// not expanded.
+fn expanded(action: &ExecAction, container: &Container) -> Result<ExecAction, ProbeError> {
+    let variables: HashMap<_, _> = container.env.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
+    let mut allowance = Allowance::new(PROGRAM_BYTES_MAX);
+    let command: Result<_, _> = action.command.iter().map(|word| expand(word, &variables, &mut allowance)).collect();
+    Ok(ExecAction {
+        command: command.map_err(|error| ProbeError::Unknown(format!("the probe's command has {error}")))?,
+    })
+}
+
 /// The error is in the words of Go, by which people search for it.
 async fn dial(host: &str, port: u16) -> Result<tokio::net::TcpStream, String> {
     tokio::net::TcpStream::connect((host, port)).await.map_err(|error| {
@@ -344,7 +358,7 @@ fn port(port: Option<&IntOrString>, container: &Container) -> Result<u16, String
 
 #[cfg(test)]
 mod tests {
-    use proto::k8s::core::v1::ProbeHandler;
+    use proto::k8s::core::v1::{EnvVar, ProbeHandler};
 
     use super::*;
 
@@ -404,5 +418,16 @@ mod tests {
         tokio::spawn(prober.run(PodKey::default(), ProbeKind::Liveness, target(probe("false")), updates));
         assert_eq!(received.recv().await.unwrap().result, Some(ProbeResult::Failure));
         assert_eq!(received.recv().await, None);
+    }
+
+    #[tokio::test]
+    async fn exec_probe_expands_literal_variables() {
+        let probe = probe("$(PROGRAM)");
+        let mut target = target(probe.clone());
+        target.container.env = vec![EnvVar { name: "PROGRAM".into(), value: "false".into(), ..Default::default() }];
+        let outcome = prober(&Fake::new()).probe_once(&probe, &target, Duration::from_secs(1)).await;
+        assert!(matches!(outcome, Err(ProbeError::Failed(_))));
+        let script = ExecAction { command: vec!["$PROGRAM $(echo a) $$(PROGRAM)".into()] };
+        assert_eq!(expanded(&script, &target.container).unwrap().command, ["$PROGRAM $(echo a) $(PROGRAM)"]);
     }
 }

@@ -86,3 +86,11 @@ def test_edits_of_resolv_conf_outlast_container_starts(ns: Namespace) -> None:
     start_pod(ns, {}, init="echo options single-request-reopen >>/etc/resolv.conf")
     restart_container(ns)
     assert "single-request-reopen" in read(ns, "/etc/resolv.conf")
+
+
+def test_memory_volumes_fit_the_memory_limit(ns: Namespace) -> None:
+    limits: dict[str, dict[str, str]] = {"open": {}, "small": {"sizeLimit": "16Mi"}, "large": {"sizeLimit": "1Gi"}}
+    volumes = {name: {"emptyDir": {"medium": "Memory", **limit}} for name, limit in limits.items()}
+    start_pod(ns, volumes, resources={"limits": {"memory": "128Mi"}})
+    rows = ns.exec("shop", "df", "-m", "/open", "/small", "/large").out.splitlines()[1:]
+    assert [row.split()[1] for row in rows] == ["128", "16", "128"]

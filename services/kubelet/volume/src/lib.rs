@@ -45,7 +45,7 @@ use kubelet_host::{
 use kubelet_pod::{
     dns::{self, ClusterDns},
     lookup::ephemeral_containers,
-    resources::huge_pages,
+    resources::{huge_pages, pod_limits},
 };
 use nix::mount::{MsFlags, mount};
 use objects::pod::spec;
@@ -325,9 +325,20 @@ fn huge_page_size(medium: &str, pod: &Pod) -> Result<Option<String>, String> {
     }
 }
 
+/// The size of a memory-backed emptyDir, as in `calculateEmptyDirMemorySize`.
+fn memory_size(source: &EmptyDirVolumeSource, pod: &Pod, allocatable_bytes: Option<i64>) -> Option<i64> {
+    let size_limit = source.size_limit.as_ref().map(|limit| limit.value());
+    [size_limit, Some(pod_limits(pod).memory_bytes), allocatable_bytes]
+        .into_iter()
+        .flatten()
+        .filter(|bytes| *bytes > 0)
+        .min()
+}
+
 fn empty_dir(
     path: &Path,
     source: &EmptyDirVolumeSource,
+    memory_bytes: Option<i64>,
     page_size: Option<&str>,
     fs_group: Option<i64>,
 ) -> io::Result<()> {
@@ -342,8 +353,7 @@ fn empty_dir(
         mount(Some("hugetlbfs"), path, Some("hugetlbfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(&*options))?;
     }
     if is_memory {
-        let size = source.size_limit.as_ref().map(|limit| limit.value()).filter(|bytes| *bytes > 0);
-        mount_tmpfs(path, size, mode)?;
+        mount_tmpfs(path, memory_bytes, mode)?;
     }
     if is_new {
         if let Some(group) = fs_group {
@@ -421,7 +431,7 @@ mod tests {
         let path = dir.path().join("volume");
         let source = EmptyDirVolumeSource { medium: "Memory".into(), ..Default::default() };
         for _boot in 0..2 {
-            empty_dir(&path, &source, None, Some(123)).unwrap();
+            empty_dir(&path, &source, None, None, Some(123)).unwrap();
             let part = subpath::SubPathMount::new(&path, "new", dir.path().join("part")).unwrap();
             let found = fs::metadata(part.path()).unwrap();
             drop(part);

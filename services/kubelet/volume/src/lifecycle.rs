@@ -15,7 +15,7 @@ use proto::{Kind, k8s::core::v1::Volume};
 use super::{
     CONTAINERS, EMPTY_DIR, Error, HOSTNAME, HOSTS, IMAGE, LOCAL, MountPoints, PodVolume, RESOLV_CONF,
     TERMINATION_MESSAGE_BYTES_MAX, Volumes, atomic_writer, blocking, claims, create_dir, empty_dir, host_path,
-    huge_page_size, mount_points, mount_tmpfs, nfs,
+    huge_page_size, memory_size, mount_points, mount_tmpfs, nfs,
     payload::{self, FileSources},
     published, remove_mount_points, unmount_below, volume_dir,
 };
@@ -95,7 +95,8 @@ impl Volumes {
         if let Some(empty_dir) = &source.empty_dir {
             let path = volume_dir(EMPTY_DIR);
             let page_size = huge_page_size(&empty_dir.medium, pod).map_err(&refuse)?;
-            self::empty_dir(&path, empty_dir, page_size.as_deref(), fs_group)
+            let size = memory_size(empty_dir, pod, sources.values.allocatable.get("memory").map(|all| all.value()));
+            self::empty_dir(&path, empty_dir, size, page_size.as_deref(), fs_group)
                 .map_err(|error| refuse(error.to_string()))?;
             return Ok(PodVolume { path, read_only: false, may_relabel: true, ..Default::default() });
         }

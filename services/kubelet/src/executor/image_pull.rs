@@ -85,7 +85,8 @@ impl PodExecutor {
             running.get_or_insert_with(|| self.image_pulls.records.begin_pull(&reference));
             self.pull(pod, name, &reference, provided.clone(), &report)
         };
-        let image = self.image_pulls.slots.run(&key(pod).namespace, attempt).await.map_err(|error| {
+        let registry = reference.repository.split('/').next().unwrap_or_default();
+        let image = self.image_pulls.slots.run(&key(pod).namespace, registry, attempt).await.map_err(|error| {
             let message = format!("Failed to pull image \"{name}\": {error}");
             fail(events::FAILED, FailureReason::ImagePull, message)
         })?;

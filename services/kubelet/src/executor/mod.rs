@@ -62,7 +62,7 @@ pub use cgroups::BurstableCpu;
 use image_pull::ImagePulls;
 use mounts::mounts;
 use runtime_class::KnownHandlers;
-use start_slots::{Start, StartSlots};
+use start_slots::{HOLD_MAX, Start, StartSlots};
 use stop::Stop;
 
 /// Everything that actions need.
@@ -345,8 +345,8 @@ impl PodExecutor {
                 config.resources.cpu_quota_us = 0;
             }
         }
-        let slot = self.start_slots.acquire(Start::Container).await;
-        let id = self.runtime.create_container(&config).await;
+        let mut slot = self.start_slots.acquire(Start::Container).await;
+        let id = slot.hold(HOLD_MAX, self.runtime.create_container(&config)).await;
         let id = id.map_err(|error| fail(FailureReason::Create, error.to_string()))?;
         events.add("Created", "Container created");
         // The pod's cgroup may be new with its first container. One that restarts for a resize must fit into its limits.
@@ -356,7 +356,7 @@ impl PodExecutor {
                 self.update_qos_cgroups().await;
             }
         };
-        let (started, ()) = tokio::join!(self.runtime.start_container(&id), classes);
+        let (started, ()) = tokio::join!(slot.hold(HOLD_MAX, self.runtime.start_container(&id)), classes);
         started.map_err(|error| fail(FailureReason::Run, error.to_string()))?;
         events.add("Started", "Container started");
         events.flush();

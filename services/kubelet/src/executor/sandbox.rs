@@ -6,7 +6,10 @@ use objects::reason;
 use proto::k8s::core::v1::Pod;
 use tracing::warn;
 
-use super::{ActionError, PodExecutor, start_slots::Start};
+use super::{
+    ActionError, PodExecutor,
+    start_slots::{CNI_HOLD_MAX, HOLD_MAX, Start},
+};
 use crate::{
     network,
     pod::{
@@ -86,8 +89,11 @@ impl PodExecutor {
 
     /// Returns the id of the sandbox.
     async fn run_sandbox(&self, pod: &Pod, config: &SandboxConfig) -> Result<String, String> {
-        let slot = self.start_slots.acquire(Start::Sandbox).await;
-        let sandbox = self.runtime.start_sandbox(config).await.map_err(|error| error.to_string())?;
+        // A host-network pod may be the agent for which the CNI plugins of the queued sandboxes wait.
+        let mut slot =
+            self.start_slots.acquire(if config.host_network { Start::Container } else { Start::Sandbox }).await;
+        let limit = if self.network.is_none() { CNI_HOLD_MAX } else { HOLD_MAX };
+        let sandbox = slot.hold(limit, self.runtime.start_sandbox(config)).await.map_err(|error| error.to_string())?;
         drop(slot);
         let (connected, ()) = tokio::join!(self.connect_sandbox(pod, &sandbox), self.set_cgroup_limits(pod));
         if let Err(error) = connected {

@@ -1,9 +1,15 @@
 //! Start slots limit how many containers start at the same time: more than there are cores slow down each other.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+
+/// A start that takes longer is waiting for something other than the CPU, such as a hook of a device.
+pub const HOLD_MAX: Duration = Duration::from_secs(20);
+/// The same for a start that calls CNI plugins.
+pub const CNI_HOLD_MAX: Duration = Duration::from_secs(3);
 
 /// What waits for a slot. Containers come before sandboxes: so the first of many new pods are ready soon, and do not wait
 /// for the sandboxes of all others.
@@ -71,6 +77,17 @@ impl StartSlots {
     }
 }
 
+impl StartSlot {
+    /// Runs `work` to its end, but releases the slot after `limit`, so that a hanging start does not block other pods.
+    pub async fn hold<T>(&mut self, limit: Duration, mut work: BoxFuture<'_, T>) -> T {
+        if let Ok(output) = tokio::time::timeout(limit, &mut work).await {
+            return output;
+        }
+        *self = Self(None);
+        work.await
+    }
+}
+
 impl Drop for StartSlot {
     fn drop(&mut self) {
         if let Some(slots) = self.0.take() {
@@ -102,5 +119,17 @@ mod tests {
         drop(container.await);
         drop(sandbox.await);
         assert!(slots.acquire(Start::Sandbox).now_or_never().is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn hanging_start_releases_its_slot() {
+        let (slots, began) = (StartSlots::new(1), tokio::time::Instant::now());
+        let mut slot = slots.acquire(Start::Sandbox).await;
+        let next = async {
+            let _slot = slots.acquire(Start::Container).await;
+            began.elapsed()
+        };
+        let ((), waited) = tokio::join!(slot.hold(CNI_HOLD_MAX, tokio::time::sleep(HOLD_MAX).boxed()), next);
+        assert_eq!((waited, began.elapsed()), (CNI_HOLD_MAX, HOLD_MAX));
     }
 }

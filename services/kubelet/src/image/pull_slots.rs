@@ -1,14 +1,15 @@
-//! Limits concurrent image pulls, and shares the slots among namespaces.
+//! Limits concurrent image pulls, and shares the slots among namespaces and registries.
 //!
 //! A namespace may use all slots while no other needs one. Its pods choose their registry, and with it how long a pull takes,
-//! so a namespace that has several slots loses one to a namespace that has none.
+//! so a namespace that has several slots loses one to a namespace that has none. The same holds for registries, so that one
+//! that hangs does not block the others.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
-/// How long a pull waits for a free slot before it takes one from another namespace.
+/// How long a pull waits for a free slot before it takes one from another pull.
 const PREEMPTION_DELAY: Duration = Duration::from_secs(10);
 
 pub struct PullSlots(Mutex<Queue>);
@@ -22,6 +23,7 @@ struct Queue {
 #[derive(Clone)]
 struct Pull {
     namespace: String,
+    registry: String,
     has_slot: watch::Sender<bool>,
 }
 
@@ -34,13 +36,13 @@ impl PullSlots {
     }
 
     /// Runs `pull` in a slot. If it loses the slot, it is canceled and later started again.
-    pub async fn run<F: Future>(&self, namespace: &str, mut pull: impl FnMut() -> F) -> F::Output {
+    pub async fn run<F: Future>(&self, namespace: &str, registry: &str, mut pull: impl FnMut() -> F) -> F::Output {
         let (has_slot, mut changes) = watch::channel(false);
-        let ticket = Ticket(self, Pull { namespace: namespace.to_owned(), has_slot });
+        let ticket = Ticket(self, Pull { namespace: namespace.to_owned(), registry: registry.to_owned(), has_slot });
         self.change(|queue| queue.pulls.push(ticket.1.clone()));
         loop {
             while timeout(PREEMPTION_DELAY, changes.wait_for(|has_slot| *has_slot)).await.is_err() {
-                self.change(|queue| queue.preempt_for(namespace));
+                self.change(|queue| queue.preempt_for(&ticket.1));
             }
             tokio::select! {
                 output = pull() => return output,
@@ -67,26 +69,33 @@ impl Queue {
         self.pulls.iter().filter(|pull| *pull.has_slot.borrow())
     }
 
-    fn slots_of(&self, namespace: &str) -> usize {
-        self.running().filter(|pull| pull.namespace == namespace).count()
+    /// The slots in use by the pull's namespace, and by its registry.
+    fn shares(&self, pull: &Pull) -> (usize, usize) {
+        let of_namespace = self.running().filter(|other| other.namespace == pull.namespace).count();
+        (of_namespace, self.running().filter(|other| other.registry == pull.registry).count())
     }
 
-    /// Each free slot goes to the oldest pull of the namespaces that have the fewest.
+    /// Each free slot goes to the oldest pull with the smallest shares.
     fn grant_free_slots(&self) {
         for _ in self.running().count()..self.slots {
             let waiting = self.pulls.iter().filter(|pull| !*pull.has_slot.borrow());
-            let Some(next) = waiting.min_by_key(|pull| self.slots_of(&pull.namespace)) else { return };
+            let Some(next) = waiting.min_by_key(|pull| self.shares(pull)) else { return };
             next.has_slot.send_replace(true);
         }
     }
 
-    /// Frees the slot of the newest pull of the namespace that has the most, but never its last one.
-    fn preempt_for(&self, namespace: &str) {
-        if self.slots_of(namespace) == 0
-            && let Some(newest) = self.running().max_by_key(|pull| self.slots_of(&pull.namespace))
-            && self.slots_of(&newest.namespace) > 1
-        {
+    /// Takes the slot of the newest pull with the largest shares, if that serves one more namespace, or one more registry
+    /// and as many namespaces. So two pulls never keep canceling each other.
+    fn preempt_for(&self, waiting: &Pull) {
+        let (own_namespace, own_registry) = self.shares(waiting);
+        let must_yield = |pull: &&Pull| {
+            let (of_namespace, of_registry) = self.shares(pull);
+            let is_fair = own_namespace == 0 || pull.namespace == waiting.namespace;
+            (own_namespace == 0 && of_namespace > 1) || (is_fair && own_registry == 0 && of_registry > 1)
+        };
+        if let Some(newest) = self.running().filter(must_yield).max_by_key(|pull| self.shares(pull)) {
             newest.has_slot.send_replace(false);
+            waiting.has_slot.send_replace(true);
         }
     }
 }
@@ -98,11 +107,12 @@ mod tests {
 
     use super::*;
 
-    /// The second at which each pull ends. A pull is its namespace, and the seconds that it takes.
+    /// The second at which each pull ends. A pull is "NAMESPACE[@REGISTRY]", and the seconds that it takes.
     async fn ends(slots: usize, pulls: &[(&str, u64)]) -> Vec<u64> {
         let (slots, start) = (&PullSlots::new(slots), Instant::now());
         join_all(pulls.iter().map(|&(namespace, seconds)| async move {
-            slots.run(namespace, || sleep(Duration::from_secs(seconds))).await;
+            let (namespace, registry) = namespace.split_once('@').unwrap_or((namespace, ""));
+            slots.run(namespace, registry, || sleep(Duration::from_secs(seconds))).await;
             start.elapsed().as_secs()
         }))
         .await
@@ -121,5 +131,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_namespace_keeps_its_last_slot() {
         assert_eq!(ends(2, &[("a", 100), ("b", 200), ("c", 1)]).await, [100, 200, 101]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn hanging_registry_does_not_block_another() {
+        for healthy in ["b@up", "c@up"] {
+            assert_eq!(ends(2, &[("a@down", 1000), ("b@down", 1000), (healthy, 50)]).await, [1000, 1060, 60]);
+        }
     }
 }

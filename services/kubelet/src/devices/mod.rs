@@ -19,6 +19,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use kubelet_host::{grpc::client::unary, tasks, turns::Turns};
 use objects::{
     pod::{containers, is_sidecar, spec},
@@ -43,7 +44,7 @@ use crate::{
         PreferredAllocationRequest, PreferredAllocationResponse, device_plugin_client::DevicePluginClient,
         device_plugin_server::SERVICE_NAME,
     },
-    plugin_registration::connect,
+    plugin_registration::{SocketId, connect, socket_id},
     runtime::{ContainerDevices, Device, Mount},
 };
 use ledger::{Allocation, Candidates, DeviceCounts, Devices, Ledger, Request};
@@ -55,6 +56,8 @@ const ALLOCATE_MAX: Duration = Duration::from_secs(60);
 const PRE_START_MAX: Duration = Duration::from_secs(30);
 /// How long the node reports the devices of a plugin that is gone. It may only be restarted.
 const LOST_AFTER: Duration = Duration::from_secs(300);
+/// Delay before a plugin whose device list has ended is asked again.
+const RECONNECT_DELAY: Duration = Duration::from_secs(10);
 
 /// A registered plugin.
 #[derive(Clone)]
@@ -110,17 +113,17 @@ impl DeviceManager {
         if !is_extended(resource) {
             return Err(format!("the ResourceName {resource:?} is invalid: use the form \"example.com/gpu\""));
         }
-        let channel = connect(socket);
+        let (channel, id) = (connect(socket), socket_id(socket));
         let options = call(&channel, "GetDevicePluginOptions", Empty {}, OPTIONS_MAX).await;
         let options = options.map_err(|error| format!("failed to get device plugin options: {error}"))?;
         let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
         self.plugins.lock().insert(resource.to_owned(), Plugin { channel: channel.clone(), options, number });
         info!(resource, socket = %socket.display(), "device plugin registered");
-        let (manager, resource) = (self.clone(), resource.to_owned());
+        let (manager, resource, socket) = (self.clone(), resource.to_owned(), socket.to_owned());
         tasks::spawn(async move {
             let following = async {
                 manager.follow(&resource, number, DevicePluginClient::new(channel)).await;
-                manager.lose(&resource, number).await;
+                tokio::join!(manager.lose(&resource, number), manager.reconnect(&resource, &socket, id));
             };
             tokio::select! {
                 () = manager.shutdown.triggered() => {}
@@ -128,6 +131,24 @@ impl DeviceManager {
             }
         });
         Ok(())
+    }
+
+    /// A plugin that keeps running after a failure does not register again. One with a new socket does.
+    fn reconnect<'a>(
+        self: &'a Arc<Self>,
+        resource: &'a str,
+        socket: &'a Path,
+        id: Option<SocketId>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            loop {
+                tokio::time::sleep(RECONNECT_DELAY).await;
+                let is_replaced = self.plugins.lock().contains_key(resource) || socket_id(socket) != id;
+                if is_replaced || self.connect(resource, socket).await.is_ok() {
+                    return;
+                }
+            }
+        })
     }
 
     /// Follows a plugin's list of devices until it ends, or another plugin takes its place.

@@ -95,3 +95,21 @@ async fn a_plugin_offers_devices_and_containers_get_them() {
     assert!(manager.allocate(&pod("r", &[1])).await.is_ok(), "it gets one that was freed");
     shutdown.trigger();
 }
+
+#[tokio::test]
+async fn plugin_is_asked_again_after_an_unreadable_list() {
+    let (folder, shutdown) = (tempfile::tempdir().unwrap(), Shutdown::new());
+    let manager = Arc::new(DeviceManager::open(None, mpsc::channel(1).0, shutdown.clone()));
+    tokio::spawn(registration::serve(folder.path().into(), manager.clone(), async {}, shutdown));
+    let (list, listed) = watch::channel(devices(&["a"]));
+    let _plugin = NullPlugin { devices: listed, started: mpsc::unbounded_channel().0 }.start(folder.path()).await;
+    until_counts(&manager, 1, 1).await;
+    // Larger than a gRPC message may be.
+    list.send_replace(devices(&[&"x".repeat(5 << 20)]));
+    until_counts(&manager, 1, 0).await;
+    list.send_replace(devices(&["a", "b"]));
+    tokio::time::pause();
+    tokio::time::advance(RECONNECT_DELAY).await;
+    tokio::time::resume();
+    until_counts(&manager, 2, 2).await;
+}

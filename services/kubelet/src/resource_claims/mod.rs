@@ -58,8 +58,8 @@ pub struct ClaimManager {
     /// A lock for each claim that is being worked on: pods may share a claim, and a slow driver must not
     /// hold up the pods of other claims.
     turns: Turns<ClaimName>,
-    /// Held while the claims of unknown pods are unprepared.
-    unpreparing: Arc<tokio::sync::Mutex<()>>,
+    /// The unknown pods whose claims are being unprepared.
+    unpreparing: Mutex<BTreeSet<String>>,
     /// None: nothing outlives the process.
     checkpoint: Option<PathBuf>,
     /// Gets the uids of pods with a device whose health has changed.
@@ -83,7 +83,7 @@ impl ClaimManager {
             drivers: Mutex::default(),
             claims: Mutex::new(claims),
             turns: Turns::default(),
-            unpreparing: Arc::default(),
+            unpreparing: Mutex::default(),
             checkpoint,
             changes,
             shutdown,
@@ -304,20 +304,16 @@ impl ClaimManager {
     /// wait for them. What fails is tried again by the next call.
     pub fn unprepare_unknown(self: &Arc<Self>, is_known: impl Fn(&str) -> bool) {
         let mut pods: BTreeSet<String> = self.claims.lock().0.values().flat_map(|claim| claim.pods.clone()).collect();
-        pods.retain(|pod| !is_known(pod));
-        if pods.is_empty() {
-            return;
-        }
-        let Ok(only_one) = self.unpreparing.clone().try_lock_owned() else { return };
-        let manager = self.clone();
-        tasks::spawn(async move {
-            for pod in pods {
+        pods.retain(|pod| !is_known(pod) && self.unpreparing.lock().insert(pod.clone()));
+        for pod in pods {
+            let manager = self.clone();
+            tasks::spawn(async move {
                 if let Err(error) = manager.unprepare(&pod).await {
                     debug!(parent: &uid_span(&pod), error, "cannot unprepare the claims of an orphaned pod");
                 }
-            }
-            drop(only_one);
-        });
+                manager.unpreparing.lock().remove(&pod);
+            });
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use api_client::Reflector;
 use files::disk_use::FileUse;
+use futures::{StreamExt, stream::FuturesUnordered};
 use kubelet_host::{machine_info::DiskSpace, tasks};
 use objects::volume::{capacity, claims_of, local};
 use proto::{
@@ -99,8 +100,9 @@ impl ClaimMeter {
     /// Moves the volumes that their CSI drivers measure from `mounted` to `measured`.
     async fn ask_drivers(&self, mounted: &mut Vec<(ClaimUsage, PathBuf)>, measured: &mut Vec<ClaimUsage>) {
         let pods: BTreeSet<String> = mounted.iter().map(|(usage, _)| usage.pod_uid.clone()).collect();
-        for uid in pods {
-            let spaces = self.volumes.spaces_by_drivers(&uid).await;
+        let ask = |uid: String| async move { (self.volumes.spaces_by_drivers(&uid).await, uid) };
+        let mut responses: FuturesUnordered<_> = pods.into_iter().map(ask).collect();
+        while let Some((spaces, uid)) = responses.next().await {
             let is_measured =
                 |(usage, _): &mut (ClaimUsage, PathBuf)| usage.pod_uid == uid && spaces.contains_key(&usage.volume);
             let known = mounted.extract_if(.., is_measured);

@@ -24,6 +24,11 @@ pub fn give_once(root: &Path, group: u32, policy: &str, done: &Path) -> io::Resu
         return Ok(());
     }
     give(root, group, policy)?;
+    remember(done)
+}
+
+/// Records that a volume has its group.
+pub fn remember(done: &Path) -> io::Result<()> {
     done.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::write(done, "")
 }

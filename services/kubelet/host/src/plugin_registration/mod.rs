@@ -28,7 +28,7 @@ use crate::{
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay before a failed registration is tried again.
 const RETRY: Duration = Duration::from_millis(500);
-const RETRY_MAX: Duration = Duration::from_secs(120);
+const RETRY_MAX: Duration = Duration::from_secs(30);
 /// How long a plugin may take to say what it is.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
@@ -95,7 +95,12 @@ pub async fn run(folder: PathBuf, handlers: Vec<Arc<dyn PluginHandler>>, shutdow
 }
 
 /// Tells a socket from a later one with the same path: inode and time of its creation.
-type SocketId = (u64, i64, i64);
+pub type SocketId = (u64, i64, i64);
+
+/// None if nothing is at this path.
+pub fn socket_id(path: &Path) -> Option<SocketId> {
+    fs::metadata(path).ok().map(|meta| (meta.ino(), meta.ctime(), meta.ctime_nsec()))
+}
 
 /// All sockets in a folder and those below it. Names that begin with a dot are not meant for the kubelet.
 fn find_sockets(folder: &Path, found: &mut BTreeMap<PathBuf, SocketId>) {
@@ -111,7 +116,7 @@ fn find_sockets(folder: &Path, found: &mut BTreeMap<PathBuf, SocketId>) {
             if meta.is_dir() && entry.path().as_os_str().len() < PATH_BYTES_MAX {
                 folders.push(entry.path());
             } else if meta.file_type().is_socket() {
-                found.insert(entry.path(), (meta.ino(), meta.ctime(), meta.ctime_nsec()));
+                found.extend(socket_id(&entry.path()).map(|id| (entry.path(), id)));
             }
         }
     }
@@ -148,7 +153,10 @@ async fn keep_registered(
         }
         registered = present;
         tokio::select! {
-            changed = socket.changed() => if changed.is_err() { return },
+            changed = socket.changed() => match changed {
+                Ok(()) => _ = retry.reset(),
+                Err(_) => return,
+            },
             () = tokio::time::sleep(pause) => {}
         }
     }

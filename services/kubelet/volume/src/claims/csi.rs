@@ -48,7 +48,10 @@ impl ClaimedVolumes {
                     }
                 }
             }
-            self.grow_all().await;
+            tokio::select! {
+                () = shutdown.triggered() => return,
+                () = self.grow_all() => {}
+            }
         }
     }
 

@@ -1,5 +1,7 @@
 //! Lets the volumes of pods grow when their claims say so.
 
+use futures::future::join_all;
+use kubelet_host::turns::Turns;
 use kubelet_pod::spans::uid_span;
 use objects::{resources::Amount, volume::STORAGE};
 use proto::{Kind, k8s::core::v1::PersistentVolumeClaim};
@@ -26,20 +28,28 @@ impl ClaimedVolumes {
         prepared
     }
 
-    /// Grows all volumes whose claims ask for it.
+    /// Grows all volumes whose claims ask for it, concurrently because a driver may hang.
     pub async fn grow_all(&self) {
-        for (uid, pod) in self.pods_with(|prepared| prepared.followed.is_some()) {
-            for (name, prepared) in &pod.volumes {
-                let Some(followed) = &prepared.followed else { continue };
-                let claim = self.client.get::<PersistentVolumeClaim>(&followed.namespace, &followed.name).await;
-                let Ok(claim) = claim else { continue };
-                let size = self.grow(&uid, prepared, &claim, followed.size).instrument(uid_span(&uid)).await;
-                let mut pods = self.prepared.lock();
-                let known = pods.get_mut(&uid).and_then(|pod| pod.volumes.get_mut(name));
-                if let Some(followed) = known.and_then(|known| known.followed.as_mut()) {
-                    followed.size = size;
-                }
-            }
+        let (pods, turns) = (self.pods_with(|prepared| prepared.followed.is_some()), Turns::default());
+        let mut growing = Vec::new();
+        for (uid, pod) in &pods {
+            growing.extend(pod.volumes.iter().map(|(name, prepared)| self.grow_if_due(uid, name, prepared, &turns)));
+        }
+        join_all(growing).await;
+    }
+
+    /// Pods that share a claim take `turns`.
+    async fn grow_if_due(&self, uid: &str, name: &str, prepared: &Prepared, turns: &Turns<(String, String)>) {
+        let Some(followed) = &prepared.followed else { return };
+        let _turn = turns.take((followed.namespace.clone(), followed.name.clone())).await;
+        let Ok(claim) = self.client.get::<PersistentVolumeClaim>(&followed.namespace, &followed.name).await else {
+            return;
+        };
+        let size = self.grow(uid, prepared, &claim, followed.size).instrument(uid_span(uid)).await;
+        let mut pods = self.prepared.lock();
+        let known = pods.get_mut(uid).and_then(|pod| pod.volumes.get_mut(name));
+        if let Some(followed) = known.and_then(|known| known.followed.as_mut()) {
+            followed.size = size;
         }
     }
 

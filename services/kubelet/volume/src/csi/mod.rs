@@ -420,7 +420,8 @@ impl CsiVolumes {
         }
         let capabilities = self.drivers.get(&volume.record.driver_name)?.capabilities().await;
         if capabilities.map_err(|status| explain(&status))?.sets_group {
-            return Ok(());
+            // So that containers can restart under the next kubelet while the driver is down.
+            return ownership::remember(&done).map_err(|error| format!("cannot write {}: {error}", done.display()));
         }
         let policy = spec(pod).security_context.as_ref().and_then(|context| context.fs_group_change_policy.clone());
         let (target, policy) = (target.to_owned(), policy.unwrap_or_default());

@@ -10,6 +10,7 @@ use std::{
 
 use api_client::{Cache, Client};
 use async_trait::async_trait;
+use futures::future::join_all;
 use kubelet_host::{
     plugin_api::csi::v1::NodeGetInfoResponse,
     plugin_registration::{Plugin, PluginHandler, Rejection},
@@ -64,10 +65,17 @@ impl PluginHandler for Registration {
     }
 
     async fn deregister(&self, plugin: &Plugin) {
-        if self.drivers.remove(&plugin.name, &socket(plugin))
+        if !self.drivers.remove(&plugin.name, &socket(plugin)) {
+            return;
+        }
+        let mut retry = Retry::new(INTERVAL / 10, INTERVAL);
+        while self.drivers.get(&plugin.name).is_err()
             && let Err(error) = self.withdraw(&plugin.name).await
         {
-            warn!(driver = plugin.name, error, "cannot remove a CSI driver from the node's CSINode");
+            if retry.should_log(&error) {
+                warn!(driver = plugin.name, error, "cannot remove a CSI driver from the node's CSINode, retrying");
+            }
+            tokio::time::sleep(retry.wait()).await;
         }
     }
 }
@@ -115,6 +123,7 @@ impl Registration {
                 () = shutdown.triggered() => return,
                 () = tick::sleep(INTERVAL) => {}
             }
+            let mut due = Vec::new();
             for name in self.drivers.names() {
                 let period = self.update_period(&name);
                 let is_due =
@@ -123,9 +132,13 @@ impl Registration {
                     continue;
                 }
                 asked.insert(name.clone(), Instant::now());
-                if let Err(error) = self.ask_again(&name).await
-                    && retry.should_log(&error)
-                {
+                due.push(name);
+            }
+            let outcomes = join_all(due.iter().map(|name| self.ask_again(name))).await;
+            for (name, outcome) in due.into_iter().zip(outcomes) {
+                let Err(error) = outcome else { continue };
+                self.drivers.mark_stale(&name);
+                if retry.should_log(&error) {
                     warn!(driver = name, error, "cannot update a CSI driver's node information, retrying");
                 }
             }

@@ -5,6 +5,7 @@
 
 use std::io;
 
+use futures::future::join_all;
 use tracing::{debug, warn};
 
 use super::{
@@ -26,17 +27,12 @@ impl CsiVolumes {
     /// Names the first volume that is still mounted.
     pub async fn release(&self, uid: &str) -> Result<(), Error> {
         let volumes = self.folders.of_pod(uid).map_err(Error::ReadRecords)?;
-        let mut failed = None;
-        for volume in volumes {
-            let name = volume.name.clone();
-            if let Err(why) = self.unmount(uid, volume).await {
-                failed.get_or_insert(Error::Unmount { volume: name, why });
-            }
-        }
-        match failed {
-            Some(why) => Err(why),
-            None => self.in_use.release(uid).await.map_err(Error::ReportInUse),
-        }
+        let unmount = |record: Record| async move {
+            let volume = record.name.clone();
+            self.unmount(uid, record).await.map_err(|why| Error::Unmount { volume, why })
+        };
+        join_all(volumes.into_iter().map(unmount)).await.into_iter().collect::<Result<(), _>>()?;
+        self.in_use.release(uid).await.map_err(Error::ReportInUse)
     }
 
     async fn unmount(&self, uid: &str, mut record: Record) -> Result<(), String> {
@@ -77,7 +73,7 @@ impl CsiVolumes {
     /// Tries again to unstage the volumes that pods have left, unless others have them now.
     pub async fn unstage_left(&self) {
         let left = || self.folders.left(&self.node).unwrap_or_default();
-        for record in left() {
+        let unstage = |record: Record| async move {
             let _busy = self.lock(&record).await;
             // A pod may have come and gone meanwhile.
             if left().contains(&record)
@@ -86,6 +82,7 @@ impl CsiVolumes {
             {
                 debug!(volume = record.name, error, "cannot unstage an unused volume, retrying");
             }
-        }
+        };
+        join_all(left().into_iter().map(unstage)).await;
     }
 }

@@ -62,6 +62,8 @@ pub(super) struct Content {
     pub problems: Vec<String>,
     /// Files with a wrong extension. Unlike unreadable files, they hold no claims on objects.
     pub skipped: Vec<String>,
+    /// A read failed, and may succeed later without a change of the file.
+    pub has_io_error: bool,
 }
 
 pub(super) fn list(root: &Path) -> Listing {
@@ -131,7 +133,8 @@ fn read_within(root: &Path, listing: &Listing, bytes_max: usize) -> Content {
     for (path, stamp) in listing {
         let path = root.join(path);
         let file = path.display().to_string();
-        let text = stamp.clone().and_then(|_| read_file(&path).map_err(|error| error.to_string()));
+        let note = |error: &io::Error| content.has_io_error |= error.raw_os_error().is_some();
+        let text = stamp.clone().and_then(|_| read_file(&path).inspect_err(note).map_err(|error| error.to_string()));
         let text = text.map_err(|why| format!("{file}: {why}"));
         match text.and_then(|text| parse(&text, &file).map_err(|error| error.to_string())) {
             Ok(found) if content.manifests.len() + found.len() > OBJECTS_MAX => {

@@ -163,7 +163,7 @@ impl Reconciler {
     async fn read_if_changed(&mut self) -> Result<bool> {
         let root = self.root.clone();
         let (listing, root) = spawn_blocking(move || (folder::list(&root), root)).await?;
-        if self.listing.as_ref() == Some(&listing) {
+        if self.listing.as_ref() == Some(&listing) && !self.content.has_io_error {
             return Ok(false);
         }
         sleep(SETTLE).await;

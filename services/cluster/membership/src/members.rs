@@ -20,7 +20,7 @@ const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Saves the peers' addresses, for `forestay reset`, which runs while the store is stopped.
 pub async fn follow_peers(store: &Member, known_stores: &Path) -> Infallible {
-    let mut written = String::new();
+    let (mut written, mut is_failing) = (String::new(), false);
     loop {
         // An empty list would tell `reset` and `recover` that there is nobody to ask.
         let Ok(members) = store.members() else {
@@ -31,10 +31,14 @@ pub async fn follow_peers(store: &Member, known_stores: &Path) -> Infallible {
             members.iter().filter(|member| member.id != store.member_id()).flat_map(|member| &member.peer_ur_ls);
         let others = others.fold(format!("{}\n", store.options().name), |text, url| text + url + "\n");
         if others != written {
-            if let Err(error) = write_private(known_stores, &others) {
-                warn!(%error, "cannot save the addresses of the other masters");
+            match write_private(known_stores, &others) {
+                Ok(()) => (written, is_failing) = (others, false),
+                Err(_) if is_failing => {}
+                Err(error) => {
+                    is_failing = true;
+                    warn!(%error, "cannot save the addresses of the other masters; retrying");
+                }
             }
-            written = others;
         }
         process_runtime::tick::sleep(PEER_CHECK_INTERVAL).await;
     }

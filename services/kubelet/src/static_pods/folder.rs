@@ -34,6 +34,8 @@ struct Read {
     state: FileState,
     /// That of the last state without mistakes.
     pod: Option<Pod>,
+    /// A file with an error is read again at each scan, because I/O errors can be temporary.
+    error: Option<String>,
 }
 
 /// The manifests of a node, as last read.
@@ -89,24 +91,22 @@ impl ManifestFolder {
         let present = present?;
         self.files.retain(|path, _| present.contains_key(path));
         for (path, state) in present {
-            if self.files.get(&path).is_some_and(|read| read.state == state) {
+            if self.files.get(&path).is_some_and(|read| read.state == state && read.error.is_none()) {
                 continue;
             }
             if !is_settled(&path) {
                 self.is_incomplete = true;
                 continue;
             }
-            let before = self.files.remove(&path).and_then(|read| read.pod);
-            let pod = match self.read_file(&path) {
-                Ok(pod) => Some(pod),
-                Err(error) => {
-                    let consequence =
-                        if before.is_some() { "the existing pod was left unchanged" } else { "no pod was started" };
-                    warn!(error, "a static pod manifest is invalid: {consequence}");
-                    before
-                }
-            };
-            self.files.insert(path, Read { state, pod });
+            let (before, logged) = self.files.remove(&path).map(|read| (read.pod, read.error)).unwrap_or_default();
+            let read = self.read_file(&path);
+            let error = read.as_ref().err().cloned();
+            if let Some(error) = error.as_ref().filter(|_| error != logged) {
+                let consequence =
+                    if before.is_some() { "the existing pod was left unchanged" } else { "no pod was started" };
+                warn!(error, "a static pod manifest is invalid: {consequence}");
+            }
+            self.files.insert(path, Read { state, pod: read.ok().or(before), error });
         }
         Ok(self.pods())
     }

@@ -193,6 +193,7 @@ pub fn kubelet_error(node: &str, status: tonic::Status) -> StatusError {
         Code::NotFound => StatusError::new(404, "NotFound", status.message()),
         Code::InvalidArgument | Code::FailedPrecondition => StatusError::bad_request(status.message()),
         Code::Unavailable => StatusError::unavailable(format!("node {node:?} is not responding: {}", status.message())),
+        Code::ResourceExhausted => StatusError::too_many_requests(format!("node {node:?}: {}", status.message()), 1),
         Code::Unimplemented => StatusError::new(405, "MethodNotAllowed", status.message()),
         _ => StatusError::internal(format!("node {node:?}: {}", status.message())),
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::stream;
 use jiff::Timestamp;
 use kubelet_history::{deleted_pods::DeletedPods, log, selector::Selector, usage::UsageHistory};
 use kubelet_host::tasks;
@@ -19,7 +19,7 @@ use proto::{
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
-use super::{NodeService, ResponseStream, container_name, logs};
+use super::{NodeService, ResponseStream, StreamKind, container_name, logs};
 
 /// Requests must not occupy the threads that pods need.
 static THREADS: Semaphore = Semaphore::const_new(2);
@@ -50,9 +50,11 @@ impl NodeHistory for HistoryService {
     ) -> Result<Response<Self::DeletedPodLogsStream>, Status> {
         self.node.authorize(request.extensions())?;
         let (request, store) = (request.into_inner().request.unwrap_or_default(), self.deleted_pods.clone());
+        let namespace = request.target.as_ref().map_or("", |target| &target.namespace);
+        let permit = self.node.streams.acquire(namespace, StreamKind::Log)?;
         let limit = request.limit_bytes;
         let text = blocking(move || read_log(&store, &request)).await??;
-        Ok(Response::new(logs::limited(stream::iter([Ok(text)]), limit).map_ok(|chunk| LogsResponse { chunk }).boxed()))
+        Ok(Response::new(permit.attach(logs::messages(logs::limited(stream::iter([Ok(text)]), limit)))))
     }
 
     async fn list_usage(&self, request: Request<ListUsageRequest>) -> Result<Response<ListUsageResponse>, Status> {

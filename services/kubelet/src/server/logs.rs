@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use objects::reason;
 use proto::{
@@ -32,7 +32,18 @@ pub async fn read(
     };
     let log = runtime.logs(&container.id, &options).await.map_err(|error| to_status(&error))?;
     let log = log.map(|chunk| chunk.map_err(|error| to_status(&error)));
-    Ok(limited(log, request.limit_bytes).map(|chunk| Ok(LogsResponse { chunk: chunk? })).boxed())
+    Ok(messages(limited(log, request.limit_bytes)))
+}
+
+/// Splits a log into small messages, because every hop to a slow client buffers several of them.
+pub(super) fn messages(log: ResponseStream<Bytes>) -> ResponseStream<LogsResponse> {
+    const MESSAGE_BYTES_MAX: usize = 64 << 10;
+    let split = |text: Bytes| {
+        let starts = stream::iter((0..text.len()).step_by(MESSAGE_BYTES_MAX));
+        starts
+            .map(move |start| Ok(LogsResponse { chunk: text.slice(start..text.len().min(start + MESSAGE_BYTES_MAX)) }))
+    };
+    log.map_ok(split).try_flatten().boxed()
 }
 
 /// Selects the attempt of a container whose log was requested: the newest that ran, or the one before it.

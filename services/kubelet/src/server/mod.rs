@@ -4,6 +4,7 @@
 //! Only the apiserver and administrators may use gRPC. The apiserver authorizes its own clients.
 
 pub mod claim_usage;
+mod direct_clients;
 mod history;
 pub mod http_api;
 mod images;
@@ -13,6 +14,7 @@ pub mod network;
 mod observation;
 pub mod pod_resources;
 pub mod stats;
+mod stream_budget;
 mod streaming;
 mod summary;
 pub mod usage_sampler;
@@ -35,7 +37,7 @@ use process_runtime::{
     connection_limit::ClientLimiter,
     grpc::{CONNECTION_AGE_MAX, Connection, SYSTEM_MASTERS, accept, limit_anonymous},
     shutdown::Shutdown,
-    tls::{ClientAuth, server_config},
+    tls::{ClientAuth, Peer, server_config},
 };
 use proto::{
     Kind,
@@ -72,8 +74,10 @@ use crate::{
     static_pods::NodePods,
     volume_data::{UsageMeter, VolumeData},
 };
+use direct_clients::DirectClients;
 use http_api::HttpApi;
 use stats::StatsProvider;
+use stream_budget::{StreamBudget, StreamKind};
 
 /// Connections that wait at once to learn whether their certificates are revoked.
 const CHECKS_MAX: usize = 256;
@@ -82,11 +86,11 @@ const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// Concurrent HTTP/2 streams of a connection. An API server has one connection for all logs and sessions of this node.
 const STREAMS_MAX: u32 = 4096;
 /// Connections without a client certificate, such as those of Prometheus: of all addresses, and of one.
-const ANONYMOUS_CONNECTIONS_MAX: usize = 1024;
-const CLIENT_ANONYMOUS_CONNECTIONS_MAX: usize = 128;
-/// What is held for a pod that does not read its input. The other streams go on until 64 pods do so.
+const ANONYMOUS_CONNECTIONS_MAX: usize = 256;
+const CLIENT_ANONYMOUS_CONNECTIONS_MAX: usize = 64;
+/// What is held for a pod that does not read its input. [`StreamBudget`] limits the total, so the connection need not.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
-const CONNECTION_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
+const CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX * STREAM_WINDOW_BYTES;
 
 /// Implements `forestay.node.v1`.
 #[derive(Clone)]
@@ -94,6 +98,7 @@ pub struct NodeService {
     runtime: Arc<dyn Runtime>,
     pods: NodePods,
     stats: Arc<StatsProvider>,
+    streams: Arc<StreamBudget>,
     dns: ClusterDns,
     volumes: Option<(VolumeData, Arc<UsageMeter>, Vec<Threshold>)>,
     history: Option<(Arc<DeletedPods>, Arc<Mutex<UsageHistory>>)>,
@@ -108,8 +113,18 @@ impl NodeService {
         pods: NodePods,
         requires_administrator: bool,
     ) -> Self {
+        let streams = StreamBudget::new(kubelet_host::machine_info::own_memory_bytes());
         let stats = Arc::new(StatsProvider::new(runtime.clone(), node_config));
-        Self { stats, runtime, pods, dns: ClusterDns::default(), volumes: None, history: None, requires_administrator }
+        Self {
+            stats,
+            streams,
+            runtime,
+            pods,
+            dns: ClusterDns::default(),
+            volumes: None,
+            history: None,
+            requires_administrator,
+        }
     }
 
     /// Serves the data of the built-in volumes. A restore stays clear of the eviction `thresholds`.
@@ -164,7 +179,7 @@ impl NodeService {
             }));
         }
         routes.add_service(NodeServer::new(self));
-        let routes = Routes::from(http.add_to(routes.routes().into_axum_router()));
+        let router = http.add_to(routes.routes().into_axum_router());
         let server = Server::builder()
             .accept_http1(true)
             .max_concurrent_streams(STREAMS_MAX)
@@ -178,11 +193,19 @@ impl NodeService {
                 let config = server_config(&tls.identity, &tls.client_ca_pem, ClientAuth::Optional, protocols)?;
                 let limiter = ClientLimiter::new(ANONYMOUS_CONNECTIONS_MAX, CLIENT_ANONYMOUS_CONNECTIONS_MAX);
                 let accepted = without_revoked(accept(listener, config, shutdown.clone()), tls.is_revoked.clone());
-                limit_anonymous(accepted, limiter).map_ok(Accepted::tls).boxed()
+                let direct = DirectClients::new(router.clone(), shutdown.clone());
+                let keep_administrators = move |connection: Connection| {
+                    if connection.info().peer.as_ref().is_some_and(is_administrator) {
+                        return std::future::ready(Ok(Some(Accepted::tls(connection))));
+                    }
+                    direct.accept(connection);
+                    std::future::ready(Ok(None))
+                };
+                limit_anonymous(accepted, limiter).try_filter_map(keep_administrators).boxed()
             }
             None => TcpListenerStream::new(listener).map_ok(Accepted::plain).boxed(),
         };
-        Ok(serve(server, routes, incoming, shutdown).await?)
+        Ok(serve(server, Routes::from(router), incoming, shutdown).await?)
     }
 
     /// Authorizes a request by its extensions.
@@ -192,7 +215,7 @@ impl NodeService {
         }
         let peer = tls_client(request).and_then(|info| info.peer.as_ref());
         match peer {
-            Some(peer) if peer.organizations.iter().any(|organization| organization == SYSTEM_MASTERS) => Ok(()),
+            Some(peer) if is_administrator(peer) => Ok(()),
             Some(peer) => Err(Status::permission_denied(format!(
                 "\"{}\" is not allowed to access the kubelet directly: connect through the API server",
                 peer.common_name
@@ -217,6 +240,12 @@ impl NodeService {
         logs::attempt(&pod, &state, &name, is_previous).cloned().map_err(Status::failed_precondition)
     }
 
+    async fn open_log(&self, target: &Target, request: &LogsRequest) -> Result<ResponseStream<LogsResponse>, Status> {
+        let permit = self.streams.acquire(&target.namespace, StreamKind::Log)?;
+        let container = self.container(target, request.previous).await?;
+        Ok(permit.attach(logs::read(&self.runtime, &container, request).await?))
+    }
+
     async fn running(&self, target: &Target) -> Result<Container, Status> {
         let container = self.container(target, false).await?;
         if container.is_running() {
@@ -224,6 +253,10 @@ impl NodeService {
         }
         Err(Status::failed_precondition(format!("container \"{}\" is not running", container.name)))
     }
+}
+
+fn is_administrator(peer: &Peer) -> bool {
+    peer.organizations.iter().any(|organization| organization == SYSTEM_MASTERS)
 }
 
 /// Closes the connections of revoked certificates before they send a request.
@@ -298,8 +331,7 @@ impl Node for NodeService {
         self.authorize(request.extensions())?;
         let request = request.into_inner();
         let target = request.target.clone().ok_or_else(|| Status::invalid_argument("target: name a container"))?;
-        let container = self.container(&target, request.previous).await?;
-        Ok(Response::new(logs::read(&self.runtime, &container, &request).await?))
+        self.open_log(&target, &request).await.map(Response::new)
     }
 
     async fn exec(&self, request: Request<Streaming<StreamRequest>>) -> Result<Response<Self::ExecStream>, Status> {
@@ -308,19 +340,23 @@ impl Node for NodeService {
         if start.command.is_empty() {
             return Err(Status::invalid_argument("command: specify a program to run"));
         }
-        let container = self.running(&start.target.clone().unwrap_or_default()).await?;
+        let target = start.target.clone().unwrap_or_default();
+        let permit = self.streams.acquire(&target.namespace, StreamKind::Command)?;
+        let container = self.running(&target).await?;
         let session = self.runtime.exec(&container.id, &start.command, &streaming::streams(&start)).await;
         let session = session.map_err(|error| to_status(&error))?;
-        Ok(Response::new(streaming::run(session, &start, input)))
+        Ok(Response::new(streaming::run(session, &start, input, permit)))
     }
 
     async fn attach(&self, request: Request<Streaming<StreamRequest>>) -> Result<Response<Self::AttachStream>, Status> {
         self.authorize(request.extensions())?;
         let (start, input) = streaming::start(request.into_inner()).await?;
-        let container = self.running(&start.target.clone().unwrap_or_default()).await?;
+        let target = start.target.clone().unwrap_or_default();
+        let permit = self.streams.acquire(&target.namespace, StreamKind::Command)?;
+        let container = self.running(&target).await?;
         let session = self.runtime.attach(&container.id, &streaming::streams(&start)).await;
         let session = session.map_err(|error| to_status(&error))?;
-        Ok(Response::new(streaming::run(session, &start, input)))
+        Ok(Response::new(streaming::run(session, &start, input, permit)))
     }
 
     async fn port_forward(
@@ -333,6 +369,7 @@ impl Node for NodeService {
         let first =
             first.ok_or_else(|| Status::invalid_argument("the first request must specify the pod and the port"))?;
         let pod = self.pod(&first.target.clone().unwrap_or_default())?;
+        let permit = self.streams.acquire(&pod.meta().namespace, StreamKind::PortForward)?;
         let state = self.runtime.pod(&pod.meta().uid).await.map_err(|error| to_status(&error))?;
         let sandbox = state.live_sandbox();
         let sandbox = sandbox.ok_or_else(|| Status::failed_precondition("the pod is not running"))?;
@@ -345,7 +382,7 @@ impl Node for NodeService {
             false => vec![Ipv4Addr::LOCALHOST.into()],
         };
         let connected = streaming::connect_in(&sandbox.network_namespace, &addresses, first.port).await?;
-        Ok(Response::new(streaming::forward(connected, first, input)))
+        Ok(Response::new(streaming::forward(connected, first, input, permit)))
     }
 
     async fn stats(&self, request: Request<StatsRequest>) -> Result<Response<StatsResponse>, Status> {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt, stream::BoxStream};
+use futures::{FutureExt, StreamExt, stream::BoxStream};
 use kubelet_host::tasks;
 use process_runtime::drain::{self, DrainOnDrop};
 use prost::Message;
@@ -22,11 +22,11 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{ResponseStream, to_status};
+use super::{ResponseStream, stream_budget::StreamPermit, to_status};
 use crate::runtime::{Error, Output, Session, SessionControl, Streams, namespace::NetworkNamespace};
 
 /// Messages buffered for a slow client. When the buffer is full, the container's output blocks.
-const BUFFERED_MESSAGES_MAX: usize = 16;
+const BUFFERED_MESSAGES_MAX: usize = 4;
 
 /// Reads the first request, which describes the session.
 pub async fn start(mut input: Streaming<StreamRequest>) -> Result<(StreamStart, Streaming<StreamRequest>), Status> {
@@ -42,7 +42,12 @@ pub fn streams(start: &StreamStart) -> Streams {
 }
 
 /// Forwards input and output until the command ends. The last message has its exit code.
-pub fn run(session: Session, start: &StreamStart, input: Streaming<StreamRequest>) -> ResponseStream<StreamResponse> {
+pub fn run(
+    session: Session,
+    start: &StreamStart,
+    input: Streaming<StreamRequest>,
+    permit: StreamPermit,
+) -> ResponseStream<StreamResponse> {
     let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES_MAX);
     let Session { output, input: stdin, control } = session;
     let input_task = tasks::spawn(forward_input(control.clone(), stdin, input));
@@ -55,7 +60,11 @@ pub fn run(session: Session, start: &StreamStart, input: Streaming<StreamRequest
         input_task.abort();
     });
     let drain_timeout = drain::command_timeout(start.stdin, start.tty);
-    Box::pin(DrainOnDrop::new(ReceiverStream::new(receiver), drain_timeout, Message::encoded_len))
+    Box::pin(DrainOnDrop::new(
+        permit.attach(ReceiverStream::new(receiver).boxed()),
+        drain_timeout,
+        Message::encoded_len,
+    ))
 }
 
 async fn forward_output(
@@ -139,14 +148,23 @@ pub fn forward(
     connection: TcpStream,
     first: PortForwardRequest,
     mut input: Streaming<PortForwardRequest>,
+    permit: StreamPermit,
 ) -> ResponseStream<PortForwardResponse> {
     const CHUNK_BYTES: usize = 32 * 1024;
     let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES_MAX);
     let (mut from, mut to) = connection.into_split();
+    let (output_open, output_ended) = tokio::sync::oneshot::channel::<()>();
     let input_task = tasks::spawn(async move {
+        // The permit ends with the output, so a pod that does not read must not keep this task for long after that.
+        let mut abandoned = std::pin::pin!(output_ended.then(|_| tokio::time::sleep(drain::TIMEOUT)));
         let mut request = Some(first);
         while let Some(PortForwardRequest { payload, close, .. }) = request {
-            if to.write_all(&payload).await.is_err() || close {
+            let written = tokio::select! {
+                biased;
+                written = to.write_all(&payload) => written,
+                () = &mut abandoned => break,
+            };
+            if written.is_err() || close {
                 break;
             }
             request = input.message().await.ok().flatten();
@@ -156,6 +174,7 @@ pub fn forward(
         }
     });
     tasks::spawn(async move {
+        let _output_open = output_open;
         let mut buffer = vec![0; CHUNK_BYTES];
         loop {
             let read = tokio::select! {
@@ -171,5 +190,9 @@ pub fn forward(
         }
         input_task.abort();
     });
-    Box::pin(DrainOnDrop::new(ReceiverStream::new(receiver), drain::TIMEOUT, Message::encoded_len))
+    Box::pin(DrainOnDrop::new(
+        permit.attach(ReceiverStream::new(receiver).boxed()),
+        drain::TIMEOUT,
+        Message::encoded_len,
+    ))
 }

@@ -14,12 +14,15 @@ use proto::k8s::{
     authorization::v1::{ExtraValue, ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec},
 };
 use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
 use tracing::debug;
 
 /// How long an answer of the API server is used.
 const KEPT: Duration = Duration::from_secs(30);
 /// Answers that are kept; more push out old ones.
 const KEPT_MAX: u64 = 1000;
+/// Concurrent TokenReviews. Anyone can cause them, and they count against this node's share of the API server.
+const TOKEN_REVIEWS_MAX: usize = 4;
 
 /// The questions that the API server answers.
 #[async_trait]
@@ -57,6 +60,7 @@ enum Review {
 pub struct Access {
     node: String,
     reviews: Box<dyn Reviews>,
+    token_reviews: Semaphore,
     /// By the digest of the token.
     users: Cache<Vec<u8>, Review>,
     /// By the encoded review.
@@ -66,7 +70,13 @@ pub struct Access {
 impl Access {
     pub fn new(node: String, reviews: impl Reviews) -> Self {
         let cache = || Cache::builder().max_capacity(KEPT_MAX).time_to_live(KEPT).build();
-        Self { node, reviews: Box::new(reviews), users: cache(), decisions: cache() }
+        Self {
+            node,
+            reviews: Box::new(reviews),
+            token_reviews: Semaphore::new(TOKEN_REVIEWS_MAX),
+            users: cache(),
+            decisions: cache(),
+        }
     }
 
     /// # Errors
@@ -119,6 +129,7 @@ impl Access {
         if let Some(Review::Token(known)) = self.users.get(&key) {
             return known;
         }
+        let _permit = self.token_reviews.acquire().await;
         match self.reviews.user_of(token).await {
             Ok(user) => {
                 self.users.insert(key, Review::Token(user.clone()));

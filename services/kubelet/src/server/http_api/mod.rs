@@ -42,7 +42,7 @@ use tonic::{Code, Status};
 use super::{
     NodeService,
     claim_usage::{ClaimMeter, ClaimUsage},
-    logs,
+    direct_clients::Authorized,
     metrics::{self, RunningContainers},
     stats::Measurement,
     summary::{NodeInfo, summary},
@@ -116,6 +116,9 @@ impl HttpApi {
             && let Err(refusal) = self.access.check(connection, &request.headers, &request.method, path).await
         {
             return refusal.into_response();
+        }
+        if let Some(Authorized(authorized)) = request.extensions.get() {
+            authorized.notify_one();
         }
         if !matches!(request.method, Method::GET | Method::HEAD) {
             return StatusCode::METHOD_NOT_ALLOWED.into_response();
@@ -213,8 +216,7 @@ impl HttpApi {
         let Query(query) =
             Query::<LogQuery>::try_from_uri(uri).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let request = query.request(target.clone())?;
-        let container = self.service.container(&target, request.previous).await?;
-        let log = logs::read(&self.service.runtime, &container, &request).await?;
+        let log = self.service.open_log(&target, &request).await?;
         let log = log.map(|answer| answer.map(|answer| answer.chunk));
         let log = until_shutdown(log, self.shutdown.clone(), || Err(stopping()));
         Ok(([(header::CONTENT_TYPE, "text/plain")], Body::from_stream(log)).into_response())
@@ -280,6 +282,7 @@ fn text(body: String) -> Response {
 
 fn http_code(code: Code) -> StatusCode {
     match code {
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::InvalidArgument | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
         Code::Unavailable | Code::DeadlineExceeded => StatusCode::SERVICE_UNAVAILABLE,

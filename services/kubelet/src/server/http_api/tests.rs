@@ -19,6 +19,7 @@ use crate::{
     ServerTls,
     pod::runtime_config::NodeConfig,
     runtime::{ContainerConfig, PodKey, Runtime, SandboxConfig, fake::Fake},
+    server::direct_clients::{AUTHORIZATION_TIMEOUT, CLIENT_UNAUTHORIZED_MAX},
     static_pods::NodePods,
     volume::claims::ClaimedVolumes,
 };
@@ -164,4 +165,23 @@ async fn an_administrator_reads_everything() {
     }
     assert!(HealthClient::new(channel).check(HealthCheckRequest::default()).await.is_ok());
     kubelet.shutdown.trigger();
+}
+
+#[tokio::test]
+async fn unauthorized_connections_are_limited_and_expire() {
+    let kubelet = kubelet().await;
+    let mut prometheus = kubelet.channel(None);
+    assert_eq!(get(&mut prometheus, "/metrics/slis", "prometheus").await.0, 200);
+    let mut strangers: Vec<_> = (0..CLIENT_UNAUTHORIZED_MAX).map(|_| kubelet.channel(None)).collect();
+    for stranger in &mut strangers {
+        assert_eq!(get(stranger, "/metrics", "stranger").await.0, 401);
+    }
+    let is_served = async || kubelet.channel(None).oneshot(http::Request::new(GrpcBody::empty())).await.is_ok();
+    assert!(!is_served().await);
+    assert_eq!(get(&mut prometheus, "/metrics/slis", "prometheus").await.0, 200);
+    assert_eq!(get(&mut kubelet.channel(Some(kubelet.administrator())), "/healthz", "").await.0, 200);
+    tokio::time::pause();
+    tokio::time::advance(AUTHORIZATION_TIMEOUT).await;
+    tokio::time::resume();
+    eventually::eventually("the strangers are disconnected", is_served).await;
 }

@@ -17,6 +17,7 @@ mod mount_points;
 mod nfs;
 mod ownership;
 pub mod payload;
+mod payload_sizes;
 pub mod published;
 pub mod subpath;
 pub mod tokens;
@@ -52,12 +53,12 @@ use objects::pod::spec;
 use parking_lot::Mutex;
 use proto::{
     Kind,
-    k8s::core::v1::{Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod},
+    k8s::core::v1::{Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod, Volume, VolumeProjection},
 };
 
 pub use error::Error;
-use lifecycle::Payloads;
 pub use mount_points::MountPoints;
+use payload_sizes::Payloads;
 
 /// Folder of volumes of type emptyDir.
 const EMPTY_DIR: &str = "empty-dir";
@@ -239,6 +240,11 @@ pub fn used_by(container: &Container) -> impl Iterator<Item = &str> {
 pub fn used(pod: &Pod) -> BTreeSet<String> {
     let ephemeral: Vec<Container> = ephemeral_containers(spec(pod)).collect();
     objects::pod::containers(pod).chain(&ephemeral).flat_map(used_by).map(str::to_owned).collect()
+}
+
+/// The sources of a projected volume.
+fn projections(volume: &Volume) -> impl Iterator<Item = &VolumeProjection> {
+    volume.volume_source.iter().flat_map(|source| &source.projected).flat_map(|projected| &projected.sources)
 }
 
 /// For work on files, of which there may be many.

@@ -1,7 +1,6 @@
 //! Creates and removes the volumes of a pod.
 
 use std::{
-    collections::{HashMap, HashSet},
     fs, io,
     path::{Path, PathBuf},
 };
@@ -19,28 +18,6 @@ use super::{
     payload::{self, FileSources},
     published, remove_mount_points, unmount_below, volume_dir,
 };
-
-/// The configMap, secret, downwardAPI and projected volumes of a pod, by name.
-#[derive(Debug, Default)]
-pub(crate) struct Payloads {
-    /// Their shares of [`payload::POD_BYTES_MAX`].
-    bytes: HashMap<String, usize>,
-    /// Those that this process has written.
-    written: HashSet<String>,
-}
-
-impl Payloads {
-    /// Calls `write` with what the other volumes have left.
-    fn write(&mut self, volume: &str, write: impl FnOnce(&mut Allowance) -> Result<(), Error>) -> Result<(), Error> {
-        let before = self.bytes.remove(volume).unwrap_or(0);
-        let mut allowance = Allowance::new(payload::POD_BYTES_MAX.saturating_sub(self.bytes.values().sum()));
-        let outcome = write(&mut allowance);
-        // After a failure, the volume may have its old or its new files.
-        self.bytes.insert(volume.to_owned(), allowance.taken().max(if outcome.is_ok() { 0 } else { before }));
-        self.written.extend(outcome.is_ok().then(|| volume.to_owned()));
-        outcome
-    }
-}
 
 fn read_only(path: PathBuf) -> PodVolume {
     PodVolume { path, read_only: true, may_relabel: true, ..Default::default() }
@@ -158,22 +135,4 @@ fn cut_to_message(log: &Path, found: &fs::Metadata) -> io::Result<()> {
     // `visit` passes a link in /proc/self/fd.
     let log = UntrustedFile::following_links(log)?;
     log.overwrite(&log.read_end(TERMINATION_MESSAGE_BYTES_MAX)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn separately_written_volumes_share_one_limit() {
-        let mut payloads = Payloads::default();
-        let mut fits = |volume: &str, mebibytes: usize| {
-            let failed = |why| Error::Volume { volume: volume.to_owned(), why };
-            payloads
-                .write(volume, |left| payload::count(left, Path::new("key"), mebibytes << 20).map_err(failed))
-                .is_ok()
-        };
-        assert!(fits("a", 200) && fits("a", 201) && !fits("a", 300) && !fits("b", 100));
-        assert!(fits("a", 100) && fits("b", 100));
-    }
 }

@@ -15,9 +15,10 @@ use kubelet_pod::{
 use objects::pod::spec;
 use proto::k8s::core::v1::{
     ConfigMap, Container, DownwardApiVolumeFile, KeyToPath, LocalObjectReference, Pod, Secret,
-    ServiceAccountTokenProjection, Volume, VolumeProjection, VolumeSource,
+    ServiceAccountTokenProjection, Volume, VolumeSource,
 };
 
+pub use super::payload_sizes::POD_BYTES_MAX;
 use super::{
     atomic_writer::File,
     tokens::{TokenUse, Tokens},
@@ -29,8 +30,6 @@ pub type CertificateFiles = BTreeMap<(String, String), Vec<u8>>;
 /// The folder of projected volumes.
 pub const PROJECTED: &str = "projected";
 const DEFAULT_MODE: i32 = 0o644;
-/// For all these volumes of a pod: it can name one large key any number of times.
-pub const POD_BYTES_MAX: usize = 256 << 20;
 /// What each file, and each folder in its path, counts as besides its content: a block of the disk.
 const ENTRY_BYTES: usize = 4096;
 
@@ -80,11 +79,6 @@ pub struct Payload {
     pub files: BTreeMap<String, File>,
     /// Must be stored in memory only.
     pub is_secret: bool,
-}
-
-/// The sources of a projected volume.
-pub(crate) fn projections(volume: &Volume) -> impl Iterator<Item = &VolumeProjection> {
-    volume.volume_source.iter().flat_map(|source| &source.projected).flat_map(|projected| &projected.sources)
 }
 
 /// The directory below `volumes` for a configMap, secret, downwardAPI or projected volume; None for other types.

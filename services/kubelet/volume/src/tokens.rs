@@ -26,7 +26,7 @@ use proto::{
 use tokio::sync::mpsc;
 use tracing::warn;
 
-use super::{Error, payload::projections};
+use super::{Error, projections};
 
 /// The life of a token whose volume names none.
 const SECONDS: i64 = 3600;

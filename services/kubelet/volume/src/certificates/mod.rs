@@ -137,8 +137,8 @@ impl PodCertificates {
         pod_dir: &Path,
     ) -> Result<CertificateFiles, crate::Error> {
         let mut files = CertificateFiles::new();
-        let has_certificates = payload::projections(volume).any(|source| source.pod_certificate.is_some());
-        if !has_certificates && payload::projections(volume).all(|source| source.cluster_trust_bundle.is_none()) {
+        let has_certificates = super::projections(volume).any(|source| source.pod_certificate.is_some());
+        if !has_certificates && super::projections(volume).all(|source| source.cluster_trust_bundle.is_none()) {
             return Ok(files);
         }
         let mut bundles: Vec<_> = sources(pod, |source| source.cluster_trust_bundle.as_ref());
@@ -340,7 +340,7 @@ impl Shared {
 fn sources<S>(pod: &Pod, of_kind: fn(&VolumeProjection) -> Option<&S>) -> Vec<(&str, &S)> {
     let (mut found, used) = (Vec::new(), super::used(pod));
     for volume in spec(pod).volumes.iter().filter(|volume| used.contains(&volume.name)) {
-        found.extend(payload::projections(volume).filter_map(of_kind).map(|source| (volume.name.as_str(), source)));
+        found.extend(super::projections(volume).filter_map(of_kind).map(|source| (volume.name.as_str(), source)));
     }
     found
 }

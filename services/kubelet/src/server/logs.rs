@@ -40,8 +40,9 @@ pub(super) fn messages(log: ResponseStream<Bytes>) -> ResponseStream<LogsRespons
     const MESSAGE_BYTES_MAX: usize = 64 << 10;
     let split = |text: Bytes| {
         let starts = stream::iter((0..text.len()).step_by(MESSAGE_BYTES_MAX));
-        starts
-            .map(move |start| Ok(LogsResponse { chunk: text.slice(start..text.len().min(start + MESSAGE_BYTES_MAX)) }))
+        starts.map(move |start| {
+            Ok::<_, Status>(LogsResponse { chunk: text.slice(start..text.len().min(start + MESSAGE_BYTES_MAX)) })
+        })
     };
     log.map_ok(split).try_flatten().boxed()
 }

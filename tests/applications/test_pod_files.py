@@ -38,35 +38,18 @@ def restart_container(ns: Namespace) -> None:
     ns.wait_ready("pod/shop")
 
 
-def start_pod_and_delete_its_config_map(ns: Namespace) -> None:
+def test_deleted_config_map_affects_only_its_volume(ns: Namespace) -> None:
     ns.kubectl("create", "configmap", "settings", "--from-literal=color=green")
     ns.kubectl("create", "secret", "generic", "certificate", "--from-literal=serial=1")
     start_pod(ns, {"settings": {"configMap": {"name": "settings"}}, "certificate": {"secret": {"secretName": "certificate"}}})
     ns.kubectl("delete", "configmap", "settings")
     eventually(lambda: ns.items("events", "--field-selector=reason=FailedMount"))
-
-
-def check_that_only_its_volume_is_affected(ns: Namespace) -> None:
     ns.kubectl("patch", "secret", "certificate", "-p", '{"stringData":{"serial":"2"}}')
     eventually(lambda: read(ns, "/certificate/serial") == "2")
     restart_container(ns)
     assert read(ns, "/settings/color") == "green"
     ns.kubectl("create", "configmap", "settings", "--from-literal=color=blue")
     eventually(lambda: read(ns, "/settings/color") == "blue")
-
-
-def test_deleted_config_map_affects_only_its_volume(ns: Namespace) -> None:
-    start_pod_and_delete_its_config_map(ns)
-    check_that_only_its_volume_is_affected(ns)
-
-
-@pytest.mark.long
-def test_deleted_config_map_affects_only_its_volume_after_a_kubelet_restart(start_cluster: StartCluster) -> None:
-    cluster = start_cluster()
-    with cluster.namespace() as ns:
-        start_pod_and_delete_its_config_map(ns)
-        cluster.restart()
-        check_that_only_its_volume_is_affected(ns)
 
 
 @pytest.mark.long

@@ -19,7 +19,7 @@ use proto::{
 
 use crate::{
     builders::{first, host_path, named, share},
-    testbed::{Testbed, in_testbed, pod, sh},
+    testbed::{Testbed, Variant, container_id, in_testbed, in_variant, pod, sh},
 };
 
 /// As in the manifests of Grafana and MetalLB, of log shippers, and in `kubectl debug node`.
@@ -234,5 +234,38 @@ fn a_backup_agent_finds_and_restores_the_files_of_a_claim_and_of_an_empty_dir() 
         assert_eq!(std::fs::read_dir(&pods).unwrap().count(), 0);
         assert!(folder.join("disk/file").exists(), "what the node has mounted in the volume stays");
         assert_eq!(std::fs::read_to_string(folder.join("file")).unwrap(), "restored\n");
+    });
+}
+
+#[test]
+fn container_restarts_with_its_files_after_a_config_map_is_deleted_and_the_kubelet_restarts() {
+    in_variant(Variant::BUILTIN, async |testbed: &Testbed| {
+        let put = |name: &str, color: &str| {
+            let map = ConfigMap { data: [("color".to_owned(), color.to_owned())].into(), ..Default::default() };
+            testbed.api.put(&named(map, name));
+        };
+        let mut web = pod("web", &[("a", "sleep 1000")]);
+        for name in ["pruned", "kept"] {
+            put(name, "red");
+            let reference = Some(LocalObjectReference { name: name.into() });
+            let config_map = Some(ConfigMapVolumeSource { local_object_reference: reference, ..Default::default() });
+            share(&mut web, name, VolumeSource { config_map, ..Default::default() }, &format!("/{name}"));
+        }
+        testbed.client.create(&web).await.unwrap();
+        let id = container_id(&testbed.until_ready("web").await);
+        testbed.shell("web", "a", "echo edited >/etc/resolv.conf").await;
+        testbed.api.remove::<ConfigMap>("default", "pruned");
+        testbed.until_event("FailedMount", "pruned").await;
+        testbed.restart_kubelet().await;
+
+        let script = "cat /pruned/color /kept/color /etc/resolv.conf";
+        put("kept", "blue");
+        testbed.until_shell_prints("web", "a", script, "redblueedited\n").await;
+        testbed.kill(&id);
+        testbed.until_pod("web", "the container has restarted", |pod| container_id(pod) != id).await;
+        testbed.until_ready("web").await;
+        assert_eq!(testbed.shell("web", "a", script).await, "redblueedited\n");
+        put("pruned", "green");
+        testbed.until_shell_prints("web", "a", script, "greenblueedited\n").await;
     });
 }

@@ -5,6 +5,8 @@ set -eu
 # deploy/release fills these in. The key is an Ed25519 public key in base64.
 release_url=''
 release_key=''
+# The keys that later installations and `stay upgrade` trust.
+kept_keys=/etc/forestay/release.pub
 
 usage() {
     cat <<'TEXT'
@@ -16,7 +18,7 @@ Installs or upgrades Forestay: install.sh [OPTION]... [ROLE [FLAG]...]
 
 Options:
   --url URL                   the directory of a release, such as a mirror or file:///PATH
-  --public-key FILE           the Ed25519 key that signed the release, in PEM
+  --public-key FILE           the Ed25519 key that signed the release, in PEM; replaces /etc/forestay/release.pub
   --format deb|rpm|archive    the default depends on the distribution
   --no-start                  installs without checking, starting or restarting anything
   --allow-downgrade           installs a release older than the installed one
@@ -29,6 +31,7 @@ say() { printf '==> %s\n' "$*"; }
 fail() { printf 'error: %s\n' "$*" >&2; exit 1; }
 reject() { fail "$*. Nothing was changed"; }
 has() { command -v "$1" >/dev/null 2>&1; }
+has_kept_keys() { [ -e $kept_keys ] || [ -L $kept_keys ]; }
 
 main() {
     key_file='' format='' start=yes allow_downgrade=''
@@ -48,7 +51,7 @@ main() {
     done
     case " $* " in *" --help "* | *" -h "*) usage; return ;; esac
     [ -n "$start" ] || [ $# = 0 ] || reject "--no-start cannot be combined with the role $1"
-    if [ -z "$release_url" ] || [ -z "$release_key$key_file" ]; then
+    if [ -z "$release_url" ] || { [ -z "$release_key$key_file" ] && ! has_kept_keys; }; then
         reject "this copy of the installer is not part of a release: pass --url and --public-key"
     fi
     # sudo omits /usr/local/bin on RHEL.
@@ -64,6 +67,7 @@ main() {
     fetch_checksums
     choose_package
     fetch_package
+    keep_key
     "install_$format" || fail "could not install $package: fix the error above, then run the installer again"
     say "Installed Forestay $version"
     [ -z "$start" ] || start_services "$@"
@@ -127,16 +131,35 @@ download() {
         --max-filesize "$2" --output "$work/$1" --url "${release_url%/}/$1" || reject "could not download $1 from $release_url"
 }
 
+# Sets `key` to the one that signed the release. A kept key overrides this script's, which may come from the same mirror.
 fetch_checksums() {
-    if [ -z "$key_file" ]; then
-        key_file=$work/release.pub
-        printf '%s\n' '-----BEGIN PUBLIC KEY-----' "$release_key" '-----END PUBLIC KEY-----' >"$key_file"
+    keys=$release_key remedy=''
+    if [ -n "$key_file" ]; then
+        keys=$(openssl pkey -pubin -in "$key_file" 2>/dev/null | grep -v '^-') || reject "$key_file is not a public key in PEM"
+    elif has_kept_keys; then
+        # An Ed25519 key takes one line of PEM.
+        keys=$(grep -oE '^[A-Za-z0-9+/]{59}=' $kept_keys) || reject "$kept_keys has no Ed25519 public key: pass --public-key"
+        remedy=". This machine trusts $kept_keys; to trust another key, pass --public-key"
     fi
-    openssl pkey -pubin -in "$key_file" -noout 2>/dev/null || reject "$key_file is not a public key in PEM"
     download SHA256SUMS 1M
     download SHA256SUMS.sig 1M
-    openssl pkeyutl -verify -rawin -pubin -inkey "$key_file" -in "$work/SHA256SUMS" -sigfile "$work/SHA256SUMS.sig" >/dev/null 2>&1 ||
-        reject "the signature of SHA256SUMS is invalid: the release is damaged, or was signed with another key"
+    for key in $keys; do
+        printf '%s\n' '-----BEGIN PUBLIC KEY-----' "$key" '-----END PUBLIC KEY-----' >"$work/release.pub"
+        if openssl pkeyutl -verify -rawin -pubin -inkey "$work/release.pub" -in "$work/SHA256SUMS" \
+            -sigfile "$work/SHA256SUMS.sig" >/dev/null 2>&1; then return; fi
+    done
+    reject "the signature of SHA256SUMS is invalid: the release is damaged, or was signed with another key$remedy"
+}
+
+# Runs before the installation, so that an interruption cannot leave Forestay installed without its key.
+keep_key() {
+    if grep -qs "^$key" $kept_keys; then return; fi
+    [ -d /etc/forestay ] || mkdir -m 700 /etc/forestay
+    install -m 644 "$work/release.pub" $kept_keys.new
+    sync $kept_keys.new
+    mv $kept_keys.new $kept_keys
+    sync /etc/forestay
+    say "Upgrades must be signed with the key in $kept_keys"
 }
 
 # Sets `package`, `version` and `is_downgrade` from the signed list.
@@ -219,6 +242,8 @@ is_new_machine() {
 
 # preflight ROLE [FLAG]...: without flags, it uses those that forestay-start has saved.
 preflight() {
+    # The check then rejects configuration files whose meaning has changed since that version.
+    export FORESTAY_UPGRADE_FROM="$installed"
     if [ $# = 1 ] && [ -f "/etc/forestay/$1" ]; then
         sed -n 's/^FLAGS="\(.*\)"$/FLAGS=\1/; s/^FLAGS=//p' "/etc/forestay/$1" | xargs forestay check "$1"
     else

@@ -61,7 +61,7 @@ remove_files() {
 # remove_settings ETC: takes away the settings that installation and forestay-start have written. Other files are the
 # administrator's: keys of encrypted objects, without which no backup can be read.
 remove_settings() {
-    rm -f "$1"/{up,master,node,witness,raft-store}
+    rm -f "$1"/{up,master,node,witness,raft-store,release.pub}
     [ ! -d "$1" ] || rmdir "$1" 2>/dev/null || echo "Kept your files: $(printf '%s ' "$1"/*)"
 }
 

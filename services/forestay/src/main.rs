@@ -177,7 +177,7 @@ fn main() {
 
 async fn run() -> Result<()> {
     manual::exit_if_asked(grammar);
-    launcher::exit_if_probed();
+    launcher::exit_if_probed(|| config_file::upgrade::check_parent(Program::<Service>::command))?;
     restart::keep_name();
     restart::set_handover(restart::Handover {
         begin: proxy::handover::begin,

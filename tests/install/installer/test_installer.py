@@ -135,6 +135,26 @@ class Installer(unittest.TestCase):
         replaced["SHA256SUMS"] = f"{hashlib.sha256(modified).hexdigest()}  {ARCHIVE}\n".encode()
         self.assert_rejected(install(NEW), "signature of SHA256SUMS is invalid")
 
+    def test_upgrade_is_verified_with_the_kept_key(self) -> None:
+        kept, key = "/etc/forestay/release.pub", released("release.pub").decode()
+        self.machine.run(install(OLD))
+        self.assertEqual(self.machine.run(f"cat {kept}"), key)
+        replace_key = f"openssl genpkey -algorithm ed25519 | openssl pkey -pubout -out {kept}"
+        self.machine.run(f"cp {kept} /root/key; {replace_key}")
+        self.assert_rejected(install(NEW), f"This machine trusts {kept}")
+        self.machine.run(f"cat /root/key >>{kept}; {install(NEW)}")
+        self.assertEqual(self.machine.run(f"grep -c BEGIN {kept}"), "2\n")
+        self.machine.run(f": >{kept}")
+        self.assert_rejected(install(NEW), "has no Ed25519 public key")
+        self.machine.run(f"{replace_key}; {install(NEW, '--public-key /root/key')}")
+        self.assertEqual(self.machine.run(f"cat {kept}"), key)
+
+    def test_saved_flags_of_0_4_are_used(self) -> None:
+        saved = Path("tests/cluster/tests/data/released/482589c4/service-flags").read_text()
+        self.machine.run(f"mkdir -p /etc/forestay; printf %s '{saved}' >/etc/forestay/up; {install(NEW, 'up')}")
+        self.assertEqual(self.machine.take_calls()[0], "forestay check up --node-name m1 --node-labels=a=b,c=d")
+        self.assertEqual(self.machine.run("cat /etc/forestay/up"), saved)
+
     def test_truncated_script_changes_nothing(self) -> None:
         script, before = released("install.sh").rstrip(), self.machine.snapshot()
         for length in [*range(0, len(script), 1000), *range(len(script) - 30, len(script))]:

@@ -11,6 +11,8 @@ use crate::{
     request_flags::RequestFlags, settings::Settings,
 };
 
+const UPGRADE_FLAGS: &str = "allow-upgrades upgrade-public-key allow-unsigned-upgrades";
+
 /// Hides the shared flags that a command does not use, and lists its own flags first. Parsing stays as it is.
 pub fn hide_unused_flags(program: Command) -> Command {
     let shared = flags_of(Settings::augment_args);
@@ -58,7 +60,8 @@ pub fn used_by(command: &str) -> Vec<String> {
         "master" => vec![
             roles(&["raft-store", "apiserver", "controllers", "scheduler"], "server store store-port"),
             names("tls-san virtual-address"),
-            names("store-peer-port store-election-timeout wireguard allow-upgrades upgrade-public-key"),
+            names("store-peer-port store-election-timeout wireguard"),
+            names(UPGRADE_FLAGS),
             names("manifests-dir"),
             names("secrets-encryption no-secrets-encryption"),
             names(AUTHORITY_FLAGS),
@@ -66,7 +69,8 @@ pub fn used_by(command: &str) -> Vec<String> {
         ],
         "node" => vec![
             roles(&["kubelet", "proxy"], "api-port"),
-            names("failover-port hollow-nodes realistic-hollow-nodes behind-nat allow-upgrades upgrade-public-key"),
+            names("failover-port hollow-nodes realistic-hollow-nodes behind-nat"),
+            names(UPGRADE_FLAGS),
         ],
         "raft-store" => {
             vec![names("data-dir node-name bind-address store-port machine-version-max finalize-upgrade-after")]
@@ -132,7 +136,7 @@ pub fn used_by(command: &str) -> Vec<String> {
         "export" => vec![client, names("encryption-provider-config")],
         "revocations" | "signing-keys" => vec![client],
         "recover" => vec![machine, names("store-peer-port")],
-        "witness" => vec![machine, names("store-peer-port store-election-timeout allow-upgrades upgrade-public-key")],
+        "witness" => vec![machine, names("store-peer-port store-election-timeout"), names(UPGRADE_FLAGS)],
         "reconnect" => vec![names("data-dir api-port")],
         "members" => vec![names("data-dir bind-address advertise-address store-peer-port")],
         "reset" => vec![names("data-dir node-name runtime docker-socket proxy-mode")],

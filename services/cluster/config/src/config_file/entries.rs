@@ -7,6 +7,7 @@ use objects::yaml::{Document, Error};
 use serde_json::Value;
 use user_files::{documents, lookalike};
 
+use super::changes::{self, Change};
 use crate::{
     command_flags::{MasterFlags, NodeFlags, UpFlags, WitnessFlags},
     flag_values,
@@ -24,6 +25,9 @@ pub(super) struct Entry {
     pub arguments: Vec<String>,
     /// "FILE:LINE"
     pub place: String,
+    /// Set if an earlier release read the value differently.
+    #[serde(skip)]
+    pub change: Option<Change>,
 }
 
 /// The keys that a file can have.
@@ -114,7 +118,8 @@ impl File<'_> {
             false if values == ["false"] && has_negation() => vec![format!("--{negation}")],
             false => values.iter().filter(|value| *value == "true").map(|_| format!("--{key}")).collect(),
         };
-        Ok(Entry { key, arguments, place: format!("{}:{}", self.path.display(), position.line) })
+        let place = format!("{}:{}", self.path.display(), position.line);
+        Ok(Entry { key, arguments, place, change: changes::find(value, &values) })
     }
 
     /// A value for each time that the flag is passed.

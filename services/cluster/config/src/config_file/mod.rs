@@ -2,11 +2,13 @@
 //!
 //! Entries become arguments that the command line lacks, so a flag needs no code of its own here.
 
+mod changes;
 mod entries;
 pub mod handover;
 mod show;
 #[cfg(test)]
 mod tests;
+pub mod upgrade;
 
 use std::{
     collections::BTreeMap,
@@ -59,6 +61,7 @@ pub fn command_line(grammar: fn() -> Command) -> Result<CommandLine> {
     let grammar = help::hide_unused_flags(narrowed(grammar, &arguments));
     let entries = handover::inherited().map_or_else(|| entries_for(&grammar, &arguments), Ok)?;
     let line = complete(grammar, arguments, entries.clone())?;
+    upgrade::report(&entries, line.matches.subcommand_name().unwrap_or_default())?;
     handover::remember(entries);
     Ok(line)
 }

@@ -222,3 +222,34 @@ fn every_duration_flag_accepts_days() {
         }
     }
 }
+
+#[test]
+fn upgrade_is_rejected_only_if_a_value_changes_its_meaning() {
+    let keys = Keys::new();
+    let check = |text: &str, from| upgrade::check(&keys.entries(text, Path::new("/c.yaml"), "up").unwrap(), from);
+    for text in [
+        "eviction-hard: []",
+        "allowed-unsafe-sysctls: []",
+        "api-audiences: a, b",
+        "api-audiences: a,",
+        "node-name: >\n  n1\n",
+    ] {
+        assert!(check(text, "0.3.0").unwrap_err().to_string().contains("/c.yaml:1: "), "{text}");
+        assert!(check(text, "unknown").is_err() && check(text, "0.4.0").is_ok() && check(text, "0.10.0").is_ok());
+    }
+    let unchanged = "eviction-hard: ''\nallowed-unsafe-sysctls: null\nserver: []\nresolv-conf: ./dns\nmax-pods: 010\n\
+        pod-cidr: [10.1.0.0/16, 'fd00::/56']\napi-audiences: [no, 'a,b']\nalways-tunnel: yes";
+    check(unchanged, "0.3.0").unwrap();
+}
+
+/// A difference breaks existing files. If it is unavoidable, add it to `changes.rs`.
+#[test]
+fn values_keep_the_meaning_of_0_4() {
+    let keys = Keys::new();
+    let released = include_str!("../../../../../tests/compatibility/482589c4/config.txt");
+    for line in released.lines().skip(1) {
+        let (text, expected) = line.split_once(" =>").unwrap();
+        let entries = keys.entries(text, Path::new("/etc/c.yaml"), "up").unwrap();
+        assert_eq!(entries[0].arguments.join(" "), expected.trim(), "{text}");
+    }
+}

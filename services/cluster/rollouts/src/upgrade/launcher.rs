@@ -58,11 +58,17 @@ fn decide<'a>(selection: &'a Selection, running: Option<&str>, is_guarded: bool)
     }
 }
 
-pub fn exit_if_probed() {
+/// Answers the probe of the running build.
+///
+/// # Errors
+/// Returns the error of `check`, which stops the upgrade before any machine restarts.
+pub fn exit_if_probed(check: impl FnOnce() -> Result<()>) -> Result<()> {
     if env::args_os().nth(1).is_some_and(|argument| argument == PROBE) {
+        check()?;
         println!("store {}", raft_store::state_machine::MACHINE_VERSION);
         process::exit(0);
     }
+    Ok(())
 }
 
 /// The `--data-dir` of any command.

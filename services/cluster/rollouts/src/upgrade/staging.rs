@@ -3,6 +3,7 @@
 use std::{env::consts::ARCH, fs::File, io, path::Path, process::Stdio, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use build_files::PublicKeys;
 use files::{Draft, Durability};
 use forestay_data_dir::builds::{self, Builds};
 use process_runtime::permissions;
@@ -14,7 +15,7 @@ use super::{
     plan,
     privilege::{self, Program},
 };
-use crate::upgrade_flags::UpgradeFlags;
+use crate::upgrade_flags::{RELEASE_KEY, UpgradeFlags};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -36,16 +37,24 @@ pub fn admit<'a>(flags: &UpgradeFlags, spec: &'a UpgradeSpec) -> Result<&'a Buil
         build.with_context(|| format!("the machine needs a build for {ARCH}: pass one for each architecture"))?;
     if let Some(keys) = flags.public_keys()? {
         ensure!(!spec.signature.is_empty(), "--upgrade-public-key is set, but the build is not signed");
+        verify(&keys, "--upgrade-public-key", spec, build)?;
+    } else if let Some(keys) = flags.release_keys()? {
         ensure!(
-            keys.have_signed(&spec.checksums, &spec.signature),
-            "the signature does not match any key in the machine's --upgrade-public-key"
+            !spec.signature.is_empty(),
+            "the build is not signed, but the machine has {RELEASE_KEY}: put SHA256SUMS and SHA256SUMS.sig next to the build, or start the machine with --allow-unsigned-upgrades"
         );
-        ensure!(
-            build_files::is_listed(&spec.checksums, &build.file_sha256),
-            "the signed checksums do not list the build"
-        );
+        verify(&keys, RELEASE_KEY, spec, build)?;
     }
     Ok(build)
+}
+
+fn verify(keys: &PublicKeys, origin: &str, spec: &UpgradeSpec, build: &Build) -> Result<()> {
+    ensure!(
+        keys.have_signed(&spec.checksums, &spec.signature),
+        "the signature does not match any key in the machine's {origin}"
+    );
+    ensure!(build_files::is_listed(&spec.checksums, &build.file_sha256), "the signed checksums do not list the build");
+    Ok(())
 }
 
 /// Takes the program out of the build's file. Blocks.

@@ -36,6 +36,7 @@ mod s3_access;
 mod s3_error;
 mod s3_role;
 mod s3_session;
+mod s3_xml;
 mod sandbox;
 pub mod saved_master;
 pub mod schedule;

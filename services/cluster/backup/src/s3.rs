@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{
@@ -15,16 +15,14 @@ use http::{
     header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, RANGE},
 };
 use md5::{Digest, Md5};
-use rusty_s3::{
-    S3Action,
-    actions::{CreateMultipartUpload, ListObjectsV2, ListObjectsV2Response},
-};
+use rusty_s3::S3Action;
 use tracing::warn;
 
 use crate::{
     flags::S3Flags,
     s3_error::S3Error,
     s3_session::{PART_BYTES, Session},
+    s3_xml::{listing, upload_id},
 };
 
 /// The first part of a download, which is usually enough for the manifest.
@@ -70,7 +68,7 @@ impl Bucket {
         for _ in 0..PAGES_MAX {
             let answer = self.session.send(|credentials| {
                 let mut action = self.urls.list_objects_v2(Some(credentials));
-                // The library asks for encoded keys, and does not decode them.
+                // The library asks for encoded keys, which not all servers support.
                 action.query_mut().remove("encoding-type");
                 action.with_delimiter("/");
                 if !prefix.is_empty() {
@@ -83,8 +81,9 @@ impl Bucket {
             })?;
             let page = listing(answer.body())
                 .with_context(|| format!("cannot read the listing from {}", self.session.server))?;
-            objects
-                .extend(page.contents.iter().filter_map(|it| Some((it.key.strip_prefix(prefix)?.to_owned(), it.size))));
+            objects.extend(
+                page.objects.iter().filter_map(|(key, size)| Some((key.strip_prefix(prefix)?.to_owned(), *size))),
+            );
             if objects.iter().map(|(key, _)| key.len() + size_of::<(String, u64)>()).sum::<usize>() > LISTING_BYTES_MAX
             {
                 break;
@@ -128,31 +127,6 @@ impl Bucket {
     pub fn download<'a>(&'a self, key: &'a str) -> impl Read + 'a {
         Download { bucket: self, key, position: 0, size: u64::MAX, part: Bytes::new() }
     }
-}
-
-/// S3 never sends a DOCTYPE, and the XML parser panics on one inside an element.
-fn xml_text(body: &[u8]) -> Result<String> {
-    let text = String::from_utf8_lossy(body);
-    ensure!(!text.contains("<!D") && !text.contains("<!d"), "the endpoint is not an S3 server: check --s3-endpoint");
-    Ok(text.into_owned())
-}
-
-fn upload_id(body: &[u8]) -> Result<String> {
-    Ok(CreateMultipartUpload::parse_response(&xml_text(body)?)?.upload_id().to_owned())
-}
-
-fn listing(body: &[u8]) -> Result<ListObjectsV2Response> {
-    let text = xml_text(body)?;
-    ensure!(text.contains("<ListBucketResult"), "the endpoint is not an S3 server: check --s3-endpoint");
-    // The library requires DisplayName in an owner, which servers may leave out.
-    let mut page = ListObjectsV2::parse_response(&text.replace("Owner>", "Unread>"))?;
-    page.next_continuation_token.take_if(|token| token.is_empty());
-    // The newest backups come last: `--to-time now` would take an old one.
-    ensure!(
-        page.next_continuation_token.is_some() || !text.contains("<IsTruncated>true"),
-        "the listing is truncated because the server does not support ListObjectsV2: use a prefix with fewer objects"
-    );
-    Ok(page)
 }
 
 fn signed<'a, A: S3Action<'a>>(action: &A, body: Bytes) -> Result<Request<Bytes>> {
@@ -259,29 +233,5 @@ impl Read for Download<'_> {
         buffer[..bytes.len()].copy_from_slice(&bytes);
         self.bucket.session.count_transferred(bytes.len());
         Ok(bytes.len())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const PAGE: &str = "<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>next</NextContinuationToken>\
-        <Contents><Key>p/a</Key><ETag>&quot;1&quot;</ETag><LastModified>2027</LastModified><Size>7</Size>\
-        <Owner><ID>1</ID></Owner></Contents></ListBucketResult>";
-
-    #[test]
-    fn a_listing_that_cannot_be_continued_is_an_error() {
-        assert_eq!(listing(PAGE.as_bytes()).unwrap().contents[0].size, 7);
-        assert!(listing(PAGE.replace("next", "").as_bytes()).unwrap_err().to_string().contains("truncated"));
-    }
-
-    #[test]
-    fn fuzz_responses() {
-        let created = "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
-        let words = ["<a>", "<![CDATA[", "&#0;", "<!DOCTYPE a [<!ENTITY b 'c'>]>", "é"];
-        fuzzing::fuzz(&[PAGE, created], &words, |bytes| {
-            [listing(bytes).is_ok(), upload_id(bytes).is_ok()].contains(&true)
-        });
     }
 }

@@ -6,7 +6,7 @@ from typing import Any
 import yaml
 from harness import Namespace, eventually
 
-UNSUPPORTED = "Forbidden: Forestay does not support this field"
+UNSUPPORTED = "is ignored because Forestay does not support this field"
 CONTAINERS = "containers: [{name: app, image: 'busybox:1', command: [sleep, '600']}]"
 
 
@@ -14,36 +14,40 @@ def manifest(api_version: str, kind: str, name: str, body: str) -> dict[str, Any
     return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, **yaml.safe_load(body)}
 
 
-def test_unsupported_fields_are_rejected_by_name(ns: Namespace) -> None:
-    derived = "derivedAttributes: [{name: a.b/c, expression: '1'}]"
+def test_unsupported_fields_are_dropped_with_a_warning(ns: Namespace) -> None:
+    pod = "{restartPolicy: Never, volumes: [{name: v, emptyDir: {mode: 0}}], " + CONTAINERS + "}"
+    devices = "{requests: [{name: a, exactly: {deviceClassName: a, derivedAttributes: [{name: a.b/c, expression: '1'}]}}]}"
     for api_version, kind, body, fields in [
-        ("batch/v1", "Job", "spec: {scheduling: {schedulingPolicy: {gang: {minCount: 2}}}}", "spec.scheduling"),
-        ("apps/v1", "Deployment", "spec: {template: {spec: {volumes: [{emptyDir: {mode: 0}}]}}}", "volumes[0].emptyDir.mode"),
-        ("v1", "Node", "spec: {podPreemptionPolicy: {disableResizePreemption: [a]}}", "spec.podPreemptionPolicy"),
-        ("storage.k8s.io/v1", "CSINode", "status: {storageHealth: [{name: a}]}", "status.storageHealth"),
-        ("resource.k8s.io/v1", "ResourceClaim", "spec: {devices: {requests: [exactly: {" + derived + "}]}}", "derivedAttributes"),
+        ("v1", "Pod", f"spec: {pod}", "mode"),
+        ("batch/v1", "Job", "spec: {scheduling: {schedulingPolicy: {gang: {}}}, template: {spec: " + pod + "}}", "scheduling mode"),
+        ("v1", "Node", "spec: {podPreemptionPolicy: {disableResizePreemption: [a]}}", "podPreemptionPolicy"),
+        ("storage.k8s.io/v1", "CSINode", "status: {storageHealth: [{name: a}]}", "storageHealth"),
+        ("resource.k8s.io/v1", "ResourceClaim", "spec: {devices: " + devices + "}", "derivedAttributes"),
         (
             "resource.k8s.io/v1",
             "ResourceSlice",
-            """spec: {partitionTypeAttribute: a.b/c, skipNodeOperations: ['*'],
-                      devices: [{nodeAllocatableResources: {cpu: {}}, consumesCounters: [compatibilityGroups: [a]]}]}""",
-            "spec.partitionTypeAttribute spec.skipNodeOperations nodeAllocatableResources compatibilityGroups",
+            """spec: {driver: a.b, allNodes: true, pool: {name: a, resourceSliceCount: 1},
+                      partitionTypeAttribute: a.b/c, skipNodeOperations: ['*'],
+                      devices: [{name: a, nodeAllocatableResources: {cpu: {}},
+                                 consumesCounters: [{counterSet: a, counters: {a: {value: '1'}}, compatibilityGroups: [a]}]}]}""",
+            "partitionTypeAttribute skipNodeOperations nodeAllocatableResources compatibilityGroups",
         ),
     ]:
         text = json.dumps(manifest(api_version, kind, ns.name, body))
-        error = ns.stay("create", "--dry-run=server", "-f", "-", stdin=text, check=False).err
-        assert all(f"{field}: {UNSUPPORTED}" in error for field in fields.split()), error
+        created = ns.stay("create", "--dry-run=server", "-ojson", "-f", "-", stdin=text)
+        for field in fields.split():
+            assert f".{field}: {UNSUPPORTED}" in created.err and f'"{field}"' not in created.out, created.text
     # Go clients of 1.37 always send this.
     ns.apply(manifest("storage.k8s.io/v1", "CSINode", ns.name, "status: {}"), "--dry-run=server")
 
     ns.apply(manifest("v1", "Pod", "gated", "spec: {schedulingGates: [name: a], " + CONTAINERS + "}"))
     patch = json.dumps({"status": {"volumeHealth": [{"name": "a"}]}})
-    error = ns.kubectl("patch", "pod/gated", "--subresource=status", "-p", patch, check=False).err
-    assert f"volumeHealth: {UNSUPPORTED}" in error
+    assert f"volumeHealth: {UNSUPPORTED}" in ns.kubectl("patch", "pod/gated", "--subresource=status", "-p", patch).err
+    assert "volumeHealth" not in ns.get("pod/gated")["status"]
 
     request = json.dumps(manifest("authentication.k8s.io/v1", "TokenRequest", "default", "spec: {attestations: {a: [b]}}"))
     path = f"/api/v1/namespaces/{ns.name}/serviceaccounts/default/token"
-    assert f"attestations: {UNSUPPORTED}" in ns.kubectl("create", "--raw", path, "-f", "-", stdin=request, check=False).err
+    assert f"attestations: {UNSUPPORTED}" in ns.kubectl("create", "--raw", path, "-f", "-", stdin=request).err
 
 
 def test_autoscaler_conditions_report_their_generation(ns: Namespace) -> None:

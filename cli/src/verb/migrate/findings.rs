@@ -250,7 +250,7 @@ impl Findings {
     }
 }
 
-/// The names of the fields in `value` that the API server rejects.
+/// The names of the fields in `value` that the API server drops.
 fn unsupported_fields(message: MessageId, value: &Value) -> BTreeSet<&'static str> {
     let mut found = BTreeSet::new();
     for (name, value) in value.as_object().into_iter().flatten() {

@@ -140,6 +140,11 @@ fn is_text(value: &Value, expected: &str) -> bool {
     }
 }
 
+/// The warning for a Kubernetes field that was dropped because Forestay does not implement it.
+pub fn unsupported_field(field: &str) -> String {
+    format!("{field}: is ignored because Forestay does not support this field")
+}
+
 #[cfg(test)]
 mod tests {
     use proto::codec::{Cardinality, FieldType, MessageId, Scalar, value_to_proto};

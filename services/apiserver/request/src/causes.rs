@@ -72,11 +72,6 @@ impl Causes {
         self.push("FieldValueForbidden", field, format!("Forbidden: {detail}"));
     }
 
-    /// Rejects a Kubernetes field that Forestay does not implement.
-    pub fn unsupported_field(&mut self, field: impl Display) {
-        self.forbidden(field, "Forestay does not support this field; remove it");
-    }
-
     pub fn duplicate(&mut self, field: impl Display, value: &str) {
         self.push("FieldValueDuplicate", field, format!("Duplicate value: {value:?}"));
     }

@@ -20,8 +20,7 @@ static TREE: LazyLock<Tree> = LazyLock::new(|| {
     Tree::new(|rules| {
         let has_bound = rules.min.or(rules.max).is_some() || rules.length_max + rules.items_max > 0;
         let has_format = rules.format() != Format::Any || rules.key_format() != Format::Any;
-        let checks_presence = rules.required || rules.unsupported;
-        checks_presence || has_bound || has_format || !rules.one_of.is_empty() || !rules.unique.is_empty()
+        rules.required || has_bound || has_format || !rules.one_of.is_empty() || !rules.unique.is_empty()
     })
 });
 
@@ -69,9 +68,6 @@ fn check_field(branch: &Branch, message: &[(u32, Value<'_>)], parent: &Path<'_>,
     let is_single = matches!(field.cardinality, Cardinality::Single | Cardinality::Optional);
     let checks_empty = branch.rules.as_ref().is_some_and(|rules| rules.checks_empty);
     if let Some(rules) = &branch.rules {
-        if rules.unsupported && !elements.is_empty() {
-            return causes.unsupported_field(path);
-        }
         let is_blank = ((is_scalar && is_single) || branch.is_struct_value()) && elements[..] == [Value::Bytes(b"")];
         if rules.required && (elements.is_empty() || is_blank) {
             causes.required(path, &rules.detail);

@@ -1,13 +1,32 @@
 //! Fields that Kubernetes drops because their feature gate is off. Follows the `dropDisabledFields` of its kinds.
+//!
+//! A field that Forestay does not implement is dropped in the same way, as if it had its own gate.
 
 use std::sync::LazyLock;
 
-use proto::{codec::Cardinality, wire::Value};
+use proto::{
+    codec::{Cardinality, Field},
+    wire::Value,
+};
 
 use super::tree::{Branch, Path, Tree, fields, put_bytes};
-use crate::{AnyObject, Draft};
+use crate::{AnyObject, Draft, warnings};
 
-static TREE: LazyLock<Tree> = LazyLock::new(|| Tree::new(|rules| !rules.feature_gate.is_empty()));
+static TREE: LazyLock<Tree> = LazyLock::new(|| Tree::new(|rules| rules.unsupported || !rules.feature_gate.is_empty()));
+
+#[derive(Clone, Copy, PartialEq)]
+enum Gate {
+    Named(&'static str),
+    /// Identified by its address in the schema, because names such as `mode` are not unique.
+    Unsupported(*const Field),
+}
+
+impl Gate {
+    fn of(branch: &'static Branch) -> Option<Self> {
+        let rules = branch.rules.as_ref()?;
+        Some(if rules.unsupported { Self::Unsupported(branch.field) } else { Self::Named(&rules.feature_gate) })
+    }
+}
 
 /// An encoded object without some fields.
 pub(crate) struct Pruned {
@@ -44,17 +63,21 @@ pub(crate) fn without_gated_fields(message: &str, new: &Draft, old: Option<&dyn 
         walk = Walk { kept: stored.dropped.into_iter().map(|(gate, _)| gate).collect(), dropped: Vec::new() };
         pruned = walk.pruned(root, raw, &Path::Root)?;
     }
-    let warning =
-        |(gate, field)| format!("{field}: is ignored because it requires the feature gate {gate}, which is disabled");
+    let warning = |(gate, field): (Gate, String)| match gate {
+        Gate::Named(gate) => {
+            format!("{field}: is ignored because it requires the feature gate {gate}, which is disabled")
+        }
+        Gate::Unsupported(_) => warnings::unsupported_field(&field),
+    };
     Some(Pruned { raw: pruned, warnings: walk.dropped.into_iter().map(warning).collect() })
 }
 
 #[derive(Default)]
 struct Walk {
     /// Gates whose fields stay.
-    kept: Vec<&'static str>,
+    kept: Vec<Gate>,
     /// Gates whose fields were dropped, each with the first of them.
-    dropped: Vec<(&'static str, String)>,
+    dropped: Vec<(Gate, String)>,
 }
 
 impl Walk {
@@ -69,8 +92,7 @@ impl Walk {
                 continue;
             };
             let path = Path::Field(parent, branch.field);
-            let gate = branch.rules.as_ref().map(|rules| rules.feature_gate.as_str());
-            if let Some(gate) = gate.filter(|gate| !self.kept.contains(gate)) {
+            if let Some(gate) = Gate::of(branch).filter(|gate| !self.kept.contains(gate)) {
                 if !self.dropped.iter().any(|(known, _)| *known == gate) {
                     self.dropped.push((gate, path.to_string()));
                 }

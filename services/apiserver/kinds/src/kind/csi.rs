@@ -95,10 +95,6 @@ impl Strategy for CsiNodes {
     type Object = CsiNode;
 
     fn validate(&self, node: &CsiNode, causes: &mut Causes) {
-        // Without a status subresource, the rules of status fields never run.
-        if node.status.as_ref().is_some_and(|status| !status.storage_health.is_empty()) {
-            causes.unsupported_field("status.storageHealth");
-        }
         let mut names = BTreeSet::new();
         for (index, driver) in node.spec.iter().flat_map(|spec| &spec.drivers).enumerate() {
             let field = format!("spec.drivers[{index}]");

@@ -62,7 +62,11 @@ impl Api {
 
             let mut spec = request.spec.take().unwrap_or_default();
             let seconds = *spec.expiration_seconds.get_or_insert(SECONDS_DEFAULT);
-            validate(seconds, !spec.attestations.is_empty())?;
+            validate(seconds)?;
+            let mut warnings = Vec::new();
+            if !std::mem::take(&mut spec.attestations).is_empty() {
+                warnings.push(apiserver_kinds::warnings::unsupported_field("spec.attestations"));
+            }
             let (binding, pod) = self.binding(&account, spec.bound_object_ref.as_ref()).await?;
             if let Some(node) = node_of(state) {
                 self.check_node(state, node, &spec, pod.as_ref(), &target).await?;
@@ -81,7 +85,7 @@ impl Api {
             request.status = Some(TokenRequestStatus { token, expiration_timestamp: Some(ends) });
             let gvk = GroupVersionKind::by_field_number(TokenRequest::ARM).ok_or_else(StatusError::unknown_resource)?;
             let object = StoredObject::with_kind(target.resource, gvk, 0, Bytes::from(request.encode_to_vec()));
-            Ok(WriteResult { object, created: true, warnings: Vec::new() })
+            Ok(WriteResult { object, created: true, warnings })
         })
     }
 
@@ -278,12 +282,9 @@ fn complete_meta(meta: &mut ObjectMeta, account: &ServiceAccount, now: Time, tar
 }
 
 /// # Errors
-/// 422 for a lifetime out of bounds, and for attestations.
-fn validate(seconds: i64, has_attestations: bool) -> Result<()> {
+/// 422 for a lifetime out of bounds.
+fn validate(seconds: i64) -> Result<()> {
     let mut causes = Causes::default();
-    if has_attestations {
-        causes.unsupported_field("spec.attestations");
-    }
     let field = "spec.expirationSeconds";
     if seconds < SECONDS_MIN {
         causes.invalid_number(field, seconds, "may not specify a duration less than 10 minutes");

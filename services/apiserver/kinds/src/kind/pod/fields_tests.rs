@@ -1,5 +1,5 @@
 //! Every field of a pod's spec has an effect, or is refused or dropped. `fields.tsv` names for each the file below `services/`
-//! that reads it, a spec that is refused, or its feature gate. The kubelet's tests with Docker try those that nodes refuse.
+//! that reads it, a spec that is refused or pruned, or its feature gate. The kubelet's tests with Docker try those that nodes refuse.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,11 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::{EphemeralContainers, Pods};
-use crate::strategy::{set_defaults, validate};
+use crate::{
+    Draft,
+    field_rules::{has_gated_fields, without_gated_fields},
+    strategy::{set_defaults, validate},
+};
 
 const FIELDS: &str = include_str!("fields.tsv");
 /// Types of other packages, such as label selectors, are not particular to pods.
@@ -64,9 +68,19 @@ fn is_so(what: &str, place: &str, name: &str, json_name: &str) -> bool {
             let mut fields = schema().messages().flat_map(|(_, message)| &message.fields);
             fields.any(|field| field.name == name && field.rules().is_some_and(|rules| rules.feature_gate == place))
         }
+        "unsupported" => is_dropped(place, json_name),
         "refused by nodes" => place.contains(&format!("\"{json_name}\":")),
         _ => false,
     }
+}
+
+fn is_dropped(example: &str, json_name: &str) -> bool {
+    let (name, spec) = (format!("{PACKAGE}Pod"), serde_json::from_str::<Value>(example).unwrap());
+    let raw = value_to_proto(schema().message(&name).unwrap(), &json!({ "spec": spec })).unwrap().bytes;
+    let draft = Draft::new(Box::new(Pod::decode(raw.as_slice()).unwrap()));
+    without_gated_fields(&name, &draft, None).is_some_and(|pruned| {
+        pruned.warnings.concat().contains(&format!(".{json_name}: is ignored")) && !has_gated_fields(&name, &pruned.raw)
+    })
 }
 
 /// What the API says of a pod with these parts of a spec.

@@ -19,12 +19,4 @@ jobs:
       tiers: ${{ matrix.tier }}
 
   advisories:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    container: rust:1.95-bookworm
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - name: cargo deny check advisories
-        run: tests/lint/run advisories
+    uses: ./.github/workflows/advisories.yml

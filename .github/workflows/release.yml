@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 5
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
       - name: Compare the tag with Cargo.toml
@@ -26,6 +26,9 @@ jobs:
   tests:
     needs: version
     uses: ./.github/workflows/tests.yml
+
+  advisories:
+    uses: ./.github/workflows/advisories.yml
 
   stay:
     needs: version
@@ -42,19 +45,19 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 240
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
       # The training workloads create namespaces and run pods.
       options: --privileged
     env:
       FORESTAY_PGO: require
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add llvm-tools
       - run: deploy/package --version "${GITHUB_REF_NAME#v}" ${{ matrix.parts }}
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
         with:
           name: packages-${{ runner.arch }}
           path: |
@@ -66,12 +69,12 @@ jobs:
     needs: stay
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    container: rust:1.95-bookworm
+    container: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@018cc2cf5baa6db3ef3c5f8a56943fffe632ef53 # v6.0.0
         with:
           pattern: stay-*
           path: bin
@@ -79,7 +82,7 @@ jobs:
           for directory in bin/stay-*; do
             deploy/package-stay "${GITHUB_REF_NAME#v}" "${directory#bin/stay-}" "$directory"/stay* packages
           done
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
         with:
           name: packages-stay
           path: packages/*
@@ -87,17 +90,17 @@ jobs:
 
   # The only job with the key. It compiles nothing, so no build script of a dependency can read the key.
   draft:
-    needs: [tests, linux, stay-archives]
+    needs: [tests, advisories, linux, stay-archives]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@018cc2cf5baa6db3ef3c5f8a56943fffe632ef53 # v6.0.0
         with:
           pattern: packages-*
           path: packages

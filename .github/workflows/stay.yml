@@ -23,12 +23,12 @@ jobs:
     steps:
       # Embedded files must keep their line endings.
       - run: git config --global core.autocrlf false
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
       - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal --no-self-update
       - run: cargo run --locked --release --package stay --target ${{ matrix.target }} -- version --client
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
         with:
           name: stay-${{ matrix.target }}
           path: target/${{ matrix.target }}/release/stay${{ matrix.extension }}

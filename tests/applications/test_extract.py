@@ -38,7 +38,7 @@ def test_helm_upgrades_a_release_with_restored_objects(shop: Shop, tmp_path: Pat
     shop.sql("select 1")
 
 
-@pytest.mark.parametrize("version", ["386a39a", "076877c", "a0c5696f"])
+@pytest.mark.parametrize("version", ["386a39a", "076877c", "a0c5696f", "482589c4"])
 def test_backups_of_released_versions_can_be_read(cluster: Cluster, tmp_path: Path, version: str) -> None:
     cluster.run("tar", "-xzf", RELEASED / version / "cluster-backup.tar.gz", "-C", tmp_path)
     rows = [line.split() for line in (RELEASED / version / "objects.txt").read_text().splitlines()]

@@ -29,9 +29,11 @@ use tonic::{Code, Status, transport::Channel};
 const RELEASE_0_1: &str = "386a39a";
 const RELEASE_0_2: &str = "076877c";
 const RELEASE_0_3: &str = "a0c5696f";
-/// The flags with which 0.3 ran, and a retention that keeps its history records.
-const FLAGS_0_3: [&str; 3] = ["--secrets-encryption", "--history-secret-values", "--history-retention=87600h"];
-/// Those of 0.2 and 0.3 that have pods.
+const RELEASE_0_4: &str = "482589c4";
+const KEEP_HISTORY: &str = "--history-retention=87600h";
+/// The flags with which 0.3 ran.
+const FLAGS_0_3: [&str; 3] = ["--secrets-encryption", "--history-secret-values", KEEP_HISTORY];
+/// Those of 0.2 and later that have pods.
 const WORKLOADS: [(&str, &str); 3] =
     [("shop", "deployment/web"), ("shop", "statefulset/db"), ("default", "daemonset/agent")];
 
@@ -51,6 +53,12 @@ fn lines(path: &Path) -> Vec<String> {
     let lines: Vec<String> = text.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect();
     assert!(!lines.is_empty(), "{} is empty", path.display());
     lines
+}
+
+/// The lines of a file in `tests/compatibility`, for all these releases.
+fn promised(releases: &[&str], name: &str) -> Vec<String> {
+    let directory = tests::package().join("../compatibility");
+    releases.iter().flat_map(|release| lines(&directory.join(release).join(name))).collect()
 }
 
 fn text(value: &Value) -> &str {
@@ -110,7 +118,18 @@ impl Cluster {
 
     /// Starts the cluster, and checks that it has all objects of the release.
     async fn start(&self) -> (Process, Client) {
-        let flags = [&FAKE_NODE[..], if self.release == RELEASE_0_3 { &FLAGS_0_3 } else { &[] }].concat();
+        let started = self.start_unchecked().await;
+        self.check_identities();
+        started
+    }
+
+    async fn start_unchecked(&self) -> (Process, Client) {
+        let own: &[&str] = match self.release {
+            RELEASE_0_3 => &FLAGS_0_3,
+            RELEASE_0_4 => &[KEEP_HISTORY],
+            _ => &[],
+        };
+        let flags = [&FAKE_NODE[..], own].concat();
         let process = Process::forestay(&arguments(self.role, &self.settings, &flags), &self.log());
         let client = eventually("the API answers", || async {
             // The kubeconfig that the release left names another port until this build has written its own.
@@ -122,7 +141,6 @@ impl Cluster {
             answers.then_some(client)
         })
         .await;
-        self.check_identities();
         (process, client)
     }
 
@@ -202,7 +220,7 @@ impl Cluster {
         let output = forestay.arg("settings").args(arguments("list", &self.settings, &[])).output().unwrap();
         let table = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         let row = |name: &str| table.lines().find(|row| row.split(' ').next() == Some(name));
-        for name in lines(&tests::package().join("../compatibility").join(self.release).join("settings.txt")) {
+        for name in promised(&[RELEASE_0_3, RELEASE_0_4], "settings.txt") {
             assert!(row(&name).is_some(), "the setting {name} is missing:\n{table}");
         }
         assert!(row("eviction-seconds").unwrap().ends_with(" 200"), "{table}");
@@ -224,6 +242,14 @@ impl Cluster {
         assert!(plan.contains("pair-a") && plan.contains("pair-b"), "{plan}");
     }
 
+    /// Runs last, because the undo deletes one of the release's objects.
+    async fn check_helm_upgrade_is_undone(&self) {
+        let (process, client) = self.start().await;
+        self.stay_text(&["undo", "-n", "shop", "--yes", "helm/note"]);
+        assert_eq!(client.get::<ConfigMap>("shop", "note").await.unwrap().data["v"], "one");
+        self.stop(process);
+    }
+
     /// Specs, data and managedFields are as the release served them.
     fn check_contents(&self) {
         let found = self.objects_of_released_kinds();
@@ -242,7 +268,8 @@ impl Cluster {
     async fn check_signing_key(&self, client: &Client) {
         let key_id = match self.release {
             RELEASE_0_2 => "T_5VWF_Z7-HAcl522iM3xxO2j6CDha7WU6z8Cy2DI9g",
-            _ => "5zZaaUkpwpQKjBQgwWPEHLoRhvVb25zTYqFTH1gXT1M",
+            RELEASE_0_3 => "5zZaaUkpwpQKjBQgwWPEHLoRhvVb25zTYqFTH1gXT1M",
+            _ => "eixShP6u0uQLtxF1riQonYeVLUgU9OlVw8WOQuHX8to",
         };
         let keys = client.get_json("/openid/v1/jwks").await.unwrap();
         assert!(keys["keys"].as_array().unwrap().iter().any(|key| key["kid"] == key_id), "{keys}");
@@ -355,6 +382,30 @@ async fn backup_of_0_3_is_restored_with_its_objects_pods_settings_and_history() 
     Cluster::of_backup(RELEASE_0_3).check_is_whole().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_0_4_keeps_its_objects_pods_and_helm_history() {
+    let cluster = Cluster::of_data_directory(RELEASE_0_4);
+    cluster.check_is_whole().await;
+    cluster.check_helm_upgrade_is_undone().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_of_0_4_is_restored_with_its_objects_pods_and_helm_history() {
+    let cluster = Cluster::of_backup(RELEASE_0_4);
+    cluster.check_is_whole().await;
+    cluster.check_helm_upgrade_is_undone().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_of_0_4_with_only_a_journal_keeps_its_writes() {
+    let cluster = Cluster::new(RELEASE_0_4, "up", "young-data-dir.tar.gz");
+    for _ in 0..2 {
+        let (process, client) = cluster.start_unchecked().await;
+        assert_eq!(client.get::<ConfigMap>("default", "young").await.unwrap().data["k"], "acknowledged");
+        cluster.stop(process);
+    }
+}
+
 /// 0.2 gave templates the defaults of Pods.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_manifests_of_0_2_replace_no_pod() {
@@ -382,11 +433,7 @@ async fn defaults_of_0_2_go_with_what_they_were_derived_from() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn resources_verbs_and_routes_of_the_releases_are_served() {
-    let listed = |name: &str| {
-        [RELEASE_0_2, RELEASE_0_3]
-            .map(|release| lines(&tests::package().join("../compatibility").join(release).join(name)))
-            .concat()
-    };
+    let listed = |name: &str| promised(&[RELEASE_0_2, RELEASE_0_3, RELEASE_0_4], name);
     let cluster = Cluster::of_data_directory(RELEASE_0_2);
     let (process, client) = cluster.start().await;
     for line in listed("resources.txt") {

@@ -4,8 +4,7 @@
 //! A folder named after the commit of a release holds what it added to those before: the commands with their flags
 //! ([`commands`]), the protobuf packages ([`messages`]), the public paths of the crates (`tests/`), and resources and
 //! routes (`tests/cluster/tests/released.rs`). Additions are free. Whatever else differs is a break, and the test that finds it
-//! says for whom. To write down the commands and messages that a new release adds, run the same tests with
-//! `COMPATIBILITY_WRITE=<folder>`. The rest is added by hand, a line each.
+//! says for whom. `docs/dev/releasing.md` explains how to record a release.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod commands;

@@ -13,7 +13,8 @@ use prost_types::{
 const RELEASED: &str = concat!(
     include_str!("../386a39a/messages.txt"),
     include_str!("../076877c/messages.txt"),
-    include_str!("../a0c5696f/messages.txt")
+    include_str!("../a0c5696f/messages.txt"),
+    include_str!("../482589c4/messages.txt")
 );
 
 /// What stands in the packages, by what others know it by: a number where they see numbers, else a name.

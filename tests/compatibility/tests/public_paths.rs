@@ -32,6 +32,10 @@ mod proto_0_2;
 #[path = "../076877c/vm.rs"]
 mod vm_0_2;
 
+#[rustfmt::skip]
+#[path = "../482589c4/crates.rs"]
+mod crates_0_4;
+
 /// Traits that others implement: a method that is new there needs a default.
 #[allow(dead_code, deprecated)]
 mod implemented {

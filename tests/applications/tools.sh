@@ -35,7 +35,7 @@ need_application_tools() {
     # tests/run executes this file to download the tools while the binaries are being built.
     [ "${BASH_SOURCE[0]}" = "$0" ] || [ -x "$FORESTAY_BIN/forestay" ] ||
         fail "$FORESTAY_BIN/forestay does not exist; run deploy/build dev, or set FORESTAY_BIN"
-    need_packages python3-venv iproute2 nftables conntrack procps curl openssl pebble busybox-static
+    need_packages python3-venv iproute2 nftables conntrack procps curl openssl pebble busybox-static containernetworking-plugins
     need_builtin_runtime
     PATH=$PATH:$CARGO_TARGET_DIR/kubectl
     has kubectl || fail "kubectl is missing; tests/run applications installs it"

@@ -1,0 +1,1 @@
+"""Mocks of the servers and plugins that a cluster depends on. Each can be broken and repaired."""

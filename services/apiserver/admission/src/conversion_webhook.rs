@@ -105,7 +105,9 @@ impl ConversionWebhook {
             "apiVersion": format!("{GROUP}/{version}"),
             "request": { "uid": uid, "desiredAPIVersion": desired, "objects": originals },
         });
-        let answer = webhook.call(clients, review.to_string().into_bytes(), TIMEOUT).await;
+        let answer = Box::pin(webhook.call(clients, review.to_string().into_bytes(), TIMEOUT));
+        let answer = clients.slow_calls.limit(format!("the webhook at {webhook}"), None, answer).await;
+        let answer = answer.map_err(|error| failed(error.message().to_owned()))?;
         let answer = answer.map_err(|error| failed(error.message))?;
         let converted = answered(&answer, version, &uid)
             .map_err(|why| ("conversion_webhook_malformed_response_failure", format!("failed: {why}")))?;

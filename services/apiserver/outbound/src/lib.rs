@@ -8,6 +8,7 @@ pub mod kubelet_client;
 mod kubelet_connection;
 pub mod kubelet_stats;
 pub mod service_client;
+pub mod slow_calls;
 mod stock_kubelet;
 pub mod tunnels;
 pub mod webhook;

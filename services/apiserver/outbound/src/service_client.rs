@@ -7,16 +7,20 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, Response, StatusCode, Uri, uri::PathAndQuery};
+use http_body_util::Full;
 use http_client::{Backoff, BoxError, Client, ClientIdentity, Dial, Options, RetryPolicy, Route, Stream, Trust};
 use parking_lot::Mutex;
 use process_runtime::tls::Identity;
+use tokio::sync::Semaphore;
 
-use crate::backends::Backends;
+use crate::{backends::Backends, slow_calls::SlowCalls};
 
 /// Like client-go, a call is repeated up to ten times if the server asks for that with `Retry-After`.
 const ATTEMPTS_MAX: u32 = 11;
 /// Clients that are kept. When there are more, most belong to configurations of the past: all are made anew.
 const CLIENTS_MAX: usize = 1000;
+/// Total size of the incomplete responses of one server.
+const BUFFERED_BYTES_MAX: usize = 64 << 20;
 
 /// A server, and the certificates that it may have.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -87,13 +91,14 @@ impl fmt::Display for Location {
 
 /// Clients by the address of their server.
 pub struct ServiceClients {
+    pub slow_calls: SlowCalls,
     backends: Backends,
     clients: Mutex<HashMap<ServerAddress, ServiceClient>>,
 }
 
 impl ServiceClients {
     pub fn new(backends: Backends) -> Self {
-        Self { backends, clients: Mutex::default() }
+        Self { slow_calls: SlowCalls::default(), backends, clients: Mutex::default() }
     }
 
     /// The client of a server. It shows no certificate.
@@ -129,6 +134,8 @@ pub struct ServiceClient {
     http: Client,
     /// Connections of HTTP/1.1, which may change to another protocol.
     upgrades: Client,
+    /// One permit for each byte of [`BUFFERED_BYTES_MAX`].
+    buffer: Arc<Semaphore>,
 }
 
 impl ServiceClient {
@@ -159,6 +166,7 @@ impl ServiceClient {
         Ok(Self {
             http: Client::new(Options { offers_http2: true, ..options.clone() })?,
             upgrades: Client::new(options)?,
+            buffer: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX)),
             location: Arc::new(server.location.clone()),
         })
     }
@@ -196,12 +204,10 @@ impl ServiceClient {
         bytes_max: usize,
     ) -> anyhow::Result<Response<Bytes>> {
         let answer = async {
-            let (parts, body) = self.http.send(self.with_absolute_url(request)?).await?.into_parts();
-            let body = http_client::read_body(body, bytes_max).await;
-            Ok(Response::from_parts(
-                parts,
-                body.with_context(|| format!("cannot read the response from {}", self.location))?,
-            ))
+            let response = self.http.send(self.with_absolute_url(request)?).await?;
+            self.read(response, bytes_max)
+                .await
+                .with_context(|| format!("cannot read the response from {}", self.location))
         };
         let timed_out = || format!("{} did not respond within {} s", self.location, timeout.as_secs_f32());
         tokio::time::timeout(timeout, answer).await.with_context(timed_out)?
@@ -219,7 +225,8 @@ impl ServiceClient {
             Backoff::new(RetryPolicy { first_delay: Duration::ZERO, attempts_max: ATTEMPTS_MAX, timeout });
         let attempts = async {
             loop {
-                let response = self.http.fetch(request.clone(), bytes_max).await?;
+                let response = self.http.send(request.clone().map(Full::new)).await?;
+                let response = self.read(response, bytes_max).await?;
                 let is_busy = response.status() == StatusCode::TOO_MANY_REQUESTS || response.status().is_server_error();
                 let delay = http_client::retry_after(response.headers()).filter(|_| is_busy);
                 if delay.is_none() || !backoff.wait(delay).await {
@@ -229,6 +236,21 @@ impl ServiceClient {
         };
         // Kubernetes' users know this message.
         tokio::time::timeout(timeout, attempts).await.ok().context("context deadline exceeded")?
+    }
+
+    /// Reads a whole response. Fails instead of waiting for buffer space, because a paused HTTP/2 stream blocks the others.
+    async fn read(&self, response: http_client::Response, bytes_max: usize) -> anyhow::Result<Response<Bytes>> {
+        let (head, mut body) = response.into_parts();
+        let (mut bytes, mut reserved) = (Vec::new(), self.buffer.try_acquire_many(0)?);
+        while let Some(chunk) = http_client::next_chunk(&mut body).await? {
+            ensure!(bytes.len() + chunk.len() <= bytes_max, "the response exceeds {} MiB", bytes_max >> 20);
+            let Ok(permit) = self.buffer.try_acquire_many(u32::try_from(chunk.len())?) else {
+                bail!("the server's concurrent responses exceed {} MiB", BUFFERED_BYTES_MAX >> 20);
+            };
+            reserved.merge(permit);
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok(Response::from_parts(head, bytes.into()))
     }
 }
 
@@ -255,7 +277,31 @@ impl Dial for ServiceDialer {
 
 #[cfg(test)]
 mod tests {
+    use futures::{StreamExt, stream};
+
     use super::*;
+
+    async fn client_of(router: axum::Router) -> ServiceClient {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let location = Location::Host { name: "127.0.0.1".into(), port, is_encrypted: false };
+        tokio::spawn(async { axum::serve(listener, router).await });
+        let server = ServerAddress { location, ca_bundle: Bytes::new(), skips_verification: false };
+        ServiceClient::of_host(&server, None).unwrap()
+    }
+
+    #[tokio::test]
+    async fn incomplete_responses_share_one_limit() {
+        let router = axum::Router::new().fallback(|| {
+            let chunks = stream::repeat(Bytes::from(vec![0; 1 << 20])).take(30).chain(stream::pending());
+            std::future::ready(Body::from_stream(chunks.map(Ok::<_, BoxError>)))
+        });
+        let client = client_of(router).await;
+        let calls = (0..3).map(|_| client.review(Request::new(Bytes::new()), Duration::from_secs(60), 32 << 20));
+        let error = futures::future::try_join_all(calls).await.unwrap_err();
+        assert_eq!(error.to_string(), "the server's concurrent responses exceed 64 MiB");
+        assert_eq!(client.buffer.available_permits(), BUFFERED_BYTES_MAX);
+    }
 
     #[tokio::test]
     async fn review_is_retried_only_with_retry_after() {
@@ -265,15 +311,7 @@ mod tests {
             let (status, header) = responses.lock().pop().unwrap();
             std::future::ready((StatusCode::from_u16(status).unwrap(), [(header, "0")]))
         });
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let location = Location::Host {
-            name: "127.0.0.1".into(),
-            port: listener.local_addr().unwrap().port(),
-            is_encrypted: false,
-        };
-        tokio::spawn(async { axum::serve(listener, router).await });
-        let server = ServerAddress { location, ca_bundle: Bytes::new(), skips_verification: false };
-        let client = ServiceClient::of_host(&server, None).unwrap();
+        let client = client_of(router).await;
         let response = client.review(Request::new(Bytes::new()), Duration::from_secs(60), 100).await;
         assert_eq!(response.unwrap().status(), 500);
     }

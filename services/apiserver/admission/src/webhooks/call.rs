@@ -116,7 +116,14 @@ impl Hook {
             let webhook = self.webhook.as_ref();
             let webhook = webhook.map_err(|why| failed(format!("could not get REST client: {why}"), 500))?;
             let timeout = request.caller.state.limit_timeout(self.timeout).map_err(Failure::Unusable)?;
-            let answer = webhook.call(&request.cluster.service_clients, question, timeout).await;
+            let clients = &request.cluster.service_clients;
+            let server = format!("webhook {name:?} of {}", self.configuration);
+            let answer = Box::pin(webhook.call(clients, question, timeout));
+            let answer = clients
+                .slow_calls
+                .limit(server, Some(request.caller.state), answer)
+                .await
+                .map_err(Failure::Unusable)?;
             if answer.is_err() {
                 // Whatever its failure policy says, there is no time to go on.
                 request.caller.state.limit_timeout(self.timeout).map_err(Failure::Unusable)?;

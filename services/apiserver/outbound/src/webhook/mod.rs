@@ -5,7 +5,7 @@
 pub mod client;
 pub mod metrics;
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, header};
@@ -91,6 +91,12 @@ impl Webhook {
             return Ok(answer.into_body());
         }
         Err(CallError { message: refusal(code.as_u16(), &answer.into_body()), code: code.as_u16() })
+    }
+}
+
+impl fmt::Display for Webhook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.server.location, self.path)
     }
 }
 

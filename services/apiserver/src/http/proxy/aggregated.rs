@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Passes a request on to the server of its API.
 ///
 /// # Errors
-/// 403, 404 for an ambiguous path, 502 for a redirect, 503 while the server does not answer, 504.
+/// 403, 404 for an ambiguous path, 429, 502 for a redirect, 503 while the server does not answer, 504.
 pub fn serve<'a>(
     api: &'a Api,
     context: &'a RequestState,
@@ -66,19 +66,20 @@ pub fn serve<'a>(
             drop(context.take_seat());
         }
         if let Some(caller) = caller {
-            let answer = within(TIMEOUT, aggregated, client.send_upgrade(request)).await?.map_err(failed)?;
+            let answer = aggregated.wait_for(&api.aggregation, Some(context), client.send_upgrade(request));
+            let answer = within(TIMEOUT, aggregated, answer).await??.map_err(failed)?;
             return Ok(match answer.status() {
                 StatusCode::SWITCHING_PROTOCOLS => upgrade(api, caller, answer),
                 _ => response(api, answer)?,
             });
         }
-        let answer = client.send(request);
+        let answer = aggregated.wait_for(&api.aggregation, Some(context), client.send(request));
         let answer = match info.is_long_running() {
             true => answer.await,
             false if info.is_resource => within(TIMEOUT, aggregated, answer).await?,
             false => within(DISCOVERY_TIMEOUT, aggregated, answer).await?,
         };
-        response(api, answer.map_err(failed)?)
+        response(api, answer?.map_err(failed)?)
     })
 }
 

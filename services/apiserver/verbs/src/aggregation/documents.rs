@@ -1,17 +1,21 @@
 //! What an aggregated API server says about itself: its resources and its OpenAPI documents. Read after each successful check,
 //! and kept while the server does not answer.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
-use tracing::debug;
+use tracing::{debug, warn};
 
-use super::{AggregatedApi, Aggregation, front_proxy::request};
+use super::{AggregatedApi, Aggregation, front_proxy::request, validation};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A document is held in memory, decoded.
 const DOCUMENT_BYTES_MAX: usize = 16 << 20;
+/// A decoded value is much larger than its text.
+const DOCUMENT_VALUES_MAX: usize = 500_000;
+/// Resources and subresources in the `APIResourceList` of one version.
+const RESOURCES_MAX: usize = 1000;
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
                           application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList,application/json";
 
@@ -38,6 +42,7 @@ pub struct OpenApiPart {
 /// Reads the documents again.
 pub(crate) async fn refresh(aggregation: &Aggregation, aggregated: &AggregatedApi, is_available: bool) {
     let resources = if is_available { resources(aggregation, aggregated).await } else { None };
+    let resources = resources.and_then(|found| valid(aggregated, "discovery", found, validation::are_resources));
     let mut documents = aggregated.documents();
     documents.is_current = resources.is_some();
     if let Some(resources) = resources {
@@ -52,12 +57,22 @@ pub(crate) async fn refresh(aggregation: &Aggregation, aggregated: &AggregatedAp
     *aggregated.documents.write() = documents;
 }
 
+fn valid(aggregated: &AggregatedApi, kind: &str, document: Value, is_valid: fn(&Value) -> bool) -> Option<Value> {
+    if !is_valid(&document) {
+        warn!(name = aggregated.name, "ignoring the invalid {kind} document of an APIService: check its server");
+        return None;
+    }
+    Some(document)
+}
+
 /// A JSON document; `None` if the server has none.
 async fn get(aggregation: &Aggregation, aggregated: &AggregatedApi, path: &str, accept: &str) -> Option<Value> {
     let answer = async {
         let client = aggregated.client(aggregation)?;
         let answer = client.call(request(path, accept)?, TIMEOUT, DOCUMENT_BYTES_MAX).await?;
         anyhow::ensure!(answer.status().is_success(), "the response status is {}", answer.status());
+        let values = answer.body().iter().filter(|byte| matches!(**byte, b',' | b'[' | b'{')).count();
+        anyhow::ensure!(values <= DOCUMENT_VALUES_MAX, "the document has more than {DOCUMENT_VALUES_MAX} values");
         Ok(serde_json::from_slice(answer.body())?)
     };
     let answer: anyhow::Result<Value> = answer.await;
@@ -78,13 +93,19 @@ async fn resources(aggregation: &Aggregation, aggregated: &AggregatedApi) -> Opt
         return found.get("resources").cloned().or_else(|| Some(json!([])));
     }
     let list = get(aggregation, aggregated, &aggregated.path(), "application/json").await?;
+    let is_list = |list: &Value| match &list["resources"] {
+        Value::Array(resources) => resources.len() <= RESOURCES_MAX,
+        other => other.is_null() && list.is_object(),
+    };
+    let list = valid(aggregated, "discovery", list, is_list)?;
     Some(aggregated_form(&list, group, version))
 }
 
 /// Converts an `APIResourceList`, where a subresource is a resource with the name `pods/status`.
 fn aggregated_form(list: &Value, group: &str, version: &str) -> Value {
-    let resources: Vec<&Value> = list["resources"].as_array().into_iter().flatten().collect();
     let name = |resource: &Value| resource["name"].as_str().unwrap_or_default().to_owned();
+    let (mut seen, all) = (HashSet::new(), list["resources"].as_array().into_iter().flatten());
+    let resources: Vec<&Value> = all.filter(|resource| seen.insert(name(resource))).collect();
     let kind = |resource: &Value| {
         let or =
             |field: &str, own: &str| resource[field].as_str().filter(|text| !text.is_empty()).unwrap_or(own).to_owned();
@@ -128,6 +149,7 @@ async fn openapi_v3(aggregation: &Aggregation, aggregated: &AggregatedApi) -> Op
 async fn openapi_v2(aggregation: &Aggregation, aggregated: &AggregatedApi) -> Option<OpenApiPart> {
     let document = get(aggregation, aggregated, "/openapi/v2", "application/json").await?;
     let document = part_of_v2(&document, &aggregated.path());
+    let document = valid(aggregated, "OpenAPI", document, validation::has_usable_definitions)?;
     let hash = hex::encode_upper(Sha256::digest(document.to_string()));
     Some(OpenApiPart { path: aggregated.path().trim_start_matches('/').to_owned(), hash, document })
 }

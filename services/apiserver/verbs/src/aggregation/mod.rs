@@ -9,6 +9,7 @@ pub mod documents;
 pub mod front_proxy;
 pub(crate) mod priorities;
 mod read;
+mod validation;
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +20,10 @@ use std::{
 };
 
 use apiserver_outbound::service_client::{Location, ServerAddress, ServiceClient, ServiceClients};
-use apiserver_request::status_error::{Result, StatusError};
+use apiserver_request::{
+    state::RequestState,
+    status_error::{Result, StatusError},
+};
 use apiserver_storage::{Event, Objects, keys};
 use objects::{condition, label::SERVICE_NAME};
 use parking_lot::RwLock;
@@ -231,6 +235,19 @@ impl AggregatedApi {
         let client = client.map_err(|error| StatusError::internal(format!("APIService {}: {error:#}", self.name)))?;
         *self.client.write() = Some((front_proxy, client.clone()));
         Ok(client)
+    }
+
+    /// Waits for a response of this server. If it is slow, `request` gives up its seat.
+    ///
+    /// # Errors
+    /// Returns 429 if too many requests are waiting for this server.
+    pub async fn wait_for<T>(
+        &self,
+        aggregation: &Aggregation,
+        request: Option<&RequestState>,
+        response: impl Future<Output = T>,
+    ) -> Result<T> {
+        aggregation.service_clients.slow_calls.limit(format!("APIService {}", self.name), request, response).await
     }
 
     pub(crate) fn address(&self) -> ServerAddress {

@@ -70,7 +70,9 @@ impl AggregatedApi {
         let request = Request::get(path).header(header::ACCEPT, "application/json").body(axum::body::Body::empty());
         let mut request = request.map_err(|error| StatusError::bad_request(error.to_string()))?;
         set_identity(request.headers_mut(), context)?;
-        let answer = self.client(aggregation)?.call(request, TIMEOUT, ANSWER_BYTES_MAX).await;
+        let client = self.client(aggregation)?;
+        let answer =
+            self.wait_for(aggregation, None, Box::pin(client.call(request, TIMEOUT, ANSWER_BYTES_MAX))).await?;
         decoded(answer.map_err(|error| StatusError::unavailable(format!("APIService {}: {error:#}", self.name)))?)
     }
 }

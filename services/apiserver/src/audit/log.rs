@@ -25,6 +25,8 @@ use tracing::warn;
 /// Size of the events that wait for the disk.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
 const QUEUED_EVENTS_MAX: usize = 65_536;
+/// How long startup waits for the file. Opening blocks on a dead NFS server, or on a pipe without a reader.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval of warnings while events are lost.
 pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The end of a rotated file's name, before its extension.
@@ -97,13 +99,16 @@ pub(super) struct Log {
 
 impl Log {
     /// # Errors
-    /// If the file cannot be created.
+    /// Returns an error if the path is wrong. A full, failing or hanging disk is not an error.
     pub fn open(options: LogOptions) -> Result<Self> {
         let (lines, received) = mpsc::sync_channel(QUEUED_EVENTS_MAX);
         let log = Self { lines, queued_bytes: Arc::default(), lost: Arc::default() };
-        let mut writer = Writer::open(options, clock::system())?;
+        let path = options.path.display().to_string();
+        let mut writer = Writer::new(options, clock::system());
+        let (report, opened) = mpsc::channel();
         let Self { queued_bytes, lost, .. } = log.clone();
         let write = move || {
+            let _ = report.send(if writer.is_standard_output() { Ok(()) } else { writer.open_file() });
             let mut warned: Option<Instant> = None;
             while let Ok(first) = received.recv() {
                 // One flush for all that wait.
@@ -121,6 +126,13 @@ impl Log {
             .name("audit-log".to_owned())
             .spawn(write)
             .context("cannot start the audit log thread")?;
+        match opened.recv_timeout(OPEN_TIMEOUT).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            Ok(()) => {}
+            Err(error) if is_wrong_path(&error) => {
+                return Err(error).context(format!("cannot open the audit log {path}"));
+            }
+            Err(error) => warn!(path, %error, "cannot open the audit log: events may be lost until this is fixed"),
+        }
         Ok(log)
     }
 
@@ -145,6 +157,12 @@ impl Log {
     }
 }
 
+/// Whether the administrator must correct the path or its permissions, as opposed to a fault of the storage.
+fn is_wrong_path(error: &io::Error) -> bool {
+    use io::ErrorKind::{AlreadyExists, InvalidFilename, IsADirectory, NotADirectory, NotFound, PermissionDenied};
+    matches!(error.kind(), AlreadyExists | InvalidFilename | IsADirectory | NotADirectory | NotFound | PermissionDenied)
+}
+
 struct Writer {
     options: LogOptions,
     clock: Arc<dyn Clock>,
@@ -156,13 +174,8 @@ struct Writer {
 }
 
 impl Writer {
-    fn open(options: LogOptions, clock: Arc<dyn Clock>) -> Result<Self> {
-        let mut writer = Self { options, clock, file: None, size: 0, disk: None };
-        if !writer.is_standard_output() {
-            let path = writer.options.path.display().to_string();
-            writer.open_file().with_context(|| format!("cannot open the audit log {path}"))?;
-        }
-        Ok(writer)
+    fn new(options: LogOptions, clock: Arc<dyn Clock>) -> Self {
+        Self { options, clock, file: None, size: 0, disk: None }
     }
 
     fn is_standard_output(&self) -> bool {
@@ -287,7 +300,7 @@ mod tests {
         let path = folder.path().join("audit.log");
         let options = LogOptions { path, backups_max: 2, size_mib_max: 1, ..LogOptions::default() };
         let time = clock::Manual::at("2026-05-06T07:08:09Z".parse().unwrap());
-        let mut writer = Writer::open(options, Arc::new(time.clone())).unwrap();
+        let mut writer = Writer::new(options, Arc::new(time.clone()));
         let line = Bytes::from(vec![b'x'; 600 << 10]);
         for _ in 0..3 {
             time.advance(Duration::from_millis(1500));
@@ -314,6 +327,13 @@ mod tests {
     fn low_disk_space_deletes_old_files_but_keeps_a_tenth_of_the_disk() {
         let surplus = |free_bytes, files| Disk { total_bytes: 1000, free_bytes }.surplus(&vec![10; files]);
         assert_eq!([surplus(200, 70), surplus(175, 70), surplus(0, 14), surplus(0, 5)], [0, 3, 4, 0]);
+    }
+
+    #[test]
+    fn wrong_path_prevents_startup() {
+        let directory = tempfile::tempdir().unwrap();
+        let error = Log::open(LogOptions { path: directory.path().into(), ..LogOptions::default() }).unwrap_err();
+        assert!(error.to_string().starts_with("cannot open the audit log"), "{error}");
     }
 
     #[test]

@@ -6,6 +6,7 @@ use apiserver_auth::{
     authentication::AuthenticationOptions,
     tokens::{discovery, oidc::OidcOptions, signing_keys::SigningKeys},
 };
+use futures::FutureExt;
 use http::{Request, Response};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -75,6 +76,8 @@ async fn a_user_of_the_issuer_logs_in_with_the_groups_of_the_token() {
     let claims = |audience: &str| json!({ "iss": issuer_url, "aud": audience, "exp": expires, "email": "jane@example.com", "groups": ["devs"] });
     let key = keys.current();
     let token = |audience: &str| key.signing().unwrap().sign(&claims(audience)).unwrap();
+    // A client that disconnects does not cancel the fetch of the keys.
+    assert!(cluster.api().authentication.verify_token(&token("cluster"), cluster.api()).now_or_never().is_none());
     let jane = cluster.api().authentication.verify_token(&token("cluster"), cluster.api()).await.unwrap().user.clone();
     assert_eq!(jane.user, "jane@example.com");
     assert_eq!(jane.groups, ["oidc:devs", "system:authenticated"]);

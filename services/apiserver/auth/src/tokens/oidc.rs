@@ -15,12 +15,12 @@ use http::{Request, StatusCode, Uri, header};
 use http_client::{Backoff, Client, Options, RetryPolicy, Trust, Url};
 use jsonwebtoken::{
     Algorithm, DecodingKey,
-    jwk::{JwkSet, PublicKeyUse},
+    jwk::{Jwk, PublicKeyUse},
 };
-use parking_lot::RwLock;
-use serde::de::DeserializeOwned;
+use parking_lot::{Mutex, RwLock};
+use serde::Deserialize;
 use serde_json::{Map, Value};
-use tokio::sync::Mutex;
+use tokio::{sync::watch, time::Instant};
 use tracing::warn;
 
 use super::{
@@ -34,7 +34,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRIES: RetryPolicy =
     RetryPolicy { first_delay: Duration::from_millis(200), attempts_max: 3, timeout: Duration::from_secs(5) };
 /// Keys are not read again within this time, whatever tokens name.
-const ASK_INTERVAL_SECONDS: i64 = 10;
+const FETCH_INTERVAL: Duration = Duration::from_secs(10);
+/// How long requests wait for the keys if the previous fetch failed.
+const OUTAGE_WAIT: Duration = Duration::from_secs(1);
 /// The issuer's documents are shorter.
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
@@ -173,14 +175,23 @@ fn texts(claim: Option<&Value>) -> Vec<&str> {
 /// An issuer with its public keys.
 pub(crate) struct OidcIssuer {
     options: OidcOptions,
-    keys: RwLock<JwkSet>,
-    /// When the keys were last asked for, in seconds since 1970. Held by the one request that asks.
-    asked: Mutex<i64>,
+    keys: Arc<RwLock<Vec<Jwk>>>,
+    last_fetch: Mutex<Option<Fetch>>,
+}
+
+/// One attempt to fetch the keys. It runs in its own task, so a client that disconnects cannot cancel it for the others.
+#[derive(Clone)]
+struct Fetch {
+    started: Instant,
+    /// Requests wait for it until this time.
+    deadline: Instant,
+    /// `None` while it runs.
+    succeeded: watch::Receiver<Option<bool>>,
 }
 
 impl OidcIssuer {
     pub fn new(options: OidcOptions) -> Self {
-        Self { options, keys: RwLock::default(), asked: Mutex::default() }
+        Self { options, keys: Arc::default(), last_fetch: Mutex::default() }
     }
 
     /// `None` if the token is of another issuer.
@@ -198,7 +209,7 @@ impl OidcIssuer {
                 "the token is signed with an algorithm that is not listed in --oidc-signing-algs",
             ));
         }
-        let key = self.key(&unverified, now).await?;
+        let key = self.key(&unverified).await?;
         let claims: Map<String, Value> = jose::verify(token, &key, unverified.algorithm)
             .map_err(|_| unauthorized("the token's signature is invalid: log in again"))?;
         let context = self.options.context(&claims, now)?;
@@ -210,24 +221,14 @@ impl OidcIssuer {
         }))
     }
 
-    async fn key(&self, unverified: &UnverifiedClaims, now: i64) -> Result<DecodingKey> {
+    async fn key(&self, unverified: &UnverifiedClaims) -> Result<DecodingKey> {
         let known = self.known_key(unverified);
         if let Some(key) = known {
             return Ok(key);
         }
-        let mut asked = self.asked.lock().await;
-        if now.saturating_sub(*asked) >= ASK_INTERVAL_SECONDS {
-            *asked = now;
-            match self.fetch_keys().await {
-                Ok(keys) => *self.keys.write() = keys,
-                Err(error) => {
-                    let issuer = &self.options.issuer_url;
-                    warn!(issuer, error = format!("{error:#}"), "cannot fetch the issuer's signing keys");
-                }
-            }
-        }
-        drop(asked);
-        if self.keys.read().keys.is_empty() {
+        let Fetch { deadline, mut succeeded, .. } = self.current_fetch();
+        let _ = tokio::time::timeout_at(deadline, succeeded.changed()).await;
+        if *succeeded.borrow() != Some(true) {
             let message = format!("cannot fetch the signing keys from {}: try again later", self.options.issuer_url);
             return Err(StatusError::unavailable(message));
         }
@@ -235,10 +236,38 @@ impl OidcIssuer {
         known.ok_or_else(|| unauthorized("the token was not signed by any of the issuer's keys: log in again"))
     }
 
+    /// Starts a fetch, unless one is running or recent.
+    fn current_fetch(&self) -> Fetch {
+        let (mut last, started) = (self.last_fetch.lock(), Instant::now());
+        let mut wait = TIMEOUT;
+        if let Some(last) = &*last {
+            let succeeded = *last.succeeded.borrow();
+            if succeeded.is_none() || started < last.started + FETCH_INTERVAL {
+                return last.clone();
+            }
+            if succeeded == Some(false) {
+                wait = OUTAGE_WAIT;
+            }
+        }
+        let (report, succeeded) = watch::channel(None);
+        let (options, keys) = (self.options.clone(), self.keys.clone());
+        tokio::spawn(async move {
+            let fetched = options.fetch_keys().await.map(|fetched| *keys.write() = fetched);
+            if let Err(error) = &fetched {
+                warn!(
+                    issuer = options.issuer_url,
+                    error = format!("{error:#}"),
+                    "cannot fetch the issuer's signing keys"
+                );
+            }
+            report.send_replace(Some(fetched.is_ok()));
+        });
+        last.insert(Fetch { started, deadline: started + wait, succeeded }).clone()
+    }
+
     fn known_key(&self, unverified: &UnverifiedClaims) -> Option<DecodingKey> {
         let keys = self.keys.read();
-        let mut keys =
-            keys.keys.iter().filter(|key| !matches!(key.common.public_key_use, Some(PublicKeyUse::Encryption)));
+        let mut keys = keys.iter().filter(|key| !matches!(key.common.public_key_use, Some(PublicKeyUse::Encryption)));
         // An issuer with a single key need not name it.
         let key = match &unverified.key_id {
             Some(id) => keys.find(|key| key.common.key_id.as_ref() == Some(id)),
@@ -246,22 +275,32 @@ impl OidcIssuer {
         };
         DecodingKey::from_jwk(key?).ok()
     }
+}
 
-    async fn fetch_keys(&self) -> AnyResult<JwkSet> {
-        let issuer = &self.options.issuer_url;
+impl OidcOptions {
+    async fn fetch_keys(&self) -> AnyResult<Vec<Jwk>> {
+        let issuer = &self.issuer_url;
         let configuration = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let configuration: Value = self.fetch(&configuration).await?;
         let named = configuration["issuer"].as_str().unwrap_or_default();
         ensure!(named == issuer, "the issuer identifies itself as {named:?}: correct --oidc-issuer-url");
         let keys = configuration["jwks_uri"].as_str().context("the issuer's discovery document has no jwks_uri")?;
-        self.fetch(keys).await
+        usable_keys(&self.fetch(keys).await?)
     }
 
-    async fn fetch<T: DeserializeOwned>(&self, url: &str) -> AnyResult<T> {
-        let fetched = tokio::time::timeout(TIMEOUT, get(url, self.options.client()?)).await;
+    async fn fetch(&self, url: &str) -> AnyResult<Value> {
+        let fetched = tokio::time::timeout(TIMEOUT, get(url, self.client()?)).await;
         let body = fetched.context("the request timed out").flatten().with_context(|| format!("get {url}"))?;
         serde_json::from_slice(&body).with_context(|| format!("cannot read {url}"))
     }
+}
+
+/// Skips malformed and unsupported keys. A set without any others is an error, so it does not replace the cached keys.
+fn usable_keys(set: &Value) -> AnyResult<Vec<Jwk>> {
+    let keys = set["keys"].as_array().into_iter().flatten().filter_map(|key| Jwk::deserialize(key).ok());
+    let keys: Vec<Jwk> = keys.filter(|key| DecodingKey::from_jwk(key).is_ok()).collect();
+    ensure!(!keys.is_empty(), "the document at the issuer's jwks_uri has no usable key");
+    Ok(keys)
 }
 
 /// Follows redirects only to https, because whoever supplies the keys can log in as any user.
@@ -344,6 +383,13 @@ mod tests {
         assert_eq!(context(&by_mail, claims.clone()).unwrap().user, "jane@example.com");
         claims["email_verified"] = json!(false);
         assert!(context(&by_mail, claims).is_err());
+    }
+
+    #[test]
+    fn malformed_keys_are_skipped() {
+        let good = json!({ "kty": "RSA", "n": "AQAB", "e": "AQAB" });
+        assert_eq!(usable_keys(&json!({ "keys": [7, { "kty": "future" }, good] })).unwrap().len(), 1);
+        assert!(usable_keys(&json!({ "keys": [] })).is_err());
     }
 
     #[test]

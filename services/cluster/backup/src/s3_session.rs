@@ -20,6 +20,8 @@ use crate::{flags::S3Flags, s3_access::CredentialSource, s3_error::S3Error};
 pub const PART_BYTES: usize = 8 << 20;
 /// Enough for a part at 250 kbit/s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
+/// Time until the response headers, for a request that uploads nothing. Each run starts with such a request.
+const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 /// All requests of a session may take this long, plus the time for their data at [`BYTES_PER_SECOND_MIN`].
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(1800);
 const BYTES_PER_SECOND_MIN: u64 = PART_BYTES as u64 / REQUEST_TIMEOUT.as_secs();
@@ -77,7 +79,7 @@ impl Session {
         loop {
             let request = sign(&runtime.block_on(self.credentials.current())?)?;
             let method = request.method().clone();
-            let result = runtime.block_on(http_client::within(REQUEST_TIMEOUT, self.client.fetch(request, PART_BYTES)));
+            let result = runtime.block_on(http_client::within(REQUEST_TIMEOUT, self.fetch(request)));
             let has_response = result.is_ok();
             let (is_transient, retry_after, error) = match result {
                 Ok(response) => {
@@ -103,6 +105,15 @@ impl Session {
             }
             std::thread::sleep(delay);
         }
+    }
+
+    async fn fetch(&self, request: Request<Bytes>) -> Result<Response<Bytes>, http_client::Error> {
+        if !request.body().is_empty() {
+            return self.client.fetch(request, PART_BYTES).await;
+        }
+        let response = self.client.send(request.map(|_| String::new()));
+        let (head, body) = http_client::within(HEADERS_TIMEOUT, response).await?.into_parts();
+        Ok(Response::from_parts(head, http_client::read_body(body, PART_BYTES).await?))
     }
 
     fn backoff(&self, has_response: bool) -> Backoff {

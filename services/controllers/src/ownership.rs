@@ -40,14 +40,21 @@ pub fn retry_on_quota_change<O: Resource>(watches: Watches, lacks_pods: fn(&O) -
         .index::<O>(LACKING_PODS, move |owner| {
             lacks_pods(owner).then(|| owner.meta().namespace.clone()).into_iter().collect()
         })
-        .map::<ResourceQuota>(|caches, quota| {
-            caches
-                .cache::<O>()
-                .names_by_index(LACKING_PODS, &quota.meta().namespace, usize::MAX)
-                .iter()
-                .map(Key::from)
-                .collect()
+        .optional(|watches| {
+            watches.map::<ResourceQuota>(|caches, quota| {
+                caches
+                    .cache::<O>()
+                    .names_by_index(LACKING_PODS, &quota.meta().namespace, usize::MAX)
+                    .iter()
+                    .map(Key::from)
+                    .collect()
+            })
         })
+}
+
+/// The keys of all objects of a kind.
+pub fn all_keys<K: Resource>(caches: &Reflector) -> Vec<Key> {
+    caches.cache::<K>().names().into_iter().map(|(namespace, name)| Key { namespace, name }).collect()
 }
 
 /// The name of a pod's controller, if that is an `O`.

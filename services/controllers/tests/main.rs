@@ -6,6 +6,7 @@ mod autoscaler;
 mod cluster;
 mod custom_resources;
 mod disruption;
+mod failures;
 mod jobs;
 mod stateful_and_daemon_sets;
 mod volumes;

@@ -22,6 +22,7 @@ mod pod_network;
 mod quorum;
 mod reachability;
 mod remote_nodes;
+mod resources;
 mod second_cluster;
 mod store;
 mod unchecked;
@@ -71,6 +72,7 @@ const CHECKS: &[Check] = &[
     witness::check,
     // Symptoms.
     quorum::check,
+    resources::check,
     components::check,
     nodes::check,
     |cluster, _| remote_nodes::problems(&cluster.nodes),

@@ -20,7 +20,7 @@ pub struct Source {
     pub channel: Channel,
     /// If this file is in a master's data directory, that master's disk is checked even while it is down.
     pub kubeconfig: Option<PathBuf>,
-    /// Whether machines test their disks by writing to them.
+    /// Whether machines test their disks by writing to them, and the API server reads all objects.
     pub probes_disks: bool,
 }
 

@@ -61,6 +61,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
     let tasks = Tasks::of(&shutdown);
     let own = Selection { fields: format!("metadata.name={}", options.node_name), ..Selection::default() };
     let builder = Reflector::builder(client.clone())
+        .isolate_failures()
         .watch::<Service>(Selection::default())
         .index::<Service>(announce::ANNOUNCED, announce::announced)
         .index::<Service>(node_addresses::INDEX, node_addresses::index)

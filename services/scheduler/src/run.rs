@@ -62,6 +62,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
     let shutdown = shutdown.child();
     let tasks = Tasks::of(&shutdown);
     let reflector = Reflector::builder(client.clone())
+        .isolate_failures()
         .watch::<Pod>(Selection::default())
         .watch::<Node>(Selection::default())
         .watch::<Namespace>(Selection::default())
@@ -83,9 +84,10 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
     let cache = Arc::new(RwLock::new(None));
     serve(&options, &reflector, &cache, &tasks, &shutdown).await?;
 
+    let needed = crate::scheduling_loop::needs::of_all_pods();
     tokio::select! {
         () = shutdown.triggered() => {}
-        () = reflector.synced() => schedule_while_leading(options, client, reflector, cache, &tasks, &shutdown).await?,
+        () = reflector.readable(&needed) => schedule_while_leading(options, client, reflector, cache, &tasks, &shutdown).await?,
     }
     tasks.join(SHUTDOWN_GRACE).await;
     Ok(tasks.check()?)
@@ -148,6 +150,7 @@ async fn schedule_while_leading(
         });
         let bindings = Tasks::of(shutdown);
         let scheduling = SchedulingLoop {
+            reflector: reflector.clone(),
             configuration: options.configuration.clone(),
             pods: reflector.cache(),
             nodes: reflector.cache(),

@@ -711,3 +711,18 @@ async fn a_claim_that_an_earlier_scheduler_has_left_makes_way() {
     assert_ne!(extended_claim(&cluster).await.meta().name, "left");
     cluster.stop().await;
 }
+
+/// On one thread, so that the scheduler starts only after the resources have become unreadable.
+#[tokio::test]
+async fn unreadable_resource_delays_only_the_pods_that_need_it() {
+    let cluster = Cluster::start(&[node("n1", "1")]).await;
+    cluster.api.set_unreadable(&["persistentvolumes", "resourceslices", "poddisruptionbudgets"]);
+    cluster.api.put(&pod("large", "2"));
+    cluster.api.put(&pod("plain", "1"));
+    cluster.api.until("the plain pod is bound", |_| cluster.node_of("plain") == "n1").await;
+    let message = || cluster.scheduled_condition("large").unwrap_or_default().message;
+    cluster.api.until("preemption waits", |_| message().contains("cannot read poddisruptionbudgets.policy")).await;
+    cluster.api.set_unreadable(&[]);
+    cluster.api.until("preemption is considered", |_| message() == TOO_LARGE).await;
+    cluster.stop().await;
+}

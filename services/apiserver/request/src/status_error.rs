@@ -9,7 +9,7 @@ use proto::{
 #[derive(Clone, Debug, PartialEq)]
 pub struct StatusError {
     status: Box<Status>,
-    denied_by: Option<Box<StatusCause>>,
+    grpc_cause: Option<Box<StatusCause>>,
 }
 
 /// Which part of admission has refused a write, with its name. Clients read it with `api_client::denied_by`.
@@ -184,7 +184,7 @@ impl StatusError {
 
     /// Wraps a complete Status.
     pub fn from_status(status: Status) -> Self {
-        Self { status: Box::new(status), denied_by: None }
+        Self { status: Box::new(status), grpc_cause: None }
     }
 
     pub fn with_prefix(mut self, prefix: &str) -> Self {
@@ -205,12 +205,17 @@ impl StatusError {
             DeniedBy::Policy(name) => format!("Policy/{name}"),
         };
         let cause = StatusCause { reason: "DeniedBy".to_owned(), message, ..StatusCause::default() };
-        Self { denied_by: Some(Box::new(cause)), ..self }
+        self.with_grpc_cause(cause)
     }
 
-    /// The Status with the cause of [`Self::denied_by`], which REST leaves out because Kubernetes has none.
+    /// Adds a cause that REST leaves out because Kubernetes does not have it.
+    pub fn with_grpc_cause(self, cause: StatusCause) -> Self {
+        Self { grpc_cause: Some(Box::new(cause)), ..self }
+    }
+
+    /// The Status with the cause of [`Self::with_grpc_cause`].
     pub fn into_grpc_status(mut self) -> Status {
-        if let Some(cause) = self.denied_by {
+        if let Some(cause) = self.grpc_cause {
             self.status.details.get_or_insert_default().causes.push(*cause);
         }
         *self.status

@@ -11,7 +11,7 @@ use apiserver_request::{
 };
 use apiserver_verbs::{
     Api,
-    handlers::{cost, read::ListRest, watch::random_lifetime},
+    handlers::{cost, read::ListRest, watch::random_lifetime, watch_failure::of_set},
 };
 use futures::{
     StreamExt,
@@ -90,8 +90,11 @@ impl Objects for ObjectsService {
         let state = RequestState::of_extensions(request.extensions());
         let request = request.into_inner();
         let views: Vec<View> = request.sets.iter().map(wire::WatchSet::view).collect();
-        let sets = request.sets.into_iter().map(|set| watch_set(&self.api, set)).collect::<Result<Vec<_>>>();
-        let batches = self.api.watch(&state, sets.map_err(status)?).await.map_err(status)?;
+        let is_metadata: Vec<bool> = request.sets.iter().map(is_unversioned_metadata).collect();
+        let read = |(index, set)| watch_set(&self.api, set).map_err(|error| of_set(index, error));
+        let sets = request.sets.into_iter().enumerate().map(read).collect::<Result<Vec<_>>>();
+        let batches =
+            self.api.watch_with_metadata(&state, sets.map_err(status)?, &is_metadata).await.map_err(status)?;
         // Clients resume from the last revision, if they may still read.
         let batches = batches.take_until(tokio::time::sleep(random_lifetime()));
         let messages = batches.map(move |batch| batch.and_then(|batch| message(batch, &views)).map_err(status));
@@ -249,6 +252,11 @@ pub(super) fn patch_kind(kind: patch_request::Type) -> Result<PatchKind> {
     }
 }
 
+/// A conversion may change labels and annotations, so a client that names a version gets converted metadata.
+fn is_unversioned_metadata(set: &wire::WatchSet) -> bool {
+    set.view() == View::Metadata && set.target.as_ref().is_some_and(|target| target.version.is_empty())
+}
+
 fn watch_set(api: &Api, set: wire::WatchSet) -> Result<WatchSet> {
     let owned = OwnedTarget::read(api, set.target)?;
     let target = owned.target();
@@ -273,7 +281,7 @@ fn message(batch: Batch, views: &[View]) -> Result<wire::WatchResponse> {
         Ok(wire::WatchEvent {
             r#type: kind.into(),
             set: u32::try_from(change.set).unwrap_or(u32::MAX),
-            object: Some(object(&change.object, view)?),
+            object: Some(object(&change.object, view).map_err(|error| of_set(change.set, error))?),
         })
     });
     Ok(wire::WatchResponse {

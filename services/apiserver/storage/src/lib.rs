@@ -18,6 +18,7 @@ pub mod metrics;
 mod objects;
 mod pagination;
 mod replay;
+mod skipped;
 pub mod staging;
 pub mod testing;
 mod ttl_leases;
@@ -39,6 +40,7 @@ pub use self::{
     objects::{Entry, Objects, Outcome, Page, store_error},
     pagination::ContinueToken,
     replay::Segment,
+    skipped::Skipped,
     ttl_leases::TtlLeases,
     watch_cache::{CacheRead, FollowEnd, WatchCache},
     watch_index::{Interest, Marks, Subscription, WatchIndex},

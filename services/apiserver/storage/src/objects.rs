@@ -25,7 +25,7 @@ use proto::{
 use tonic::Code;
 use tracing::warn;
 
-use crate::{Store, group_commit::GroupCommit, keys};
+use crate::{Skipped, Store, group_commit::GroupCommit, keys};
 
 /// Objects that are read at once, where all are.
 const PAGE: i64 = 1000;
@@ -100,11 +100,17 @@ pub enum Outcome {
 pub struct Objects {
     store: Arc<dyn Store>,
     lease_renewals: Arc<GroupCommit>,
+    skipped: Option<Arc<Skipped>>,
 }
 
 impl Objects {
     pub fn new(store: Arc<dyn Store>) -> Self {
-        Self { store, lease_renewals: Arc::default() }
+        Self { store, lease_renewals: Arc::default(), skipped: None }
+    }
+
+    /// The same objects, but lists leave out the unreadable ones that `skipped` accepts.
+    pub fn skipping(&self, skipped: Arc<Skipped>) -> Self {
+        Self { skipped: Some(skipped), ..self.clone() }
     }
 
     pub fn store(&self) -> &Arc<dyn Store> {
@@ -158,6 +164,30 @@ impl Objects {
         };
         let range_end = keys::prefix_end(prefix.as_bytes());
         let request = RangeRequest { key, range_end, limit, revision, ..RangeRequest::default() };
+        let Some(skipped) = &self.skipped else { return self.page(request, bytes_max).await };
+        match self.page(request.clone(), bytes_max).await {
+            Err(error) if error.code() == 500 => Box::pin(self.page_by_object(request, skipped)).await,
+            page => page,
+        }
+    }
+
+    async fn page_by_object(&self, request: RangeRequest, skipped: &Skipped) -> Result<Page> {
+        let requested = request.revision;
+        let answer = self.store.range(RangeRequest { keys_only: true, ..request }).await.map_err(store_error)?;
+        let revision = if requested > 0 { requested } else { answer.header.map_or(0, |header| header.revision) };
+        let mut entries = Vec::new();
+        for pair in &answer.kvs {
+            let key = String::from_utf8_lossy(&pair.key);
+            match self.get_at(&key, revision).await {
+                Ok(entry) => entries.extend(entry),
+                Err(error) => skipped.add(&key, error)?,
+            }
+        }
+        Ok(Page { revision, entries, remaining: (answer.count - answer.kvs.len() as i64).max(0) })
+    }
+
+    async fn page(&self, request: RangeRequest, bytes_max: usize) -> Result<Page> {
+        let revision = request.revision;
         let answer = self.store.range_within(request, bytes_max).await.map_err(store_error)?;
         let head = answer.header.map_or(0, |header| header.revision);
         let remaining = if answer.more { answer.count - answer.kvs.len() as i64 } else { 0 };

@@ -48,12 +48,15 @@ pub(crate) async fn fill(api: &Api, observers: &[Arc<dyn CacheObserver>]) {
 async fn read(api: &Api, observers: &[Arc<dyn CacheObserver>]) -> Result<()> {
     api.authentication.keys.load(api.clock.now()).await?;
     api.revocations().load().await?;
-    let revision = api.admission.cache().load(&api.objects).await?;
+    let recovered = readable(&api.objects, api.skipped.keys()).await;
+    let objects = api.objects.skipping(api.skipped.clone());
+    let revision = api.admission.cache().load(&objects).await?;
     api.catalog.replace_definitions(&definitions(&api.objects, revision).await?);
     api.admission.dynamic.configure();
     observers.iter().for_each(|observer| observer.configure(api.admission.cache()));
     api.aggregation.load(&api.objects, revision).await?;
-    api.authorizer.load(&api.objects, revision).await?;
+    api.authorizer.load(&objects, revision).await?;
+    api.skipped.forget(&readable(&api.objects, recovered).await);
     api.authentication.verified.clear();
     api.options.heartbeats.changes_were_missed();
     api.watch_cache.reset(revision);
@@ -95,6 +98,7 @@ pub(crate) async fn follow(api: Arc<Api>, observers: Vec<Arc<dyn CacheObserver>>
         let ended = tokio::select! {
             ended = api.watch_cache.follow(observe, &api.shutdown) => Some(ended),
             () = readable_again(&api.objects, &unreadable) => None,
+            () = skipped_is_readable(&api) => None,
         };
         match ended {
             Some(FollowEnd::Stopped) => return,
@@ -121,6 +125,27 @@ async fn readable_again(objects: &Objects, unreadable: &watch::Sender<BTreeSet<S
             return;
         }
     }
+}
+
+/// Waits until one of the objects that the caches were filled without can be read.
+async fn skipped_is_readable(api: &Api) {
+    while !api.skipped.keys().is_empty() {
+        tokio::time::sleep(UNREADABLE_RETRY).await;
+        if !readable(&api.objects, api.skipped.keys()).await.is_empty() {
+            return;
+        }
+    }
+    std::future::pending().await
+}
+
+async fn readable(objects: &Objects, keys: BTreeSet<String>) -> BTreeSet<String> {
+    let mut readable = BTreeSet::new();
+    for key in keys {
+        if objects.get(&key).await.is_ok() {
+            readable.insert(key);
+        }
+    }
+    readable
 }
 
 async fn are_readable(objects: &Objects, keys: &BTreeSet<String>) -> bool {

@@ -7,6 +7,7 @@
 pub mod aggregation;
 pub mod caches;
 pub mod controllers;
+mod dispensable;
 pub mod handlers;
 mod heartbeats;
 pub mod history;

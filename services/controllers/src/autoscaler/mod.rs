@@ -150,7 +150,7 @@ impl Controller for Autoscalers {
         let refusal = match result {
             Ok(()) => None,
             // The next try does the same again.
-            Err(error) if error.is_conflict() || error.is_transient() => return,
+            Err(error) if error.is_conflict() || error.is_outage() => return,
             Err(error) => Some(error.to_string()),
         };
         if let Some(state) = self.states.lock().get_mut(key) {

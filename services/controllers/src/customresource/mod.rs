@@ -121,7 +121,7 @@ impl Controller for CustomResources {
         match result {
             Ok(()) => drop(self.failures.lock().remove(key)),
             // The next plan decides again.
-            Err(error) if error.is_conflict() || error.is_transient() => {}
+            Err(error) if error.is_conflict() || error.is_outage() => {}
             Err(error) => drop(self.failures.lock().insert(key.clone(), error.to_string())),
         }
     }
@@ -130,7 +130,8 @@ impl Controller for CustomResources {
 /// The objects of a definition that is being deleted.
 fn instances(caches: &Reflector, definition: &Definition) -> Instances {
     let plural = definition.status().accepted_names.unwrap_or_default().plural;
-    let Some(cache) = caches.metadata(definition.group(), &plural) else { return Instances::Unknown };
+    let cache = caches.metadata(definition.group(), &plural).filter(|_| caches.is_watched(definition.group(), &plural));
+    let Some(cache) = cache else { return Instances::Unknown };
     let resource = (definition.group().to_owned(), plural);
     let terminating = caches.aggregate(|remaining: &Remaining| remaining.terminating(&resource));
     Instances::Present { all: cache.len(), staying: cache.len().saturating_sub(terminating) }

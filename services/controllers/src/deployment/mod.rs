@@ -94,7 +94,7 @@ impl Controller for Deployments {
         match result {
             Ok(()) => drop(failures.remove(key)),
             // Not a refusal: the next try does better by itself.
-            Err(error) if error.is_conflict() || error.is_transient() => {}
+            Err(error) if error.is_conflict() || error.is_outage() => {}
             Err(error) => drop(failures.insert(key.clone(), error.to_string())),
         }
     }

@@ -32,6 +32,7 @@ use self::{
 };
 use crate::{
     node::BY_NODE,
+    ownership::all_keys,
     packed::Packed,
     selection::{Feed, Interest, subscribers},
 };
@@ -94,9 +95,7 @@ impl Controller for EndpointsOfServices {
         self.pods
             .watch(index_slices(watches))
             .map_changes::<Service>(is_same_service, |_, service| vec![Key::of(service)])
-            .map_entries::<Packed<Endpoints>>(Endpoints::GROUP, Endpoints::PLURAL, |_, endpoints| {
-                vec![Key::new(&endpoints.metadata.namespace, &endpoints.metadata.name)]
-            })
+            .optional(watch_endpoints)
             .aggregate::<Node, Zones>()
             .index::<Pod>(BY_NODE, |pod| {
                 Some(objects::pod::spec(pod).node_name.clone()).filter(|node| !node.is_empty()).into_iter().collect()
@@ -131,6 +130,7 @@ impl Controller for EndpointsOfServices {
         Some(Snapshot {
             pods,
             topology,
+            are_endpoints_unreadable: caches.is_unreadable(Endpoints::GROUP, Endpoints::PLURAL),
             endpoints: Packed::<Endpoints>::cache(caches).get(&key.namespace, &key.name),
             slices: slices_of(caches, key),
             service,
@@ -144,6 +144,17 @@ impl Controller for EndpointsOfServices {
     fn cooldown(snapshot: &Snapshot) -> Duration {
         crate::cooldown::for_endpoints(snapshot.pods.len())
     }
+}
+
+fn watch_endpoints(watches: Watches) -> Watches {
+    watches
+        .map_entries::<Packed<Endpoints>>(Endpoints::GROUP, Endpoints::PLURAL, |_, endpoints| {
+            vec![Key::new(&endpoints.metadata.namespace, &endpoints.metadata.name)]
+        })
+        .map_coverage(Endpoints::GROUP, Endpoints::PLURAL, |caches| {
+            let names = Packed::<Endpoints>::cache(caches).names().into_iter();
+            names.map(|(namespace, name)| Key { namespace, name }).chain(all_keys::<Service>(caches)).collect()
+        })
 }
 
 /// Endpoints do not depend on a Service's status.

@@ -33,25 +33,35 @@ pub struct Snapshot {
     pub pods: Vec<Arc<Member>>,
     pub topology: Topology,
     pub endpoints: Option<Arc<Packed<Endpoints>>>,
+    /// If set, `endpoints` is outdated.
+    pub are_endpoints_unreadable: bool,
     /// All slices of the service, whoever wrote them.
     pub slices: Vec<Arc<Packed<EndpointSlice>>>,
 }
 
 /// Steps from what is to what is wanted; empty once they agree.
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
-    let present = snapshot.endpoints.as_deref();
+    let present = snapshot.endpoints.as_deref().filter(|_| !snapshot.are_endpoints_unreadable);
     let slices: Vec<_> = snapshot.slices.iter().map(|slice| slice.unpack()).collect();
     let Some(service) = &snapshot.service else { return orphaned(present.map(Packed::unpack).as_ref(), &slices) };
     if objects::meta::is_deleting(service.meta()) || spec_of(service).r#type == "ExternalName" {
         return Vec::new();
     }
     if spec_of(service).selector.is_empty() {
+        if snapshot.are_endpoints_unreadable {
+            return Vec::new();
+        }
         return slices::mirror(service, present.map(Packed::unpack).as_deref(), &slices);
     }
     let backends = backends(service, &snapshot.pods);
-    let mut actions: Vec<Action> = endpoints(service, &backends, present).into_iter().collect();
-    actions.extend(slices::of_pods(service, &backends, &snapshot.topology, &slices));
-    actions
+    let endpoints = endpoints(service, &backends, present).filter(|_| !snapshot.are_endpoints_unreadable);
+    let endpoints = endpoints.map(|write| {
+        let reason = if present.is_some() { "FailedToUpdateEndpoint" } else { "FailedToCreateEndpoint" };
+        write.with_failure_event(&**service, (reason, "Failed to write Endpoints {name}: {error}"))
+    });
+    let failed = ("FailedToUpdateEndpointSlices", "Failed to write an EndpointSlice of Service {owner}: {error}");
+    let slices = slices::of_pods(service, &backends, &snapshot.topology, &slices).into_iter();
+    endpoints.into_iter().chain(slices.map(|write| write.with_failure_event(&**service, failed))).collect()
 }
 
 /// The service is gone, and so must be what was made for it.

@@ -44,6 +44,7 @@ fn snapshot(fake_objects: &FakeObjects) -> Snapshot {
         zones.update(&ObjectName::new("", &node.meta().name), None, Zones::summarize(&node));
     }
     Snapshot {
+        are_endpoints_unreadable: false,
         topology: zones.topology(service.as_deref(), pods.iter().map(|pod| pod.node())),
         pods,
         endpoints: fake_objects.get::<Endpoints>("web").map(pack),

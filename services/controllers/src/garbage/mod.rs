@@ -2,7 +2,7 @@
 //!
 //! Ownership is read from one consistent cut over the metadata of all resources, so an owner whose uid nobody has any
 //! more has been deleted; it cannot be one that has not arrived yet. Nothing is concluded from a reference that cannot
-//! be resolved: to a kind that is not followed, or to a place where its owner cannot be.
+//! be resolved: to a kind that is not followed or cannot be read, or to a place where its owner cannot be.
 
 mod deleted_owners;
 mod dependents;
@@ -39,6 +39,8 @@ pub struct Garbage {
     catalog: Arc<Catalog>,
     deleted: Arc<Mutex<DeletedOwners>>,
     unresolved: Arc<Mutex<UnresolvedOwners>>,
+    /// Terminating owners that may have dependents in an unreadable resource.
+    held: Arc<Mutex<BTreeSet<Key>>>,
 }
 
 /// Uids of objects whose owner is of a kind that the server does not have, by apiVersion and kind. They are looked at again
@@ -47,7 +49,7 @@ type UnresolvedOwners = HashMap<(String, String), BTreeSet<String>>;
 
 impl Garbage {
     pub fn new(catalog: Arc<Catalog>) -> Self {
-        Self { catalog, deleted: Arc::default(), unresolved: Arc::default() }
+        Self { catalog, deleted: Arc::default(), unresolved: Arc::default(), held: Arc::default() }
     }
 }
 
@@ -64,12 +66,18 @@ impl Controller for Garbage {
     fn watches_of(&self, watches: Watches, resource: &Resource) -> Watches {
         let (group, plural) = (resource.group.as_str(), resource.plural.as_str());
         let (unresolved, of_group, kind) = (self.unresolved.clone(), group.to_owned(), resource.kind.clone());
+        let held = self.held.clone();
         self.follow(watches, group, plural).map_coverage(group, plural, move |_| {
             let is_known = |api_version: &str, found: &str| group_of(api_version) == of_group && found == kind;
             let mut unresolved = unresolved.lock();
             let resolved = unresolved.extract_if(|(api_version, found), _| is_known(api_version, found));
-            resolved.flat_map(|(_, uids)| uids).map(|uid| Key::new("", &uid)).collect()
+            let held = std::mem::take(&mut *held.lock());
+            resolved.flat_map(|(_, uids)| uids).map(|uid| Key::new("", &uid)).chain(held).collect()
         })
+    }
+
+    fn tenant(&self, caches: &Reflector, key: &Key) -> String {
+        by_index(caches, BY_UID, &key.name).pop().map(|it| it.partial.metadata.namespace.clone()).unwrap_or_default()
     }
 
     fn observe(&self, caches: &Reflector, key: &Key, _: Timestamp) -> Option<Snapshot> {
@@ -80,6 +88,10 @@ impl Controller for Garbage {
         let counts = caches.aggregate(|dependents: &Dependents| dependents.of(&key.name));
         let is_orphaning = plan::is_orphaning(&object.partial.metadata);
         let dependents = if is_orphaning { by_index(caches, BY_OWNER, &key.name) } else { Vec::new() };
+        if dependents.is_empty() && self.may_await_unseen_dependents(caches, &object.partial.metadata) {
+            self.held.lock().insert(key.clone());
+            return None;
+        }
         Some(Snapshot { object, owners, counts, dependents })
     }
 
@@ -98,6 +110,15 @@ impl Garbage {
             .on_meta(group, plural, move |caches, before, after| affected_keys(&deleted, caches, before, after))
     }
 
+    /// If an orphaning owner were released too early, its unseen dependents would later be deleted.
+    fn may_await_unseen_dependents(&self, caches: &Reflector, owner: &ObjectMeta) -> bool {
+        let may_have_dependents = |(group, plural): &(String, String)| {
+            owner.namespace.is_empty() || self.catalog.is_namespaced(group, plural)
+        };
+        (plan::is_orphaning(owner) || plan::is_in_foreground(owner))
+            && caches.unreadable().iter().any(may_have_dependents)
+    }
+
     fn owner(&self, caches: &Reflector, object: &Partial, owner: &OwnerReference) -> Owner {
         if caches.is_undecodable(&owner.uid) {
             return Owner::Unknown;
@@ -112,6 +133,7 @@ impl Garbage {
         let cache = self
             .catalog
             .of_kind(&owner.api_version, &owner.kind)
+            .filter(|resource| !caches.is_unreadable(&resource.group, &resource.plural))
             .and_then(|resource| Some((caches.metadata(&resource.group, &resource.plural)?, resource.namespaced)));
         let Some((cache, is_namespaced)) = cache else {
             // The kind may be gone since its last object was deleted.

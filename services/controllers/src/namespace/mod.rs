@@ -8,6 +8,7 @@
 //! resource that was defined a moment ago.
 
 mod conditions;
+mod unwatched;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -23,7 +24,7 @@ use parking_lot::Mutex;
 use proto::{
     Kind,
     k8s::{
-        core::v1::{Event, Namespace},
+        core::v1::{Event, Namespace, Pod},
         meta::v1::Preconditions,
     },
     schema::Resource,
@@ -53,7 +54,7 @@ pub struct Namespaces {
     /// deletionTimestamp.
     seen: Mutex<HashMap<String, (String, Instant)>>,
     /// For namespaces that are being deleted.
-    discoveries: Mutex<HashMap<Key, Discovery>>,
+    discoveries: Mutex<HashMap<Key, (Discovery, unwatched::Lists)>>,
     /// The error of the last attempt to delete content.
     failures: Mutex<HashMap<Key, String>>,
 }
@@ -63,9 +64,9 @@ pub struct Namespaces {
 pub enum Discovery {
     #[default]
     Complete,
-    /// Some resources are not watched yet.
+    /// Some resources are not watched, and may have objects.
     Incomplete,
-    /// The server does not list its resources.
+    /// The server does not list its resources, or the objects of one of them.
     Failed(String),
 }
 
@@ -82,11 +83,17 @@ impl Namespaces {
             Err(error) => return Discovery::Failed(error.to_string()),
         };
         let mut content = resources.iter().filter(|resource| resource.namespaced && catalog::is_watched(resource));
-        if content.all(|resource| caches.is_watched(&resource.group, &resource.plural)) {
+        if content.all(|Resource { group, plural, .. }| {
+            caches.is_watched(group, plural) || caches.is_unreadable(group, plural)
+        }) {
             return Discovery::Complete;
         }
         self.changes.notify();
         Discovery::Incomplete
+    }
+
+    fn unreadable(&self, caches: &Reflector) -> Vec<(String, String)> {
+        caches.unreadable().into_iter().filter(|(group, plural)| self.catalog.is_namespaced(group, plural)).collect()
     }
 
     /// The rest of the grace period.
@@ -129,7 +136,8 @@ impl Controller for Namespaces {
     const NAME: &'static str = "namespace";
 
     fn watches(&self, watches: Watches) -> Watches {
-        watches.each::<Namespace>().index::<Namespace>(TERMINATING, |namespace| {
+        // Pods are deleted first, so nothing can be done while they are unreadable.
+        watches.watch::<Pod>().each::<Namespace>().index::<Namespace>(TERMINATING, |namespace| {
             let meta = namespace.meta();
             if objects::meta::is_deleting(meta) { vec![meta.name.clone(), String::new()] } else { Vec::new() }
         })
@@ -160,7 +168,8 @@ impl Controller for Namespaces {
         let namespace = caches.cache::<Namespace>().get("", &key.name);
         if namespace.is_some_and(|namespace| objects::meta::is_deleting(namespace.meta())) {
             let discovery = self.discover(caches).await;
-            self.discoveries.lock().insert(key.clone(), discovery);
+            let lists = unwatched::list_all(&self.client, self.unreadable(caches), &key.name).await;
+            self.discoveries.lock().insert(key.clone(), (discovery, lists));
         } else {
             self.discoveries.lock().remove(key);
             self.failures.lock().remove(key);
@@ -196,9 +205,23 @@ impl Controller for Namespaces {
             let objects = if needs_objects { caches.metadata(&group, &plural)?.list_in(&key.name) } else { Vec::new() };
             Some(RemainingObjects { group, plural, count, finalizers: counts.finalizers, objects })
         };
-        let contents = self.catalog.namespaced().into_iter().filter_map(content).collect();
+        let unreadable = self.unreadable(caches);
+        let watched = self.catalog.namespaced().into_iter().filter(|resource| !unreadable.contains(resource));
+        let mut contents: Vec<_> = watched.filter_map(content).collect();
         // Not known yet if the deletion has arrived since `fetch`.
-        let discovery = self.discoveries.lock().get(key).cloned().unwrap_or(Discovery::Incomplete);
+        let fetched = self.discoveries.lock().get(key).cloned();
+        let (mut discovery, mut lists) = fetched.unwrap_or((Discovery::Incomplete, unwatched::Lists::new()));
+        for resource in &unreadable {
+            match lists.remove(resource) {
+                Some(Ok(listed)) if listed.count == 0 => continue,
+                Some(Ok(listed)) => contents.push(listed),
+                Some(Err(error)) => discovery = Discovery::Failed(error),
+                None => {}
+            }
+            if discovery == Discovery::Complete {
+                discovery = Discovery::Incomplete;
+            }
+        }
         let failure = self.failures.lock().get(key).cloned();
         let begins_at = process_runtime::clock::later(now, wait);
         Some(Snapshot { namespace, contents, discovery, failure, begins_at, now })
@@ -221,10 +244,10 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
         return Vec::new();
     }
     let updated = conditions::update(snapshot);
+    let again = Action::WakeAt(process_runtime::clock::later(*now, DISCOVERY_INTERVAL));
     if contents.is_empty() {
         if *discovery != Discovery::Complete {
             let updated = updated.filter(|_| matches!(discovery, Discovery::Failed(_)));
-            let again = Action::WakeAt(process_runtime::clock::later(*now, DISCOVERY_INTERVAL));
             return updated.into_iter().chain([again]).collect();
         }
         // Other finalizers may keep the namespace, so its conditions have to be up to date.
@@ -245,7 +268,8 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
         let staying = content.objects.iter().filter(|object| !objects::meta::is_deleting(&object.metadata));
         staying.map(|object| delete(content, object))
     });
-    updated.into_iter().chain(leave).collect()
+    // No event reports the deletion of an object that is not watched.
+    updated.into_iter().chain(leave).chain((*discovery != Discovery::Complete).then_some(again)).collect()
 }
 
 /// Whether the namespace has only its default objects, without changes by a user.

@@ -77,7 +77,7 @@ impl<O: ReplicaOwner> Controller for Replicas<O> {
         match result {
             Ok(()) => drop(failures.remove(key)),
             // Not a refusal: the next try does better by itself.
-            Err(error) if error.is_conflict() || error.is_transient() => {}
+            Err(error) if error.is_conflict() || error.is_outage() => {}
             Err(error) => drop(failures.insert(key.clone(), error.to_string())),
         }
     }

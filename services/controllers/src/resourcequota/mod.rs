@@ -27,7 +27,7 @@ use proto::{
 };
 
 use self::totals::{Feeds, Totals};
-use crate::catalog::Catalog;
+use crate::{catalog::Catalog, ownership::all_keys};
 
 /// The index of quotas by the resources that they limit, as "plural.group" and as "namespace/plural.group".
 const BY_RESOURCE: &str = "resource";
@@ -37,6 +37,8 @@ const EXTENDED: &str = "extended";
 /// Resources whose objects use more than their number says.
 const MEASURED: [(&str, &str); 4] =
     [("", "pods"), ("", "services"), ("", "persistentvolumeclaims"), usage::RESOURCE_CLAIMS];
+
+const DEVICE_CLASSES: (&str, &str) = ("resource.k8s.io", "deviceclasses");
 
 pub struct ResourceQuotas {
     catalog: Arc<Catalog>,
@@ -71,11 +73,13 @@ impl Controller for ResourceQuotas {
     const NAME: &'static str = "resourcequota";
 
     fn watches(&self, watches: Watches) -> Watches {
-        self.feeds
-            .watch(watches)
-            .each::<ResourceQuota>()
-            .index::<ResourceQuota>(BY_RESOURCE, limited_resources)
-            .map::<DeviceClass>(|caches, _| limiting(caches, EXTENDED))
+        watches.each::<ResourceQuota>().index::<ResourceQuota>(BY_RESOURCE, limited_resources).optional(|watches| {
+            let watches = self.feeds.watch(watches).map::<DeviceClass>(|caches, _| limiting(caches, EXTENDED));
+            let resources = MEASURED.into_iter().chain([DEVICE_CLASSES]);
+            resources.fold(watches, |watches, (group, plural)| {
+                watches.map_coverage(group, plural, all_keys::<ResourceQuota>)
+            })
+        })
     }
 
     fn watches_of(&self, watches: Watches, Resource { group, plural, namespaced, .. }: &Resource) -> Watches {
@@ -102,8 +106,18 @@ impl Controller for ResourceQuotas {
         };
         let totals = self.feeds.update(caches, totals, &quota, now.as_second());
         let (mut used, mut known) = (Resources::default(), BTreeSet::new());
+        let lacks_devices =
+            [usage::RESOURCE_CLAIMS, DEVICE_CLASSES].iter().any(|(group, plural)| caches.is_unreadable(group, plural));
         for limit in limits(&quota) {
             let Some((group, plural)) = usage::counted_resource(limit) else { continue };
+            if caches.is_unreadable(group, plural) || (lacks_devices && usage::is_extended_limit(limit)) {
+                // The stored usage stays, and admission continues to add to it.
+                if let Some(status) = quota.status.as_ref().filter(|status| status.used.contains_key(limit)) {
+                    used.set(limit, Resources::of(&status.used).get(limit));
+                    known.insert(limit.clone());
+                }
+                continue;
+            }
             // What is not watched yet must not be called zero.
             if !self.catalog.is_namespaced(group, plural) || !caches.is_watched(group, plural) {
                 continue;

@@ -6,9 +6,11 @@ use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use proto::{
-    Kind,
+    Kind, Resource as _,
     k8s::core::v1::{ConfigMap, Namespace, ServiceAccount},
 };
+
+use crate::ownership::all_keys;
 
 const ACCOUNT: &str = "default";
 const ROOT_CA: &str = "kube-root-ca.crt";
@@ -34,14 +36,26 @@ impl Controller for ServiceAccounts {
         watches
             .map::<Namespace>(|_, namespace| vec![Key::new("", &namespace.meta().name)])
             .map::<ServiceAccount>(|_, account| namespace_of(account, ACCOUNT))
-            .map::<ConfigMap>(|_, map| namespace_of(map, ROOT_CA))
+            .optional(|watches| {
+                watches.map::<ConfigMap>(|_, map| namespace_of(map, ROOT_CA)).map_coverage(
+                    ConfigMap::GROUP,
+                    ConfigMap::PLURAL,
+                    all_keys::<Namespace>,
+                )
+            })
     }
 
     fn observe(&self, caches: &Reflector, key: &Key, _: Timestamp) -> Option<Snapshot> {
+        let account = caches.cache().get(&key.name, ACCOUNT);
+        let knows_maps = !caches.is_unreadable(ConfigMap::GROUP, ConfigMap::PLURAL);
+        // Pods need both objects, so a new namespace gets them even then. A creation cannot overwrite anything.
+        if !knows_maps && account.is_some() {
+            return None;
+        }
         Some(Snapshot {
             namespace: caches.cache::<Namespace>().get("", &key.name)?,
-            account: caches.cache().get(&key.name, ACCOUNT),
-            root_ca: caches.cache().get(&key.name, ROOT_CA),
+            account,
+            root_ca: caches.cache().get(&key.name, ROOT_CA).filter(|_| knows_maps),
             root_ca_pem: self.root_ca_pem.clone(),
         })
     }

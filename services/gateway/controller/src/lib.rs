@@ -1,6 +1,8 @@
 //! The I/O around `gateway-routes`. Every master watches the cluster and publishes tables; only the leader writes.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod session;
+mod source;
 mod state;
 mod writer;
 
@@ -44,6 +46,7 @@ pub async fn run(
         outputs: Arc::new(outputs),
         settings: Settings { gateways_max: options.gateways_max, installs_definitions: true },
         watches_dependencies: false,
+        scope: source::Scope::default(),
         backoff: Backoff::new(RETRY_MIN, RETRY_MAX),
     };
     let sessions = async {

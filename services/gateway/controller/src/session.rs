@@ -2,11 +2,10 @@
 
 use std::{mem::take, sync::Arc, time::Duration};
 
-use api_client::{Backoff, Client, WatchRequest, WatchResponse, WatchSet, events::Recorder};
+use api_client::{Backoff, Client, WatchResponse, events::Recorder};
 use controller_runtime::leader_election::Term;
 use futures::{FutureExt, Stream, StreamExt};
-use gateway_routes::{Key, Kind, Settings};
-use proto::forestay::api::v1::View;
+use gateway_routes::{Kind, Settings};
 use tokio::{
     sync::watch,
     task::{JoinError, spawn_blocking},
@@ -14,8 +13,9 @@ use tokio::{
 };
 
 use crate::{
+    source::{self, Scope},
     state::{Outputs, State},
-    writer::{Writer, target},
+    writer::Writer,
 };
 
 /// The server sends progress notifications at least every 10 s.
@@ -46,6 +46,7 @@ pub struct Controller {
     pub settings: Settings,
     /// Services, Secrets and the like are not read until there is a Gateway.
     pub watches_dependencies: bool,
+    pub scope: Scope,
     pub backoff: Backoff,
 }
 
@@ -53,8 +54,7 @@ impl Controller {
     /// Returns `Ok` when other kinds must be watched.
     pub async fn session(&mut self) -> Result<(), Error> {
         let mut state = State::new(self.kinds().await?);
-        let sets = state.kinds.iter().map(|kind| watch_set(*kind)).collect();
-        let mut stream = self.client.watch(WatchRequest { sets }).await?.fuse();
+        let mut stream = source::watch(self.client.clone(), &state.kinds, &self.scope);
         let mut writer = Writer::new(self.recorder.clone());
         let (mut is_synced, mut revision, mut resume) = (false, 0, Instant::now());
         // The time at which the work so far is paid off.
@@ -63,7 +63,9 @@ impl Controller {
         self.term.mark_changed();
         loop {
             let messages = tokio::select! {
-                messages = next_batch(&mut stream, resume) => messages?,
+                messages = next_batch(&mut stream, resume) => messages.inspect_err(|error| {
+                    self.scope.failed(&state.kinds, if let Error::Api(error) = error { Some(error) } else { None });
+                })?,
                 Ok(()) = self.term.changed(), if is_synced => {
                     writer.lead(self.term.borrow().as_deref(), &self.client);
                     writer.enqueue(state.compiled.keys().cloned());
@@ -79,6 +81,10 @@ impl Controller {
                 events.extend(message.events);
             }
             resume = Instant::now();
+            if self.scope.widen(&state.kinds, &events) {
+                writer.finish().await;
+                return Ok(());
+            }
             let has_definitions =
                 events.iter().any(|event| state.kinds.get(event.set as usize) == Some(&Kind::Definition));
             let may_differ = has_definitions || !was_synced;
@@ -128,11 +134,6 @@ impl Controller {
             .filter(is_served)
             .collect())
     }
-}
-
-fn watch_set(kind: Kind) -> WatchSet {
-    let view = if matches!(kind, Kind::Definition | Kind::Namespace) { View::Metadata } else { View::Full };
-    WatchSet { target: Some(target(&Key::new(kind, "", ""))), view: view.into(), ..WatchSet::default() }
 }
 
 async fn next_batch(

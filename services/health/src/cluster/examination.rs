@@ -14,7 +14,7 @@ use super::{
     Cluster, components, configuration, disks, keys,
     machines::{self, Inspection, Inspections, PATIENCE},
     pod_network::{self, LostProbe},
-    reachability,
+    reachability, resources,
 };
 use crate::{Source, inventory::Inventory};
 
@@ -42,6 +42,7 @@ pub struct Examination {
     pub configuration: configuration::Configuration,
     /// The checks of `/readyz` that fail.
     pub unready: Vec<String>,
+    pub unreadable: resources::Unreadable,
     /// What could not be checked, and why.
     pub unchecked: Vec<(String, String)>,
 }
@@ -89,6 +90,7 @@ impl Cluster {
         }
         cluster.examined.upgrade = super::upgrades::observe(source).await;
         cluster.examined.unready = unready(source).await;
+        cluster.examined.unreadable = Box::pin(resources::observe(source, &cluster.servers)).await;
         let keys = keys::observe(source).await;
         cluster.examined.keys = cluster.examined.or_unchecked("key rotation", keys);
         let configuration = configuration::observe(config).await;

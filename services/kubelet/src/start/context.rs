@@ -43,7 +43,7 @@ impl<'a> Context<'a> {
         let (node, static_pods) = (&options.node_name, Arc::new(StaticPods::default()));
         let (sender, changes) = mpsc::unbounded_channel();
         let watches = host.add_watches(watch_pods(client.clone(), node, static_pods.clone(), sender), node);
-        let reflector = watches.start(tasks, shutdown.clone());
+        let reflector = watches.isolate_failures().start(tasks, shutdown.clone());
         let recorder = Recorder::start(client.clone(), "kubelet", node, tasks, shutdown.clone());
         let context = Self {
             options,

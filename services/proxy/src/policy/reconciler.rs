@@ -139,6 +139,7 @@ impl Enforcer {
             .watch_entries::<PodSummary>("", "pods", Selection::default())
             .watch_entries::<NodeSummary>("", "nodes", Selection::default())
             .watch::<Service>(Selection { labels: GATEWAY_LABEL.to_owned(), ..Selection::default() })
+            .isolate_failures()
             .start(tasks, watches.clone());
         let recorder = Recorder::start(self.client.clone(), "kube-proxy", &self.node_name, tasks, watches.clone());
         let events = reflector.changes();

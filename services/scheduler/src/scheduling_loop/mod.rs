@@ -3,6 +3,7 @@
 //! Only this loop changes the cache and the queue. It never waits for a write: a pod is assumed on its node, and the
 //! next one is scheduled while the binding is in flight.
 
+pub mod needs;
 mod observe;
 mod recovery;
 
@@ -12,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api_client::{Cache, Changes, panics};
+use api_client::{Cache, Changes, Reflector, panics};
 use objects::{reason, resource_claim::extended_claim_name};
 use parking_lot::{Mutex, RwLock};
 use process_runtime::shutdown::{Shutdown, Tasks};
@@ -55,6 +56,7 @@ const CALLS_MAX: usize = 8;
 const EVICTIONS_MAX: usize = 32;
 
 pub struct SchedulingLoop {
+    pub reflector: Reflector,
     pub configuration: Configuration,
     pub pods: Cache<Pod>,
     pub nodes: Cache<Node>,
@@ -84,6 +86,8 @@ pub struct SchedulingLoop {
 /// What to do for the pods that were scheduled together.
 #[derive(Default)]
 struct Batch {
+    /// Pods that need one of these resources have to wait.
+    unreadable: needs::Resources,
     bindings: Vec<Binding>,
     evictions: Vec<Eviction>,
     /// Unused claims whose devices keep a pod from a node.
@@ -136,7 +140,13 @@ impl SchedulingLoop {
                 }
                 () = tokio::time::sleep_until(next_flush) => queue.flush(Instant::now()),
                 () = std::future::ready(()), if can_schedule => {
-                    let Batch { bindings, evictions, released, discarded } = self.schedule_batch(&mut queue, &mut start);
+                    // In this order, the cache has the objects of a resource that has just become readable.
+                    let (unreadable, arrived) = (self.reflector.unreadable(), changes.take());
+                    if !arrived.is_empty() {
+                        self.apply_changes(&mut queue, &arrived);
+                    }
+                    let Batch { bindings, evictions, released, discarded, .. } =
+                        self.schedule_batch(&mut queue, &mut start, unreadable);
                     let (with_claims, bindings): (Vec<_>, Vec<_>) =
                         bindings.into_iter().partition(|binding| !(binding.claims.is_empty() && binding.devices.is_empty()));
                     for binding in with_claims {
@@ -187,9 +197,9 @@ impl SchedulingLoop {
     }
 
     /// Schedules the next pods of the queue, and assumes each on its node. Also returns what has to go for others.
-    fn schedule_batch(&self, queue: &mut Queue, start: &mut usize) -> Batch {
+    fn schedule_batch(&self, queue: &mut Queue, start: &mut usize, unreadable: needs::Resources) -> Batch {
         let began = Instant::now();
-        let mut batch = Batch::default();
+        let mut batch = Batch { unreadable, ..Batch::default() };
         let mut shared = self.cache.write();
         let cache = shared.get_or_insert_default();
         let mut changed = ClusterChanges::default();
@@ -214,6 +224,9 @@ impl SchedulingLoop {
         changed: &mut ClusterChanges,
     ) {
         let _span = enabled!(Level::DEBUG).then(|| spans::schedule(&pod.key).entered());
+        if let Some(message) = needs::blocker(&batch.unreadable, pod, false) {
+            return self.postpone(cache, queue, pod, message);
+        }
         let left = self.left_claims(cache, pod);
         if !left.is_empty() {
             batch.discarded.push((pod.clone(), left));
@@ -245,12 +258,21 @@ impl SchedulingLoop {
                     cache.nominations.clear(&pod.key);
                     self.status_updates.unschedulable(&pod.key, &pod.uid, message, None, String::new());
                     batch.released.push((pod.clone(), claim));
+                } else if let Some(message) = needs::blocker(&batch.unreadable, pod, pod.may_preempt) {
+                    return self.postpone(cache, queue, pod, format!("{error} preemption: {message}"));
                 } else {
                     batch.evictions.extend(self.preempt(cache, queue, pod, &error, *start));
                 }
                 queue.add_unschedulable(&pod.key, Instant::now());
             }
         }
+    }
+
+    /// Reports why a pod has to wait, and retries it after its backoff.
+    fn postpone(&self, cache: &ClusterCache, queue: &mut Queue, pod: &PodRequirements, message: String) {
+        let nominated = cache.nominations.node_of(&pod.key).map(ToString::to_string).unwrap_or_default();
+        self.status_updates.unschedulable(&pod.key, &pod.uid, message, None, nominated);
+        queue.back_off(&pod.key, Instant::now());
     }
 
     /// The claims that earlier attempts have made for the pod's extended resources, or have named in its status. They have to go

@@ -137,6 +137,13 @@ impl Error {
         matches!(self, Self::Unavailable(_) | Self::Timeout(_) | Self::TooManyRequests(_) | Self::Internal(_))
     }
 
+    /// Whether the API server or its store is unavailable or overloaded. Other transient errors, such as a failing webhook, may
+    /// last until somebody repairs their cause, and should be reported.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Unavailable(_) | Self::Timeout(_) | Self::TooManyRequests(_))
+            && DeniedBy::of(self.status()).is_none()
+    }
+
     /// Whether a write that failed with this error may be stored all the same.
     pub fn may_be_stored(&self) -> bool {
         matches!(self, Self::Unavailable(_) | Self::Timeout(_) | Self::Internal(_))

@@ -23,6 +23,7 @@ mod partial;
 mod reflector;
 mod rest;
 mod transport;
+pub mod unreadable;
 
 pub use backoff::Backoff;
 pub use client::{

@@ -74,7 +74,7 @@ pub struct Deletion {
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutcomeEvent {
     pub regarding: ObjectReference,
-    /// Reason and message of success.
+    /// Reason and message of success. An empty reason records no event.
     pub done: (&'static str, &'static str),
     /// Reason and message of failure.
     pub failed: (&'static str, &'static str),
@@ -172,6 +172,12 @@ impl Action {
             *telling = Some(OutcomeEvent { regarding: reference(regarding), done, failed });
         }
         self
+    }
+
+    /// As [`Action::with_event`], without an event for success, an outage, or a race with another writer.
+    #[must_use]
+    pub fn with_failure_event<K: Kind>(self, regarding: &K, failed: (&'static str, &'static str)) -> Self {
+        self.with_event(regarding, ("", ""), failed)
     }
 
     /// Whether it is not idempotent: repeating a creation with a generated name creates a second object.

@@ -2,7 +2,7 @@
 
 use std::{any::Any, fmt::Debug, time::Duration};
 
-use api_client::{Error, Reflector};
+use api_client::{Error, ReadGuard, Reflector};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use proto::schema::Resource;
@@ -14,12 +14,15 @@ pub(crate) trait AnyController: Send + Sync {
     fn name(&self) -> &'static str;
     fn watches(&self, watches: Watches) -> Watches;
     fn watches_of(&self, watches: Watches, resource: &Resource) -> Watches;
+    fn tenant(&self, caches: &Reflector, key: &Key) -> String;
     fn fetch<'a>(&'a self, caches: &'a Reflector, key: &'a Key, now: Timestamp) -> BoxFuture<'a, ()>;
     /// Observes under the caches' lock, and plans after releasing it.
-    fn plan(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<(Box<dyn AnySnapshot>, Vec<Action>)>;
+    fn plan(&self, caches: &Reflector, guard: ReadGuard<'_>, key: &Key, now: Timestamp) -> Option<Planned>;
     /// Reports the result of a plan, and returns the key's cooldown.
     fn executed(&self, key: &Key, snapshot: Box<dyn AnySnapshot>, result: Result<(), &Error>) -> Duration;
 }
+
+pub(crate) type Planned = (Box<dyn AnySnapshot>, Vec<Action>);
 
 pub(crate) trait AnySnapshot: Any + Debug + Send {}
 
@@ -38,12 +41,15 @@ impl<C: Controller> AnyController for C {
         Controller::watches_of(self, watches, resource)
     }
 
+    fn tenant(&self, caches: &Reflector, key: &Key) -> String {
+        Controller::tenant(self, caches, key)
+    }
+
     fn fetch<'a>(&'a self, caches: &'a Reflector, key: &'a Key, now: Timestamp) -> BoxFuture<'a, ()> {
         Box::pin(Controller::fetch(self, caches, key, now))
     }
 
-    fn plan(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<(Box<dyn AnySnapshot>, Vec<Action>)> {
-        let guard = caches.read_lock();
+    fn plan(&self, caches: &Reflector, guard: ReadGuard<'_>, key: &Key, now: Timestamp) -> Option<Planned> {
         let snapshot = self.observe(caches, key, now)?;
         drop(guard);
         let actions = <C as Controller>::plan(&snapshot);

@@ -1,6 +1,6 @@
 //! [`Controller`]: what a controller watches, observes and plans. [`crate::Manager`] runs it.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use api_client::{Aggregate, Builder, Entry, Error, MetaAggregate, ObjectName, Partial, Reflector, Selection};
 use jiff::Timestamp;
@@ -55,13 +55,22 @@ pub trait Controller: Send + Sync + 'static {
     #[deprecated(note = "controllers are paused while the caches are lagging behind the controllers' writes")]
     const GIVES_OUT: bool = false;
 
-    /// Which kinds are watched, and which keys their changes enqueue.
+    /// Which kinds are watched, and which keys their changes enqueue. The controller is paused while one of these kinds
+    /// cannot be read, unless that kind is [optional](Watches::optional).
     fn watches(&self, watches: Watches) -> Watches;
 
     /// What is watched of each resource that the server has, by its metadata; for controllers that look after objects of all
     /// kinds. Resources that are added while the manager runs are included: see [`crate::Running::follow`].
+    ///
+    /// These are optional: check [`Reflector::is_watched`] before concluding that an object does not exist.
     fn watches_of(&self, watches: Watches, _resource: &schema::Resource) -> Watches {
         watches
+    }
+
+    /// Keys of one tenant may delay each other, but not those of other tenants. By default a tenant is a namespace, or a
+    /// cluster-scoped object.
+    fn tenant(&self, _caches: &Reflector, key: &Key) -> String {
+        if key.namespace.is_empty() { key.name.clone() } else { key.namespace.clone() }
     }
 
     /// Fetches data that is not in the caches, such as measured usage, before `key` is observed. Other keys do not
@@ -95,9 +104,30 @@ pub trait Controller: Send + Sync + 'static {
 pub struct Watches {
     pub(crate) builder: Builder,
     pub(crate) queue: Queue<Key>,
+    needed: BTreeSet<(String, String)>,
 }
 
 impl Watches {
+    pub(crate) fn new(builder: Builder, queue: Queue<Key>) -> Self {
+        Self { builder, queue, needed: BTreeSet::new() }
+    }
+
+    /// The group and plural of each resource without which the controller cannot run.
+    pub(crate) fn take_needed(&mut self) -> BTreeSet<(String, String)> {
+        self.needed.extend(self.builder.take_mentioned());
+        std::mem::take(&mut self.needed)
+    }
+
+    /// Adds watches that do not pause the controller while their resources cannot be read. Check [`Reflector::is_unreadable`]
+    /// before using their caches, and catch up with [`Watches::map_coverage`].
+    #[must_use]
+    pub fn optional(mut self, add: impl FnOnce(Self) -> Self) -> Self {
+        let needed = self.take_needed();
+        let mut watches = add(self);
+        watches.take_needed();
+        Self { needed, ..watches }
+    }
+
     /// Keeps a cache of a kind.
     #[must_use]
     pub fn watch<K: Resource>(mut self) -> Self {

@@ -8,7 +8,7 @@ use api_client::{
     error::failure,
     events::{EventCause, EventRecord, NORMAL, Recorder, WARNING},
 };
-use futures::{StreamExt, future::join_all, stream};
+use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use process_runtime::shutdown::Shutdown;
 use proto::{Object, k8s::meta::v1::DeleteOptions};
@@ -19,10 +19,11 @@ use crate::{
     Action,
     action::{Deletion, OutcomeEvent},
     event_message::{Placeholders, fill},
+    lane::{self, SHARED_REQUESTS},
 };
 
-/// Backpressure: concurrent requests of one executor, so that controllers do not slow down other clients.
-const REQUESTS_MAX: usize = 64;
+/// The lanes of one plan that run concurrently.
+const LANES_MAX: usize = 16;
 
 /// Executes actions. Clones share the limit of concurrent requests.
 #[derive(Clone)]
@@ -58,7 +59,7 @@ impl Outcome {
 impl Executor {
     /// An executor that starts no request after `shutdown`, since another process may lead by then.
     pub fn new(client: Client, recorder: Recorder, shutdown: Shutdown) -> Self {
-        Self { client, recorder, requests: Arc::new(Semaphore::new(REQUESTS_MAX)), shutdown }
+        Self { client, recorder, requests: Arc::new(Semaphore::new(SHARED_REQUESTS)), shutdown }
     }
 
     /// The same limit of requests, for writes and events of another identity.
@@ -67,58 +68,32 @@ impl Executor {
     }
 
     /// Executes all actions concurrently. Creations use a slow start: if the first one is refused, for example because
-    /// of a quota, the others are not attempted.
+    /// of a quota, the others of its resource and namespace are not attempted.
     pub async fn execute(&self, actions: Vec<Action>) -> Outcome {
         let mut outcome = Outcome::default();
-        let (mut creations, mut others) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
         for action in actions {
             match action {
                 Action::WakeAt(time) => {
                     outcome.wake_at = Some(outcome.wake_at.map_or(time, |earlier| earlier.min(time)));
                 }
                 Action::Event(record) => self.recorder.record(record),
-                Action::Create(_) => creations.push(action),
-                _ => others.push(action),
+                _ => writes.push(action),
             }
         }
-        if creations.is_empty() && others.is_empty() {
-            return outcome;
-        }
-        let others = stream::iter(others).map(|action| self.act(action)).buffer_unordered(REQUESTS_MAX);
-        let (created, others) = tokio::join!(self.create_all(creations), others.collect::<Vec<_>>());
-        created.into_iter().chain(others).for_each(|done| outcome.add(done));
+        let lanes = stream::iter(lane::split(writes)).map(|lane| lane.run(&self.requests, |action| self.act(action)));
+        let results: Vec<_> = lanes.buffer_unordered(LANES_MAX).collect().await;
+        results.into_iter().flatten().for_each(|done| outcome.add(done));
         outcome
-    }
-
-    /// Slow start: one creation, then two, four, ... at once; ends with the first batch that has a failure.
-    async fn create_all(&self, creations: Vec<Action>) -> Vec<Result<Option<(String, String, u64)>, Error>> {
-        let mut done = Vec::with_capacity(creations.len());
-        let mut waiting = creations.into_iter();
-        let mut together = 1;
-        loop {
-            let round: Vec<Action> = waiting.by_ref().take(together).collect();
-            if round.is_empty() {
-                return done;
-            }
-            let answers = join_all(round.into_iter().map(|action| self.act(action))).await;
-            let is_refused = answers.iter().any(|answer| answer.as_ref().is_err_and(|error| !error.is_conflict()));
-            done.extend(answers);
-            if is_refused {
-                return done;
-            }
-            together = (together * 2).min(REQUESTS_MAX);
-        }
     }
 
     /// Executes one write. Returns its group, resource and revision.
     async fn act(&self, action: Action) -> Result<Option<(String, String, u64)>, Error> {
-        let _permit = self.requests.acquire().await;
         if self.shutdown.is_triggered() {
             return Err(Error::from_status(failure(503, "ServiceUnavailable", "this controller is stopping")));
         }
         let text = tracing::enabled!(tracing::Level::DEBUG).then(|| action.to_string());
-        // Boxed, so that actions that wait for a permit stay small.
-        let done = Box::pin(self.send(action)).await;
+        let done = self.send(action).await;
         if let Some(action) = text {
             match &done {
                 Ok(_) => debug!(%action, "done"),
@@ -178,8 +153,14 @@ impl Executor {
             }
         });
         let (r#type, (reason, message), error) = match error {
+            None if done.0.is_empty() => return,
             None => (NORMAL, done, String::new()),
             Some(error) if error.is_conflict() => return,
+            Some(error)
+                if done.0.is_empty() && (error.is_outage() || error.is_already_exists() || error.is_not_found()) =>
+            {
+                return;
+            }
             Some(error) => (WARNING, failed, error.to_string()),
         };
         let message = fill(message, Placeholders { name, owner: &regarding.name, remark, error: &error });

@@ -10,13 +10,16 @@ mod controller;
 mod deprecated;
 mod event_message;
 mod executor;
+mod lane;
 pub mod leader_election;
 mod manager;
 pub mod metrics;
 mod own_writes;
 mod reconciler;
+mod slow_tenants;
 mod token_renewal;
 mod work_queue;
+mod worker;
 
 pub use action::Action;
 pub use controller::{Controller, Explanation, Key, Watches};

@@ -1,6 +1,9 @@
 //! [`Manager`]: starts controllers with shared caches, one executor and an event recorder.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use api_client::{Builder, Client, Reflector, events::Recorder};
 use parking_lot::Mutex;
@@ -16,10 +19,8 @@ use crate::{
     controller::{Explanation, Watches},
     metrics,
     reconciler::Reconciler,
+    worker,
 };
-
-/// Keys of one controller that are reconciled concurrently.
-const WORKERS: usize = 8;
 
 /// Runs controllers over one reflector and one executor.
 pub struct Manager {
@@ -38,12 +39,13 @@ struct Registration {
     queue: Queue<Key>,
     /// The controller's own client, if it has one.
     client: Option<Client>,
+    needed: BTreeSet<(String, String)>,
 }
 
 impl Manager {
     pub fn new(client: Client, clock: Arc<dyn Clock>) -> Self {
         let client = metrics::measured(client);
-        let builder = Reflector::builder(client.clone());
+        let builder = Reflector::builder(client.clone()).isolate_failures();
         Self { builder, client, clock, controllers: Vec::new(), resources: Resources::new() }
     }
 
@@ -75,8 +77,9 @@ impl Manager {
 
     fn register(mut self, controller: Arc<dyn AnyController>, client: Option<Client>) -> Self {
         let queue = Queue::named(controller.name());
-        self.builder = controller.watches(Watches { builder: self.builder, queue: queue.clone() }).builder;
-        self.controllers.push(Registration { controller, queue, client });
+        let mut watches = controller.watches(Watches::new(self.builder, queue.clone()));
+        self.controllers.push(Registration { controller, queue, client, needed: watches.take_needed() });
+        self.builder = watches.builder;
         self
     }
 
@@ -85,9 +88,7 @@ impl Manager {
         let mut since = clock::now();
         let running = self.start_paused(component, tasks, shutdown.clone());
         for (name, reconciler) in &running.reconcilers {
-            for _ in 0..WORKERS {
-                tasks.spawn(name, reconciler.clone().work());
-            }
+            worker::start(name, reconciler.clone(), tasks);
         }
         let queues: Vec<Queue<Key>> = running.controllers.iter().map(|entry| entry.queue.clone()).collect();
         tasks.spawn("work queues", async move {
@@ -111,7 +112,7 @@ impl Manager {
         let shared = Executor::new(client.clone(), recorder(&client), shutdown.clone());
         let caches = all_watches(builder, &controllers, resources.values()).start(tasks, shutdown.clone());
         let mut reconcilers = Vec::new();
-        for Registration { controller, queue, client: own } in &controllers {
+        for Registration { controller, queue, client: own, needed } in &controllers {
             let executor =
                 own.as_ref().map_or_else(|| shared.clone(), |own| shared.with_client(own.clone(), recorder(own)));
             let reconciler = Reconciler::new(
@@ -123,7 +124,7 @@ impl Manager {
                 clock.clone(),
                 shutdown.clone(),
             );
-            reconcilers.push((controller.name(), Arc::new(reconciler)));
+            reconcilers.push((controller.name(), Arc::new(reconciler.needing(needed.clone()))));
         }
         Running { client, caches, controllers, reconcilers, followed: Mutex::new(resources) }
     }
@@ -136,7 +137,7 @@ fn all_watches<'a>(
 ) -> Builder {
     for resource in resources {
         for Registration { controller, queue, .. } in controllers {
-            builder = controller.watches_of(Watches { builder, queue: queue.clone() }, resource).builder;
+            builder = controller.watches_of(Watches::new(builder, queue.clone()), resource).builder;
         }
     }
     builder

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use api_client::{Client, panics};
+use api_client::{Client, panics, unreadable};
 use parking_lot::Mutex;
 use prometheus::{
     Encoder, GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
@@ -32,6 +32,8 @@ struct Metrics {
     requests: IntCounterVec,
     request_durations: HistogramVec,
     leaders: IntGaugeVec,
+    /// Locked from its update until it is gathered.
+    unreadable: Mutex<IntGaugeVec>,
     /// Locked while it catches up with [`panics::counts`].
     panics: Mutex<IntCounterVec>,
 }
@@ -105,6 +107,13 @@ impl Metrics {
                     &["name"],
                 ),
             ),
+            unreadable: Mutex::new(registered(
+                &registry,
+                IntGaugeVec::new(
+                    Opts::new(unreadable::METRIC, "Whether a cache of this process cannot read the resource."),
+                    &["resource"],
+                ),
+            )),
             panics: Mutex::new(registered(
                 &registry,
                 IntCounterVec::new(
@@ -153,6 +162,9 @@ fn registered<C: Collector + Clone + 'static>(registry: &Registry, made: prometh
 pub fn text() -> String {
     METRICS.measure_unfinished();
     METRICS.count_panics();
+    let gauges = METRICS.unreadable.lock();
+    gauges.reset();
+    unreadable::resources().iter().for_each(|resource| gauges.with_label_values(&[&**resource]).set(1));
     let mut text = Vec::new();
     // Encoding fails only for metric families without metrics.
     let _ = TextEncoder::new().encode(&METRICS.registry.gather(), &mut text);

@@ -2,7 +2,7 @@
 //! writes.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -10,7 +10,9 @@ use std::{
 use api_client::{
     Client, Error, Reflector,
     panics::{self, Panic},
+    unreadable::qualified,
 };
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use process_runtime::{
     clock::{self, Clock},
@@ -18,10 +20,12 @@ use process_runtime::{
 };
 use tracing::{Instrument, Span, debug, error_span, warn};
 
-use crate::{Executor, Key, Queue, any_controller::AnyController, controller::Explanation, own_writes::OwnWrites};
-
-/// A shorter cooldown would add latency and batch few changes.
-const COOLDOWN_MIN: Duration = Duration::from_millis(20);
+use crate::{
+    Executor, Key, Queue,
+    any_controller::{AnyController, Planned},
+    controller::Explanation,
+    own_writes::OwnWrites,
+};
 
 /// One controller with its work queue.
 pub(crate) struct Reconciler {
@@ -34,6 +38,8 @@ pub(crate) struct Reconciler {
     /// The error of each key whose last attempt failed.
     failures: Mutex<HashMap<Key, String>>,
     own_writes: OwnWrites,
+    /// The controller is paused while one of these resources cannot be read.
+    needed: BTreeSet<(String, String)>,
 }
 
 impl Reconciler {
@@ -47,31 +53,33 @@ impl Reconciler {
         shutdown: Shutdown,
     ) -> Self {
         let (failures, own_writes) = (Mutex::default(), OwnWrites::new(client, caches.clone()));
-        Self { controller, queue, caches, executor, clock, shutdown, failures, own_writes }
+        Self { controller, queue, caches, executor, clock, shutdown, failures, own_writes, needed: BTreeSet::new() }
     }
 
-    /// One worker: runs until the queue is closed.
-    pub(crate) async fn work(self: Arc<Self>) {
-        while let Some(key) = self.queue.get().await {
-            if !self.caches.is_synced() {
-                // An object missing from an incomplete cache may exist.
-                tokio::select! {
-                    () = self.caches.synced() => {}
-                    () = self.shutdown.triggered() => return,
-                }
-            }
-            let cooldown = self.process(&key).await;
-            if cooldown < COOLDOWN_MIN {
-                self.queue.done(&key);
-                continue;
-            }
-            // The queue holds the key back until it is done, while this worker continues with other keys.
-            let queue = self.queue.clone();
-            tokio::spawn(async move {
-                tokio::time::sleep(cooldown).await;
-                queue.done(&key);
-            });
+    pub(crate) fn needing(self, needed: BTreeSet<(String, String)>) -> Self {
+        Self { needed, ..self }
+    }
+
+    /// Waits until the controller's caches are complete and up to date. Returns false at shutdown.
+    pub(crate) async fn wait_for_caches(&self) -> bool {
+        tokio::select! {
+            biased;
+            () = self.shutdown.triggered() => false,
+            () = self.caches.readable(&self.needed) => true,
         }
+    }
+
+    pub(crate) fn tenant(&self, key: &Key) -> String {
+        panics::contain(self.controller.name(), key, || self.controller.tenant(&self.caches, key)).unwrap_or_default()
+    }
+
+    /// Fails with the name of an unreadable resource: an object that its cache lacks may exist.
+    fn plan(&self, key: &Key, now: Timestamp) -> Result<Option<Planned>, String> {
+        let guard = self.caches.read_lock();
+        if let Some((group, plural)) = self.caches.unreadable().intersection(&self.needed).next() {
+            return Err(qualified(group, plural));
+        }
+        Ok(self.controller.plan(&self.caches, guard, key, now))
     }
 
     /// Reconciles a key that was taken from the queue, and returns its cooldown.
@@ -95,7 +103,7 @@ impl Reconciler {
             () = self.shutdown.triggered() => return,
         }
         let (now, looked_at) = (self.clock.now(), Instant::now());
-        let planned = self.controller.plan(&self.caches, key, now);
+        let Ok(planned) = self.plan(key, now) else { return self.queue.add(key.clone()) };
         let Some((snapshot, actions)) = planned.filter(|(_, actions)| !actions.is_empty()) else {
             return self.succeeded(key);
         };
@@ -150,7 +158,7 @@ impl Reconciler {
     }
 
     fn failed(&self, key: &Key, error: &Error) {
-        if error.is_conflict() || error.is_transient() || error.is_namespace_terminating() {
+        if error.is_conflict() || error.is_outage() || error.is_namespace_terminating() {
             debug!(%error, "reconcile failed; retrying");
         } else {
             warn!(%error, "reconcile failed; retrying with backoff");
@@ -161,16 +169,17 @@ impl Reconciler {
 
     /// A dry run: plans are pure.
     pub(crate) fn explain(&self, key: &Key) -> Explanation {
+        let mut error = self.failures.lock().get(key).cloned().unwrap_or_default();
         let planned = panics::contain(self.controller.name(), key, || {
-            let (snapshot, actions) = self.controller.plan(&self.caches, key, self.clock.now())?;
+            let (snapshot, actions) = self.plan(key, self.clock.now()).unwrap_or_else(|resource| {
+                error = format!("the controller is paused because it cannot read {resource}; run `stay doctor`");
+                None
+            })?;
             Some((format!("{snapshot:#?}"), actions.iter().map(ToString::to_string).collect::<Vec<_>>()))
         });
         let next_wake = self.queue.due_in(key).and_then(|wait| self.clock.now().checked_add(wait).ok());
         match planned.map(Option::unwrap_or_default) {
-            Ok((snapshot, plan)) => {
-                let error = self.failures.lock().get(key).cloned().unwrap_or_default();
-                Explanation { snapshot, plan, next_wake, error }
-            }
+            Ok((snapshot, plan)) => Explanation { snapshot, plan, next_wake, error },
             Err(panic) => Explanation { next_wake, error: panic.to_string(), ..Explanation::default() },
         }
     }

@@ -535,3 +535,76 @@ async fn plan_without_writes_starts_no_cooldown() {
     fake.until("the secret is created", |fake| fake.list::<Secret>().len() == 1).await;
     shutdown.trigger();
 }
+
+/// As [`Copies`], but keys in `kube-public` hang until the gate opens.
+struct Gated {
+    gate: Shutdown,
+    entered: Arc<AtomicUsize>,
+}
+
+impl Controller for Gated {
+    type Snapshot = Snapshot;
+    const NAME: &'static str = "gated";
+
+    fn watches(&self, watches: Watches) -> Watches {
+        Copies.watches(watches)
+    }
+
+    async fn fetch(&self, _: &Reflector, key: &Key, _: Timestamp) {
+        if key.namespace == "kube-public" {
+            self.entered.fetch_add(1, Ordering::SeqCst);
+            self.gate.triggered().await;
+        }
+    }
+
+    fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
+        Copies.observe(caches, key, now)
+    }
+
+    fn plan(snapshot: &Snapshot) -> Vec<Action> {
+        Copies::plan(snapshot)
+    }
+}
+
+#[tokio::test]
+async fn hanging_keys_of_one_namespace_do_not_starve_others() {
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown, gate) = (Tasks::new(), Shutdown::new(), Shutdown::new());
+    for number in 0..200 {
+        let mut map = copies(0);
+        (map.meta_mut().namespace, map.meta_mut().name) = ("kube-public".into(), format!("m{number}"));
+        fake.put(&map);
+    }
+    let entered = Arc::new(AtomicUsize::new(0));
+    let gated = Gated { gate: gate.clone(), entered: entered.clone() };
+    let manager = Manager::new(client, process_runtime::clock::system()).with(gated);
+    let running = manager.start("test", &tasks, shutdown.clone());
+    running.caches().synced().await;
+    fake.put(&copies(1));
+    fake.until("the other namespace is served", |fake| fake.list::<Secret>().len() == 1).await;
+    assert!(entered.load(Ordering::SeqCst) < 16);
+    gate.trigger();
+    eventually("no key is lost", async || entered.load(Ordering::SeqCst) == 200).await;
+    shutdown.trigger();
+}
+
+#[tokio::test]
+async fn controller_is_paused_while_a_resource_that_it_needs_is_unreadable() {
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown, logs) = (Tasks::new(), Shutdown::new(), Logs::capture("warn"));
+    fake.set_unreadable(&["secrets"]);
+    let running = start(client, &tasks, &shutdown);
+    // First with a cache that was never filled, then with an outdated one.
+    for count in [1, 2] {
+        eventually("Secrets are suspended", async || running.caches().is_unreadable("", "secrets")).await;
+        let key = Key::of(&fake.put(&copies(count)));
+        running.caches().reached(fake.revision()).await;
+        logs.until(r#"resource="secrets" error=cannot decrypt"#).await;
+        assert!(running.explain("copies", &key).unwrap().error.contains("cannot read secrets"));
+        assert_eq!((fake.writes().len(), running.caches().is_synced()), (count - 1, count == 2));
+        fake.set_unreadable(&[]);
+        fake.until("the controller resumes", |fake| fake.list::<Secret>().len() == count).await;
+        fake.set_unreadable(&["secrets"]);
+    }
+    shutdown.trigger();
+}

@@ -40,6 +40,7 @@ pub mod transaction;
 mod unknown_fields;
 mod update;
 pub mod watch;
+pub mod watch_failure;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -79,6 +80,8 @@ use crate::{ApiOptions, aggregation::Aggregation, history_growth::Growth, metric
 pub struct Api {
     pub objects: Objects,
     pub watch_cache: Arc<WatchCache>,
+    /// The unreadable objects that the caches of admission and authorization lack.
+    pub(crate) skipped: Arc<apiserver_storage::Skipped>,
     pub catalog: Arc<Catalog>,
     pub(crate) authorizer: Arc<Authorizer>,
     pub admission: Admission,
@@ -132,6 +135,7 @@ impl Api {
         Self {
             authentication: Authentication::new(options.authentication.clone(), objects.clone(), clock.clone()),
             objects,
+            skipped: Arc::new(apiserver_storage::Skipped::new(crate::dispensable::is_dispensable)),
             watch_cache: Arc::new(WatchCache::new(store, resource_lookup(catalog.clone()))),
             catalog,
             authorizer,

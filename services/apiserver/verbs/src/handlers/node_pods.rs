@@ -48,6 +48,10 @@ impl Api {
             return Ok(None);
         }
         let Some((placed_at, pods)) = self.authorizer.pods_on(node) else { return Ok(None) };
+        // The node of an unreadable pod is unknown, and its kubelet would stop a pod that the list lacks.
+        if self.skipped.keys().iter().any(|key| key.starts_with(&keys::resource_prefix(registered.info))) {
+            return Ok(None);
+        }
         let pods = pods.iter().filter(|pod| namespace.is_empty() || pod.0 == namespace);
         let mut keys: Vec<String> = pods.map(|pod| keys::object(registered.info, &pod.0, &pod.1)).collect();
         keys.sort_unstable();

@@ -7,7 +7,7 @@
 
 use std::{pin::Pin, sync::Arc, task::Poll, time::Duration};
 
-use apiserver_admission::versions::VersionConverter;
+use apiserver_admission::versions::{VersionConverter, has_webhook};
 use apiserver_auth::attributes::Attributes;
 use apiserver_kinds::{
     Catalog, Filter, RegisteredResource,
@@ -20,7 +20,7 @@ use apiserver_request::{
     verbs::Verb,
 };
 use apiserver_storage::{
-    CacheRead, Event, Interest, Marks, Objects, Revision, Segment, Subscription, WatchCache, keys,
+    CacheRead, Entry, Event, Interest, Marks, Objects, Revision, Segment, Subscription, WatchCache, keys,
 };
 use futures::{FutureExt, StreamExt, TryFutureExt, future::BoxFuture, stream};
 use process_runtime::{shutdown::Shutdown, tick};
@@ -35,7 +35,13 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tracing::Instrument;
 
-use super::{Api, node_pods::PodsOnNode, pod_view::PodView, read::effective_namespace};
+use super::{
+    Api,
+    node_pods::PodsOnNode,
+    pod_view::PodView,
+    read::effective_namespace,
+    watch_failure::{self, of_set},
+};
 use crate::heartbeats::WatchGuard;
 
 /// Batches of initial objects that are read ahead. A short list frees its seat even if the client does not read.
@@ -66,6 +72,17 @@ pub fn random_lifetime() -> Duration {
     LIFETIME_MIN.mul_f64(1.0 + rand::random::<f64>())
 }
 
+/// How a set uses the conversion webhook of its resource.
+#[derive(Clone, Copy, PartialEq)]
+enum WebhookUse {
+    /// The resource has no webhook, or the watch has no other set.
+    Plain,
+    /// Other sets wait for each conversion.
+    Bounded,
+    /// The client reads only metadata, in any version.
+    Skipped,
+}
+
 /// A [`WatchSet`] with parsed selectors.
 struct Selector {
     registered: Arc<RegisteredResource>,
@@ -75,6 +92,7 @@ struct Selector {
     name: String,
     filter: Filter,
     view: PodView,
+    webhook: WebhookUse,
     from: u64,
     /// Counts the events that the client gets.
     events: IntCounter,
@@ -101,6 +119,24 @@ impl Selector {
             && (self.name.is_empty() || self.name == event.name)
     }
 
+    async fn converted(&self, converter: &VersionConverter, object: &Arc<StoredObject>) -> Result<Arc<StoredObject>> {
+        let (info, conversion) = (self.registered.info, || converter.event(&self.registered, object));
+        match self.webhook {
+            WebhookUse::Plain => conversion().await,
+            WebhookUse::Bounded => Box::pin(watch_failure::bounded(info, conversion())).await,
+            WebhookUse::Skipped => Ok(Arc::new(StoredObject::new(info, object.revision, object.raw.clone()))),
+        }
+    }
+
+    async fn converted_entries(&self, converter: &VersionConverter, entries: Vec<Entry>) -> Result<Vec<Entry>> {
+        let conversion = |entries| converter.entries(&self.registered, entries);
+        match self.webhook {
+            WebhookUse::Plain => conversion(entries).await,
+            WebhookUse::Bounded => watch_failure::bounded(self.registered.info, conversion(entries)).await,
+            WebhookUse::Skipped => Ok(entries),
+        }
+    }
+
     /// The change that the client sees. An object that starts to match is added, one that no longer matches is deleted.
     async fn change(&self, index: usize, event: &Event, converter: &VersionConverter) -> Result<Option<Change>> {
         let (matches, matched) = if self.filter.is_everything() {
@@ -109,7 +145,7 @@ impl Selector {
             let mut found = [false; 2];
             for (found, object) in found.iter_mut().zip([event.object(), event.previous_object()]) {
                 if let Some(object) = object {
-                    *found = self.filter.matches_object(&converter.event(&self.registered, object).await?.raw);
+                    *found = self.filter.matches_object(&self.converted(converter, object).await?.raw);
                 }
             }
             found.into()
@@ -125,7 +161,7 @@ impl Selector {
             (false, false) => return Ok(None),
         };
         let Some(object) = object else { return Ok(None) };
-        let object = converter.event(&self.registered, object).await?;
+        let object = self.converted(converter, object).await?;
         Ok(Some(Change { kind, set: index, object }))
     }
 }
@@ -136,6 +172,17 @@ impl Api {
     /// # Errors
     /// 400 for an invalid selector, 403. If the history is compacted, 410 is the stream's last item.
     pub fn watch<'a>(&'a self, state: &'a RequestState, sets: Vec<WatchSet>) -> BoxFuture<'a, Result<WatchStream>> {
+        self.watch_with_metadata(state, sets, &[])
+    }
+
+    /// As [`Api::watch`]. `is_metadata` marks the sets whose client reads only metadata, in any version. These do not depend on
+    /// a conversion webhook.
+    pub fn watch_with_metadata<'a>(
+        &'a self,
+        state: &'a RequestState,
+        sets: Vec<WatchSet>,
+        is_metadata: &'a [bool],
+    ) -> BoxFuture<'a, Result<WatchStream>> {
         Box::pin(async move {
             if sets.is_empty() || sets.len() > SETS_MAX {
                 return Err(StatusError::bad_request(format!(
@@ -146,8 +193,16 @@ impl Api {
             super::cost::reserve_watch(state, &sets).await?;
             let requested: Vec<_> = sets.iter().map(|set| set.resource).collect();
             let mut selectors = Vec::with_capacity(sets.len());
-            for set in sets {
-                selectors.push(self.selector(state, set).await?);
+            for (index, set) in sets.into_iter().enumerate() {
+                let mut selector = self.selector(state, set).await.map_err(|error| of_set(index, error))?;
+                if has_webhook(&selector.registered) {
+                    if is_metadata.get(index) == Some(&true) && !selector.filter.reads_custom_fields() {
+                        selector.webhook = WebhookUse::Skipped;
+                    } else if requested.len() > 1 {
+                        selector.webhook = WebhookUse::Bounded;
+                    }
+                }
+                selectors.push(selector);
             }
             let mut on_node = None;
             if let Some(index) = selectors.iter().position(|set| set.from == 0 && set.filter.required_node().is_some())
@@ -199,7 +254,18 @@ impl Api {
         let watched = Attributes { name: &name, ..Attributes::of(Verb::Watch, &target) };
         let _heartbeats = self.options.heartbeats.watch_guards(state, &watched);
         let events = self.metrics.watch_events(set.resource);
-        Ok(Selector { registered, replaced, namespace, name, filter, view, from: set.from, events, _heartbeats })
+        Ok(Selector {
+            registered,
+            replaced,
+            namespace,
+            name,
+            filter,
+            view,
+            webhook: WebhookUse::Plain,
+            from: set.from,
+            events,
+            _heartbeats,
+        })
     }
 }
 
@@ -228,7 +294,8 @@ fn convert(requested: &[&'static ResourceInfo], mut batch: Batch) -> Result<Batc
     for change in batch.changes.iter_mut().filter(|change| conversion::of(requested[change.set]).is_some()) {
         let stored = &change.object;
         let stored = StoredObject::new(stored.resource, stored.revision, stored.raw.clone());
-        change.object = Arc::new(stored.converted_to(requested[change.set])?);
+        change.object =
+            Arc::new(stored.converted_to(requested[change.set]).map_err(|error| of_set(change.set, error))?);
     }
     Ok(batch)
 }
@@ -353,7 +420,7 @@ impl Opening {
         let mut revision = self.on_node.as_ref().map_or(0, |(_, pods)| pods.revision);
         for index in 0..self.selectors.len() {
             if self.selectors[index].from == 0 {
-                revision = self.send_initial_objects_of(index, revision).await?;
+                revision = self.send_initial_objects_of(index, revision).await.map_err(|error| of_set(index, error))?;
             }
         }
         self.on_node = None;
@@ -389,7 +456,7 @@ impl Opening {
             let is_last = page.remaining == 0;
             let (count, mut bytes_read) = (page.entries.len(), 0);
             let (mut changes, mut bytes) = (Vec::new(), 0);
-            for entry in self.converter.entries(&set.registered, page.entries).await? {
+            for entry in set.converted_entries(&self.converter, page.entries).await? {
                 bytes_read += entry.raw.len();
                 let is_named = set.name.is_empty() || entry.key.rsplit('/').next() == Some(set.name.as_str());
                 if is_named && set.filter.matches_object(&entry.raw) {
@@ -563,8 +630,10 @@ async fn select(selectors: &[Selector], converter: &VersionConverter, revision: 
     for event in &revision.events {
         for (index, set) in selectors.iter().enumerate() {
             if set.covers(event) {
-                check_complete(event)?;
-                changes.extend(set.change(index, event, converter).await?);
+                check_complete(event).map_err(|error| {
+                    if event.is_unreadable() { watch_failure::with_cause(index, error) } else { error }
+                })?;
+                changes.extend(set.change(index, event, converter).await.map_err(|error| of_set(index, error))?);
             }
         }
     }

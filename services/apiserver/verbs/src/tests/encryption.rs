@@ -7,7 +7,7 @@ use proto::{
     Kind,
     etcdserverpb::RangeRequest,
     k8s::{
-        core::v1::{ConfigMap, Secret},
+        core::v1::{ConfigMap, Secret, ServiceAccount},
         rbac::v1::{ClusterRole, PolicyRule},
         scheduling::v1::PriorityClass,
     },
@@ -192,4 +192,42 @@ async fn a_kms_plugin_keeps_the_key_and_may_change_it() {
     assert_eq!(health.unwrap().unwrap_err().to_string(), "vault: the plugin reports: sealed");
     let metrics = cluster.api().objects.store().metrics_text().await;
     assert!(metrics.contains("method_name=\"/v2.KeyManagementService/Status\""), "{metrics}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn server_starts_without_an_undecryptable_account_and_names_its_watch_set() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, memory) = (folder.path().join("encryption.yaml"), MemoryStore::new());
+    let use_key = |name: &str| {
+        let provider = format!("  - aescbc: {{keys: [{{name: {name}, secret: {KEY}}}]}}");
+        fs::write(&file, configuration("serviceaccounts", &provider)).unwrap();
+    };
+    let server = async |key: &str| {
+        use_key(key);
+        let store = EncryptedStore::open(Arc::new(memory.clone()), file.clone()).unwrap();
+        cluster_on(ApiOptions::default(), memory.clone(), Arc::new(store)).await
+    };
+    server("lost").await.create(&named("default", "reader", ServiceAccount::default())).await.unwrap();
+
+    let cluster = server("other").await;
+    cluster.create(&named("default", "m", ConfigMap::default())).await.unwrap();
+    let is_cached = || cluster.api().admission.cache().get::<ServiceAccount>("default", "reader").is_some();
+    assert!(!is_cached());
+    let set = |resource| WatchSet {
+        resource,
+        namespace: String::new(),
+        name: String::new(),
+        selection: Default::default(),
+        from: 0,
+    };
+    let sets =
+        vec![set(cluster.target::<Secret>("", "").resource), set(cluster.target::<ServiceAccount>("", "").resource)];
+    let mut batches = cluster.api().watch(&cluster.request(), sets).await.unwrap();
+    let Some(Err(error)) = batches.next().await else { panic!("the watch did not fail") };
+    let cause = error.into_grpc_status().details.unwrap().causes.remove(0);
+    assert_eq!((&*cause.reason, &*cause.message), ("UnreadableWatchSet", "1"));
+
+    use_key("lost");
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    assert!(is_cached() && cluster.api().skipped.keys().is_empty());
 }

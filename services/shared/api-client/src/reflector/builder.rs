@@ -36,11 +36,29 @@ pub struct Builder {
     /// They join their sets at the start, since those of metadata may be added first.
     consumers: BTreeMap<ResourceId, Consumers>,
     revision_min: u64,
+    isolates_failures: bool,
+    mentioned: BTreeSet<ResourceId>,
 }
 
 impl Builder {
     pub(super) fn new(client: Client) -> Self {
-        Self { client, sets: Vec::new(), consumers: BTreeMap::new(), revision_min: 0 }
+        let (sets, consumers, mentioned) = Default::default();
+        Self { client, sets, consumers, revision_min: 0, isolates_failures: false, mentioned }
+    }
+
+    /// Keeps the other caches up to date while a resource cannot be read. By default they all wait for it.
+    ///
+    /// That resource's cache keeps its content, so it is not at the revision of the others. Readers that depend on this must check
+    /// [`Reflector::is_unreadable`]. [`Reflector::synced`] still waits for a first list of every resource.
+    #[must_use]
+    pub fn isolate_failures(mut self) -> Self {
+        self.isolates_failures = true;
+        self
+    }
+
+    /// The group and plural of each resource that was watched, indexed or listened to since the last call.
+    pub fn take_mentioned(&mut self) -> BTreeSet<(String, String)> {
+        std::mem::take(&mut self.mentioned)
     }
 
     /// The caches count as synced only from `revision` on, since the server may lag behind.
@@ -209,7 +227,7 @@ impl Builder {
     }
 
     /// Calls `listener` once all objects of a resource are in the cache, and when the resource is no longer watched; for
-    /// those that [`Reflector::extend`] adds and [`Reflector::unwatch`] removes.
+    /// those that [`Reflector::extend`] adds and [`Reflector::unwatch`] removes, and those that become unreadable.
     #[must_use]
     pub fn on_coverage(
         mut self,
@@ -236,7 +254,8 @@ impl Builder {
 
     /// Starts the watch, which runs until `shutdown`.
     pub fn start(self, tasks: &Tasks, shutdown: Shutdown) -> Reflector {
-        let (client, revision_min) = (self.client.clone(), self.revision_min);
+        let (client, revision_min, isolates_failures) =
+            (self.client.clone(), self.revision_min, self.isolates_failures);
         let mut caches = Caches::default();
         let (indexers, decoded) = (caches.indexers.get_mut(), caches.decoded.clone());
         let sets: Vec<_> = self.into_sets().into_iter().map(|set| WatchedSet::start(set, indexers)).collect();
@@ -249,12 +268,21 @@ impl Builder {
             aggregate_reads: AtomicU64::new(0),
             applied: AtomicU64::new(0),
             progress: watch::Sender::new(Progress::default()),
+            unreadable: watch::Sender::default(),
             continuity: Mutex::new(Continuity::new(Instant::now())),
             subscribers: Subscribers::default(),
             requested: Mutex::new(requested),
             coverage,
         }));
-        let stream = Stream { client, sets, reflector: reflector.clone(), resume: 0, revision_min };
+        let stream = Stream {
+            client,
+            sets,
+            reflector: reflector.clone(),
+            resume: 0,
+            revision_min,
+            isolates_failures,
+            suspended: Default::default(),
+        };
         tasks.spawn("reflector", async move {
             tokio::select! {
                 biased;
@@ -268,6 +296,7 @@ impl Builder {
     /// A second request for the same resource widens the first.
     fn add(&mut self, target: Target, selection: Selection, entry: EntryType) {
         let id = (target.group.clone(), target.resource.clone());
+        self.mentioned.insert(id.clone());
         let mut request =
             WatchSet { target: Some(target), selection: Some(selection), from_revision: 0, view: entry.view };
         let Some(set) = self.set(&id.0, &id.1) else {
@@ -293,6 +322,7 @@ impl Builder {
     }
 
     fn consumers(&mut self, group: &str, plural: &str) -> &mut Consumers {
+        self.mentioned.insert((group.to_owned(), plural.to_owned()));
         self.consumers.entry((group.to_owned(), plural.to_owned())).or_default()
     }
 

@@ -19,6 +19,7 @@ mod outline;
 mod shared;
 mod shrink;
 mod stream;
+mod suspended;
 mod watch_set;
 
 use std::{
@@ -62,6 +63,8 @@ struct Shared {
     /// The revision of the indexers; written under their lock.
     applied: AtomicU64,
     progress: watch::Sender<Progress>,
+    /// Changes under the indexers' write lock.
+    unreadable: watch::Sender<BTreeSet<ResourceId>>,
     continuity: Mutex<Continuity>,
     subscribers: Subscribers,
     /// What is watched, or will be as soon as the stream has been opened again.
@@ -80,6 +83,7 @@ struct Progress {
     /// Listeners have been called for everything up to here.
     revision: u64,
     is_synced: bool,
+    is_settled: bool,
 }
 
 /// A read lock over all caches of a reflector: everything read while it is held is of one revision. Hold it for
@@ -205,8 +209,27 @@ impl Reflector {
     }
 
     /// Whether a resource is watched at all. One that was added later is watched once all its objects are in the cache.
+    /// An unreadable resource is not watched.
     pub fn is_watched(&self, group: &str, plural: &str) -> bool {
-        self.indexers().slot(group, plural).is_some()
+        self.indexers().slot(group, plural).is_some() && !self.is_unreadable(group, plural)
+    }
+
+    /// Whether a resource's cache is outdated or was never filled; see [`Builder::isolate_failures`]. The result does not change
+    /// while a [`ReadGuard`] is held.
+    pub fn is_unreadable(&self, group: &str, plural: &str) -> bool {
+        self.0.unreadable.borrow().iter().any(|id| id.0 == group && id.1 == plural)
+    }
+
+    /// The group and plural of each unreadable resource. A resource stays here until listeners and subscribers have its new list.
+    pub fn unreadable(&self) -> BTreeSet<(String, String)> {
+        self.0.unreadable.borrow().clone()
+    }
+
+    /// As [`Self::synced`], but other resources than the `needed` ones may be unreadable.
+    pub async fn readable(&self, needed: &BTreeSet<(String, String)>) {
+        self.until(|progress| progress.is_settled).await;
+        // `self` holds the sender, so this cannot fail.
+        let _ = self.0.unreadable.subscribe().wait_for(|unreadable| unreadable.is_disjoint(needed)).await;
     }
 
     /// Watches more resources. Only those are listed; what is watched already goes on from its revision, and is not

@@ -12,7 +12,7 @@ use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::mpsc::UnboundedReceiver,
 };
-use tracing::{debug, error, info, warn};
+use tracing::{debug, info, warn};
 
 use super::{
     CoverageChange, Progress, Reflector,
@@ -20,11 +20,13 @@ use super::{
     cache::ResourceId,
     cached::DECODED_AT_ONCE_MAX,
     outline::Identity,
+    suspended::Suspended,
     watch_set::{Update, WatchedSet},
 };
 use crate::{
     Backoff, Client, Error,
     client::{WatchRequest, WatchResponse, WatchSet},
+    unreadable::{failed_set, qualified},
 };
 
 /// Timeout for the next message. The server sends progress notifications at least every 10 s.
@@ -44,6 +46,8 @@ pub(super) struct Stream {
     pub(super) resume: u64,
     /// The caches count as synced from this revision on.
     pub(super) revision_min: u64,
+    pub(super) isolates_failures: bool,
+    pub(super) suspended: Suspended,
 }
 
 /// A list that arrives on the watch.
@@ -73,23 +77,28 @@ impl Stream {
                 outcome = self.follow(&mut backoff) => outcome,
             };
             self.reflector.0.continuity.lock().disconnected();
+            let failed = outcome.as_ref().err().and_then(failed_set).and_then(|at| self.sets.get(at));
+            let failed = failed.map(|set| set.config.id.clone());
+            let resource = failed.as_ref().map(|(group, plural)| qualified(group, plural));
+            if outcome.as_ref().is_err_and(|error| error.is_not_found() || error.is_invalid()) {
+                tokio::select! {
+                    () = shutdown.triggered() => break,
+                    () = self.leave_out_missing() => {}
+                }
+            }
+            if let (Err(error), Some(id), true) = (&outcome, failed, self.isolates_failures) {
+                debug!(resource, %error, "watch failed; resuming without one resource");
+                self.suspend(id);
+                continue;
+            }
             match outcome {
                 Err(error) if error.is_expired() => {
                     info!(revision = self.resume, "watch revision was compacted; relisting");
                     self.list_again();
                 }
-                Err(error) if error.is_not_found() || error.is_invalid() => {
-                    if backoff.failures() == 3 {
-                        warn!(%error, "the server keeps rejecting the watch; retrying with backoff");
-                    }
-                    // As after the deletion of a CustomResourceDefinition.
-                    debug!(%error, "the server rejected the watch; retrying without the resources that the server does not serve");
-                    tokio::select! {
-                        () = shutdown.triggered() => break,
-                        () = self.leave_out_missing() => {}
-                    }
+                Err(error) if backoff.failures() == 3 => {
+                    warn!(resource, %error, "watch keeps failing; retrying with backoff")
                 }
-                Err(error) if backoff.failures() == 3 => warn!(%error, "watch keeps failing; retrying with backoff"),
                 Err(error) => debug!(%error, revision = self.resume, "watch failed; resuming"),
                 Ok(()) => debug!(revision = self.resume, "watch ended; resuming"),
             }
@@ -109,8 +118,9 @@ impl Stream {
     /// Reads one watch stream until it ends. It can be dropped at any time: lists that are not whole begin anew.
     async fn follow(&mut self, backoff: &mut Backoff) -> Result<(), Error> {
         if self.sets.is_empty() {
-            // Nothing to watch, until something is added.
-            return std::future::pending().await;
+            // Nothing to watch, until something is added or can be read again.
+            let Some(set) = self.suspended.next_readable().await else { return std::future::pending().await };
+            self.sets.push(set);
         }
         let from = |set: &WatchedSet| if set.is_listed { self.resume } else { 0 };
         let sets =
@@ -124,12 +134,22 @@ impl Stream {
         loop {
             let message = match arrived.take() {
                 Some(message) => message,
-                None => tokio::time::timeout(SILENCE_MAX, stream.next())
-                    .await
-                    .map_err(|_| Error::internal(format!("no watch messages received for {SILENCE_MAX:?}")))?,
+                None => tokio::select! {
+                    biased;
+                    Some(set) = self.suspended.next_readable(), if matches!(listing, Listing::Applied) => {
+                        self.sets.push(set);
+                        return Ok(());
+                    }
+                    message = tokio::time::timeout(SILENCE_MAX, stream.next()) => {
+                        message.map_err(|_| Error::internal(format!("no watch messages received for {SILENCE_MAX:?}")))?
+                    }
+                },
             };
             let Some(mut message) = message.transpose()? else { return Ok(()) };
-            backoff.reset();
+            // A list can fail at the same object each time.
+            if !message.initial {
+                backoff.reset();
+            }
             self.reflector.0.continuity.lock().received(Instant::now());
             if message.revision < self.resume {
                 // The store was restored from a backup: cached changes may not exist any more.
@@ -187,9 +207,7 @@ impl Stream {
             let (Some(object), Some(set)) = (&event.object, self.sets.get_mut(event.set as usize)) else {
                 continue;
             };
-            if let Err(error) = set.list_item(&self.reflector.0.caches, object) {
-                error!(kind = object.kind, %error, "cannot decode an object; skipping it");
-            }
+            set.list_item(&self.reflector.0.caches, object);
         }
     }
 
@@ -204,9 +222,8 @@ impl Stream {
                 updates.push(Update { set: at, name: set.name(caches, &identity), object: None });
                 continue;
             }
-            match set.read(caches, object) {
-                Ok(object) => updates.push(Update { set: at, name: object.name.clone(), object: Some(object) }),
-                Err(error) => error!(kind = object.kind, %error, "cannot decode an object; skipping it"),
+            if let Some(object) = set.read(caches, object) {
+                updates.push(Update { set: at, name: object.name.clone(), object: Some(object) });
             }
         }
     }
@@ -239,11 +256,29 @@ impl Stream {
             shared.applied.store(revision, Ordering::Release);
         }
         batch.notify(&self.reflector);
-        listed.iter().for_each(|at| sets[*at].config.consumers.notify_coverage(&self.reflector));
+        listed.iter().for_each(|at| self.announce(&sets[*at], false));
         shared.progress.send_modify(|progress| {
-            let is_synced = progress.is_synced || revision >= self.revision_min;
-            *progress = Progress { revision, is_synced };
+            let is_settled = progress.is_settled || revision >= self.revision_min;
+            let is_synced = progress.is_synced || (is_settled && shared.unreadable.borrow().is_empty());
+            *progress = Progress { revision, is_synced, is_settled };
         });
+    }
+
+    /// Takes a set out of the watch until it can be read again. Its cache keeps its content.
+    fn suspend(&mut self, id: ResourceId) {
+        let Some(at) = self.sets.iter().position(|set| set.config.id == id) else { return };
+        let set = self.sets.remove(at);
+        self.announce(&set, true);
+        self.suspended.add(self.client.clone(), set);
+    }
+
+    /// Publishes that a set was listed, suspended or removed.
+    fn announce(&self, set: &WatchedSet, is_unreadable: bool) {
+        let (shared, id) = (&self.reflector.0, &set.config.id);
+        let indexers = shared.caches.indexers.write();
+        shared.unreadable.send_if_modified(|all| if is_unreadable { all.insert(id.clone()) } else { all.remove(id) });
+        drop(indexers);
+        set.config.consumers.notify_coverage(&self.reflector);
     }
 
     fn change_coverage(&mut self, change: CoverageChange) {
@@ -259,7 +294,9 @@ impl Stream {
     /// Ends the watch of some sets, and removes their objects from caches and aggregates. Listeners see no deletions.
     fn end(&mut self, is_ended: impl Fn(&WatchedSet) -> bool) {
         let caches = &self.reflector.0.caches;
-        for mut set in self.sets.extract_if(.., |set| is_ended(set)).collect::<Vec<_>>() {
+        let mut ended = self.suspended.remove(&is_ended);
+        ended.extend(self.sets.extract_if(.., |set| is_ended(set)));
+        for mut set in ended {
             set.begin_list();
             let removals = set.finish_list(caches, 0);
             let mut batch = Batch::prepare(caches, std::slice::from_ref(&set), removals);
@@ -270,7 +307,7 @@ impl Stream {
                 let indexer = &mut indexers.kinds[set.slot.at];
                 indexer.reads = std::mem::take(indexer).reads;
             }
-            set.config.consumers.notify_coverage(&self.reflector);
+            self.announce(&set, false);
         }
     }
 

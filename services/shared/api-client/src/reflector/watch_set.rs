@@ -3,6 +3,7 @@
 use std::{any::TypeId, collections::HashSet, sync::Arc};
 
 use proto::{Kind, Object, k8s::core::v1::Pod};
+use tracing::error;
 
 use super::{
     Entry, ObjectName, Reflector,
@@ -106,6 +107,8 @@ pub(super) struct WatchedSet {
     pub(super) slot: Slot,
     /// Whether the cache has all objects up to the stream's revision. Otherwise they are listed when the watch is opened.
     pub(super) is_listed: bool,
+    /// How often the set has left the watch because it could not be read.
+    pub(super) suspensions: u32,
     listed: Vec<Arc<Cached>>,
     // Those of the last object, which the next one usually shares.
     type_meta: Arc<TypeMeta>,
@@ -119,7 +122,7 @@ impl WatchedSet {
         config.consumers.aggregates.iter().for_each(|feed| (feed.create)(&mut indexers.aggregates));
         let slot = Slot { at, entry: config.entry.id };
         let (listed, type_meta, namespace) = Default::default();
-        Self { config, slot, is_listed: false, listed, type_meta, namespace }
+        Self { config, slot, is_listed: false, suspensions: 0, listed, type_meta, namespace }
     }
 
     /// Discards what has been listed so far.
@@ -127,10 +130,9 @@ impl WatchedSet {
         self.listed = Vec::new();
     }
 
-    pub(super) fn list_item(&mut self, caches: &Caches, object: &Object) -> Result<(), Error> {
-        let object = self.read(caches, object)?;
-        self.listed.push(object);
-        Ok(())
+    pub(super) fn list_item(&mut self, caches: &Caches, object: &Object) {
+        let object = self.read(caches, object);
+        self.listed.extend(object);
     }
 
     /// The updates that replace the cache's content by the list: objects that the list lacks have been deleted.
@@ -159,12 +161,14 @@ impl WatchedSet {
         ObjectName { namespace: self.namespace.clone(), name: identity.name.into() }
     }
 
-    pub(super) fn read(&mut self, caches: &Caches, object: &Object) -> Result<Arc<Cached>, Error> {
+    pub(super) fn read(&mut self, caches: &Caches, object: &Object) -> Option<Arc<Cached>> {
         let read = self.decode(caches, object);
-        if read.is_err() {
-            caches.undecodable.write().insert(Identity::of(object).uid.to_owned());
-        }
-        read
+        read.inspect_err(|error| {
+            let Identity { namespace, name, uid, .. } = Identity::of(object);
+            error!(kind = object.kind, namespace, name, %error, "cannot decode an object; skipping it");
+            caches.undecodable.write().insert(uid.to_owned());
+        })
+        .ok()
     }
 
     fn decode(&mut self, caches: &Caches, object: &Object) -> Result<Arc<Cached>, Error> {

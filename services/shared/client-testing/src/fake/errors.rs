@@ -1,7 +1,7 @@
 //! The fake's errors, with the messages that Kubernetes' clients know.
 
 use api_client::{Target, error::failure};
-use proto::k8s::meta::v1::{Status, StatusDetails};
+use proto::k8s::meta::v1::{Status, StatusCause, StatusDetails};
 
 fn about(code: i32, reason: &str, target: &Target, name: &str, message: String) -> Status {
     let details = StatusDetails {
@@ -57,6 +57,14 @@ pub(super) fn bad_request(why: impl Into<String>) -> Status {
 pub(super) fn unwatchable(target: &Target) -> Status {
     let message = format!("{} \"{}\" is forbidden: the user may not watch it", qualified(target), target.name);
     about(403, "Forbidden", target, &target.name, message)
+}
+
+pub(super) fn undecryptable(target: &Target, set: Option<usize>) -> Status {
+    let mut status = about(500, "InternalError", target, "", format!("cannot decrypt {}", qualified(target)));
+    let reason = api_client::unreadable::CAUSE.to_owned();
+    let cause = set.map(|set| StatusCause { reason, message: set.to_string(), ..StatusCause::default() });
+    status.details.get_or_insert_default().causes.extend(cause);
+    status
 }
 
 pub(super) fn terminating(target: &Target, name: &str) -> Status {

@@ -62,6 +62,8 @@ struct Inner {
     hook: Mutex<Option<Hook>>,
     /// Names of objects whose watches are refused.
     unwatchable: Mutex<BTreeSet<String>>,
+    /// Plurals of the resources that cannot be listed or watched.
+    unreadable: Mutex<BTreeSet<String>>,
     /// The sets of open watches.
     watched: Mutex<Vec<Weak<[WatchSet]>>>,
     writes: Mutex<Vec<String>>,
@@ -91,6 +93,7 @@ impl FakeApi {
             clock,
             hook: Mutex::default(),
             unwatchable: Mutex::default(),
+            unreadable: Mutex::default(),
             watched: Mutex::default(),
             writes: Mutex::default(),
         });
@@ -245,6 +248,12 @@ impl FakeApi {
         self.inner.unwatchable.lock().insert(name.to_owned());
     }
 
+    /// Makes lists and watches of exactly these resources fail, as if each had an undecryptable object in the namespace `broken`.
+    pub fn set_unreadable(&self, plurals: &[&str]) {
+        *self.inner.unreadable.lock() = plurals.iter().map(ToString::to_string).collect();
+        self.break_watches();
+    }
+
     /// Whether somebody watches an object by its name.
     pub fn is_watched<K: Resource>(&self, namespace: &str, name: &str) -> bool {
         let target = Some(target::<K>(namespace, name));
@@ -282,6 +291,10 @@ impl FakeApi {
 }
 
 impl Inner {
+    fn is_unreadable(&self, target: &Target) -> bool {
+        matches!(&*target.namespace, "" | "broken") && self.unreadable.lock().contains(&target.resource)
+    }
+
     fn now(&self) -> Time {
         Time { seconds: self.clock.now().as_second(), nanos: 0 }
     }

@@ -104,6 +104,9 @@ impl Objects for ObjectsService {
         let request = request.into_inner();
         let target = target_of(request.target.clone())?;
         self.check_resource(&target)?;
+        if self.0.is_unreadable(&target) {
+            return Err(to_grpc(&errors::undecryptable(&target, None)));
+        }
         let filter = Filter::new(&target, request.selection.as_ref()).map_err(|status| to_grpc(&status))?;
         let store = self.0.store.lock();
         let revision = store.revision;
@@ -132,8 +135,11 @@ impl Objects for ObjectsService {
             return Err(to_grpc(&errors::bad_request(why)));
         }
         let mut filters = Vec::new();
-        for set in sets.iter() {
+        for (index, set) in sets.iter().enumerate() {
             let target = target_of(set.target.clone())?;
+            if self.0.is_unreadable(&target) {
+                return Err(to_grpc(&errors::undecryptable(&target, Some(index))));
+            }
             if self.0.unwatchable.lock().contains(&target.name) {
                 return Err(to_grpc(&errors::unwatchable(&target)));
             }

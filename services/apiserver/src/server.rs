@@ -99,7 +99,7 @@ impl Server {
     }
 
     pub fn with_clock(options: Options, store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
-        Self::with_memory(options, store, clock, backpressure::machine::memory_bytes())
+        Self::with_memory(options, store, clock, process_runtime::memory_limit::memory_bytes())
     }
 
     /// A server whose process may use `memory_bytes`.

@@ -40,7 +40,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("netfilter", &["objects"]),
     ("shell-command", &[]),
     ("spdy", &[]),
-    ("subprocess", &[]),
+    ("subprocess", &["process-runtime"]),
     (
         "gateway-node",
         &[

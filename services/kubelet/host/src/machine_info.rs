@@ -68,21 +68,6 @@ fn huge_pages(folder: &Path) -> BTreeMap<String, u64> {
     entries.filter_map(read).collect()
 }
 
-/// The memory that this process can use: the machine's, or the lowest limit of its cgroups.
-pub fn own_memory_bytes() -> u64 {
-    let mut bytes = meminfo("MemTotal");
-    for line in fs::read_to_string("/proc/self/cgroup").unwrap_or_default().lines() {
-        let (root, file, cgroup) = match line.split_once(':').and_then(|(_, rest)| rest.split_once(':')) {
-            Some(("", cgroup)) => ("/sys/fs/cgroup", "memory.max", cgroup),
-            Some(("memory", cgroup)) => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", cgroup),
-            _ => continue,
-        };
-        let limit = |cgroup: &Path| read_line(&format!("{root}{}/{file}", cgroup.display())).parse().ok();
-        bytes = Path::new(cgroup).ancestors().filter_map(limit).fold(bytes, u64::min);
-    }
-    bytes
-}
-
 /// Whether the kernel enforces AppArmor profiles.
 pub fn has_app_armor() -> bool {
     read_line("/sys/module/apparmor/parameters/enabled") == "Y"

@@ -113,7 +113,7 @@ impl NodeService {
         pods: NodePods,
         requires_administrator: bool,
     ) -> Self {
-        let streams = StreamBudget::new(kubelet_host::machine_info::own_memory_bytes());
+        let streams = StreamBudget::new(process_runtime::memory_limit::memory_bytes() as u64);
         let stats = Arc::new(StatsProvider::new(runtime.clone(), node_config));
         Self {
             stats,

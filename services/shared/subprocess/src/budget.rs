@@ -1,6 +1,6 @@
 //! Divides a quarter of the master's memory among its children.
 
-use std::{fs, path::Path};
+use process_runtime::memory_limit::memory_bytes;
 
 const MIB: usize = 1 << 20;
 /// With less, a child could not diagnose even a small namespace.
@@ -19,7 +19,7 @@ pub struct Budget {
 impl Budget {
     /// Follows the memory of the machine, or the lowest limit of this process's cgroup and its ancestors.
     pub fn current() -> Self {
-        Self::of(memory_bytes(|path| fs::read_to_string(path).unwrap_or_default()).unwrap_or_default())
+        Self::of(memory_bytes())
     }
 
     fn of(memory_bytes: usize) -> Self {
@@ -32,20 +32,6 @@ impl Budget {
             request_bytes: (shared / requests).max(CHILD_BYTES_MIN),
         }
     }
-}
-
-fn memory_bytes(read: impl Fn(&Path) -> String) -> Option<usize> {
-    let mut limits = Vec::from_iter(field_bytes(&read(Path::new("/proc/meminfo")), "MemTotal:"));
-    for line in read(Path::new("/proc/self/cgroup")).lines() {
-        let (root, file, own) = match Vec::from_iter(line.splitn(3, ':'))[..] {
-            [_, "", own] => ("/sys/fs/cgroup", "memory.max", own),
-            [_, "memory", own] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", own),
-            _ => continue,
-        };
-        let files = Path::new(own.trim_start_matches('/')).ancestors().map(|it| Path::new(root).join(it).join(file));
-        limits.extend(files.filter_map(|path| read(&path).trim().parse::<usize>().ok()));
-    }
-    limits.into_iter().min()
 }
 
 /// Parses a line such as `MemTotal: 1024 kB`.
@@ -63,20 +49,6 @@ mod tests {
         for memory in (512 * MIB..65536 * MIB).step_by(100 * MIB) {
             let budget = Budget::of(memory);
             assert!(budget.notifier_bytes + budget.requests * budget.request_bytes <= memory / 4, "{budget:?}");
-        }
-    }
-
-    #[test]
-    fn lowest_limit_of_the_machine_and_all_ancestors_applies() {
-        for (cgroup, expected) in [("0::/a/b", 2000), ("4:memory:/docker/c\n0::/", 3000), ("0::/", 4096)] {
-            let read = |path: &Path| match path.to_str().unwrap() {
-                "/proc/meminfo" => "MemTotal:   4 kB",
-                "/proc/self/cgroup" => cgroup,
-                "/sys/fs/cgroup/a/memory.max" => "2000\n",
-                "/sys/fs/cgroup/memory/memory.limit_in_bytes" => "3000\n",
-                _ => "max\n",
-            };
-            assert_eq!(memory_bytes(|path| read(path).to_owned()), Some(expected));
         }
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 const DEFAULT_BYTES: usize = 2 << 30;
 
 /// The smallest of the machine's memory and the limits of the process's cgroup and its ancestors.
-pub(crate) fn memory_bytes() -> usize {
+pub fn memory_bytes() -> usize {
     limit(&|path| std::fs::read_to_string(path).unwrap_or_default())
 }
 

@@ -19,7 +19,7 @@ def test_unsupported_fields_are_dropped_with_a_warning(ns: Namespace) -> None:
     devices = "{requests: [{name: a, exactly: {deviceClassName: a, derivedAttributes: [{name: a.b/c, expression: '1'}]}}]}"
     for api_version, kind, body, fields in [
         ("v1", "Pod", f"spec: {pod}", "mode"),
-        ("batch/v1", "Job", "spec: {scheduling: {schedulingPolicy: {gang: {}}}, template: {spec: " + pod + "}}", "scheduling mode"),
+        ("batch/v1", "Job", "spec: {scheduling: {schedulingPolicy: {}}, template: {spec: " + pod + "}}", "scheduling mode"),
         ("v1", "Node", "spec: {podPreemptionPolicy: {disableResizePreemption: [a]}}", "podPreemptionPolicy"),
         ("storage.k8s.io/v1", "CSINode", "status: {storageHealth: [{name: a}]}", "storageHealth"),
         ("resource.k8s.io/v1", "ResourceClaim", "spec: {devices: " + devices + "}", "derivedAttributes"),

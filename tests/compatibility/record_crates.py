@@ -98,7 +98,8 @@ class Api:
             case "slice", body:
                 return f"[{inner(body)}]"
             case "borrowed_ref", body:
-                return "&" + "'static " * (body["lifetime"] == "'static") + "mut " * body["is_mutable"] + inner(body["type"])
+                lifetime = "'static " if body["lifetime"] == "'static" else ""
+                return f"&{lifetime}{'mut ' if body['is_mutable'] else ''}{inner(body['type'])}"
             case "resolved_path", body:
                 arguments = (body["args"] or {}).get("angle_bracketed", {}).get("args")
                 return self.name(key_of(crate, body["id"])) + (f"<{inner(*arguments)}>" if arguments else "")

@@ -106,6 +106,7 @@ pub mod released {
         include_str!("../386a39a/forestay.json"),
         include_str!("../076877c/forestay.json"),
         include_str!("../a0c5696f/forestay.json"),
+        include_str!("../482589c4/forestay.json"),
     ];
     pub const RAFT_STORE: &[&str] = &[
         include_str!("../386a39a/raft-store.json"),
@@ -116,6 +117,7 @@ pub mod released {
         include_str!("../386a39a/stay.json"),
         include_str!("../076877c/stay.json"),
         include_str!("../a0c5696f/stay.json"),
+        include_str!("../482589c4/stay.json"),
     ];
 }
 

@@ -39,7 +39,8 @@ def test_cluster_works_after_a_restart_without_a_key_and_a_conversion_webhook(st
 
     def configure(*keys: object) -> None:
         rules = [{"resources": ["configmaps", "serviceaccounts"], "providers": [*keys, {"identity": {}}]}]
-        file.write_text(json.dumps({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": rules}))
+        kind = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration"}
+        file.write_text(json.dumps({**kind, "resources": rules}))
 
     def doctor() -> str:
         return cluster.stay("doctor", check=False).text

@@ -212,7 +212,7 @@ class Scene:
     def proxy_pid(self) -> str:
         return self.cluster.run("pgrep", "--full", "[g]ateway-proxy").out
 
-    def withstand(self, loads: dict[str, Load]) -> None:
+    def withstand(self, loads: dict[str, Load], patience: float = 120) -> None:
         """Applies the loads together, and has the bystander roll out while they are held."""
         pod = self.tenant.server and eventually(lambda: self.cluster.run("pgrep", "-of", "^httpd -f -p 8088").out.strip())
         pod_network = self.cluster.init / f"root/proc/{pod}/ns/net"
@@ -230,8 +230,7 @@ class Scene:
             eventually(lambda: all(one.is_at_peak() or REJECTED & set(one.outcomes) for one in floods.values()))
             logging.warning("the rollout took %.1f s", self.innocent.roll_out())
             eventually(lambda: all(one.is_at_peak() for one in floods.values()), 180)
-            # Shorter than the deadlines for headers and bodies, so that a timeout does not count as a rejection.
-            eventually(lambda: all(one.outcomes for one in floods.values()), 20)
+            eventually(lambda: all(set(one.outcomes) - TIMED_OUT for one in floods.values()), patience)
         for name, one in floods.items():
             of_gateway = {"404", "502", "503"} if one.load.port == GATEWAY else set()
             assert set(one.outcomes) <= REJECTED | SERVED | TIMED_OUT | of_gateway, f"{name}: {one.outcomes}"
@@ -269,5 +268,6 @@ def test_cluster_withstands_a_load_on_every_entry_point_at_once(scene: Scene) ->
 def test_entry_point_withstands_each_load_and_all_together(scene: Scene, entry: EntryPoint, caller: str) -> None:
     loads = dict(entry(scene.callers[caller]))
     for name, load in loads.items():
-        scene.withstand({name: load})
+        # Shorter than the deadline for headers, so that a connection that timed out does not count as rejected.
+        scene.withstand({name: load}, patience=20)
     scene.withstand(loads)

@@ -54,7 +54,7 @@ struct Webhook {
     #[arg(long, value_name = "URL")]
     heartbeat_url: Option<String>,
     /// Quote container logs, termination messages and probe output, which can contain secrets
-    #[arg(long)]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     include_logs: bool,
     /// File with a bearer token for the webhook
     #[arg(long, value_name = "PATH")]

@@ -30,6 +30,8 @@ pub fn exit_if_asked(command: &str, work: impl AsyncFnOnce(Vec<u8>) -> (u16, Vec
 
 fn run(memory_bytes: usize, work: impl AsyncFnOnce(Vec<u8>) -> (u16, Vec<u8>)) -> io::Result<()> {
     prctl::set_name(c"forestay-job")?;
+    // The master's unit protects it from the OOM killer, and a child must not inherit that.
+    let _ = fs::write("/proc/self/oom_score_adj", "1000");
     // Input that crashes every child must not fill the disk with core dumps.
     prctl::set_dumpable(false)?;
     allocator::set_limit(memory_bytes.saturating_sub(resident_bytes()));

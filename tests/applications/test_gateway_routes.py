@@ -104,6 +104,7 @@ def test_isolated_pod_is_served_only_if_a_policy_admits_the_gateway(cluster: Clu
     eventually(lambda: fetch(cluster, host)[0] == 502)
     ns.apply(POLICY)
     eventually(lambda: fetch(cluster, host)[0] == 200)
+    assert "no such pods exist" not in ns.stay("why", "service/echo", check=False).text
 
 
 def test_host_stays_with_its_namespace_until_it_is_released(cluster: Cluster, ns: Namespace) -> None:

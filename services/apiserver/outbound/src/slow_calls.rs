@@ -54,7 +54,9 @@ impl SlowCalls {
             return Ok(response);
         }
         let _entry = self.enter(call)?;
-        drop(request.and_then(RequestState::take_seat));
+        if let Some(request) = request {
+            request.release_seat();
+        }
         Ok(response.await)
     }
 
@@ -105,7 +107,11 @@ mod tests {
         sync::Arc,
     };
 
-    use apiserver_request::RequestContext;
+    use apiserver_request::{
+        RequestContext,
+        memory::{Budget, Owner, Pool, RequestMemory},
+        user::Tenant,
+    };
     use tokio::task::JoinSet;
 
     use super::*;
@@ -155,6 +161,16 @@ mod tests {
         assert_eq!(hanging.flood("a", None).await, SEATED_MAX);
         hanging.tasks.shutdown().await;
         assert!(hanging.calls.0.lock().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_call_keeps_its_memory_reserved() {
+        let (budget, mut request) = (Budget::new(512 << 20), request("ann"));
+        let account = budget.account(Owner::Tenant(Tenant::User("ann".to_owned())));
+        request.memory = RequestMemory::new(account, 0).unwrap();
+        request.memory.reserve_now(1 << 20).unwrap();
+        SlowCalls::default().limit("a".to_owned(), Some(&request), tokio::time::sleep(2 * SLOW)).await.unwrap();
+        assert_eq!(budget.used(Pool::Work), 1 << 20);
     }
 
     #[tokio::test(start_paused = true)]

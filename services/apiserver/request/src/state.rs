@@ -81,6 +81,12 @@ impl RequestState {
         *self.seat.lock() = Some(seat);
     }
 
+    /// For a request that waits for another server. Its objects stay in memory, so it keeps its reservations.
+    pub fn release_seat(&self) {
+        let seat = self.seat.lock().take();
+        drop(seat);
+    }
+
     /// For a list or watch that goes on after its answer has begun: it keeps the seat until it has sent the objects that exist.
     /// The memory that it has reserved to read them goes with the seat.
     pub fn take_seat(&self) -> Option<Seat> {

@@ -52,6 +52,10 @@ pub(crate) fn is_session(info: &RequestInfo) -> bool {
 
 /// The memory to reserve before a read, whose size is not known yet. Writes and watches reserve in their verbs.
 pub(crate) fn read_bytes(api: &Api, info: &RequestInfo) -> usize {
+    // These documents have megabytes, and are decompressed for each client that does not accept gzip.
+    if !info.is_resource && info.path.trim_start_matches('/').starts_with("openapi/") {
+        return LIST_BYTES;
+    }
     if !info.is_resource || info.is_long_running() || api.aggregation.find_by_path(&info.path).is_some() {
         return 0;
     }

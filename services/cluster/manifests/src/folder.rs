@@ -331,7 +331,7 @@ mod tests {
             let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
             fs::write(directory.path().join(name), bytes).unwrap();
         }
-        let Content { manifests, problems, skipped } = read(directory.path(), &list(directory.path()));
+        let Content { manifests, problems, skipped, .. } = read(directory.path(), &list(directory.path()));
         assert_eq!(manifests[0].digest, parse(MAP, "").unwrap()[0].digest);
         assert!(manifests.len() == 1 && problems.is_empty() && skipped[0].contains("b.YAML: skipped"), "{problems:?}");
     }

@@ -34,6 +34,8 @@ use super::{
 pub struct Published {
     /// The hash of the custom resources that it has, and v2.
     v2: Mutex<Option<(String, Arc<v2::Documents>)>>,
+    /// Held by the thread that generates a document, which continues if its request is canceled.
+    generating: Arc<Mutex<()>>,
 }
 
 /// A served version: what changes with its definition, and the resource.
@@ -94,10 +96,12 @@ impl Published {
         if is_known(&hash, request) {
             return Ok((not_modified(&hash, JSON), hash));
         }
+        let turn = self.generating.clone().lock_owned().await;
         let kinds = stored_kinds(api, &served).await?;
         let path = path.to_owned();
         let mut document =
             generated(move || {
+                let _turn = turn;
                 let mut section = sections()
                     .into_iter()
                     .find(|section| section.path == path)
@@ -125,12 +129,14 @@ impl Published {
         let documents = match kept.as_ref().filter(|(known, _)| *known == hash) {
             Some((_, documents)) => documents.clone(),
             None => {
+                let turn = self.generating.clone().lock_owned().await;
                 let mut custom = Vec::new();
                 for (path, served) in &served {
                     let kinds = stored_kinds(api, served).await?;
                     custom.push(Section { path: path.clone(), discovery: None, resources: Vec::new(), custom: kinds });
                 }
                 let documents = generated(move || {
+                    let _turn = turn;
                     let mut sections = sections();
                     // A path that has built-in resources, too, is described with them.
                     for mut section in custom {

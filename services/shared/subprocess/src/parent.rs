@@ -119,6 +119,8 @@ pub fn spawn(job: &Job) -> io::Result<(Child, UnixStream)> {
     let ((socket, stdin), (api, stdout)) = (socket_pair()?, socket_pair()?);
     let mut command = Command::new(OWN_BINARY);
     command.arg0("forestay-job").arg(job.command).env(MEMORY_VARIABLE, job.memory_bytes.to_string());
+    // Symbolizing a backtrace can exceed the memory limit, so a panic would be reported as a request that is too large.
+    command.env("RUST_BACKTRACE", "0");
     // By default, freed pages would count as resident for a second.
     command.env("MIMALLOC_PURGE_DELAY", "0").stdin(stdin).stdout(std::process::Stdio::null());
     if let Some(channel) = job.channel.clone() {

@@ -214,7 +214,7 @@ class Scene:
 
     def withstand(self, loads: dict[str, Load], patience: float = 120) -> None:
         """Applies the loads together, and has the bystander roll out while they are held."""
-        pod = self.tenant.server and eventually(lambda: self.cluster.run("pgrep", "-of", "^httpd -f -p 8088").out.strip())
+        pod = self.tenant.server and eventually(lambda: self.cluster.run("pgrep", "-of", "^httpd -f -p 8088").out).strip()
         pod_network = self.cluster.init / f"root/proc/{pod}/ns/net"
         with ExitStack() as stack:
             stack.callback(self.check_processes, ", ".join(loads))

@@ -80,6 +80,8 @@ fn a_container_has_the_files_and_devices_of_a_driver() {
         let calls = driver.take_calls();
         let mut calls: Vec<&str> = calls.lines().map(|call| call.split(" for ").next().unwrap()).collect();
         calls.retain(|call| call.starts_with("un"));
+        // Volumes are released concurrently, so only the calls for each volume have an order.
+        calls.sort_by_key(|call| call.ends_with("raw"));
         assert_eq!(calls, ["unpublish files", "unstage files", "unpublish raw", "unstage raw"]);
         assert!(storage.join("files/file").exists());
         shutdown.trigger();

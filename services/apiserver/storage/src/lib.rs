@@ -72,7 +72,7 @@ fn is_outage(status: &Status) -> bool {
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status>;
-    /// Like [`Store::range`], but may end after about so many bytes, as if the limit were reached. etcd's API cannot do that.
+    /// Like [`Store::range`], but may end at a byte limit, as if the key limit were reached. etcd's API cannot do that.
     async fn range_within(&self, request: RangeRequest, _bytes_max: usize) -> Result<RangeResponse, Status> {
         self.range(request).await
     }

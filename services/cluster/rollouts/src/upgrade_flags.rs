@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use build_files::PublicKeys;
 use clap::Args;
 
-/// Where the installer keeps the key with which it verified the release.
+/// Path of the public key with which the installer verified the release.
 pub(crate) const RELEASE_KEY: &str = "/etc/forestay/release.pub";
 
 #[derive(Clone, Debug, Args)]

@@ -1,4 +1,4 @@
-//! Charges a socket to whoever is using it: its buffers by what it has read, and its queues as the kernel reports them.
+//! Charges a socket to its current user: its buffers by what it has read, and its queues as the kernel reports them.
 
 use std::{
     io::{self, IoSlice},

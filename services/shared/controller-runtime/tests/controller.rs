@@ -537,12 +537,12 @@ async fn plan_without_writes_starts_no_cooldown() {
 }
 
 /// As [`Copies`], but keys in `kube-public` hang until the gate opens.
-struct Gated {
+struct HangingCopies {
     gate: Shutdown,
     entered: Arc<AtomicUsize>,
 }
 
-impl Controller for Gated {
+impl Controller for HangingCopies {
     type Snapshot = Snapshot;
     const NAME: &'static str = "gated";
 
@@ -576,7 +576,7 @@ async fn hanging_keys_of_one_namespace_do_not_starve_others() {
         fake.put(&map);
     }
     let entered = Arc::new(AtomicUsize::new(0));
-    let gated = Gated { gate: gate.clone(), entered: entered.clone() };
+    let gated = HangingCopies { gate: gate.clone(), entered: entered.clone() };
     let manager = Manager::new(client, process_runtime::clock::system()).with(gated);
     let running = manager.start("test", &tasks, shutdown.clone());
     running.caches().synced().await;

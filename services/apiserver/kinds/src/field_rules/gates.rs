@@ -15,13 +15,13 @@ use crate::{AnyObject, Draft, warnings};
 static TREE: LazyLock<Tree> = LazyLock::new(|| Tree::new(|rules| rules.unsupported || !rules.feature_gate.is_empty()));
 
 #[derive(Clone, Copy, PartialEq)]
-enum Gate {
+enum FeatureGate {
     Named(&'static str),
     /// Identified by its address in the schema, because names such as `mode` are not unique.
     Unsupported(*const Field),
 }
 
-impl Gate {
+impl FeatureGate {
     fn of(branch: &'static Branch) -> Option<Self> {
         let rules = branch.rules.as_ref()?;
         Some(if rules.unsupported { Self::Unsupported(branch.field) } else { Self::Named(&rules.feature_gate) })
@@ -63,11 +63,11 @@ pub(crate) fn without_gated_fields(message: &str, new: &Draft, old: Option<&dyn 
         walk = Walk { kept: stored.dropped.into_iter().map(|(gate, _)| gate).collect(), dropped: Vec::new() };
         pruned = walk.pruned(root, raw, &Path::Root)?;
     }
-    let warning = |(gate, field): (Gate, String)| match gate {
-        Gate::Named(gate) => {
+    let warning = |(gate, field): (FeatureGate, String)| match gate {
+        FeatureGate::Named(gate) => {
             format!("{field}: is ignored because it requires the feature gate {gate}, which is disabled")
         }
-        Gate::Unsupported(_) => warnings::unsupported_field(&field),
+        FeatureGate::Unsupported(_) => warnings::unsupported_field(&field),
     };
     Some(Pruned { raw: pruned, warnings: walk.dropped.into_iter().map(warning).collect() })
 }
@@ -75,9 +75,9 @@ pub(crate) fn without_gated_fields(message: &str, new: &Draft, old: Option<&dyn 
 #[derive(Default)]
 struct Walk {
     /// Gates whose fields stay.
-    kept: Vec<Gate>,
+    kept: Vec<FeatureGate>,
     /// Gates whose fields were dropped, each with the first of them.
-    dropped: Vec<(Gate, String)>,
+    dropped: Vec<(FeatureGate, String)>,
 }
 
 impl Walk {
@@ -92,7 +92,7 @@ impl Walk {
                 continue;
             };
             let path = Path::Field(parent, branch.field);
-            if let Some(gate) = Gate::of(branch).filter(|gate| !self.kept.contains(gate)) {
+            if let Some(gate) = FeatureGate::of(branch).filter(|gate| !self.kept.contains(gate)) {
                 if !self.dropped.iter().any(|(known, _)| *known == gate) {
                     self.dropped.push((gate, path.to_string()));
                 }

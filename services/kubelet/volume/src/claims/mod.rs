@@ -205,7 +205,7 @@ impl ClaimedVolumes {
         }
     }
 
-    /// Mounts a [claimed](is_claimed) volume, unless that is done. `pod_dir` is the folder of the pod's files.
+    /// Mounts a [claimed](is_claimed) volume, unless it is already mounted. `pod_dir` is the directory of the pod's files.
     ///
     /// # Errors
     /// Names the volume, and why it cannot be used.

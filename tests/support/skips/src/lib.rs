@@ -1,11 +1,10 @@
-//! The one way in which a test says that it does not run. Scripts use `tests/support/skips/skip`, which reads the same list.
+//! The one way in which a test says that it does not run. Scripts use `tests/support/skips/skip`.
 //!
-//! A developer's machine may lack root, Docker or a tool: the test says so, and passes. Under `CI=true` it fails,
-//! unless `allowed.txt` has its cause.
+//! A machine may lack root, Docker or a tool. The test then prints a line, and `tests/run` reports its job as skipped.
+//! Under `CI=true` the test fails. A cause that begins with `other-`, such as `other-kernel`, does neither: it means
+//! that another run of the same test covers the case.
 
 use std::fmt::Display;
-
-const ALLOWED: &str = include_str!("../allowed.txt");
 
 /// Whether skips fail.
 pub fn is_strict() -> bool {
@@ -15,47 +14,39 @@ pub fn is_strict() -> bool {
 /// Says that the calling test does not run; the caller returns then. `cause` is one word for what is missing.
 ///
 /// # Panics
-/// Under `CI=true`, unless `allowed.txt` has the cause.
+/// Under `CI=true`, unless the cause begins with `other-`.
 #[track_caller]
 pub fn skip(cause: &str, detail: impl Display) {
-    report(cause, &detail, is_strict());
-}
-
-#[track_caller]
-fn report(cause: &str, detail: &dyn Display, is_strict: bool) {
-    let mut allowed = ALLOWED.lines().filter(|line| !line.starts_with('#')).map(|line| line.split(' ').next());
     assert!(
-        !is_strict || allowed.any(|allowed| allowed == Some(cause)),
-        "a skip ({cause}) is a failure under CI=true: {detail}. Provide what is missing, or give the reason in \
-         tests/support/skips/allowed.txt"
+        is_allowed(cause, is_strict()),
+        "a skip ({cause}) is a failure under CI=true: {detail}. Provide what is missing"
     );
     eprintln!("SKIPPED ({cause}): {detail}");
 }
 
+fn is_allowed(cause: &str, is_strict: bool) -> bool {
+    !is_strict || cause.starts_with("other-")
+}
+
 #[cfg(test)]
 mod tests {
-    use std::{panic::catch_unwind, path::Path, process::Command};
+    use std::{path::Path, process::Command};
 
-    use super::report;
+    use super::is_allowed;
 
     /// Cause, value of `CI`, and whether the test passes.
-    const CASES: [(&str, &str, bool); 5] = [
-        ("docker", "", true),
-        ("docker", "true", false),
-        ("helm", "true", true),
-        ("hel", "true", false),
-        ("#", "true", false),
-    ];
+    const CASES: [(&str, &str, bool); 3] =
+        [("helm", "", true), ("helm", "true", false), ("other-kernel", "true", true)];
 
     #[test]
-    fn under_ci_a_test_skips_only_for_a_listed_cause() {
+    fn under_ci_a_test_skips_only_what_another_run_covers() {
         for (cause, ci, passes) in CASES {
-            assert_eq!(catch_unwind(|| report(cause, &"a trial", ci == "true")).is_ok(), passes, "{cause} {ci}");
+            assert_eq!(is_allowed(cause, ci == "true"), passes, "{cause} {ci}");
         }
     }
 
     #[test]
-    fn under_ci_a_script_skips_only_for_a_listed_cause() {
+    fn under_ci_a_script_skips_only_what_another_run_covers() {
         // Tests run in the folder of their package.
         let script = Path::new(".").join("skip");
         for (cause, ci, passes) in CASES {

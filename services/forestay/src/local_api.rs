@@ -19,7 +19,6 @@ impl LocalApi {
     /// Makes `client` call that server as the subject of its certificate. Without a server it keeps its connection.
     pub(crate) fn attach(&self, client: Client, subject: Option<Peer>) -> Client {
         let Some(server) = self.0.read().as_ref().and_then(WeakServer::upgrade) else { return client };
-        server.api().offer_new_pods_to(api_client::offer_pod);
         client.with_local_server(Arc::new(server.local_objects(authentication::of_certificate(subject.as_ref()))))
     }
 }

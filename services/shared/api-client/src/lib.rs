@@ -38,5 +38,4 @@ pub use fence::{Fence, FenceRequest};
 pub use partial::Partial;
 pub use reflector::{
     Aggregate, Builder, Cache, Change, Changes, Entry, Handle, MetaAggregate, ObjectName, ReadGuard, Reflector,
-    offer_pod,
 };

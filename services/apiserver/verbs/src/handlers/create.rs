@@ -283,12 +283,7 @@ impl Api {
                     lease,
                     ..Write::default()
                 };
-                let is_handed_over = !state.staged.is_active() && self.hand_over(&mut draft, &raw);
-                let outcome = charge.submit(std::pin::pin!(self.commit(state, write))).await?;
-                if is_handed_over && !matches!(outcome, Outcome::Written { .. }) {
-                    draft = Draft::new(registered.strategy.decode(&raw).map_err(StatusError::internal)?);
-                }
-                outcome
+                charge.submit(std::pin::pin!(self.commit(state, write))).await?
             };
             match outcome {
                 Outcome::Written { revision } => {

@@ -16,7 +16,6 @@ mod delete;
 mod evict;
 mod fencing;
 pub mod guaranteed_update;
-mod handover;
 mod node_pods;
 mod owner_references;
 pub(crate) mod ownership;
@@ -44,7 +43,7 @@ pub mod watch_failure;
 
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 use apiserver_admission::{Admission, cluster::Cluster, rule::Attempt};
@@ -73,7 +72,7 @@ use proto::{
 };
 use tokio_util::task::TaskTracker;
 
-use self::{handover::PodReceiver, replica_owners::ReplicaOwners};
+use self::replica_owners::ReplicaOwners;
 use crate::{ApiOptions, aggregation::Aggregation, history_growth::Growth, metrics::ApiMetrics};
 
 /// The API on top of one store.
@@ -87,7 +86,6 @@ pub struct Api {
     pub admission: Admission,
     ttl_leases: TtlLeases,
     replica_owners: ReplicaOwners,
-    pod_receiver: OnceLock<PodReceiver>,
     pub(crate) history_growth: Growth,
     pub connections: Connections,
     pub aggregation: Aggregation,
@@ -142,7 +140,6 @@ impl Api {
             admission,
             ttl_leases: TtlLeases::default(),
             replica_owners: ReplicaOwners::default(),
-            pod_receiver: OnceLock::new(),
             history_growth: Growth::default(),
             aggregation: Aggregation::new(service_clients.clone()),
             connections: Connections {

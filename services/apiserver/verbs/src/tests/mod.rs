@@ -7,7 +7,6 @@ mod deleting;
 mod encryption;
 mod evictions;
 mod fencing;
-mod handover;
 mod heartbeats;
 mod history;
 mod inherited_mistakes;

@@ -23,7 +23,7 @@ use super::{
     Entry,
     delta::PodBytes,
     entry::{AnyEntry, INFORMER},
-    offered, outline,
+    outline,
     shrink::shrink,
 };
 use crate::{Partial, panics};
@@ -110,16 +110,11 @@ impl Cached {
         Arc::new(Self { name, type_meta, encoded, form: Mutex::new(Form::Unchecked) })
     }
 
-    /// Decodes a new pod, unless another reflector or the API server in this process has done so.
+    /// Decodes a new pod, unless another reflector has done so.
     pub(super) fn check(self: &Arc<Self>, decoded: &Decoded) -> Result<(), DecodeError> {
         let mut form = self.form.lock();
         if matches!(*form, Form::Unchecked) {
-            let entry: Arc<dyn AnyEntry> = match self.pod_bytes().as_deref().and_then(offered::take) {
-                Some(pod) => pod,
-                None => self.try_decode()?,
-            };
-            *form = Form::Decoded { entry, was_read: false };
-            drop(form);
+            *form = Form::Decoded { entry: self.try_decode()?, was_read: false };
             decoded.note_received(self);
         }
         Ok(())

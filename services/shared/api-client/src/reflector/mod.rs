@@ -14,7 +14,6 @@ mod continuity;
 mod delta;
 mod entry;
 mod indexer;
-mod offered;
 mod outline;
 mod shared;
 mod shrink;
@@ -44,7 +43,6 @@ pub use cache::{Cache, Handle};
 pub use cached::ObjectName;
 pub use changes::{Change, Changes};
 pub use entry::Entry;
-pub use offered::offer_pod;
 
 use cache::{Caches, Indexers, ResourceId};
 use changes::Subscribers;

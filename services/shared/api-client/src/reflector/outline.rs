@@ -22,7 +22,7 @@ pub(super) struct Identity<'a> {
     pub(super) namespace: &'a str,
     pub(super) name: &'a str,
     pub(super) uid: &'a str,
-    pub(super) resource_version: &'a str,
+    resource_version: &'a str,
 }
 
 impl<'a> Identity<'a> {
@@ -31,12 +31,8 @@ impl<'a> Identity<'a> {
             let (uid, resource_version) = (meta.uid.as_str(), meta.resource_version.as_str());
             return Self { namespace: &meta.namespace, name: &meta.name, uid, resource_version };
         }
-        Self::of_bytes(&object.raw)
-    }
-
-    pub(super) fn of_bytes(raw: &'a [u8]) -> Self {
         let mut identity = Self::default();
-        for field in metadata_fields(raw) {
+        for field in metadata_fields(&object.raw) {
             let text = match field.number {
                 NAME => &mut identity.name,
                 NAMESPACE => &mut identity.namespace,
@@ -65,19 +61,9 @@ pub(super) fn without_managed_fields(raw: &[u8]) -> Arc<[u8]> {
 }
 
 /// Whether two objects have the same bytes, except for `managedFields`.
-pub(super) fn is_same(one: &[u8], other: &[u8]) -> bool {
-    is_same_except(MANAGED_FIELDS, one, other)
-}
-
-/// As [`is_same`], but the resourceVersion may differ too.
-pub(super) fn has_same_content(one: &[u8], other: &[u8]) -> bool {
-    is_same_except(RESOURCE_VERSION, one, other)
-}
-
-fn is_same_except<'a>(ignored: u32, one: &'a [u8], other: &'a [u8]) -> bool {
+pub(super) fn is_same<'a>(one: &'a [u8], other: &'a [u8]) -> bool {
     let encoded = |field: Field<'a>| field.encoded;
-    let compared = |field: Field<'a>| (field.number != ignored).then_some(field.encoded);
-    metadata_fields(one).filter_map(compared).eq(metadata_fields(other).filter_map(compared))
+    metadata_fields(one).map(encoded).eq(metadata_fields(other).map(encoded))
         && other_fields(one).map(encoded).eq(other_fields(other).map(encoded))
 }
 

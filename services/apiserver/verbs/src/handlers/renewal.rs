@@ -32,8 +32,6 @@ const ENTRY_TIME: u32 = 4;
 const ENTRY_FIELDS: [u32; 2] = [7, 1];
 /// Its manager, operation, apiVersion, fieldsType and subresource.
 const ENTRY_IDENTITY: [u32; 5] = [1, 2, 3, 6, 8];
-/// How the fieldsV1 of a kubelet's Lease ends. The part before it names the Node's uid.
-const KUBELET_FIELDS_END: &[u8] = br#""f:spec":{"f:holderIdentity":{},"f:leaseDurationSeconds":{},"f:renewTime":{}}}"#;
 
 const UNCHANGED: Mask = Except(&[
     (METADATA, Except(&[(RESOURCE_VERSION, Nothing), (MANAGED_FIELDS, Nothing)])),
@@ -104,52 +102,13 @@ fn keeps_ownership(stored: &[u8], sent: &[u8], writer: &Writer<'_>) -> bool {
             == [writer.manager, "Update", writer.api_version, "FieldsV1", ""]
             && field(entry, &ENTRY_FIELDS) == Some(FieldValue::Bytes(owned))
     };
-    writer.manager != RESTORING_MANAGER && is_own(entry) && sent.is_none_or(is_own) && has_renew_time(owned)
-}
-
-/// Whether stored fieldsV1, which was validated when it was written, contains `spec.renewTime`.
-fn has_renew_time(owned: &[u8]) -> bool {
-    matches!(owned.strip_suffix(KUBELET_FIELDS_END), Some([.., b'{' | b',']))
-        || FieldSet::from_json(owned).is_ok_and(|owned| owned.contains(&["spec", "renewTime"].map(PathElement::field)))
+    writer.manager != RESTORING_MANAGER
+        && is_own(entry)
+        && sent.is_none_or(is_own)
+        && FieldSet::from_json(owned).is_ok_and(|owned| owned.contains(&["spec", "renewTime"].map(PathElement::field)))
 }
 
 fn first_entries(lease: &[u8]) -> [Option<&[u8]>; 2] {
     let mut entries = messages(lease, METADATA).flat_map(|metadata| messages(metadata, MANAGED_FIELDS));
     [entries.next(), entries.next()]
-}
-
-#[cfg(test)]
-mod tests {
-    use model::managed_fields::{changes, updated_by};
-    use proto::k8s::{
-        coordination::v1::{Lease, LeaseSpec},
-        meta::v1::{ObjectMeta, OwnerReference, Time},
-    };
-
-    use super::*;
-
-    #[test]
-    fn fields_of_a_kubelet_lease_need_no_parsing() {
-        let owner_references = vec![OwnerReference { uid: "1".into(), ..OwnerReference::default() }];
-        let spec = LeaseSpec {
-            holder_identity: Some("n1".into()),
-            lease_duration_seconds: Some(40),
-            renew_time: Some(MicroTime { seconds: 1, nanos: 0 }),
-            ..LeaseSpec::default()
-        };
-        let metadata = Some(ObjectMeta { owner_references, ..ObjectMeta::default() });
-        let raw = Lease { metadata, spec: Some(spec) }.encode_to_vec();
-        let info = proto::codec::schema().resource("coordination.k8s.io", "leases").unwrap();
-        let changes = changes(info.message, b"", &raw).unwrap().without_system_fields(&[]);
-        let writer = Writer { manager: "kubelet", api_version: "v1", subresource: "", now: Time::default() };
-        let entry = updated_by(&[], changes, &writer)[0].encode_to_vec();
-        let owned = text(&entry, &ENTRY_FIELDS);
-        assert!(owned.as_bytes().ends_with(KUBELET_FIELDS_END), "{owned}");
-    }
-
-    #[test]
-    fn other_fields_are_parsed() {
-        assert!(has_renew_time(br#"{"f:spec":{"f:renewTime":{},"f:strategy":{}}}"#));
-        assert!(!has_renew_time(br#"{"f:metadata":{"f:renewTime":{}}}"#));
-    }
 }

@@ -15,6 +15,7 @@ mod create;
 mod delete;
 mod evict;
 mod fencing;
+mod field_numbers;
 pub mod guaranteed_update;
 mod node_pods;
 mod owner_references;

@@ -18,29 +18,39 @@ use proto::{
     k8s::{core::v1::Pod, meta::v1::ObjectMeta},
 };
 
-const METADATA: u32 = 1;
-const SPEC: u32 = 2;
-const STATUS: u32 = 3;
-const NODE_NAME: u32 = 10;
-const SCHEDULING_GATES: u32 = 38;
-const WITHOUT_MANAGED_FIELDS: Mask = Except(&[(17, Nothing)]);
-/// `name`, `restartPolicy` and `restartPolicyRules`.
-const CONTAINER: Mask = Part(&[(1, Whole), (24, Whole), (25, Whole)]);
+use super::field_numbers::{
+    container, container_status, meta,
+    pod::{METADATA, SPEC, STATUS},
+    pod_spec, pod_status,
+};
+
+const WITHOUT_MANAGED_FIELDS: Mask = Except(&[(meta::MANAGED_FIELDS, Nothing)]);
+const CONTAINER: Mask =
+    Part(&[(container::NAME, Whole), (container::RESTART_POLICY, Whole), (container::RESTART_POLICY_RULES, Whole)]);
 /// What the validation of a status and of annotations reads.
 const SPEC_FOR_STATUS: Mask = Part(&[
-    (2, CONTAINER),
-    (3, Whole), // restartPolicy
-    (NODE_NAME, Whole),
-    (20, CONTAINER), // initContainers
-    (34, Whole),     // ephemeralContainers
-    (36, Whole),     // os
-    (39, Whole),     // resourceClaims
+    (pod_spec::CONTAINERS, CONTAINER),
+    (pod_spec::RESTART_POLICY, Whole),
+    (pod_spec::NODE_NAME, Whole),
+    (pod_spec::INIT_CONTAINERS, CONTAINER),
+    (pod_spec::EPHEMERAL_CONTAINERS, Whole),
+    (pod_spec::OS, Whole),
+    (pod_spec::RESOURCE_CLAIMS, Whole),
 ]);
-const ANNOTATIONS: &[u32] = &[METADATA, 12];
-/// The three lists of container statuses, `nominatedNodeName` and `resourceClaimStatuses`.
-const CHECKED_AGAINST_SPEC: [&[u32]; 5] = [&[STATUS, 8], &[STATUS, 10], &[STATUS, 13], &[STATUS, 11], &[STATUS, 15]];
-/// Validating these needs the containers' resources: `allocatedResourcesStatus` and `extendedResourceClaimStatus`.
-const DEVICE_STATUSES: [&[u32]; 3] = [&[STATUS, 8, 14], &[STATUS, 10, 14], &[STATUS, 18]];
+const ANNOTATIONS: &[u32] = &[METADATA, meta::ANNOTATIONS];
+const CHECKED_AGAINST_SPEC: [&[u32]; 5] = [
+    &[STATUS, pod_status::CONTAINER_STATUSES],
+    &[STATUS, pod_status::INIT_CONTAINER_STATUSES],
+    &[STATUS, pod_status::EPHEMERAL_CONTAINER_STATUSES],
+    &[STATUS, pod_status::NOMINATED_NODE_NAME],
+    &[STATUS, pod_status::RESOURCE_CLAIM_STATUSES],
+];
+/// Validating these needs the containers' resources.
+const DEVICE_STATUSES: [&[u32]; 3] = [
+    &[STATUS, pod_status::CONTAINER_STATUSES, container_status::ALLOCATED_RESOURCES_STATUS],
+    &[STATUS, pod_status::INIT_CONTAINER_STATUSES, container_status::ALLOCATED_RESOURCES_STATUS],
+    &[STATUS, pod_status::EXTENDED_RESOURCE_CLAIM_STATUS],
+];
 
 /// The fields of a pod that an update reads, and those that it may change.
 #[derive(Clone, Copy)]
@@ -52,11 +62,14 @@ pub(super) struct PodPart {
 impl PodPart {
     /// The part for a Binding with this metadata, whose labels and annotations the pod gets.
     pub fn for_binding(binding: &ObjectMeta) -> Self {
-        const PLACEMENT: Mask = Part(&[(NODE_NAME, Whole), (SCHEDULING_GATES, Whole)]);
-        /// `conditions` and `nominatedNodeName`.
-        const SCHEDULING: Mask = Part(&[(2, Whole), (11, Whole)]);
-        /// Without labels, annotations, ownerReferences and managedFields.
-        const SYSTEM_FIELDS: Mask = Except(&[(11, Nothing), (12, Nothing), (13, Nothing), (17, Nothing)]);
+        const PLACEMENT: Mask = Part(&[(pod_spec::NODE_NAME, Whole), (pod_spec::SCHEDULING_GATES, Whole)]);
+        const SCHEDULING: Mask = Part(&[(pod_status::CONDITIONS, Whole), (pod_status::NOMINATED_NODE_NAME, Whole)]);
+        const SYSTEM_FIELDS: Mask = Except(&[
+            (meta::LABELS, Nothing),
+            (meta::ANNOTATIONS, Nothing),
+            (meta::OWNER_REFERENCES, Nothing),
+            (meta::MANAGED_FIELDS, Nothing),
+        ]);
         let fields = if binding.labels.is_empty() && binding.annotations.is_empty() {
             Except(&[(METADATA, SYSTEM_FIELDS), (SPEC, PLACEMENT), (STATUS, SCHEDULING)])
         } else {

@@ -16,29 +16,30 @@ use proto::{k8s::meta::v1::MicroTime, wire};
 
 use super::{
     Api,
+    field_numbers::{
+        fields_v1,
+        lease::{METADATA, SPEC},
+        lease_spec::{LEASE_DURATION_SECONDS, RENEW_TIME},
+        managed,
+        meta::{DELETION_TIMESTAMP, MANAGED_FIELDS, RESOURCE_VERSION},
+    },
     stored::{to_storage, written_object},
 };
 use crate::heartbeats::LeaseUpdate;
 
-const METADATA: u32 = 1;
-const RESOURCE_VERSION: u32 = 6;
-const DELETION_TIMESTAMP: u32 = 9;
-const MANAGED_FIELDS: u32 = 17;
-const SPEC: u32 = 2;
-const DURATION: u32 = 2;
-const RENEW_TIME: u32 = 4;
-/// Fields of an entry of `managedFields`.
-const ENTRY_TIME: u32 = 4;
-const ENTRY_FIELDS: [u32; 2] = [7, 1];
-/// Its manager, operation, apiVersion, fieldsType and subresource.
-const ENTRY_IDENTITY: [u32; 5] = [1, 2, 3, 6, 8];
+/// The path to the JSON in an entry of `managedFields`.
+const ENTRY_FIELDS: [u32; 2] = [managed::FIELDS_V1, fields_v1::RAW];
+const ENTRY_IDENTITY: [u32; 5] =
+    [managed::MANAGER, managed::OPERATION, managed::API_VERSION, managed::FIELDS_TYPE, managed::SUBRESOURCE];
 
 const UNCHANGED: Mask = Except(&[
     (METADATA, Except(&[(RESOURCE_VERSION, Nothing), (MANAGED_FIELDS, Nothing)])),
     (SPEC, Except(&[(RENEW_TIME, Nothing)])),
 ]);
-const TIMES: Mask =
-    Part(&[(METADATA, Part(&[(MANAGED_FIELDS, Part(&[(ENTRY_TIME, Whole)]))])), (SPEC, Part(&[(RENEW_TIME, Whole)]))]);
+const TIMES: Mask = Part(&[
+    (METADATA, Part(&[(MANAGED_FIELDS, Part(&[(managed::TIME, Whole)]))])),
+    (SPEC, Part(&[(RENEW_TIME, Whole)])),
+]);
 
 impl Api {
     /// Answers an authorized update if it is a renewal that can be deferred. After `None` the update takes the general path.
@@ -54,7 +55,7 @@ impl Api {
         if state.staged.is_active() || self.admission.dynamic.may_match(target) {
             return None;
         }
-        let FieldValue::Number(seconds) = field(&entry.raw, &[SPEC, DURATION])? else { return None };
+        let FieldValue::Number(seconds) = field(&entry.raw, &[SPEC, LEASE_DURATION_SECONDS])? else { return None };
         let (raw, renew_time) = renewed(&entry, sent, writer)?;
         let value = to_storage(target.resource, &raw).ok()?;
         let update =
@@ -79,7 +80,7 @@ fn renewed(stored: &Entry, sent: &[u8], writer: &Writer<'_>) -> Option<(Vec<u8>,
         return None;
     }
     let mut times = Vec::with_capacity(64);
-    message::encode(ENTRY_TIME, &writer.now, &mut times);
+    message::encode(managed::TIME, &writer.now, &mut times);
     wire::wrap(MANAGED_FIELDS, 0, &mut times);
     wire::wrap(METADATA, 0, &mut times);
     let spec = times.len();

@@ -38,6 +38,7 @@ pub use apiserver_storage as storage;
 pub use apiserver_verbs::{
     Api, ApiOptions, Heartbeats, HistoryOptions, OtherServers,
     aggregation::{FrontProxyAuthority, FrontProxyStep},
+    disable_splice_verification,
 };
 
 pub use self::{

@@ -54,6 +54,7 @@ pub(super) fn record(bytes: usize) {
 async fn requests_stay_within_their_budgets() {
     // As in the binary: spans allocate only if there is a subscriber.
     process_runtime::telemetry::init(0);
+    apiserver::disable_splice_verification();
     with_control_plane(send_requests).await;
 }
 

@@ -26,6 +26,7 @@ thread_local! {
 async fn local_calls_and_events_stay_within_their_budgets() {
     // Other tests must not count this thread.
     super::IS_CLIENT.set(true);
+    apiserver::disable_splice_verification();
     let server = Server::new(Options::default(), Arc::new(MemoryStore::new()));
     server.start().await;
     let local = Arc::new(server.local_objects(RequestContext::apiserver()));

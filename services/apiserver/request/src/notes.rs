@@ -41,6 +41,11 @@ impl Notes {
         texts.into_iter().for_each(|text| self.warn(text));
     }
 
+    pub fn has_warnings_of(&self, other: &Self) -> bool {
+        let expected = other.warnings.lock().clone();
+        expected.iter().all(|text| self.warnings.lock().contains(text))
+    }
+
     /// Adds an annotation to the audit event of the request. The first value of a key stays.
     pub fn annotate(&self, key: impl Into<String>, value: impl Into<String>) {
         self.push(Annotation { part: *self.part.lock(), key: key.into(), value: value.into(), shows_object: false });

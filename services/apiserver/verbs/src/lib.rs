@@ -24,7 +24,7 @@ mod version;
 #[cfg(test)]
 mod tests;
 pub use self::{
-    handlers::Api,
+    handlers::{Api, pod_part::disable_splice_verification},
     heartbeats::{Heartbeats, OtherServers},
     options::{ApiOptions, HistoryOptions},
 };

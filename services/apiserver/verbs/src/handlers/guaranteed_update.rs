@@ -28,7 +28,7 @@ use super::{
     cost,
     fencing::term_record,
     ownership::{Ownership, record_update, within_limit},
-    pod_part::PodPart,
+    pod_part::{PodPart, needs_verification},
     replicas::{scale_of, set_replicas},
     stored::{decode_stored, written_object},
     subresource::with_subresource_of,
@@ -156,6 +156,10 @@ impl Api {
                 cost::reserve_stored(source.state(), registered.info.message, &entry.raw).await?;
                 let admitted =
                     self.admit_update(source, ownership, &request, update, (&entry, part), &mut allocation).await;
+                if part.is_some() && needs_verification(&entry.raw) {
+                    let spliced = admitted.as_ref().map(|admitted| admitted.raw.as_slice());
+                    Box::pin(self.verify_splice(source, ownership, &request, update, &entry, spliced)).await?;
+                }
                 let is_written =
                     |admitted: &Admitted| admitted.raw != entry.raw && admitted.raw.len() <= OBJECT_BYTES_MAX;
                 if std::mem::take(&mut is_guess) && !admitted.as_ref().is_ok_and(is_written) {
@@ -173,6 +177,43 @@ impl Api {
             }
             Err(StatusError::modified(registered.info, name))
         })
+    }
+
+    /// Repeats the steps before the transaction with the whole stored pod. This stores nothing, and has separate notes.
+    ///
+    /// # Errors
+    /// 500 if the result differs from `spliced`, or has additional warnings.
+    async fn verify_splice(
+        &self,
+        source: Source<'_>,
+        ownership: Ownership<'_>,
+        request: &UpdateRequest<'_>,
+        update: &mut Change<'_>,
+        entry: &Entry,
+        spliced: Result<&[u8], &StatusError>,
+    ) -> Result<()> {
+        let (state, mut allocation) = (RequestState::of(source.state()), AllocationState::default());
+        let repeated = match source {
+            Source::Object(caller, verb) => Source::Object(Caller { state: &state, ..caller }, verb),
+            Source::Scale(caller) => Source::Scale(Caller { state: &state, ..caller }),
+            Source::Server(_) => Source::Server(&state),
+        };
+        // Without a part, this would call a webhook that was registered after the request began.
+        let stored = (entry, Some(PodPart::WHOLE));
+        let admitted = self.admit_update(repeated, ownership, request, update, stored, &mut allocation).await;
+        let whole = admitted.as_ref().map(|admitted| admitted.raw.as_slice());
+        if whole == spliced && source.state().notes.has_warnings_of(&state.notes) {
+            return Ok(());
+        }
+        let message = format!(
+            "updating {} gave different results for the partly decoded pod ({:?}) and the whole pod ({:?}); \
+             add the fields that the update reads to pod_part.rs",
+            entry.key,
+            spliced.map(<[u8]>::len),
+            whole.map(<[u8]>::len),
+        );
+        tracing::error!("{message}");
+        Err(StatusError::internal(message))
     }
 
     /// The steps of an update before its transaction.

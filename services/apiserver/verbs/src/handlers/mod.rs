@@ -22,7 +22,7 @@ mod owner_references;
 pub(crate) mod ownership;
 pub mod patch;
 mod patched;
-mod pod_part;
+pub(crate) mod pod_part;
 mod pod_view;
 pub mod proxy;
 pub mod read;

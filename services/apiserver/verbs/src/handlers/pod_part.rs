@@ -1,5 +1,10 @@
 //! Bindings and status updates decode only a part of the stored pod. They pass the usual steps of an update with that part, and the
 //! result is spliced into the stored bytes (design 0078).
+//!
+//! A rule that reads a field outside the part sees an empty value. To detect that, debug builds repeat the steps with the whole
+//! stored pod, and fail the request if the result differs.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use apiserver_admission::decode::check_limits;
 use apiserver_kinds::{AnyObject, RegisteredResource};
@@ -52,6 +57,21 @@ const DEVICE_STATUSES: [&[u32]; 3] = [
     &[STATUS, pod_status::EXTENDED_RESOURCE_CLAIM_STATUS],
 ];
 
+static IS_VERIFYING: AtomicBool = AtomicBool::new(true);
+
+/// Makes a debug build process bindings and statuses only once, as a release build does. For tests that count their cost.
+pub fn disable_splice_verification() {
+    IS_VERIFYING.store(false, Relaxed);
+}
+
+/// Whether to repeat an update with the whole pod. The results may rightly differ for a pod that another version has encoded,
+/// because only a splice preserves unknown fields.
+pub(super) fn needs_verification(stored: &[u8]) -> bool {
+    cfg!(debug_assertions)
+        && IS_VERIFYING.load(Relaxed)
+        && Pod::decode_slice(stored).is_ok_and(|pod| pod.encode_vec() == stored)
+}
+
 /// The fields of a pod that an update reads, and those that it may change.
 #[derive(Clone, Copy)]
 pub(super) struct PodPart {
@@ -60,6 +80,8 @@ pub(super) struct PodPart {
 }
 
 impl PodPart {
+    pub const WHOLE: Self = Self { read: Whole, written: Whole };
+
     /// The part for a Binding with this metadata, whose labels and annotations the pod gets.
     pub fn for_binding(binding: &ObjectMeta) -> Self {
         const PLACEMENT: Mask = Part(&[(pod_spec::NODE_NAME, Whole), (pod_spec::SCHEDULING_GATES, Whole)]);
@@ -113,5 +135,38 @@ pub(super) fn decode_sent_status(pods: &RegisteredResource, sent: &[u8]) -> Resu
     match Pod::decode_partial(&selected) {
         Ok(pod) => Ok(Box::new(pod)),
         Err(error) => Err(StatusError::bad_request(format!("the object is not a Pod: {error}"))),
+    }
+}
+
+#[cfg(all(test, debug_assertions))]
+mod tests {
+    use apiserver_kinds::Draft;
+    use apiserver_request::testing::pod;
+
+    use super::*;
+    use crate::handlers::{
+        guaranteed_update::{Source, UpdateRequest, UpdateScope},
+        ownership::Ownership,
+    };
+
+    #[tokio::test]
+    async fn update_that_reads_outside_its_part_fails() {
+        let cluster = crate::tests::cluster().await;
+        cluster.create(&pod("web")).await.unwrap();
+        let (api, state, target) = (cluster.api(), cluster.request(), cluster.target::<Pod>("default", "web"));
+        let registered = &*api.registered(&target).unwrap();
+        for (read, failure) in [(Except(&[(SPEC, Nothing)]), Some(500)), (Except(&[(SPEC, SPEC_FOR_STATUS)]), None)] {
+            let part = Some(PodPart { read, written: Except(&[(SPEC, Nothing)]) });
+            let request = UpdateRequest::of(registered, &target, UpdateScope::Internal, false);
+            let written = api
+                .guaranteed_update_by(Source::Server(&state), Ownership::Kept, request, part, &mut |old, _| {
+                    let mut new = old.as_kind::<Pod>().unwrap().clone();
+                    let containers = objects::pod::spec(&new).containers.len();
+                    new.status.get_or_insert_default().message = containers.to_string();
+                    Ok(Draft::new(Box::new(new)))
+                })
+                .await;
+            assert_eq!(written.err().map(|error| error.code()), failure);
+        }
     }
 }

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use apiserver_storage::testing::seeded_random;
 use proto::k8s::core::v1::ConfigMap;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::Rng;
 
 use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn object_count_equals_a_recount_after_random_writes_and_resets() {
-    let (cluster, mut random) = (cluster().await, StdRng::seed_from_u64(1));
+    let (cluster, mut random) = (cluster().await, seeded_random());
     let api = cluster.api();
     for step in 0..200 {
         let name = format!("map-{}", random.random_range(0..8));

@@ -5,6 +5,8 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod change_log;
+#[cfg(test)]
+mod change_log_tests;
 pub mod compaction;
 pub mod config_file;
 mod encryption;

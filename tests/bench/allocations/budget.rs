@@ -1,7 +1,7 @@
 //! The budgets of single API requests, including the work of the store, the caches, the controllers and the scheduler.
 //!
 //! A request is counted until all threads are idle again. Timers add to some counts, more often on a loaded machine, so the budgets
-//! apply to the third lowest. With `ALLOCATION_SITES=N`, the test also prints the allocations by their N innermost functions.
+//! apply to the median. With `ALLOCATION_SITES=N`, the test also prints the allocations by their N innermost functions.
 
 use std::{
     backtrace::Backtrace,
@@ -27,9 +27,8 @@ use tests::eventually;
 use super::{CALLS, IS_CLIENT, IS_COUNTING, with_control_plane};
 use crate::{headline::steps, rest::Endpoint, rest_nodes};
 
-const ROUNDS: usize = 24;
-/// The index of the sample that counts, in ascending order.
-const RANK: usize = 2;
+const ROUNDS: usize = 45;
+const MEDIAN: usize = ROUNDS / 2;
 /// Conversions are full decodes and encodes.
 const COUNTS: [&str; 3] = ["conversions", "largest-allocation", "allocations"];
 /// A call site is not named after the functions of these crates.
@@ -141,11 +140,14 @@ impl Samples {
         for (name, mut samples) in self.by_request {
             for (column, count) in COUNTS.iter().enumerate() {
                 samples.sort_by_key(|sample| sample.counts[column]);
-                counts.push((format!("{name}.{count}"), samples[RANK].counts[column]));
+                counts.push((format!("{name}.{count}"), samples[MEDIAN].counts[column]));
+                println!(
+                    "samples of {name}.{count}: {:?}",
+                    samples.iter().map(|sample| sample.counts[column]).collect::<Vec<_>>()
+                );
             }
-            println!("{name}: {:?}", samples.iter().map(|sample| sample.counts[2]).collect::<Vec<_>>());
             if let Some(depth) = self.site_depth {
-                print_sites(name, &samples[RANK].stacks, depth);
+                print_sites(name, &samples[MEDIAN].stacks, depth);
             }
         }
         counts

@@ -61,11 +61,11 @@ async fn local_calls_and_events_stay_within_their_budgets() {
         ("local.get.allocations", get.allocations),
         ("local.get.tasks", get.tasks),
         ("local.status.tasks", unwatched.tasks),
-        ("event.first-cache.allocations", one_cache.allocations - unwatched.allocations),
-        ("event.second-cache.allocations", two_caches.allocations - one_cache.allocations),
-        ("event.two-caches.conversions", two_caches.conversions - unwatched.conversions),
-        ("event.watcher.allocations", watched.allocations - two_caches.allocations),
-        ("event.tasks", watched.tasks - unwatched.tasks),
+        ("event.first-cache.allocations", one_cache.allocations.saturating_sub(unwatched.allocations)),
+        ("event.second-cache.allocations", two_caches.allocations.saturating_sub(one_cache.allocations)),
+        ("event.two-caches.conversions", two_caches.conversions.saturating_sub(unwatched.conversions)),
+        ("event.watcher.allocations", watched.allocations.saturating_sub(two_caches.allocations)),
+        ("event.tasks", watched.tasks.saturating_sub(unwatched.tasks)),
     ]);
 }
 
@@ -75,20 +75,22 @@ struct Counts {
     conversions: u64,
 }
 
-/// The least counts of several runs: growing buffers and other tests can only add to them.
+/// The median counts of several runs, a few of which also grow a buffer.
 async fn measure(mut operation: impl AsyncFnMut()) -> Counts {
     let next_task = || tokio::spawn(async {}).id().to_string().parse::<u64>().unwrap();
     let converted = || conversions::decodes(Pod::ARM) + conversions::encodes(Pod::ARM);
-    let mut least = Counts { allocations: u64::MAX, tasks: u64::MAX, conversions: u64::MAX };
-    for _ in 0..30 {
+    let mut samples: Vec<[u64; 3]> = Vec::new();
+    for _ in 0..31 {
         let (task, conversions, allocations) = (next_task(), converted(), ALLOCATIONS.get());
         operation().await;
         until_idle().await;
-        least.allocations = least.allocations.min(ALLOCATIONS.get() - allocations);
-        least.conversions = least.conversions.min(converted() - conversions);
-        least.tasks = least.tasks.min(next_task() - task - 1);
+        samples.push([ALLOCATIONS.get() - allocations, converted() - conversions, next_task() - task - 1]);
     }
-    least
+    let [allocations, conversions, tasks] = [0, 1, 2].map(|column: usize| {
+        samples.sort_by_key(|sample| sample[column]);
+        samples[samples.len() / 2][column]
+    });
+    Counts { allocations, tasks, conversions }
 }
 
 /// The paused clock advances only when all tasks wait.

@@ -4,33 +4,36 @@ import json
 import re
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from itertools import takewhile
 from pathlib import Path
+from statistics import median
 
 from harness import Cluster, StartCluster, eventually
 
 BUDGETS = Path(__file__).parents[1] / "budgets.txt"
+# Startup work continues for about 20 seconds after the cluster is ready.
+WARM_UP_SECONDS = 40
+# Long enough to include work that is done once a minute.
+WINDOW_SECONDS = 60
 
 
-def budget(name: str) -> int:
+def check_budget(name: str, measured: float) -> None:
     (limit,) = re.findall(rf"^{re.escape(name)} (\d+)", BUDGETS.read_text(), re.MULTILINE)
-    return int(limit)
+    print(f"{name} {measured:.1f}")
+    assert 0 < measured <= int(limit), name
 
 
 def check_rate(name: str, counter: Callable[[], int], unit_seconds: int) -> None:
-    """Waits for 30 s that meet the budget. Earlier ones still include the end of startup."""
-    samples: list[tuple[float, int]] = []
-
-    def is_met() -> bool:
+    """Checks the mean rate of one fixed window."""
+    time.sleep(WARM_UP_SECONDS)
+    counts, start = [counter()], time.monotonic()
+    # Frequent samples also count threads that exit during the window.
+    while time.monotonic() - start < WINDOW_SECONDS:
         time.sleep(1)
-        now, count = time.monotonic(), counter()
-        samples.append((now, count))
-        rates = [(count - before) * unit_seconds / (now - then) for then, before in samples if now - then >= 30]
-        if rates:
-            print(f"{name} {rates[-1]:.1f}")
-        return bool(rates) and rates[-1] <= budget(name)
-
-    eventually(is_met, timeout=240)
+        counts.append(counter())
+    print(f"samples of {name}: {counts}")
+    check_budget(name, (counts[-1] - counts[0]) * unit_seconds / (time.monotonic() - start))
 
 
 def test_idle_cluster_rarely_wakes_up(start_cluster: StartCluster) -> None:
@@ -43,7 +46,9 @@ def test_idle_cluster_rarely_wakes_up(start_cluster: StartCluster) -> None:
 
     def wakeups() -> int:
         for thread in tasks.iterdir():
-            by_thread[thread] = int(re.findall(r"\nvoluntary_ctxt_switches:\s*(\d+)", (thread / "status").read_text())[0])
+            with suppress(FileNotFoundError, ProcessLookupError):
+                status = (thread / "status").read_text()
+                by_thread[thread] = int(re.findall(r"\nvoluntary_ctxt_switches:\s*(\d+)", status)[0])
         return sum(by_thread.values())
 
     check_rate("idle.wakeups_per_second", wakeups, 1)
@@ -82,4 +87,4 @@ def count_startup_syncs(cluster: Cluster) -> int:
 
 def test_first_response_waits_for_few_syncs(cluster: Cluster) -> None:
     # Group commit makes the count depend on timing.
-    assert 0 < min(count_startup_syncs(cluster) for _ in range(3)) <= budget("start.syncs")
+    check_budget("start.syncs", median(count_startup_syncs(cluster) for _ in range(5)))

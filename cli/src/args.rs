@@ -9,6 +9,22 @@ use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _, Parser, Subco
 
 use crate::{flags::Connection, verb};
 
+const HELP: manual::Help = manual::Help {
+    groups: &[
+        ("Basic commands", "get apply create delete edit run expose"),
+        ("Troubleshooting and recovery", "why undo history doctor describe logs events exec top"),
+        ("Deployment", "plan diff rollout scale autoscale set wait"),
+        (
+            "Cluster management",
+            "status ui cluster cluster-info upgrade cordon uncordon drain taint image volume certificate notify migrate",
+        ),
+        ("Debugging", "debug attach port-forward cp auth support-bundle"),
+        ("Advanced commands", "label annotate patch replace"),
+    ],
+    common_flags: "image dry-run atomic wait timeout at host port target-port type name env rm restart command tail since \
+                   deleted all force server-side prune sort-by show-labels field-selector target copy-to profile",
+};
+
 /// Manage a Forestay (Kubernetes) cluster.
 #[derive(Debug, Parser)]
 #[command(name = "stay", max_term_width = 110, args_override_self = true)]
@@ -25,7 +41,9 @@ pub struct Args {
 /// For invalid command lines and requests for help; the error prints itself.
 pub fn parse(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Args, clap::Error> {
     let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
-    let matches = templates::with_values(own_flags_only(grammar()), &words).try_get_matches_from(&words);
+    let shown = || own_flags_only(grammar());
+    let with_help = HELP.grammar_for(&words, shown).unwrap_or_else(shown);
+    let matches = templates::with_values(with_help, &words).try_get_matches_from(&words);
     let mut args = Args::from_arg_matches(&matches.map_err(|error| refused::explain(error, &grammar(), &words))?)?;
     if matches!(&args.verb, Verb::Create(create) if create.binds_users()) {
         // Here `--user` is a subject of the binding, not a user of the kubeconfig.
@@ -140,6 +158,11 @@ mod tests {
     #[test]
     fn the_grammar_has_no_contradictions() {
         grammar().debug_assert();
+    }
+
+    #[test]
+    fn short_help_of_every_command_fits_on_a_screen() {
+        assert_eq!(HELP.problems(own_flags_only(grammar())), Vec::<String>::new());
     }
 
     #[test]

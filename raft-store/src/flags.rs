@@ -18,6 +18,12 @@ use raft_store::{
 };
 use user_time::duration;
 
+const HELP: manual::Help = manual::Help {
+    groups: &[],
+    common_flags: "name data-dir listen-client-urls advertise-client-urls listen-peer-urls initial-advertise-peer-urls \
+                   initial-cluster initial-cluster-state config-file cert-file key-file trusted-ca-file log-level",
+};
+
 /// An etcd-compatible key-value store
 #[derive(Parser, Debug)]
 #[command(version, args_override_self = true, args_conflicts_with_subcommands = true)]
@@ -296,7 +302,9 @@ impl Flags {
     /// # Errors
     /// The configuration file is invalid, or etcd would behave differently with a setting that has no flag here.
     pub fn of_process() -> anyhow::Result<Flags> {
-        let mut flags = Flags::read(command(is_set), std::env::args_os()).unwrap_or_else(|error| error.exit());
+        let words: Vec<OsString> = std::env::args_os().collect();
+        let grammar = HELP.grammar_for(&words, || command(is_set)).unwrap_or_else(|| command(is_set));
+        let mut flags = Flags::read(grammar, words.into_iter()).unwrap_or_else(|error| error.exit());
         if flags.subcommand.is_some() {
             return Ok(flags);
         }
@@ -634,6 +642,11 @@ mod tests {
     fn options(flags: &[&str]) -> anyhow::Result<Options> {
         let line = [&["raft-store"], flags].concat().into_iter().map(OsString::from);
         Flags::read(Flags::command(), line)?.options()
+    }
+
+    #[test]
+    fn short_help_of_every_command_fits_on_a_screen() {
+        assert_eq!(HELP.problems(Flags::command()), Vec::<String>::new());
     }
 
     #[test]

@@ -149,6 +149,24 @@ enum Command {
     Test(TestCommand),
 }
 
+const HELP: manual::Help = manual::Help {
+    groups: &[
+        ("Run a cluster", "up master node witness check sandbox"),
+        ("Cluster management", "token members config settings reconnect reset"),
+        ("Backup and migration", "backup backups restore extract recover import export"),
+        ("Keys and certificates", "keys revocations signing-keys"),
+        ("Separate roles", "init raft-store apiserver controllers scheduler kubelet proxy"),
+    ],
+    common_flags: "init join token masters nodes from to to-time claims volume to-node replace overwrite dry-run data-dir \
+                   node-name bind-address advertise-address server api-port tls-san runtime proxy-mode pod-cidr \
+                   service-cidr backup-dir node-labels behind-nat backup-key-file s3-endpoint",
+};
+
+/// The grammar with summaries and groups of commands, if this process may have to print them.
+fn grammar_with_help() -> Option<clap::Command> {
+    HELP.grammar_for(&std::env::args_os().collect::<Vec<_>>(), grammar)
+}
+
 fn grammar() -> clap::Command {
     help::hide_unused_flags(Arguments::command())
 }
@@ -189,11 +207,14 @@ async fn run() -> Result<()> {
     c_allocator::configure();
     process_runtime::tick::enable();
     // Before the umask and the limits change: the command of a sandbox inherits them.
-    if let Some(code) = forestay_sandbox::run_if_asked(grammar).await {
+    if let Some(code) = forestay_sandbox::run_if_asked(|| grammar_with_help().unwrap_or_else(grammar)).await {
         shutdown::exit_with(code?);
     }
     permissions::keep_files_private();
-    let own_grammar = || grammar_for(&std::env::args_os().nth(1).unwrap_or_default().to_string_lossy());
+    let own_grammar = || {
+        let first = std::env::args_os().nth(1).unwrap_or_default();
+        grammar_with_help().unwrap_or_else(|| grammar_for(&first.to_string_lossy()))
+    };
     let line = config_file::command_line(own_grammar).inspect_err(|error| {
         launcher::retry_with_current_build();
         if let Some(usage) = error.downcast_ref::<clap::Error>() {
@@ -318,7 +339,7 @@ mod tests {
     use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
     use compatibility::commands::{check, released};
 
-    use super::{Arguments, Command, Settings, TestCommand, grammar, grammar_for};
+    use super::{Arguments, Command, HELP, Settings, TestCommand, grammar, grammar_for};
 
     /// The flags that the help of a command lists, in its order.
     fn shown(command: &str) -> Vec<String> {
@@ -377,6 +398,11 @@ mod tests {
         let parsed = Arguments::from_arg_matches(&matches);
         assert!(matches!(parsed, Ok(Arguments { command: Command::Service(_), verbose: 1, .. })));
         assert!(grammar_for("--help").find_subcommand("backup").is_some());
+    }
+
+    #[test]
+    fn short_help_of_every_command_fits_on_a_screen() {
+        assert_eq!(HELP.problems(grammar()), Vec::<String>::new());
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! Man pages and shell completions of a program, for packages and installers: `PROGRAM manual FOLDER` writes them.
 //!
 //! The command is no part of the program's command line, so that neither help nor completions offer it.
-//! [`flag_reference`] renders the same flags for `docs/`.
+//! [`flag_reference`] renders the same flags for `docs/`, and [`Help`] summarizes them for `-h`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod help;
 mod reference;
 
 use std::{
@@ -17,6 +18,7 @@ use std::{
 use anyhow::Context as _;
 use clap::Command;
 use clap_complete::{Generator as _, Shell};
+pub use help::Help;
 pub use reference::flag_reference;
 
 /// Where shells look below a folder such as `/usr/local/share`.

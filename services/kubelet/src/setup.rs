@@ -20,6 +20,7 @@ use crate::{
         CgroupDriver,
         builtin::{self, Builtin},
         cni::CniFolders,
+        docker,
     },
 };
 
@@ -61,9 +62,13 @@ pub fn remembered_runtime(root_dir: &Path) -> Option<(RuntimeKind, Option<PathBu
     }
 }
 
-/// Whether Docker is installed, though it may not run.
+/// Whether Docker is installed, though it may not run. An unsupported engine at its socket, such as Podman, does not count.
 pub fn has_docker(socket: &Path) -> bool {
-    builtin::find_program("dockerd").is_some() || is_in_use(socket)
+    builtin::find_program("dockerd").is_some() || may_be_docker(socket)
+}
+
+fn may_be_docker(socket: &Path) -> bool {
+    is_in_use(socket) && docker::unsupported_engine(socket).is_none()
 }
 
 /// Uninstalling Docker leaves its socket behind until the next boot.
@@ -167,9 +172,31 @@ pub fn has_running_pods(options: &Options) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::net::UnixListener;
+    use std::{
+        io::{BufRead as _, BufReader, Write as _},
+        os::unix::net::UnixListener,
+    };
 
-    use super::is_in_use;
+    use super::{is_in_use, may_be_docker};
+
+    #[test]
+    fn podman_at_the_socket_does_not_indicate_docker() {
+        for (name, expected) in [("Engine", true), ("Podman Engine", false)] {
+            let directory = tempfile::tempdir().unwrap();
+            let socket = directory.path().join("docker.sock");
+            let listener = UnixListener::bind(&socket).unwrap();
+            let body = format!(r#"{{"ApiVersion":"1.41","Components":[{{"Name":"{name}","Version":"4"}}]}}"#);
+            let reply = format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            std::thread::spawn(move || {
+                for mut client in listener.incoming().map_while(Result::ok) {
+                    if BufReader::new(&client).lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                        client.write_all(reply.as_bytes()).unwrap();
+                    }
+                }
+            });
+            assert_eq!(may_be_docker(&socket), expected, "{name}");
+        }
+    }
 
     #[test]
     fn a_socket_without_a_listener_does_not_indicate_docker() {

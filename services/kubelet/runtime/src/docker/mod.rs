@@ -67,6 +67,9 @@ const RECURSIVE_READ_ONLY_SINCE: (usize, usize) = (1, 44);
 /// The first version of Docker's API with annotations.
 const ANNOTATIONS_SINCE: (usize, usize) = (1, 43);
 
+/// How long to wait for an engine to identify itself. A socket-activated engine has to start first.
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How long to wait for a killed command to end.
 const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -100,6 +103,21 @@ pub(super) async fn negotiate(socket: &Path) -> Result<Engine, bollard::errors::
     let engine =
         Engine::connect_with_unix(&socket.display().to_string(), CALL_TIMEOUT_SECONDS, bollard::API_DEFAULT_VERSION);
     engine?.negotiate_version().await
+}
+
+/// Why the engine at this socket cannot run pods, and the remedy. `None` if it is supported or does not respond.
+/// Blocks, also when called from asynchronous code.
+pub fn unsupported_engine(socket: &Path) -> Option<&'static str> {
+    let socket = socket.to_owned();
+    let thread = std::thread::Builder::new().spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        let ask = async {
+            let engine = negotiate(&socket).await.ok()?;
+            support::refusal(&engine.version().await.ok()?, &engine.info().await.ok()?)
+        };
+        runtime.block_on(async { tokio::time::timeout(DETECTION_TIMEOUT, ask).await.ok()? })
+    });
+    thread.ok()?.join().ok()?
 }
 
 impl Docker {

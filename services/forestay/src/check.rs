@@ -17,6 +17,7 @@ use preflight::{
     capacity::Capacity,
     facts::{self, Facts},
     node::{Needs, ProxyMode},
+    privileges::{self, Operation, SANDBOX_HINT},
     programs,
 };
 use process_runtime::ports_and_paths::{self, Port};
@@ -128,9 +129,7 @@ fn check_node(settings: &Settings) -> Vec<Finding> {
         is_service: facts::has_systemd(),
     };
     let mut findings = check_runtime(&facts, &runtime);
-    if (settings.runtime.runs_containers() || mode.is_some()) && !nix::unistd::geteuid().is_root() {
-        findings.push(Finding::error("only root can run containers and Services", "run this command with sudo"));
-    }
+    findings.extend(check_privileges(settings, needs));
     if settings.runtime.runs_containers() {
         findings.extend(preflight::node::check(&facts, needs));
     }
@@ -138,6 +137,25 @@ fn check_node(settings: &Settings) -> Vec<Finding> {
     let containers = kubelet::runtime::builtin::Builtin::folder(&settings.directories().kubelet());
     findings.extend(Capacity::gather(&containers).check(needs.builtin_runtime));
     findings
+}
+
+fn check_privileges(settings: &Settings, needs: Needs) -> Option<Finding> {
+    let mut operations = Vec::new();
+    if settings.runtime.runs_containers() {
+        operations.extend([Operation::Namespaces, Operation::Mounts]);
+    }
+    // Docker and containerd create the cgroups of their containers.
+    if needs.builtin_runtime {
+        operations.push(Operation::Cgroups);
+    }
+    if needs.builtin_network || proxy_mode(settings).is_some() {
+        operations.extend([Operation::Network, Operation::PacketFilter]);
+    }
+    if !operations.is_empty() && !nix::unistd::geteuid().is_root() {
+        let fix = format!("run this command with sudo; {SANDBOX_HINT}");
+        return Some(Finding::error("only root can run containers and Services", fix));
+    }
+    privileges::check(&operations)
 }
 
 fn check_runtime(facts: &Facts, runtime: &RuntimeChoice) -> Vec<Finding> {
@@ -148,6 +166,10 @@ fn check_runtime(facts: &Facts, runtime: &RuntimeChoice) -> Vec<Finding> {
     };
     match runtime {
         RuntimeChoice::Docker { socket } => {
+            if let Some(reason) = kubelet::runtime::docker::unsupported_engine(socket) {
+                let (problem, fix) = reason.split_once(": ").unwrap_or((reason, "install Docker Engine"));
+                return vec![Finding::error(problem, format!("{fix}; or use --runtime builtin"))];
+            }
             // Forestay's units start an installed Docker.
             let will_start = facts::has_systemd() && programs::find("dockerd").is_some();
             let severity = if will_start { Severity::Warning } else { Severity::Error };

@@ -44,3 +44,22 @@ fn masters_and_witnesses_need_no_runtime() {
         assert!(passes && !output.contains("docker"), "{output}");
     }
 }
+
+#[test]
+fn root_without_capabilities_is_pointed_to_the_sandbox() {
+    if !nix::unistd::geteuid().is_root() {
+        return skips::skip("root", "only root can drop capabilities");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("config.yaml");
+    fs::write(&file, FREE_PORTS).unwrap();
+    let mut command = Command::new("setpriv");
+    command.args(["--bounding-set=-sys_admin,-net_admin", "--inh-caps=-all"]).arg(binary("forestay"));
+    command.args(["check", "--runtime=builtin", "--config"]).arg(file).arg("--data-dir").arg(dir.path().join("data"));
+    let output = command.output().unwrap();
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(!output.status.success(), "{printed}");
+    for expected in ["create namespaces", "mount file", "network interfaces", "packet filter", "`forestay sandbox`"] {
+        assert!(printed.contains(expected), "{printed}");
+    }
+}

@@ -10,6 +10,7 @@ pub mod cgroups;
 pub mod facts;
 pub mod node;
 pub mod ports;
+pub mod privileges;
 pub mod programs;
 
 use std::fmt;

@@ -61,7 +61,7 @@ pub(crate) use watch::WatchPermission;
 
 use crate::{
     consensus::{self, Peers, RaftNode, RaftStatus},
-    engine::{DataDir, MemoryDataDir, RocksDataDir, StateCreation, Tuning},
+    engine::{DataDir, MemoryDataDir, RocksDataDir, Tuning},
     lease::{self, Lessor},
     metrics::Metrics,
     server::PeerService,
@@ -433,9 +433,7 @@ impl Member {
 /// refused if it can be rebuilt from other members.
 fn open(dir: &Path, state: &Tuning, has_other_members: bool) -> io::Result<RocksDataDir> {
     let damaged = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
-    // A member of a larger cluster waits for the others anyway.
-    let creation = if has_other_members { StateCreation::Now } else { StateCreation::OnDemand };
-    RocksDataDir::open_if(dir, state, creation, |data_dir| {
+    RocksDataDir::open_if(dir, state, |data_dir| {
         if data_dir.is_marked_corrupt() {
             if has_other_members {
                 return Err(damaged("the state was previously marked as corrupt".to_owned()));

@@ -190,11 +190,15 @@ async fn crash_while_the_first_state_is_created_loses_no_write() {
         ["CURRENT-STATE.new", "state-1/LOCK", "state-1/MANIFEST-000001", "state-1/000001.dbtmp", "state-1/000004.log"]
     {
         let mut cluster = TestCluster::new();
+        cluster.start_command(1, sole_member(&cluster, &[]));
+        eventually("a put succeeds", async || cluster.put(1, "small", "kept").await.is_ok()).await;
+        cluster.kill(1);
+        // Only the journal remains, as after a crash of a new member of 0.4.
+        fs::remove_dir_all(state(&cluster, 1)).unwrap();
+        fs::remove_file(cluster.data(1).join("CURRENT-STATE")).unwrap();
         let path = cluster.data(1).join(file).display().to_string();
         let flags = ["-o", "/dev/null", "-e", "inject=openat,rename,renameat:signal=KILL", "-P", &path];
         cluster.start_command(1, sole_member(&cluster, &[&STRACE[..], &flags].concat()));
-        eventually("a put succeeds", async || cluster.put(1, "small", "kept").await.is_ok()).await;
-        cluster.put(1, "large", &"x".repeat(1 << 20)).await.expect_err(file);
         assert_eq!(cluster.ended(1).await.status.signal(), Some(9), "{file}");
         cluster.start_command(1, sole_member(&cluster, &[]));
         let found = eventually("a get succeeds", async || cluster.get(1, "small").await.ok()).await;

@@ -15,7 +15,7 @@ use proto::{
     forestay::raft::v1::{Identity, Position},
 };
 use raft_store::{
-    Member, Options,
+    Member, Options, StoppedMember,
     engine::{Batch, DataDir, Durability, Engine, MemoryDataDir, Rocks, Tuning, copy_dir},
     state_machine::{self, layout},
 };
@@ -191,15 +191,44 @@ async fn a_directory_of_something_else_is_not_taken_for_a_new_one() {
     }
 }
 
+fn remove_state(dir: &Path) {
+    let link = dir.join("CURRENT-STATE");
+    fs::remove_dir_all(dir.join(fs::read_link(&link).unwrap())).unwrap();
+    fs::remove_file(link).unwrap();
+}
+
+/// A new single member of 0.4 has such a directory.
+#[tokio::test(flavor = "multi_thread")]
+async fn directory_with_only_a_complete_journal_can_be_exported_and_started() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = written(dir.path()).await;
+    remove_state(dir.path());
+    assert_eq!(StoppedMember::open(dir.path()).unwrap().export().unwrap().revision, 2);
+    assert!(holds_the_key(&options).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directory_with_only_a_truncated_journal_is_rejected() {
+    let mut cluster = TestCluster::with(&["--snapshot-count=50", "--snapshot-catchup-entries=10"]);
+    let alone = [format!("--initial-cluster=n1={}", cluster.peer_url(1))];
+    cluster.start_as(1, &alone);
+    cluster.purge_log().await;
+    cluster.stop(1).await;
+    remove_state(&cluster.data(1));
+    let message = format!("{:#}", StoppedMember::open(&cluster.data(1)).err().expect("an empty state was accepted"));
+    assert!(message.contains("state was lost"), "{message}");
+    cluster.start_as(1, &alone);
+    let ended = cluster.ended(1).await;
+    assert!(!ended.status.success() && ended.log.contains("state was lost"), "{}", ended.log);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_whose_identity_is_lost_is_not_founded_anew() {
     let dir = tempfile::tempdir().unwrap();
     let options = written(dir.path()).await;
     fs::remove_file(dir.path().join("IDENTITY")).unwrap();
     // Acknowledged entries may only be in the log.
-    let link = dir.path().join("CURRENT-STATE");
-    fs::remove_dir_all(dir.path().join(fs::read_link(&link).unwrap())).unwrap();
-    fs::remove_file(link).unwrap();
+    remove_state(dir.path());
     let message = format!("{:#}", Member::start(options).await.err().expect("a second store was founded"));
     assert!(message.contains("contains a raft log but no IDENTITY file: restore the file from a backup"), "{message}");
 }

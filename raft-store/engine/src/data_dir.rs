@@ -11,8 +11,6 @@
 //! <data-dir>/arriving-<n>/    partially received snapshot
 //! ```
 
-mod state;
-
 use std::{
     collections::BTreeMap,
     fmt, fs, io,
@@ -27,7 +25,6 @@ use parking_lot::Mutex;
 use process_runtime::permissions;
 use proto::forestay::raft::v1::SnapshotMeta;
 
-use self::state::State;
 use super::{Engine, Journal, PartialSnapshot, Rocks, SnapshotTarget, Tuning, data_dir_check, disk_space, rocks};
 
 /// A point-in-time copy of the state (cheap: hard links or shared memory).
@@ -124,20 +121,12 @@ const CHECKPOINT_BYTES: u64 = 32 << 20;
 pub struct RocksDataDir {
     dir: PathBuf,
     log: Arc<Journal>,
-    state: Mutex<Arc<State>>,
+    state: Mutex<Arc<Rocks>>,
     tuning: Tuning,
     /// The next number for a state or snapshot directory.
     next: Mutex<u64>,
     /// The lock file, held while this process uses the directory.
     _lock: fs::File,
-}
-
-/// When a data directory without a state gets one on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StateCreation {
-    Now,
-    /// At the first flush, or after 1 MiB of writes.
-    OnDemand,
 }
 
 pub const IDENTITY: &str = "IDENTITY";
@@ -160,7 +149,7 @@ impl RocksDataDir {
     /// # Errors
     /// The disk is full; another process uses the directory; it is no data directory; the log is corrupt; an I/O error.
     pub fn open(dir: &Path, state: &Tuning) -> io::Result<RocksDataDir> {
-        RocksDataDir::open_if(dir, state, StateCreation::Now, |_| Ok(()))
+        RocksDataDir::open_if(dir, state, |_| Ok(()))
     }
 
     /// Like [`RocksDataDir::open`], if `check` accepts the state. Only then are older states removed: until then each
@@ -171,7 +160,6 @@ impl RocksDataDir {
     pub fn open_if(
         dir: &Path,
         state: &Tuning,
-        creation: StateCreation,
         check: impl FnOnce(&RocksDataDir) -> io::Result<()>,
     ) -> io::Result<RocksDataDir> {
         data_dir_check::check(dir)?;
@@ -190,39 +178,34 @@ impl RocksDataDir {
                 current
             }
             Some(found) => found,
-            None => current,
+            // A first start, or a single member of 0.4, which created its state late: the log is replayed.
+            None => {
+                // Linked first: after a crash, an incomplete state without a link would be taken for a damaged copy.
+                set_current_state(dir, &name_of(&current))?;
+                current
+            }
         };
         let of_state = |kind, reason| io::Error::new(kind, StateError { dir: current.clone(), reason });
-        let is_deferred = is_new && creation == StateCreation::OnDemand;
-        let engine = if is_deferred {
-            let (dir, current, tuning) = (dir.to_owned(), current.clone(), state.clone());
-            State::on_demand(move || create_state(&dir, &current, &tuning))
-        } else {
-            State::of(
-                Rocks::open(&current, state).map_err(|error| of_state(rocks::kind_of(&error), error.to_string()))?,
-            )
-        };
-        let data_dir = RocksDataDir::of(dir, lock, log, engine, state, next + 1);
+        let rocks =
+            Rocks::open(&current, state).map_err(|error| of_state(rocks::kind_of(&error), error.to_string()))?;
+        let data_dir = RocksDataDir::of(dir, lock, log, rocks, state, next + 1);
         if let Err(error) = check(&data_dir) {
             data_dir.close();
-            if is_new && let Some(rocks) = data_dir.state.lock().existing() {
-                rocks.remove_when_unused();
+            if is_new {
+                data_dir.state.lock().remove_when_unused();
             }
             return Err(of_state(error.kind(), error.to_string()));
         }
         let name = name_of(&current);
-        if data_dir_check::linked_state(dir).is_none() && !is_new {
+        if data_dir_check::linked_state(dir).is_none() {
             tracing::warn!(
                 state = name,
                 "the {CURRENT} link is missing, possibly because the directory was copied without symbolic links; using the newest intact state"
             );
         }
-        if !is_deferred {
-            set_current_state(dir, &name)?;
-        } else if dir.join(IDENTITY).exists() {
-            // Writing that file syncs the directory, but the first start may have ended just before the sync.
-            sync_dir(dir)?;
-        }
+        set_current_state(dir, &name)?;
+        // Makes a new state directory durable, even if an interrupted start created it.
+        sync_dir(dir)?;
         remove_stale(dir, &name)?;
         permissions::make_tree_private(dir).map_err(failed_at("restrict the permissions of", dir))?;
         Ok(data_dir)
@@ -239,10 +222,10 @@ impl RocksDataDir {
         let next = next_number(dir)?;
         let empty = dir.join(format!("state-{next}"));
         let rocks = Rocks::open(&empty, state).map_err(io::Error::other)?;
-        Ok(RocksDataDir::of(dir, lock, log, State::of(rocks), state, next + 1))
+        Ok(RocksDataDir::of(dir, lock, log, rocks, state, next + 1))
     }
 
-    fn of(dir: &Path, lock: fs::File, log: Journal, state: State, tuning: &Tuning, next: u64) -> RocksDataDir {
+    fn of(dir: &Path, lock: fs::File, log: Journal, state: Rocks, tuning: &Tuning, next: u64) -> RocksDataDir {
         RocksDataDir {
             dir: dir.to_owned(),
             log: Arc::new(log),
@@ -276,9 +259,7 @@ impl RocksDataDir {
     /// Whether the current state was found to be corrupt before.
     pub fn is_marked_corrupt(&self) -> bool {
         let condemned = fs::read_to_string(self.dir.join(CONDEMNED));
-        condemned.is_ok_and(|condemned| {
-            self.state.lock().existing().is_some_and(|rocks| rocks.is_at(&self.dir.join(condemned)))
-        })
+        condemned.is_ok_and(|condemned| self.state.lock().is_at(&self.dir.join(condemned)))
     }
 
     fn next_path(&self, kind: &str) -> PathBuf {
@@ -287,18 +268,6 @@ impl RocksDataDir {
         *next += 1;
         path
     }
-}
-
-/// Creates the first state of a running member.
-fn create_state(dir: &Path, state: &Path, tuning: &Tuning) -> io::Result<Rocks> {
-    // The link comes first: after a crash, an incomplete state without a link would be taken for a damaged copy.
-    set_current_state(dir, &name_of(state))?;
-    permissions::create_private_dir(state).map_err(failed_at("create the state in", state))?;
-    let rocks =
-        Rocks::open(state, tuning).map_err(io::Error::other).map_err(failed_at("create the state in", state))?;
-    permissions::make_tree_private(state).map_err(failed_at("restrict the permissions of", state))?;
-    sync_dir(dir)?;
-    Ok(rocks)
 }
 
 fn name_of(state: &Path) -> String {
@@ -375,7 +344,7 @@ impl DataDir for RocksDataDir {
         let state = self.state.lock().clone();
         state.flush()?;
         let path = self.next_path("snapshot");
-        state.rocks()?.checkpoint(&path)?;
+        state.checkpoint(&path)?;
         Ok(Checkpoint::Files(Arc::new(TempDir { path })))
     }
 
@@ -400,9 +369,6 @@ impl DataDir for RocksDataDir {
     }
 
     fn install(&self, checkpoint: Checkpoint) -> io::Result<Arc<dyn Engine>> {
-        // Without a link to the previous state, a crash could leave a partial copy as the only candidate.
-        let previous = self.state.lock().clone();
-        let old = previous.rocks()?;
         let target = self.next_path("state");
         match checkpoint {
             Checkpoint::Files(files) => copy_dir(&files.path, &target)?,
@@ -415,10 +381,10 @@ impl DataDir for RocksDataDir {
                 rocks.write(batch, super::Durability::Synced)?;
             }
         }
-        let rocks = Arc::new(State::of(Rocks::open(&target, &self.tuning).map_err(io::Error::other)?));
+        let rocks = Arc::new(Rocks::open(&target, &self.tuning).map_err(io::Error::other)?);
         let before = data_dir_check::linked_state(&self.dir);
         set_current_state(&self.dir, &name_of(&target))?;
-        *self.state.lock() = rocks.clone();
+        let old = std::mem::replace(&mut *self.state.lock(), rocks.clone());
         old.remove_when_unused();
         // A state that could not be opened has no readers.
         if let Some(before) = before.filter(|before| !old.is_at(before)) {
@@ -428,9 +394,7 @@ impl DataDir for RocksDataDir {
     }
 
     fn close(&self) {
-        if let Some(rocks) = self.state.lock().retire() {
-            rocks.close();
-        }
+        self.state.lock().close();
     }
 
     fn mark_corrupt(&self) {
@@ -445,9 +409,7 @@ impl DataDir for RocksDataDir {
     }
 
     fn abandon(&self) {
-        if let Some(rocks) = self.state.lock().retire() {
-            rocks.abandon();
-        }
+        self.state.lock().abandon();
     }
 
     fn upgrade_file(&self) -> Option<PathBuf> {

@@ -14,7 +14,6 @@ mod memory;
 mod overlay;
 mod rocks;
 mod row_cache;
-mod rows;
 mod segment;
 mod segment_file;
 mod snapshot_file;
@@ -24,7 +23,7 @@ use std::{fmt, io, ops::ControlFlow, time::Duration};
 
 use bytes::Bytes;
 
-pub use data_dir::{Checkpoint, DataDir, IDENTITY, RocksDataDir, StateCreation, StateError, TempDir, copy_dir};
+pub use data_dir::{Checkpoint, DataDir, IDENTITY, RocksDataDir, StateError, TempDir, copy_dir};
 pub use disk_space::Unwritten;
 pub use journal::Journal;
 pub use journal_recovery::{LogCorruption, LostBatches, inspect_log, truncate_log};

@@ -3,16 +3,17 @@
 //! For tests, hollow clusters and the simulation. Faults are injected explicitly, so that a failing run can be
 //! repeated.
 
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, ops::Bound, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::forestay::raft::v1::SnapshotMeta;
 
 use super::{
-    Batch, Checkpoint, DataDir, Durability, Engine, PartialSnapshot, SnapshotTarget, View, Visit, WithView,
-    rows::{self, Rows, apply},
+    Batch, Checkpoint, DataDir, Durability, Engine, Op, PartialSnapshot, SnapshotTarget, View, Visit, WithView,
 };
+
+type Rows = BTreeMap<Bytes, Bytes>;
 
 /// A simulated disk fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +95,43 @@ impl Memory {
     }
 }
 
+fn apply(rows: &mut Rows, batch: &Batch) {
+    for op in &batch.ops {
+        match op {
+            Op::Put(key, value) => {
+                rows.insert(key.clone(), value.clone());
+            }
+            Op::Delete(key) => {
+                rows.remove(key);
+            }
+            Op::DeleteRange(from, to) => {
+                let deleted: Vec<Bytes> = rows.range(from.clone()..to.clone()).map(|(key, _)| key.clone()).collect();
+                for key in deleted {
+                    rows.remove(&key);
+                }
+            }
+        }
+    }
+}
+
+impl View for Rows {
+    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        Ok(BTreeMap::get(self, key).cloned())
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> io::Result<()> {
+        if from >= to {
+            return Ok(());
+        }
+        for (key, value) in self.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to))) {
+            if visit(key, value)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
 impl View for Memory {
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
         View::get(&*self.rows(), key)
@@ -138,7 +176,8 @@ impl Engine for Memory {
     }
 
     fn size(&self) -> (u64, u64) {
-        rows::size(&self.rows())
+        let bytes = self.rows().iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
+        (bytes, bytes)
     }
 }
 

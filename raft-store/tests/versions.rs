@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
+    process::Command,
     sync::Arc,
 };
 
@@ -240,11 +241,11 @@ async fn nobody_else_can_read_a_data_directory_also_one_of_an_earlier_build() {
     process_runtime::permissions::keep_files_private();
     let options = written(&data).await;
     let open_to_others = || {
-        let found = std::process::Command::new("find").arg(&data).args(["!", "-type", "l", "-perm", "/077"]).output();
+        let found = Command::new("find").arg(&data).args(["!", "-type", "l", "-perm", "/077"]).output();
         String::from_utf8(found.unwrap().stdout).unwrap()
     };
     assert_eq!(open_to_others(), "");
-    assert!(std::process::Command::new("chmod").args(["-R", "a+rX"]).arg(&data).status().unwrap().success());
+    assert!(Command::new("chmod").args(["-R", "a+rX"]).arg(&data).status().unwrap().success());
     assert_ne!(open_to_others(), "");
     assert!(holds_the_key(&options).await);
     assert_eq!(open_to_others(), "");
@@ -264,9 +265,9 @@ async fn a_state_whose_identity_is_lost_is_not_founded_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_of_two_builds_hold_the_same_until_the_upgrade_is_finalized_and_after() {
+async fn next_machine_members_stay_consistent_before_and_after_finalization() {
     let next = Path::new(env!("CARGO_BIN_EXE_raft-store")).with_file_name("raft-store-next");
-    assert!(next.exists(), "build the next version of the store with deploy/build tests");
+    assert!(next.exists(), "{} is missing: run tests/run build-release", next.display());
     let mut cluster = TestCluster::new();
     cluster.start(1);
     cluster.start(2);
@@ -318,12 +319,28 @@ async fn members_of_two_builds_hold_the_same_until_the_upgrade_is_finalized_and_
     assert!(!ended.status.success() && ended.log.contains(message), "{}", ended.log);
 }
 
-/// The other build is the `raft-store` beside `FORESTAY_OLDER`, a released `forestay`. By default it is this build.
+/// The `raft-store` in the directory `FORESTAY_OLDER`. Reports a skip if the variable is not set.
+fn previous_release(current: &Path) -> Option<PathBuf> {
+    let Some(directory) = std::env::var_os("FORESTAY_OLDER") else {
+        skips::skip("previous-release", "set FORESTAY_OLDER to the directory that tests/support/build-previous prints");
+        return None;
+    };
+    let previous = Path::new(&directory).join("raft-store");
+    let comparison = Command::new("cmp").arg("-s").arg(&previous).arg(current).status().unwrap();
+    assert_eq!(
+        comparison.code(),
+        Some(1),
+        "FORESTAY_OLDER: {} is missing or is the build under test",
+        previous.display()
+    );
+    Some(previous)
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn long_proof_two_builds_exchange_leadership_snapshots_and_data_directories() {
+async fn previous_release_and_this_build_exchange_leadership_snapshots_and_data_directories() {
     let mut cluster = TestCluster::with(&["--snapshot-count=50", "--snapshot-catchup-entries=10"]);
     let current = cluster.program.clone();
-    let older = std::env::var_os("FORESTAY_OLDER").map_or(current.clone(), PathBuf::from).with_file_name("raft-store");
+    let Some(older) = previous_release(&current) else { return };
     // In the second round each member opens what the other build wrote.
     for (majority, minority) in [(&older, &current), (&current, &older)] {
         for (number, program) in [(1, majority), (2, majority), (3, minority)] {

@@ -184,6 +184,23 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
+/// The `forestay` in the directory `FORESTAY_OLDER`. Reports a skip if the variable is not set.
+pub fn previous_release() -> Option<PathBuf> {
+    let Some(directory) = std::env::var_os("FORESTAY_OLDER") else {
+        skips::skip("previous-release", "set FORESTAY_OLDER to the directory that tests/support/build-previous prints");
+        return None;
+    };
+    let previous = Path::new(&directory).join("forestay");
+    let comparison = Command::new("cmp").arg("-s").arg(&previous).arg(binary("forestay")).status().unwrap();
+    assert_eq!(
+        comparison.code(),
+        Some(1),
+        "FORESTAY_OLDER: {} is missing or is the build under test",
+        previous.display()
+    );
+    Some(previous)
+}
+
 /// A process of a test, killed on drop.
 pub struct Process(Child, PathBuf);
 

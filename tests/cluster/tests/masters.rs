@@ -31,7 +31,7 @@ use proto::{
     },
 };
 use tests::{
-    cluster::{FAKE_NODE, Process, arguments, binary, settings_on, spaced_free_ports},
+    cluster::{FAKE_NODE, Process, arguments, binary, previous_release, settings_on, spaced_free_ports},
     cluster_summary, eventually,
     load::{config_map, write, write_maps},
     masters::{LocalCluster, Master, children, is_alive, kill, master_behind_api_proxy, members, signal},
@@ -377,49 +377,53 @@ fn store_of(master: &Master) -> u32 {
     number.and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("no build in {said}"))
 }
 
-/// Upgrades one master after another, as described in docs/operate/high-availability.md. The older build is this one, or the
-/// `forestay` of a release that `FORESTAY_OLDER` names.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn masters_of_two_builds_work_together_during_an_upgrade() {
-    let folder = tempfile::tempdir().unwrap();
-    let older = std::env::var_os("FORESTAY_OLDER").map_or_else(|| binary("forestay"), Into::into);
+async fn all_is_well(masters: &[Master]) {
+    eventually("the doctor finds nothing that fails", || async {
+        let (_, code) = masters[0].stay(&["doctor"]);
+        let members = members(&masters[0].settings.data_dir, &[&format!("--at={}", masters[0].peer())]);
+        let all_vote = members.len() == 3 && members.iter().all(|(_, part)| part != "learns");
+        (code == Some(0) && all_vote).then_some(())
+    })
+    .await;
+}
+
+/// A client of `servers` with the administrator's credentials of `master`.
+fn client_via(master: &Master, servers: &[String]) -> Client {
+    let kubeconfig = master.settings.directories().admin_kubeconfig();
+    let config = Config { servers: servers.to_vec(), ..Config::from_kubeconfig(&kubeconfig).unwrap() };
+    Client::from_channel(config.channel().unwrap())
+}
+
+async fn start_masters_of(program: &Path, directory: &Path) -> Vec<Master> {
     let start = |name: &str, flags: &[&str]| {
-        let settings = settings_on(&folder.path().join(name), spaced_free_ports(), &FAKE_NODE);
-        Master::start_build(&older, settings, folder.path(), name, flags)
+        let settings = settings_on(&directory.join(name), spaced_free_ports(), &FAKE_NODE);
+        Master::start_build(program, settings, directory, name, flags)
     };
     let first = start("a", &["--init"]);
     let kubeconfig = first.settings.directories().admin_kubeconfig();
-    let config = eventually("the first master serves", || async { Config::from_kubeconfig(&kubeconfig).ok() }).await;
+    eventually("the first master serves", || async { Config::from_kubeconfig(&kubeconfig).ok() }).await;
     let [join, with] = first.join_flags("master");
     let mut masters = vec![first];
     for name in ["b", "c"] {
         masters.push(start(name, &[&join, &with]));
     }
-    let servers: Vec<String> = masters.iter().map(Master::server).collect();
-    let client_of = |servers: &[String]| {
-        Client::from_channel(Config { servers: servers.to_vec(), ..config.clone() }.channel().unwrap())
-    };
-    let all_is_well = async |masters: &[Master]| {
-        eventually("the doctor finds nothing that fails", || async {
-            let (_, code) = masters[0].stay(&["doctor"]);
-            let members = members(&masters[0].settings.data_dir, &[&format!("--at={}", masters[0].peer())]);
-            let all_vote = members.len() == 3 && members.iter().all(|(_, part)| part != "learns");
-            (code == Some(0) && all_vote).then_some(())
-        })
-        .await
-    };
     all_is_well(&masters).await;
+    masters
+}
 
+/// Upgrades one master after another, as described in docs/operate/high-availability.md, and checks that no write is lost.
+async fn upgrade_under_load(masters: &mut [Master], newer: &Path, after_each: impl Fn(&[Master], usize)) {
+    let servers: Vec<String> = masters.iter().map(Master::server).collect();
     let (stop, count) = (Shutdown::new(), Arc::new(AtomicUsize::new(0)));
-    let writing = tokio::spawn(write_maps(client_of(&servers), count.clone(), stop.clone()));
-    let (newer, known) = (binary("forestay-next"), store_of(&masters[0]));
+    let writing = tokio::spawn(write_maps(client_via(&masters[0], &servers), count.clone(), stop.clone()));
     for at in 0..masters.len() {
-        masters[at].upgrade(&newer);
-        all_is_well(&masters).await;
-        assert_eq!([0, 1, 2].map(|of| store_of(&masters[of]) > known), [0, 1, 2].map(|of| of <= at));
+        masters[at].upgrade(newer);
+        all_is_well(masters).await;
+        after_each(masters, at);
         // Whichever build is asked, and whichever leads.
         for (asked, server) in servers.iter().enumerate() {
-            let (client, name) = (client_of(std::slice::from_ref(server)), format!("upgrade-{at}-{asked}"));
+            let (client, name) =
+                (client_via(&masters[0], std::slice::from_ref(server)), format!("upgrade-{at}-{asked}"));
             eventually("each master takes a write", || async { client.create(&config_map(&name)).await.ok() }).await;
         }
         let before = count.load(Ordering::SeqCst);
@@ -428,11 +432,42 @@ async fn masters_of_two_builds_work_together_during_an_upgrade() {
     stop.trigger();
     let written = writing.await.unwrap();
     for server in &servers {
-        let (maps, _) =
-            client_of(std::slice::from_ref(server)).list::<ConfigMap>("default", Selection::default()).await.unwrap();
+        let (maps, _) = client_via(&masters[0], std::slice::from_ref(server))
+            .list::<ConfigMap>("default", Selection::default())
+            .await
+            .unwrap();
         let found: BTreeSet<String> = maps.iter().map(|map| map.meta().name.clone()).collect();
         assert!(written.iter().all(|name| found.contains(name)), "an acknowledged write is lost at {server}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn previous_release_masters_are_upgraded_under_load_and_one_is_rolled_back() {
+    let Some(older) = previous_release() else { return };
+    let directory = tempfile::tempdir().unwrap();
+    let mut masters = start_masters_of(&older, directory.path()).await;
+    upgrade_under_load(&mut masters, &binary("forestay"), |_, _| ()).await;
+    masters[1].upgrade(&older);
+    all_is_well(&masters).await;
+    let client = client_via(&masters[0], &[masters[1].server()]);
+    eventually("the previous release reads what this build wrote", || async {
+        client.get::<ConfigMap>("default", "upgrade-2-1").await.ok()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn next_machine_masters_can_be_rolled_back_until_finalization() {
+    // It is not packaged, so it is in Cargo's output directory rather than in `FORESTAY_BIN`.
+    let newer = std::env::current_exe().unwrap().parent().unwrap().with_file_name("forestay-next");
+    assert!(newer.exists(), "{} is missing: run tests/run build-release", newer.display());
+    let (older, directory) = (binary("forestay"), tempfile::tempdir().unwrap());
+    let mut masters = start_masters_of(&older, directory.path()).await;
+    let known = store_of(&masters[0]);
+    upgrade_under_load(&mut masters, &newer, |masters, at| {
+        assert_eq!([0, 1, 2].map(|of| store_of(&masters[of]) > known), [0, 1, 2].map(|of| of <= at));
+    })
+    .await;
 
     // The store has not gone over to the newer version yet: the older build can be put back.
     eventually("the upgrade is pending", || async {
@@ -453,7 +488,7 @@ async fn masters_of_two_builds_work_together_during_an_upgrade() {
     })
     .await;
     // Once it answers a write, this master has started, and has applied the upgrade before that write.
-    let last = client_of(&servers[2..]);
+    let last = client_via(&masters[0], &[masters[2].server()]);
     eventually("the last master takes a write", || async { last.create(&config_map("upgraded")).await.ok() }).await;
     masters[2].upgrade(&older);
     eventually("the older build gives up", || std::future::ready((!masters[2].process.is_running()).then_some(())))

@@ -10,9 +10,12 @@ mod procedures;
 mod scenario;
 mod site;
 
-use std::{env, panic::catch_unwind, path::PathBuf};
+use std::{env, panic::catch_unwind};
 
-use tests::{cluster::binary, machines::in_testbed};
+use tests::{
+    cluster::{binary, previous_release},
+    machines::in_testbed,
+};
 
 use self::{
     cluster::Cluster,
@@ -20,37 +23,52 @@ use self::{
     site::{FIRST_MASTER, Site},
 };
 
-fn run(scenario: &Scenario) {
+/// Returns a healthy cluster that has a backup, and whose application is being written to.
+async fn prepare<'testbed>(site: Site<'testbed>, scenario: &Scenario) -> Cluster<'testbed> {
     println!("# {scenario:?}");
+    tokio::spawn(application::write_continuously(site.application.clone()));
+    let mut cluster = Cluster::install(site, scenario).await;
+    cluster.heal().await;
+    cluster.back_up(Cut::Never).await;
+    cluster
+}
+
+fn run(scenario: &Scenario) {
     in_testbed(async |testbed| {
-        let mut site = Site::new(testbed);
-        let older = env::var_os("FORESTAY_OLDER").map(PathBuf::from);
-        if let Some(older) = &older {
-            site.binaries = older.with_file_name("");
-        }
-        tokio::spawn(application::write_continuously(site.application.clone()));
-        let mut cluster = Cluster::install(site, scenario).await;
-        cluster.heal().await;
-        cluster.back_up(Cut::Never).await;
-        if older.is_some() {
-            upgrade_to_this_build(&mut cluster).await;
-        }
+        let mut cluster = prepare(Site::new(testbed), scenario).await;
         for step in &scenario.steps {
             cluster.perform(*step).await;
         }
     });
 }
 
-async fn upgrade_to_this_build(cluster: &mut Cluster<'_>) {
-    let identities = "stay get pv,pvc,pods,nodes -A -o jsonpath='{..uid} {..containerID}'";
-    let (before, build) = (cluster.site.run(FIRST_MASTER, identities), binary("forestay"));
-    cluster.site.run(
-        FIRST_MASTER,
-        &format!("stay upgrade {build:?} --sha256 $(sha256sum <{build:?} | cut -c-64) --min-ready 2s"),
-    );
-    cluster.site.binaries = build.with_file_name("");
-    cluster.heal().await;
-    assert_eq!(cluster.site.run(FIRST_MASTER, identities), before, "the upgrade replaced an object or a container");
+/// The UIDs and container IDs according to the API, and the database's process ID according to the kernel.
+fn identities(cluster: &Cluster<'_>) -> [String; 2] {
+    [
+        cluster.site.run(FIRST_MASTER, "stay get pv,pvc,pods,nodes -A -o jsonpath='{..uid} {..containerID}'"),
+        cluster.site.run(cluster.database_node.unwrap(), "pgrep --oldest --full '^/bin/busybox httpd'"),
+    ]
+}
+
+#[test]
+fn previous_release_is_upgraded_without_replacing_containers_or_losing_records() {
+    let Some(older) = previous_release() else { return };
+    in_testbed(async |testbed| {
+        let mut site = Site::new(testbed);
+        site.binaries = older.with_file_name("");
+        let scenario = Scenario { layout: Layout::OneMaster, has_short_retention: false, steps: Vec::new() };
+        let mut cluster = prepare(site, &scenario).await;
+        let (before, build) = (identities(&cluster), binary("forestay"));
+        cluster.site.run(
+            FIRST_MASTER,
+            &format!("stay upgrade {build:?} --sha256 $(sha256sum <{build:?} | cut -c-64) --min-ready 2s"),
+        );
+        cluster.site.binaries = build.with_file_name("");
+        cluster.heal().await;
+        assert_eq!(identities(&cluster), before, "the upgrade replaced an object or a container");
+        // The previous release wrote this backup.
+        cluster.perform(Step::Restore(RestoreMethod::InPlace, Cut::Never)).await;
+    });
 }
 
 fn run_seeds(seeds: impl Iterator<Item = u64>) {

@@ -37,7 +37,7 @@ impl Model {
     async fn start(seed: u64) -> Model {
         let member = Member::start(Options { engine: Engine::Memory, ..Options::default() }).await.unwrap();
         // There is no revision 0, and revision 1 is empty.
-        Model { member, rng: StdRng::seed_from_u64(seed), at: vec![BTreeMap::new(); 2], compacted: 0 }
+        Model { member, rng: StdRng::seed_from_u64(test_seeds::seed(seed)), at: vec![BTreeMap::new(); 2], compacted: 0 }
     }
 
     fn newest(&self) -> i64 {

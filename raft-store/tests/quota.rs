@@ -219,7 +219,7 @@ fn position(data_dir: &MemoryDataDir) -> Position {
 async fn written(data_dir: &MemoryDataDir, machine_version_max: u32) {
     let options = Options { machine_version_max, ..Options::default() };
     let member = Member::start_in(Arc::new(data_dir.clone()), options).await.unwrap();
-    let mut rng = StdRng::seed_from_u64(7);
+    let mut rng = StdRng::seed_from_u64(test_seeds::seed(7));
     for round in 0..400 {
         let key = format!("k{}", rng.random_range(0..12));
         let len = if rng.random_bool(0.1) { 6_000 } else { rng.random_range(0..200) };

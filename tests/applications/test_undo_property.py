@@ -1,6 +1,7 @@
 """Random changes by kubectl, Helm and server-side apply are undone exactly, including field owners."""
 
 import json
+import os
 import random
 from datetime import UTC, datetime
 from pathlib import Path
@@ -11,6 +12,8 @@ from harness import Namespace
 
 CHART = Path(__file__).parent / "undo_chart"
 STEPS = 8
+# Zero for the default value in .cargo/config.toml.
+SEED_OFFSET = (int(os.environ.get("PROPTEST_RNG_SEED", "386")) ^ 386) << 32
 
 
 def snapshot(ns: Namespace) -> dict[str, Any]:
@@ -66,7 +69,7 @@ def last_change(ns: Namespace) -> str:
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 25))])
 def test_undo_restores_objects_and_field_owners(ns: Namespace, seed: int) -> None:
-    rng = random.Random(seed)
+    rng = random.Random(seed + SEED_OFFSET)
     ns.helm("install", "app", CHART)
 
     def undo(expected: dict[str, Any], *args: str) -> None:

@@ -535,7 +535,8 @@ mod tests {
 
     #[test]
     fn it_holds_what_was_written_over_segments_and_restarts_in_files_it_writes_over() {
-        let (dir, memory, mut rng) = (tempfile::tempdir().unwrap(), Memory::new(), StdRng::seed_from_u64(7));
+        let (dir, memory, mut rng) =
+            (tempfile::tempdir().unwrap(), Memory::new(), StdRng::seed_from_u64(test_seeds::seed(7)));
         let (mut journal, mut next) = (Journal::open(dir.path()).unwrap(), 0);
         for turn in 0..600 {
             let batch = like_a_log(&mut rng, &mut next);

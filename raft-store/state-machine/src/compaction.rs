@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn what_a_sweep_leaves_does_not_depend_on_its_slices() {
-        let mut rng = StdRng::seed_from_u64(11);
+        let mut rng = StdRng::seed_from_u64(test_seeds::seed(11));
         let mut actions = Vec::new();
         for _ in 0..400 {
             let key = format!("k{}", rng.random_range(0..6));

@@ -41,10 +41,12 @@ async fn compare_with(program: &str) {
     if let Ok(seed) = std::env::var("SEED") {
         compare_answers(program, seed.parse().unwrap_or_else(|_| rand::random()), &mut counts).await;
     } else {
-        for seed in SEEDS {
+        for seed in SEEDS.map(test_seeds::seed) {
             compare_answers(program, seed, &mut counts).await;
         }
-        counts.check();
+        if test_seeds::is_default() {
+            counts.check();
+        }
     }
     println!("{program}: {counts:#?}");
 }

@@ -8,7 +8,7 @@ use super::clients::{Load, busyness};
 use crate::test_cluster::TestCluster;
 
 pub fn seed() -> u64 {
-    std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random)
+    std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| test_seeds::seed(1))
 }
 
 /// Short election timeouts (longer on a busy machine) and small logs.

@@ -15,7 +15,8 @@ pub struct Random(TestRunner);
 
 impl Random {
     pub fn seeded() -> Self {
-        Self(TestRunner::deterministic())
+        // The default runner reads `PROPTEST_RNG_SEED`.
+        Self(if test_seeds::is_default() { TestRunner::deterministic() } else { TestRunner::default() })
     }
 
     pub fn below(&mut self, end: usize) -> usize {

@@ -60,7 +60,7 @@ pub async fn assert_totals_equal_recount<C: Controller + Default, O: Resource, T
     let (tasks, shutdown, key) = (Tasks::new(), Shutdown::new(), Key::of(&fake.put(&owner)));
     let manager = Manager::new(client, process_runtime::clock::system()).with(C::default());
     let caches = manager.start_paused("test", &tasks, shutdown.clone()).caches().clone();
-    let (controller, mut random, mut time) = (C::default(), Random(1), now());
+    let (controller, mut random, mut time) = (C::default(), Random(test_seeds::seed(1)), now());
     for step in 0..std::env::var("RECOUNT_STEPS").map_or(400, |steps| steps.parse::<u32>().unwrap()) {
         let is_relisted = step % 100 == 99;
         if is_relisted {

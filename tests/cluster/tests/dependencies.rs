@@ -22,6 +22,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("eventually", &[]),
     ("skips", &[]),
     ("test-ports", &[]),
+    ("test-seeds", &[]),
     ("build-files", &[]),
     ("manual", &[]),
     ("pause", &[]),

@@ -24,12 +24,14 @@ fn number(name: &str) -> Option<u64> {
 /// `SIM_FROM=1000 SIM_COUNT=5000` runs other seeds, `SIM_SEED=7` one.
 #[test]
 fn the_first_seeds_hold() {
-    let range = (number("SIM_FROM").unwrap_or(0), number("SIM_COUNT").unwrap_or(SEEDS));
+    let range = (number("SIM_FROM").unwrap_or(test_seeds::seed(0) % 1_000_000), number("SIM_COUNT").unwrap_or(SEEDS));
     let (first, count) = number("SIM_SEED").map_or(range, |seed| (seed, 1));
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let output = simulate(&format!("--seed {first} --count {count} --jobs {jobs}"));
     println!("{output}");
-    if count >= SEEDS {
+    // A few arbitrary seeds may miss a fault.
+    let count_min = if test_seeds::is_default() { SEEDS } else { 10 * SEEDS };
+    if count >= count_min {
         for fault in Fault::value_variants() {
             assert!(output.contains(&format!("{fault:?}: ")), "{fault:?} never struck");
         }

@@ -150,7 +150,7 @@ fn memory(_: u64) -> Arc<dyn DataDir> {
 }
 
 pub(super) fn seed() -> u64 {
-    std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random)
+    std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| test_seeds::seed(1))
 }
 
 pub(super) fn others(id: u64) -> Vec<u64> {

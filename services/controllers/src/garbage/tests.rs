@@ -189,7 +189,8 @@ proptest! {
 
 #[test]
 fn running_totals_equal_a_recount() {
-    let (mut random, mut dependents, mut objects) = (Random(1), Dependents::default(), HashMap::new());
+    let (mut random, mut dependents, mut objects) =
+        (Random(test_seeds::seed(1)), Dependents::default(), HashMap::new());
     let (resource, name) = ((String::new(), "pods".to_owned()), ObjectName::new("default", "a"));
     for _ in 0..500 {
         let owners: Vec<&str> = (0..random.below(3)).map(|_| random.pick(&["x", "y"])).collect();

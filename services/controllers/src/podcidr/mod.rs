@@ -258,7 +258,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) })]
+        #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
         fn free_cidrs_equal_a_recount(changes in proptest::collection::vec((0u8..12, proptest::option::of((0u8..40, any::<u8>(), 21u8..27))), 1..40)) {

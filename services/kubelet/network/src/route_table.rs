@@ -199,7 +199,8 @@ mod tests {
 
     #[test]
     fn random_changes_leave_the_kernel_with_the_routes_of_a_full_computation() {
-        let (mut random, now, mut fallback) = (StdRng::seed_from_u64(1), Instant::now(), Fallback::default());
+        let (mut random, now, mut fallback) =
+            (StdRng::seed_from_u64(test_seeds::seed(1)), Instant::now(), Fallback::default());
         let mut table = RouteTable::new(local(), &[], Routes::new(), &fallback);
         let (mut nodes, mut kernel, mut peers) = (BTreeMap::new(), Routes::new(), BTreeSet::new());
         for _ in 0..2000 {

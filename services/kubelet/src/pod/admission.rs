@@ -320,7 +320,8 @@ mod tests {
     fn running_totals_give_the_result_of_a_recount() {
         use rand::{Rng, SeedableRng, seq::IndexedRandom};
 
-        let (mut random, node) = (rand::rngs::StdRng::seed_from_u64(1), quantities(&[("cpu", "2"), ("pods", "4")]));
+        let (mut random, node) =
+            (rand::rngs::StdRng::seed_from_u64(test_seeds::seed(1)), quantities(&[("cpu", "2"), ("pods", "4")]));
         let (mut admitted, mut pods) = (Admitted::default(), BTreeMap::<String, Option<Arc<Pod>>>::new());
         for _ in 0..500 {
             let cpu = ["0", "1m", "300m", "700m", "1", "1e40"].choose(&mut random).unwrap();

@@ -161,7 +161,8 @@ mod tests {
     fn standing_follows_random_changes_of_nodes() {
         use rand::{Rng, SeedableRng};
 
-        let (mut random, address) = (rand::rngs::StdRng::seed_from_u64(1), IpAddr::from([192, 0, 2, 1]));
+        let (mut random, address) =
+            (rand::rngs::StdRng::seed_from_u64(test_seeds::seed(1)), IpAddr::from([192, 0, 2, 1]));
         for (own, endpoints) in [("n0", None), ("n1", None), ("n2", Some(["n1", "n2"].map(String::from).into()))] {
             let mut nodes = BTreeMap::<String, Arc<NodeSummary>>::new();
             let mut standing = Standing::new(address, own, endpoints, &nodes);

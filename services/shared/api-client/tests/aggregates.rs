@@ -71,7 +71,7 @@ async fn aggregates_and_indices_equal_a_recount_across_batches_relists_and_unwat
         .start(&tasks, shutdown.clone());
     let is_one_value = reflector.aggregate(|one: &Apps| reflector.aggregate(|other: &Apps| std::ptr::eq(one, other)));
     assert!(is_one_value, "the aggregate exists before its first update");
-    let mut seed = 1_u32;
+    let mut seed = u32::try_from(test_seeds::seed(1) & 0xffff_ffff).unwrap();
     let mut below = |bound: u32| {
         seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
         usize::try_from((seed >> 16) % bound).unwrap()

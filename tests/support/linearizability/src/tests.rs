@@ -120,7 +120,8 @@ fn valid_history(seed: u64, count: usize) -> History {
 #[test]
 fn histories_of_a_correct_store_pass() {
     for seed in 0..40 {
-        check(&valid_history(seed, 300)).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        check(&valid_history(test_seeds::seed(seed), 300))
+            .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
 
@@ -133,7 +134,7 @@ fn thousands_of_requests_are_checked() {
 #[test]
 fn lost_requests_are_placed_without_watches() {
     for seed in 0..10 {
-        let history = History { watches: Vec::new(), ..valid_history(seed, 60) };
+        let history = History { watches: Vec::new(), ..valid_history(test_seeds::seed(seed), 60) };
         check(&history).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }

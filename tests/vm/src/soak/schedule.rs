@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn every_hour_has_every_kind_of_cut_with_time_between_them() {
         for seed in 0..100 {
-            let cuts = power_cuts(3, 3600, seed);
+            let cuts = power_cuts(3, 3600, test_seeds::seed(seed));
             let count = |target: Target| cuts.iter().filter(|cut| cut.target == target).count();
             let (all, leader) = (count(Target::All), count(Target::Leader));
             assert!(cuts.len() == 12 && all >= 2 && leader >= 4 && all + leader <= 8, "{cuts:?}");

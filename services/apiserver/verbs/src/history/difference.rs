@@ -156,7 +156,7 @@ pub fn remove_annotations(object: &mut Value, names: &[&str]) {
 
 #[cfg(test)]
 mod tests {
-    use rand::{Rng, rngs::StdRng};
+    use rand::{Rng, SeedableRng, rngs::StdRng};
     use serde_json::json;
 
     use super::*;
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn any_change_is_reverted_exactly_and_made_by_its_patch() {
-        let mut random = apiserver_storage::testing::seeded_random();
+        let mut random = StdRng::seed_from_u64(test_seeds::seed(1));
         for _ in 0..3000 {
             let (before, after) = (object(&mut random, 3), object(&mut random, 3));
             assert_eq!(reverted(&before, &after, after.clone()), (before.clone(), Vec::new()), "{after}");

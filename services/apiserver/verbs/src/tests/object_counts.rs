@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use apiserver_storage::testing::seeded_random;
 use proto::k8s::core::v1::ConfigMap;
-use rand::Rng;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn object_count_equals_a_recount_after_random_writes_and_resets() {
-    let (cluster, mut random) = (cluster().await, seeded_random());
+    let (cluster, mut random) = (cluster().await, StdRng::seed_from_u64(test_seeds::seed(1)));
     let api = cluster.api();
     for step in 0..200 {
         let name = format!("map-{}", random.random_range(0..8));

@@ -93,7 +93,7 @@ fn compare_with_full_compilation(seeds: std::ops::Range<u64>) {
     for seed in seeds.clone() {
         println!("seed {seed}");
         let (mut cluster, mut random) =
-            (Cluster { defers_writes: true, ..Cluster::new() }, StdRng::seed_from_u64(seed));
+            (Cluster { defers_writes: true, ..Cluster::new() }, StdRng::seed_from_u64(test_seeds::seed(seed)));
         for _ in 0..120 {
             for _ in 0..random.random_range(1..=2) {
                 cluster.change_at_random(&mut random);

@@ -212,7 +212,7 @@ mod tests {
     fn changes_visit_only_their_keys_and_equal_a_recount() {
         for local in [1, 3].map(local) {
             let (mut nodes, mut all, mut installed, mut seed) =
-                (Nodes::default(), BTreeMap::new(), Peers::new(), 1_u64);
+                (Nodes::default(), BTreeMap::new(), Peers::new(), test_seeds::seed(1));
             for _ in 0..500 {
                 seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 let [number, key, action, ..] = seed.to_be_bytes().map(|byte| byte % 8);

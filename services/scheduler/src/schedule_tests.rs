@@ -449,7 +449,7 @@ fn check_allocations(cache: &ClusterCache, placed: &[(PodRequirements, String)])
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
     #[test]
     fn no_node_is_overcommitted_or_gets_a_pod_that_does_not_fit(

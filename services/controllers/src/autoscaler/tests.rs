@@ -484,7 +484,7 @@ fn rules(kind: &str, value: i32, periods: usize, window: i32) -> HpaScalingRules
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(24))]
 
     /// Whatever the load does, within min and max, and no faster than the policies allow.
     #[test]

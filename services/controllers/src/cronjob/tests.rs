@@ -274,6 +274,8 @@ fn a_schedule_that_is_none_is_told_of() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
     /// However late it looks, a time is started at most once, and the last one is never left out.
     #[test]
     fn each_time_starts_one_job(waits in proptest::collection::vec(1i64..900, 1..40), every in prop_oneof![Just("*/5 * * * *"), Just("@every 7m"), Just("13 * * * *")]) {

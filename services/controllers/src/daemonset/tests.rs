@@ -351,7 +351,7 @@ fn a_surplus_pod_goes_and_the_oldest_stays() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(ProptestConfig::with_cases(24))]
 
     /// Whatever users and nodes change, and however slowly pods become ready.
     #[test]

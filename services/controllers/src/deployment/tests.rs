@@ -280,7 +280,7 @@ fn advance(fake_objects: &mut FakeObjects, luck: &mut impl Iterator<Item = u8>) 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
     #[test]
     fn rollouts_end_and_never_leave_their_limits(

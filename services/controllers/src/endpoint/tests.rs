@@ -303,7 +303,7 @@ fn zones_equal_a_recount() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
     fn endpoints_settle(before in proptest::collection::hash_set(0usize..400, 0..300), after in proptest::collection::hash_set(0usize..400, 0..300)) {

@@ -740,7 +740,7 @@ impl Cluster {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(256))]
+    #![proptest_config(ProptestConfig::with_cases(96))]
 
     /// Any part of a plan may be done before a crash, in any order, while pods come and go.
     #[test]

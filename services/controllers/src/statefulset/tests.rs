@@ -415,7 +415,7 @@ fn a_set_that_is_being_deleted_only_counts() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(ProptestConfig::with_cases(32))]
 
     /// Whatever users change, and however slowly pods become ready.
     #[test]

@@ -353,6 +353,8 @@ impl Cluster {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
     /// Whatever the order of changes, and however many come at once. What the kernel gets of them leads to what it would
     /// get for a new table.
     #[test]

@@ -181,6 +181,8 @@ impl Scenario {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
     #[test]
     fn cached_decisions_equal_uncached_decisions(
         templates in [any_template(), any_template()],

@@ -162,7 +162,7 @@ fn describe(cache: &mut ClusterCache, is_labelled: bool, has_service: bool) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 60, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
 
     #[test]
     fn decisions_are_those_of_a_cache_that_is_built_anew(

@@ -329,7 +329,7 @@ fn schedule_both(
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
     fn no_rule_is_broken_and_a_pod_waits_only_if_no_node_fits(

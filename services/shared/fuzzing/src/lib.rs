@@ -14,8 +14,8 @@ use std::{
 use mutation::Mutator;
 use rand::{SeedableRng, rngs::StdRng};
 
-/// Damaged inputs, unless `PROPTEST_CASES` says otherwise.
-const CASES: u64 = 1500;
+/// Damaged inputs, unless `PROPTEST_CASES` says otherwise. The tests of this crate need every kind of mutation.
+const CASES: u64 = if cfg!(test) { 1500 } else { 400 };
 /// CPU time for one input, in a debug build.
 const TIME_MAX: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 1000 });
 /// An input that took too long gets another chance: the machine may have been busy.

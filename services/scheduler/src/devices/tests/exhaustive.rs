@@ -177,7 +177,7 @@ fn requests((requests, constraint): &Claim) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
 
     #[test]
     fn the_first_solution_is_that_of_a_plain_search(

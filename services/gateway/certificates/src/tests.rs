@@ -67,6 +67,16 @@ fn mock_server(accept_terms: bool) -> (TcpListener, SocketAddr, Options) {
     (server, address, Options { accept_terms, email: None, directory: format!("http://{address}/dir"), ca_file: None })
 }
 
+/// Skips the test if the program is missing.
+fn is_installed(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_found = std::env::split_paths(&path).any(|directory| directory.join(program).exists());
+    if !is_found {
+        skips::skip(program, format_args!("not in PATH (Debian: apt-get install {program})"));
+    }
+    is_found
+}
+
 async fn openssl_accepts(ca: &str, record: &Record) -> bool {
     let directory = TempDir::new().unwrap();
     fs::write(directory.path().join("ca"), ca).unwrap();
@@ -88,6 +98,9 @@ async fn openssl_accepts(ca: &str, record: &Record) -> bool {
 
 #[tokio::test]
 async fn local_ca_signs_and_renews_only_private_names() {
+    if !is_installed("openssl") {
+        return;
+    }
     let ((_, api), (server, address, options)) = (FakeApi::start().await, mock_server(false));
     let leader = Leader::start(&api, &options, address, &["shop.test", HOST]);
     let published = || api.get::<ConfigMap>(LOCAL_CA_NAMESPACE, LOCAL_CA_NAME).unwrap().data[LOCAL_CA_KEY].clone();
@@ -190,6 +203,9 @@ async fn serve_challenges(api: &FakeApi, directory: &TempDir, listener: TcpListe
 
 #[tokio::test]
 async fn pebble_issues_once_and_renews() {
+    if !is_installed("pebble") {
+        return;
+    }
     let ((_, api), directory, (listener, address, _)) =
         (FakeApi::start().await, TempDir::new().unwrap(), mock_server(true));
     let (options, _pebble) = start_pebble(&directory, address.port()).await;
@@ -217,6 +233,9 @@ async fn pebble_issues_once_and_renews() {
 
 #[tokio::test]
 async fn pebble_validation_failure_keeps_the_old_certificate() {
+    if !is_installed("pebble") {
+        return;
+    }
     let ((client, api), directory, (listener, address, _)) =
         (FakeApi::start().await, TempDir::new().unwrap(), mock_server(true));
     let (options, _pebble) = start_pebble(&directory, test_ports::claim()[0]).await;

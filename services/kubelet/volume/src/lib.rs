@@ -20,6 +20,8 @@ pub mod payload;
 mod payload_sizes;
 pub mod published;
 pub mod subpath;
+#[cfg(test)]
+mod test_privileges;
 pub mod tokens;
 mod user_namespace;
 pub mod volume_data;
@@ -430,8 +432,8 @@ mod tests {
 
     #[test]
     fn an_empty_dir_in_memory_has_the_sticky_bit_and_its_group_also_after_a_reboot() {
-        if !nix::unistd::geteuid().is_root() {
-            return skips::skip("root", "not root");
+        if !crate::test_privileges::may_mount() {
+            return skips::skip("root", "mounting is not permitted");
         }
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("volume");

@@ -79,8 +79,8 @@ mod tests {
 
     #[test]
     fn a_mount_is_found_without_a_look_at_its_folder() {
-        if !nix::unistd::geteuid().is_root() {
-            return skips::skip("root", "not root");
+        if !crate::test_privileges::may_mount() {
+            return skips::skip("root", "mounting is not permitted");
         }
         let dir = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink("pod", dir.path().join("link")).unwrap();

@@ -189,8 +189,8 @@ mod tests {
         fs::create_dir(&volume).unwrap();
         fs::create_dir(volume.join("data")).unwrap();
         fs::write(volume.join("data/file"), "own").unwrap();
-        if !nix::unistd::geteuid().is_root() {
-            return skips::skip("root", "not root");
+        if !crate::test_privileges::may_mount() {
+            return skips::skip("root", "mounting is not permitted");
         }
         let mounted = SubPathMount::new(&volume, "data", target.clone()).unwrap();
         fs::rename(volume.join("data"), volume.join("moved")).unwrap();

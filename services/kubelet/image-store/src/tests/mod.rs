@@ -33,11 +33,14 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// Only root can give files their owners.
+/// Unpacking sets owners and trusted attributes. Root in an unprivileged container lacks the capability for the latter.
 fn is_root() -> bool {
-    let is_root = std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").unwrap()) == 0;
+    let is_root = std::process::Command::new("unshare")
+        .args(["--mount", "true"])
+        .output()
+        .is_ok_and(|output| output.status.success());
     if !is_root {
-        skips::skip("root", "layers are unpacked by root");
+        skips::skip("root", "unpacking layers needs root with CAP_SYS_ADMIN");
     }
     is_root
 }

@@ -44,8 +44,8 @@ fn run(program: &str, flags: &[&str], path: &Path) -> String {
 
 /// None, with a message, where nobody may mount.
 async fn testbed() -> Option<Testbed> {
-    if !nix::unistd::geteuid().is_root() {
-        skips::skip("root", "not root");
+    if !crate::test_privileges::may_mount() {
+        skips::skip("root", "mounting is not permitted");
         return None;
     }
     let ((client, api), dir) = (FakeApi::start().await, tempfile::tempdir().unwrap());

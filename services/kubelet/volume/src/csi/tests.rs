@@ -49,8 +49,8 @@ impl Drop for Testbed {
 
 /// None, with a message, where nobody may mount.
 async fn testbed() -> Option<Testbed> {
-    if !nix::unistd::geteuid().is_root() {
-        skips::skip("root", "not root");
+    if !crate::test_privileges::may_mount() {
+        skips::skip("root", "mounting is not permitted");
         return None;
     }
     let (client, api) = FakeApi::start().await;

@@ -35,7 +35,7 @@ def main(arguments: list[str]) -> int:
             try:
                 cluster.set_up(*flags)
             except BaseException:
-                cluster.remover().communicate()
+                cluster.remove()
                 raise
             print(f"The cluster is ready. Its log is {cluster.log}")
         case ["exec", directory, *argv] if argv:
@@ -45,7 +45,7 @@ def main(arguments: list[str]) -> int:
         case ["down", directory]:
             if INSIDE in os.environ:
                 raise RuntimeError("run `cluster down` outside of `cluster exec`")
-            existing(directory).remover().communicate()
+            existing(directory).remove()
         case ["run", *argv] if argv:
             if INSIDE in os.environ:
                 return execute(Cluster.current(), argv)

@@ -11,10 +11,8 @@ from pathlib import Path
 from .process import Host
 from .waiting import eventually
 
-# boot.sh and clear.sh are shared with the `machines` tier.
+# Shared with the Rust tests.
 SCRIPTS = Path(__file__).parents[2] / "cluster/src/machines"
-NAMESPACES = ["--mount", "--net", "--uts", "--ipc", "--pid"]
-JOIN = 'read -r groups </run/joined; for group in $groups; do echo 0 >"$group"; done; cd "$0" && exec "$@"'
 # Set for commands on a machine, to its directory.
 INSIDE = "APPLICATIONS_CLUSTER"
 
@@ -55,9 +53,8 @@ class Machine(Host):
 
     def boot(self) -> None:
         log = self.directory / "boot.log"
-        script = ["sh", str(SCRIPTS / "boot.sh"), self.cgroup, self.node, str(Path(__file__).with_name("init"))]
+        argv = ["sh", str(SCRIPTS / "boot.sh"), self.cgroup, self.node, str(Path(__file__).with_name("init"))]
         with log.open("w") as output:
-            argv = ["unshare", *NAMESPACES, "--fork", "--mount-proc", *script]
             parent = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True)
         eventually(lambda: "booted" in log.read_text() or parent.poll() is not None)
         assert parent.poll() is None, f"the machine did not boot:\n{log.read_text()}"
@@ -67,10 +64,17 @@ class Machine(Host):
             if (path := Path("/sys/fs/cgroup", file)).exists():
                 path.write_text(weight)
 
-    def remover(self) -> subprocess.Popen[bytes]:
-        """A context manager that removes the machine at the end of the block, or when this process is killed."""
+    @contextmanager
+    def remover(self) -> Iterator[None]:
+        """Removes the machine at the end of the block, or when this process is killed."""
         argv = ["sh", str(SCRIPTS / "clear.sh"), self.cgroup, str(self.directory)]
-        return subprocess.Popen(argv, stdin=subprocess.PIPE, start_new_session=True)
+        with subprocess.Popen(argv, stdin=subprocess.PIPE, start_new_session=True) as process:
+            yield
+        assert process.returncode == 0, f"cannot remove the machine in {self.directory}: see the errors above"
+
+    def remove(self) -> None:
+        with self.remover():
+            pass
 
     @property
     def init(self) -> Path:
@@ -83,7 +87,7 @@ class Machine(Host):
         return process
 
     def command(self, argv: Sequence[str | Path]) -> list[str]:
-        enter = ["nsenter", "--target", self.init.name, *NAMESPACES, "--cgroup", "sh", "-c", JOIN, os.getcwd()]
+        enter = ["sh", str(SCRIPTS / "enter.sh"), self.init.name, os.getcwd()]
         return super().command(argv if self.is_inside else [*enter, *argv])
 
     def environment(self) -> dict[str, str]:

@@ -6,8 +6,8 @@ from .machine import Machine
 
 IS_V2 = Path("/sys/fs/cgroup/cgroup.controllers").exists()
 ROOT = "sys/fs/cgroup" if IS_V2 else "sys/fs/cgroup/memory"
-# A shell command that moves the shell into the cgroup, if there is one.
-JOIN = f"[ ! -d /{ROOT}/capped ] || echo 0 >/{ROOT}/capped/cgroup.procs"
+# A shell command that moves the shell into the cgroup, if there is one. The shell exits if that fails.
+JOIN = f"[ ! -d /{ROOT}/capped ] || echo 0 >/{ROOT}/capped/cgroup.procs || exit"
 
 
 def create(machine: Machine, mebibytes: int) -> None:

@@ -32,10 +32,6 @@ use nix::{
 
 use crate::masters::children;
 
-const BOOT: &str = include_str!("machines/boot.sh");
-const CLEAR: &str = include_str!("machines/clear.sh");
-/// Moves itself into the machine's cgroups, then executes the program.
-const JOIN: &str = r#"for group in $(cat /run/joined); do echo 0 >"$group"; done; exec "$@""#;
 const TOOLS: [&str; 9] = ["unshare", "nsenter", "setsid", "ip", "nft", "iptables", "dockerd", "docker", "busybox"];
 /// Printed lines of each log after a failed test.
 const LOG_LINES: usize = 25;
@@ -99,6 +95,11 @@ fn missing() -> Option<String> {
     may.err().map(|error| format!("no namespaces: {error}"))
 }
 
+/// A script that the application tests use too.
+fn shared_script(name: &str) -> PathBuf {
+    crate::package().join("src/machines").join(name)
+}
+
 /// Runs `ip` in the network of the test.
 pub fn ip(words: &str) -> String {
     let output = Command::new("ip").args(words.split_whitespace()).output().unwrap();
@@ -114,11 +115,12 @@ impl Testbed {
         fs::create_dir_all(&folder).unwrap();
         // In its own session, so that Ctrl-C stops only the test.
         let cleaner = Command::new("setsid")
-            .args(["sh", "-c", CLEAR, "clear", &name])
+            .arg("sh")
+            .arg(shared_script("clear.sh"))
+            .arg(&name)
             .arg(&folder)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(Stdio::null())
             .spawn()
             .unwrap();
         ip("link set lo up");
@@ -142,12 +144,10 @@ impl Testbed {
                 ip(&format!("link set switch{switch} up"));
             }
         }
-        let boot = self.folder.join("boot.sh");
-        fs::write(&boot, BOOT).unwrap();
         let pause = self.folder.join("pause");
         fs::write(&pause, pause::PROGRAM).unwrap();
         fs::set_permissions(&pause, fs::Permissions::from_mode(0o755)).unwrap();
-        let booting: Vec<Child> = machines.iter().map(|(name, _)| self.boot(&boot, name)).collect();
+        let booting: Vec<Child> = machines.iter().map(|(name, _)| self.boot(name)).collect();
         for ((name, switch), outer) in machines.iter().zip(booting) {
             let host = u8::try_from(self.machines.len() + 1).unwrap();
             let machine = Machine::ready(name, Ipv4Addr::new(10, 88, *switch, host), outer, &self.folder);
@@ -156,12 +156,10 @@ impl Testbed {
         }
     }
 
-    fn boot(&self, script: &Path, name: &str) -> Child {
+    fn boot(&self, name: &str) -> Child {
         let log = File::create(self.folder.join(format!("{name}.boot.log"))).unwrap();
-        Command::new("unshare")
-            .args(["--fork", "--kill-child=KILL", "--pid", "--mount-proc", "--mount", "--propagation=private"])
-            .args(["--net", "--uts", "--ipc", "sh"])
-            .arg(script)
+        Command::new("sh")
+            .arg(shared_script("boot.sh"))
             .args([&self.name, name])
             .arg(self.folder.join("pause"))
             .stdin(Stdio::null())
@@ -224,7 +222,8 @@ impl Drop for Testbed {
             machine.kill();
         }
         drop(self.cleaner.stdin.take());
-        let _ = self.cleaner.wait();
+        let is_clean = self.cleaner.wait().is_ok_and(|status| status.success());
+        assert!(is_clean || std::thread::panicking(), "cannot remove {}: see the errors above", self.name);
     }
 }
 
@@ -287,10 +286,11 @@ impl Machine {
 
     /// A command to run in the machine.
     pub fn command(&self, program: &Path, words: &[&str]) -> Command {
-        let mut command = Command::new("nsenter");
+        let mut command = Command::new("sh");
         command
-            .args(["--target", &self.init.to_string()])
-            .args(["--mount", "--net", "--uts", "--ipc", "--pid", "--cgroup", "--", "sh", "-c", JOIN, "sh"])
+            .arg(shared_script("enter.sh"))
+            .arg(self.init.to_string())
+            .arg("/")
             .arg(program)
             .args(words)
             .stdin(Stdio::null());

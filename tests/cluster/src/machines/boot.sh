@@ -1,48 +1,43 @@
 # shellcheck shell=sh
-# The first process of a machine: TESTBED NAME INIT. It runs in new namespaces, sets up cgroups and private folders, and
-# executes INIT, which reaps orphaned processes.
+# Boots a machine: TESTBED NAME INIT. The only child of this process is the machine's first. It sets up cgroups and private folders,
+# and executes INIT, which reaps orphaned processes.
 set -eu
-testbed=$1 name=$2 init=$3 groups=/sys/fs/cgroup
+testbed=$1 name=$2 init=$3
+# shellcheck source=tests/cluster/src/machines/cgroups.sh
+. "${0%/*}/cgroups.sh"
 
 # Cgroups: the machine sees its own as the root. `joined` lists where its processes belong.
-if [ "${4-}" != rooted ]; then
-    hostname "$name"
-    if [ -f $groups/cgroup.controllers ]; then places=$groups; else places=$(echo $groups/*); fi
-    for place in $places; do
-        [ -f "$place/cgroup.procs" ] || continue
-        mkdir -p "$place/$testbed/$name"
-        for folder in "$place/$testbed" "$place/$testbed/$name"; do
-            # Version 1: processes can join only after CPUs and memory nodes are set.
-            if [ -f "$folder/cpuset.mems" ] && [ ! -f $groups/cgroup.controllers ]; then
-                cat "$place/cpuset.cpus" >"$folder/cpuset.cpus"
-                cat "$place/cpuset.mems" >"$folder/cpuset.mems"
-            fi
-        done
-        if [ -f $groups/cgroup.controllers ]; then
-            sed 's/^/+/; s/ / +/g' "$place/$testbed/cgroup.controllers" >"$place/$testbed/cgroup.subtree_control"
+case ${4-outside} in
+    outside)
+        if is_cgroup_v2; then
+            # The processes of a container are visible only from its PID namespace.
+            delegate $groups
+            # No process can join the cgroup of an earlier boot, because its controllers are delegated.
+            [ ! -d "$groups/$testbed/$name" ] || find "$groups/$testbed/$name" -depth -type d -delete
         fi
-        echo $$ >"$place/$testbed/$name/cgroup.procs"
-    done
-    exec unshare --cgroup sh "$0" "$testbed" "$name" "$init" rooted
-fi
-if [ -f $groups/cgroup.controllers ]; then
-    mount --bind "$groups/$testbed/$name" $groups
-    # Version 2: a cgroup has either processes or child cgroups.
-    mkdir $groups/processes
-    echo $$ >$groups/processes/cgroup.procs
-    sed 's/^/+/; s/ / +/g' $groups/cgroup.controllers >$groups/cgroup.subtree_control
+        exec unshare --fork --kill-child=KILL --pid --mount-proc --mount --net --uts --ipc sh "$0" "$@" inside
+        ;;
+    inside)
+        hostname "$name"
+        join_cgroup "$testbed" "$name"
+        exec unshare --cgroup sh "$0" "$testbed" "$name" "$init" rooted
+        ;;
+esac
+joined=
+for place in $(hierarchies); do
+    mount --bind "$place/$testbed/$name" "$place"
+    joined="$joined $place/cgroup.procs"
+done
+if is_cgroup_v2; then
+    delegate $groups
     joined=$groups/processes/cgroup.procs
-else
-    joined=
-    for place in "$groups"/*; do
-        [ -f "$place/cgroup.procs" ] || continue
-        mount --bind "$place/$testbed/$name" "$place"
-        joined="$joined $place/cgroup.procs"
-    done
 fi
 
 # Files: private to the machine, and in memory.
+resolver=$(realpath -m /etc/resolv.conf)
 mount -t tmpfs machine /run
+# With systemd-resolved, /etc/resolv.conf is a link into /run.
+case $resolver in /run/*) install -D -m 644 /dev/null "$resolver" ;; esac
 echo "$joined" >/run/joined
 mkdir -p /run/var-lib/upper /run/var-lib/work
 mount -t overlay machine -o lowerdir=/var/lib,upperdir=/run/var-lib/upper,workdir=/run/var-lib/work /var/lib

@@ -16,4 +16,6 @@ for _ in $(seq 400); do
 done
 # Loop devices belong to no namespace, and would keep the space of their files.
 find "$folder/disks" -type f -print0 2>/dev/null | xargs -0rn1 losetup --noheadings --output NAME --associated | xargs -r losetup --detach
-rm -rf "$folder"
+rm -rf "$folder" || exit
+left=$(cgroups)
+[ -z "$left" ] || { echo "cannot remove these cgroups, whose processes survived SIGKILL: $left" >&2; exit 1; }

@@ -47,7 +47,7 @@ impl Testbed {
 
     /// Boots a machine with its disk, on a switch that [`Testbed::start`] created.
     pub fn power_on(&mut self, name: &str, address: Ipv4Addr) {
-        let outer = self.boot(&self.folder.join("boot.sh"), name);
+        let outer = self.boot(name);
         let mut machine = Machine::ready(name, address, outer, &self.folder);
         machine.plug(address.octets()[2]);
         // Announces the new hardware address.

@@ -461,7 +461,8 @@ fn the_hooks_of_a_cdi_device_run() {
         fs::write(&file, json!({"kind": kind, "devices": [{"name": "a", "containerEdits": edits}]}).to_string())
             .unwrap();
 
-        let (runtime, cgroup_parent) = (testbed.runtime().await, format!("/{}/pod", testbed.options().cgroup_root));
+        let (runtime, root) = (testbed.runtime().await, testbed.options().cgroup_root);
+        let cgroup_parent = if testbed.has_slices() { format!("{root}-pod.slice") } else { format!("/{root}/pod") };
         let sandbox = SandboxConfig { hostname: "web".into(), ..Default::default() };
         let config = ContainerConfig {
             name: "a".into(),

@@ -218,7 +218,8 @@ fn requests_and_limits_set_cgroups_and_an_oom_kill_is_reported() {
         let cpu = |path: &str| testbed.cgroup(path, "cpu", "cpu.shares", "cpu.weight");
         let check = || {
             for cgroup in [of_pod.clone(), format!("{of_pod}/{id}")] {
-                assert!(["256", "10"].contains(&cpu(&cgroup).as_str()), "{cgroup} {}", cpu(&cgroup));
+                // Since 1.3.2, runc converts 256 shares to a weight of 35.
+                assert!(["256", "10", "35"].contains(&cpu(&cgroup).as_str()), "{cgroup} {}", cpu(&cgroup));
                 let quota = testbed.cgroup(&cgroup, "cpu", "cpu.cfs_quota_us", "cpu.max");
                 assert!(["50000", "50000 100000"].contains(&quota.as_str()), "{cgroup} {quota}");
                 let memory = testbed.cgroup(&cgroup, "memory", "memory.limit_in_bytes", "memory.max");

@@ -67,7 +67,7 @@ fn a_restarted_kubelet_removes_pods_deleted_in_its_absence() {
         poll(TIMEOUT, async || is_clean()).await.unwrap_or_else(|_| {
             panic!("{:?} {} {}", std::fs::read_dir(&pods), testbed.docker(&["ps", "-a"]), sh("ip -o link"))
         });
-        let root = testbed.options().cgroup_root.replace('-', "?");
+        let root = testbed.options().cgroup_root;
         assert_eq!(sh(&format!("find /sys/fs/cgroup -type d -path '*{root}*pod*'")), "");
         if testbed.has_slices() {
             assert_eq!(sh(&format!("systemctl list-units --all --plain --no-legend '{root}*pod*'")), "");

@@ -241,7 +241,8 @@ impl Testbed {
             node_ips: vec![[192, 0, 2, 10].into()],
             pod_cidr: Some("10.244.9.0/24".parse().unwrap()),
             cluster_dns: vec![[10, 96, 0, 10].into()],
-            cgroup_root: format!("fskubelet-{}", std::process::id()),
+            // Without a dash, so that it is also the name of a systemd slice.
+            cgroup_root: format!("fskubelet_{}", std::process::id()),
             backoff: BackoffPolicy {
                 first: Duration::from_millis(50),
                 max: Duration::from_millis(200),
@@ -272,17 +273,19 @@ impl Testbed {
         nix::unistd::Pid::from_raw(i32::try_from(self.engine.lock().unwrap().process.as_ref().unwrap().id()).unwrap())
     }
 
-    /// Whether Docker uses the systemd cgroup driver.
+    /// Whether the runtime uses the systemd cgroup driver.
     pub fn has_slices(&self) -> bool {
-        !self.variant.is_containerd
-            && !self.variant.is_builtin
-            && self.docker(&["info", "--format", "{{.CgroupDriver}}"]).trim() == "systemd"
+        if self.variant.is_builtin {
+            return preflight::facts::has_systemd() && Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
+        }
+        !self.variant.is_containerd && self.docker(&["info", "--format", "{{.CgroupDriver}}"]).trim() == "systemd"
     }
 
     /// Reads a value of a pod cgroup from the file of cgroup v1 or v2.
     pub fn cgroup(&self, path: &str, controller: &str, one: &str, two: &str) -> String {
         let root = self.options().cgroup_root;
-        let below = if self.has_slices() { slices(&root, path) } else { format!("{root}/{path}") };
+        let runtime = if self.variant.is_builtin { "forestay" } else { "docker" };
+        let below = if self.has_slices() { slices(&root, path, runtime) } else { format!("{root}/{path}") };
         let files = [format!("{controller}/{below}/{one}"), format!("{below}/{two}")];
         let found = files.iter().find_map(|file| fs::read_to_string(Path::new("/sys/fs/cgroup").join(file)).ok());
         found.unwrap_or_else(|| panic!("none of {files:?}")).trim().to_owned()
@@ -412,13 +415,13 @@ impl Testbed {
 }
 
 /// The directory of a pod cgroup under systemd: slices, and a scope for a container.
-fn slices(root: &str, path: &str) -> String {
+fn slices(root: &str, path: &str, runtime: &str) -> String {
     const CONTAINER_ID: usize = 64;
-    let mut slice = root.replace('-', "_");
+    let mut slice = root.to_owned();
     let mut dir = format!("{slice}.slice");
     for level in path.split('/') {
         if level.len() == CONTAINER_ID {
-            dir = format!("{dir}/docker-{level}.scope");
+            dir = format!("{dir}/{runtime}-{level}.scope");
         } else {
             slice = format!("{slice}-{}", level.replace('-', "_"));
             dir = format!("{dir}/{slice}.slice");

@@ -13,6 +13,7 @@ mod plan;
 mod registry;
 mod report;
 mod selection;
+mod shard;
 mod verbose_log;
 mod vms;
 
@@ -36,6 +37,7 @@ use jiff::Timestamp;
 use node::NodeFlags;
 use report::Results;
 use selection::Selection;
+use shard::Shard;
 
 /// Run Kubernetes' conformance specs, or others of its end-to-end specs, against this build
 #[derive(Parser)]
@@ -68,6 +70,12 @@ struct Flags {
     /// Replace the results in docs/reference/tested.md with those of this run. Implies --with-serial, unless --serial is given
     #[arg(long)]
     record: bool,
+    /// Run only the Ith of N equal parts of the selected specs
+    #[arg(long, value_name = "I/N", value_parser = Shard::parse, conflicts_with = "record")]
+    shard: Option<Shard>,
+    /// Exit with an error unless every selected spec ran and passed
+    #[arg(long)]
+    check: bool,
     /// Keep logs, results and the registry of images here
     #[arg(long, value_name = "FOLDER", default_value = "/tmp/forestay-conformance")]
     output: PathBuf,
@@ -107,14 +115,13 @@ fn main() -> anyhow::Result<()> {
     let mut results =
         Results::of_dry_run(&ginkgo::run(&flags, &listing, Path::new("/dev/null"), &flags.output)?.report);
     let left_out = results.leave_out(&excluded);
+    let mut selecting = flags.selection.ginkgo_flags(&excluded);
+    if let Some(shard) = flags.shard {
+        selecting.extend(shard.restrict(&mut results));
+    }
     ensure!(!results.0.is_empty(), "no spec is selected");
     let names: Vec<&str> = results.0.keys().map(String::as_str).collect();
-    let calls = plan::calls(
-        &names,
-        &flags.selection.ginkgo_flags(&excluded),
-        flags.parallel,
-        plan::serial_calls(flags.clusters),
-    );
+    let calls = plan::calls(&names, &selecting, flags.parallel, plan::serial_calls(flags.clusters));
     println!("{} specs; logs: {}/cluster-*/log.txt", names.len(), flags.output.display());
     let runtime = run_calls(&flags, &images, &calls, &mut results).context("no cluster started")?;
 
@@ -140,6 +147,7 @@ fn main() -> anyhow::Result<()> {
         fs::write(page, results.in_page(&fs::read_to_string(page)?, &run, &known, &left_out))?;
         println!("recorded in {} and {}", table.display(), page.display());
     }
+    ensure!(!flags.check || results.all_passed(), "not every spec passed: see the logs in {}", flags.output.display());
     Ok(())
 }
 

@@ -114,6 +114,10 @@ impl Results {
         counts
     }
 
+    pub fn all_passed(&self) -> bool {
+        self.0.values().all(|outcome| outcome.result == PASSED)
+    }
+
     pub fn not_reached(&self) -> usize {
         self.0.values().filter(|outcome| outcome.result == NOT_REACHED).count()
     }
@@ -235,6 +239,12 @@ fn outcome(spec: &Value) -> (String, Outcome) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn skipped_and_unreached_specs_do_not_count_as_passed() {
+        let all_passed = |result: &str| Results::of_table(&format!("\npassed\tf\ta\n{result}\tf\tb")).all_passed();
+        assert_eq!([PASSED, FAILED, NOT_APPLICABLE, NOT_REACHED].map(all_passed), [true, false, false, false]);
+    }
 
     const REPORT: &str = r#"[{"SpecReports": [
         {"LeafNodeType": "BeforeSuite", "State": "passed", "LeafNodeText": ""},

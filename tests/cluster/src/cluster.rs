@@ -179,7 +179,11 @@ impl Drop for Cluster {
 pub fn binary(name: &str) -> PathBuf {
     let package = crate::package();
     let beside = package.ancestors().map(|folder| folder.join("bin")).find(|folder| folder.is_dir());
-    let path = std::env::var_os("FORESTAY_BIN").map(PathBuf::from).or(beside).unwrap_or_default().join(name);
+    // A directory of packaged binaries lacks those that only tests use.
+    let is_packaged = matches!(name, "forestay" | "stay" | "raft-store");
+    let configured = std::env::var_os("FORESTAY_BIN").map(PathBuf::from);
+    let configured = configured.filter(|directory| is_packaged || directory.join(name).exists());
+    let path = configured.or(beside).unwrap_or_default().join(name);
     assert!(path.exists(), "{} is missing: run deploy/build tests (tests/run does)", path.display());
     path
 }

@@ -12,7 +12,8 @@ fn binaries_need_only_libraries_of_a_minimal_debian() {
         // What libc6 and libgcc-s1 bring; libstdc++6 comes with apt itself.
         let known =
             ["linux-vdso", "ld-linux", "libc.so", "libm.so", "libdl", "libpthread", "librt", "libgcc_s", "libstdc++"];
-        for line in String::from_utf8(listed.stdout).unwrap().lines() {
+        for line in String::from_utf8(listed.stdout).unwrap().lines().filter(|line| line.trim() != "statically linked")
+        {
             assert!(known.iter().any(|library| line.contains(library)), "{name} needs {}", line.trim());
         }
     }

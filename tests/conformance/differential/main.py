@@ -5,6 +5,7 @@ import contextlib
 import functools
 import json
 import multiprocessing
+import os
 import pathlib
 import re
 import signal
@@ -47,7 +48,8 @@ def main() -> int:
     recording.add_argument("--etcd", type=pathlib.Path, metavar="PATH")
     recording.add_argument("--kubeconfig", type=pathlib.Path, metavar="FILE", help="of a new cluster: objects stay in it")
     replaying = commands.add_parser("replay", help="compare Forestay's answers with the stored ones")
-    replaying.add_argument("--bin", type=pathlib.Path, default=suites.HERE.parents[2] / "bin", metavar="DIR")
+    binaries = os.environ.get("FORESTAY_BIN") or suites.HERE.parents[2] / "bin"
+    replaying.add_argument("--bin", type=pathlib.Path, default=binaries, metavar="DIR")
     replaying.add_argument("--brief", action="store_true", help="of the generated cases, one for each answer")
     replaying.add_argument("--full", action="store_true", help="print each case with its request and both answers")
     replaying.add_argument("--reports", type=pathlib.Path, metavar="DIR", help="write a report for each suite, and print none")

@@ -6,7 +6,7 @@ mod whole_clusters {
     use std::{
         fs,
         os::unix::fs::symlink,
-        path::Path,
+        path::{Path, PathBuf},
         process::{Child, Command, Output, Stdio},
     };
 
@@ -24,10 +24,19 @@ mod whole_clusters {
     const UP: [&str; 5] = ["up", "--masters", "1", "--workers", "0"];
     const READ_BOOT_ID: [&str; 4] = ["exec", "m1", "cat", "/proc/sys/kernel/random/boot_id"];
 
+    /// The binary under test.
+    fn harness() -> PathBuf {
+        if std::env::var_os("FORESTAY_BIN").is_some() {
+            binary("cluster-in-vms").unwrap()
+        } else {
+            env!("CARGO_BIN_EXE_cluster-in-vms").into()
+        }
+    }
+
     /// The command with all its files below `home`, so that it does not find another cluster. It ends with the test.
     fn command(home: &Path, words: &[&str]) -> Command {
         let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL", env!("CARGO_BIN_EXE_cluster-in-vms")]).args(words).env("TMPDIR", home);
+        command.args(["--pdeathsig", "KILL"]).arg(harness()).args(words).env("TMPDIR", home);
         command
     }
 
@@ -89,8 +98,8 @@ mod whole_clusters {
     /// Runs a Bash script in a cluster. The binaries are laid out as in a package, outside the target directory.
     fn run_installed(prefix: &Path, flags: &str, script: &str) -> Option<i32> {
         for (from, to) in [
-            (env!("CARGO_BIN_EXE_cluster-in-vms").into(), "bin/cluster-in-vms"),
-            (env!("CARGO_BIN_EXE_vm-agent").into(), "libexec/forestay/vm-agent"),
+            (harness(), "bin/cluster-in-vms"),
+            (harness().with_file_name("vm-agent"), "libexec/forestay/vm-agent"),
             (binary("forestay").unwrap(), "bin/forestay"),
             (binary("stay").unwrap(), "bin/stay"),
         ] {
@@ -154,7 +163,7 @@ mod whole_clusters {
         for (program, code, message) in
             [("no-such", 127, "was not found"), ("/bin/true", 125, "apt-get install qemu-system-x86")]
         {
-            let mut run = Command::new(env!("CARGO_BIN_EXE_cluster-in-vms"));
+            let mut run = Command::new(harness());
             let output = run.args(["run", "--", program]).current_dir(&home).env("PATH", home.path()).output().unwrap();
             assert_eq!(output.status.code(), Some(code));
             assert!(String::from_utf8_lossy(&output.stderr).contains(message) && report(home.path()).contains(message));

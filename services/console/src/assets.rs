@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn all_files_of_the_folder_are_served() {
-        let (root, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("assets"), Vec::new());
+        let (root, mut found) = (Path::new(".").join("assets"), Vec::new());
         files_below(&root, &mut found);
         let prefix = format!("{}/", root.display());
         let loaded: BTreeSet<&str> = found.iter().filter_map(|path| path.strip_prefix(&prefix)).collect();

@@ -11,13 +11,13 @@ use proto::{
     etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, WatchCreateRequest, request_op::Request},
     k8s::core::v1::Pod,
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use crate::{
     Event, Interest, ResourceLookup, Revision, Store,
     change_log::{ChangeLog, Topic},
     keys,
-    testing::{MemoryStore, seeded_random},
+    testing::MemoryStore,
 };
 
 const LAST_REVISION: u64 = 1500;
@@ -121,7 +121,8 @@ fn seen<'a>(revisions: &'a [Arc<Revision>], interests: &[Interest]) -> Vec<Seen<
 #[tokio::test]
 async fn sparse_resume_equals_a_full_replay() {
     let lookup: ResourceLookup = Arc::new(|group: &str, plural: &str| schema().resource(group, plural));
-    let (mut random, mut compared_events, mut partial_searches) = (seeded_random(), 0_usize, 0_usize);
+    let (mut random, mut compared_events, mut partial_searches) =
+        (StdRng::seed_from_u64(test_seeds::seed(1)), 0_usize, 0_usize);
     for _ in 0..4 {
         let store = MemoryStore::new();
         let history = random_history(&store, &lookup, &mut random).await;

@@ -20,18 +20,10 @@ use proto::{
     },
     mvccpb::{Event, KeyValue, event::EventType},
 };
-use rand::{SeedableRng, rngs::StdRng};
 use tokio::sync::watch;
 use tonic::Status;
 
 use crate::Store;
-
-/// A generator with the seed in `PROPTEST_RNG_SEED`. Prints the seed, so that a failure can be reproduced.
-pub fn seeded_random() -> StdRng {
-    let seed: u64 = std::env::var("PROPTEST_RNG_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
-    println!("PROPTEST_RNG_SEED={seed}");
-    StdRng::seed_from_u64(seed)
-}
 
 /// A store without limits and quorum.
 #[derive(Clone)]

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use apiserver_request::protobuf_field::without;
-use apiserver_storage::{Write, history, keys, testing::seeded_random};
+use apiserver_storage::{Write, history, keys};
 use process_runtime::clock::Manual;
 use proto::{
     Kind, codec, envelope,
@@ -15,7 +15,7 @@ use proto::{
         meta::v1::MicroTime,
     },
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tonic::Status;
 
 use super::*;
@@ -200,7 +200,7 @@ fn code(effects: &Effects) -> u16 {
 
 #[tokio::test(start_paused = true)]
 async fn spliced_bindings_and_statuses_equal_the_general_path() {
-    let (clock, mut random, mut codes) = (manual_clock(), seeded_random(), BTreeSet::new());
+    let (clock, mut random, mut codes) = (manual_clock(), StdRng::seed_from_u64(test_seeds::seed(1)), BTreeSet::new());
     let clusters = pair(&clock).await;
     let binding: Binding = from_yaml("target: {name: n1}");
     for number in 0..30 {
@@ -251,7 +251,7 @@ async fn renewal(cluster: &Cluster, target: Target<'_>, seconds: i64) -> Lease {
 
 #[tokio::test(start_paused = true)]
 async fn spliced_renewals_equal_the_general_path() {
-    let (clock, mut random) = (manual_clock(), seeded_random());
+    let (clock, mut random) = (manual_clock(), StdRng::seed_from_u64(test_seeds::seed(1)));
     let clusters = pair(&clock).await;
     for number in 0..30 {
         let (node, user) = (format!("n{number}"), format!("system:node:n{number}"));
@@ -292,7 +292,7 @@ async fn policies_can_reject_statuses_and_renewals() {
 
 #[tokio::test(start_paused = true)]
 async fn reused_managed_fields_equal_computed_ones() {
-    let (clock, mut random) = (manual_clock(), seeded_random());
+    let (clock, mut random) = (manual_clock(), StdRng::seed_from_u64(test_seeds::seed(1)));
     let cluster = with_policy("leases", "true", &clock).await;
     let templates: Vec<Pod> = (0..8).map(|_| patched(&pod(""), &subset(POD_PATCHES, 0.2, &mut random))).collect();
     for number in 0..60 {

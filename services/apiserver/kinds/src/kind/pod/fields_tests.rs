@@ -59,7 +59,7 @@ fn every_field_has_an_effect_or_is_refused() {
 
 /// Whether what the list says of a field is true.
 fn is_so(what: &str, place: &str, name: &str, json_name: &str) -> bool {
-    let services = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let services = Path::new(".").join("../..");
     match what {
         // "object": its fields are those of an object that is created from it.
         "honoured" | "object" => fs::read_to_string(services.join(place)).is_ok_and(|source| source.contains(name)),

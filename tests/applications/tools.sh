@@ -3,8 +3,8 @@
 applications=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=deploy/lib/machine.sh
 . "$applications/../../deploy/lib/machine.sh"
-
-helm_version=4.2.0
+# shellcheck source=tests/support/downloads.sh
+. "$root/tests/support/downloads.sh"
 
 # cached NAME FUNCTION INPUT...: sets `directory`, which the function fills once for each content of the input files.
 cached() {
@@ -24,8 +24,6 @@ cached() {
 
 install_pytest() { python3 -m venv "$1" && "$1/bin/pip" install --requirement "$applications/requirements.txt"; }
 
-install_helm() { micromamba create --yes --prefix "$1" --override-channels --channel conda-forge "kubernetes-helm=$helm_version"; }
-
 build_images() { update_package_lists && python3 "$applications/images/build.py" "$1"; }
 
 need_application_tools() {
@@ -37,13 +35,8 @@ need_application_tools() {
         fail "$FORESTAY_BIN/forestay does not exist; run deploy/build dev, or set FORESTAY_BIN"
     need_packages python3-venv iproute2 nftables conntrack procps curl openssl pebble busybox-static containernetworking-plugins
     need_builtin_runtime
-    PATH=$PATH:$CARGO_TARGET_DIR/kubectl
-    has kubectl || fail "kubectl is missing; tests/run applications installs it"
-    if [[ $(helm version --short 2>/dev/null) != v4.* ]]; then
-        has micromamba || fail "Helm 4 is missing; install it, or install micromamba to get it from conda-forge"
-        cached "helm-$helm_version" install_helm
-        PATH=$directory/bin:$PATH
-    fi
+    get_kubernetes kubectl kubernetes-client || fail "kubectl could not be downloaded; install it"
+    get_helm || fail "Helm 4 could not be downloaded; install it"
     cached pytest install_pytest "$applications/requirements.txt"
     PATH=$directory/bin:$PATH
     cached images build_images "$applications"/images/{build.py,{nginx,postgres,redis}/*}

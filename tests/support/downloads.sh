@@ -6,7 +6,7 @@ export PATH=$downloads/bin:$PATH
 
 # fetch_tool PROGRAM CONDA_PACKAGE VERSION URL: from conda-forge if micromamba is installed, otherwise from the makers' URL.
 fetch_tool() {
-    local program=$1 directory=$downloads/$2-$3 url=$4 path
+    local program=$1 directory=$downloads/$1-$3 url=$4 path
     say "Fetching $program $3"
     rm -rf "$directory"
     mkdir -p "$downloads/bin"

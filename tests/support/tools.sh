@@ -42,6 +42,7 @@ run_tests() {
 
 # A tool that cannot be downloaded is no error here: the tests that need it report a skip.
 need_test_tools() {
+    local program
     need_packages nftables iptables iproute2 procps curl openssl busybox-static e2fsprogs mount conmon containernetworking-plugins \
         etcd-server etcd-client pebble strace libfaketime conntrack bind9-dnsutils python3-venv python3-yaml zstd
     # For systemd-analyze. Elsewhere a machine without systemd stays without it, and one test is skipped.
@@ -51,8 +52,9 @@ need_test_tools() {
     need_builtin_runtime
     need_node
     get_kubernetes kubectl kubernetes-client || true
-    get_kubernetes kubelet kubernetes-node || true
-    get_kubernetes kube-apiserver kubernetes-server || true
+    for program in kubelet kubeadm kube-{apiserver,controller-manager,scheduler,proxy}; do
+        get_kubernetes "$program" kubernetes-server || break
+    done
     get_newer_etcd || true
     get_seaweedfs || true
 }

@@ -146,7 +146,12 @@ impl Drop for Running {
 
 fn etcdctl(endpoints: &str, line: &str) -> Command {
     let mut command = Command::new("etcdctl");
-    command.env("ETCDCTL_API", "3").args(["--endpoints", endpoints]).args(line.split(' ')).stdin(Stdio::null());
+    command
+        .env("ETCDCTL_API", "3")
+        .args(crate::etcdctl::TIMEOUT_FLAGS)
+        .args(["--endpoints", endpoints])
+        .args(line.split(' '))
+        .stdin(Stdio::null());
     command
 }
 

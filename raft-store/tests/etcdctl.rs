@@ -8,6 +8,9 @@ use std::{
 use raft_store::{Member, Options};
 use tokio::{net::TcpListener, task::JoinHandle};
 
+/// The defaults, 2 and 5 seconds, are too short on a busy machine.
+pub const TIMEOUT_FLAGS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
+
 struct Store {
     endpoint: String,
     member: Member,
@@ -43,7 +46,13 @@ async fn store_in(dir: tempfile::TempDir, address: &str) -> Store {
 impl Store {
     fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new("etcdctl");
-        command.env("ETCDCTL_API", "3").arg("--endpoints").arg(&self.endpoint).args(args).stdin(Stdio::null());
+        command
+            .env("ETCDCTL_API", "3")
+            .args(TIMEOUT_FLAGS)
+            .arg("--endpoints")
+            .arg(&self.endpoint)
+            .args(args)
+            .stdin(Stdio::null());
         command
     }
 

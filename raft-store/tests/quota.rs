@@ -129,6 +129,7 @@ fn etcdctl(cluster: &TestCluster, number: usize, args: &[&str]) -> String {
     let mut command = Command::new("etcdctl");
     let output = command
         .env("ETCDCTL_API", "3")
+        .args(crate::etcdctl::TIMEOUT_FLAGS)
         .args(["--endpoints", &cluster.endpoint(number)])
         .args(args)
         .output()

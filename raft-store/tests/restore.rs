@@ -22,6 +22,7 @@ fn save(cluster: &TestCluster, number: usize) -> PathBuf {
     let file = cluster.dir.path().join("snapshot.db");
     let saved = Command::new("etcdctl")
         .env("ETCDCTL_API", "3")
+        .args(crate::etcdctl::TIMEOUT_FLAGS)
         .args(["--endpoints", &cluster.endpoint(number), "snapshot", "save"])
         .arg(&file)
         .output()
@@ -127,6 +128,7 @@ async fn who_joins_a_restored_store_is_filled_with_what_was_restored() {
     other.leader().await;
     let added = Command::new("etcdctl")
         .env("ETCDCTL_API", "3")
+        .args(crate::etcdctl::TIMEOUT_FLAGS)
         .args(["--endpoints", &other.endpoint(1), "member", "add", "n2", "--peer-urls", &other.peer_url(2)])
         .output()
         .unwrap();

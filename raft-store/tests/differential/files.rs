@@ -46,7 +46,13 @@ fn succeed(command: &mut Command) {
 }
 
 fn save(etcd: &Etcd, file: &Path, flags: &[&str]) {
-    succeed(Command::new("etcdctl").args(["--endpoints", &etcd.url, "snapshot", "save"]).args(flags).arg(file));
+    succeed(
+        Command::new("etcdctl")
+            .args(crate::etcdctl::TIMEOUT_FLAGS)
+            .args(["--endpoints", &etcd.url, "snapshot", "save"])
+            .args(flags)
+            .arg(file),
+    );
 }
 
 /// With `ETCDUTL`, or with the etcdctl of 3.4, which has that command.

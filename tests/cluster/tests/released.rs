@@ -562,7 +562,12 @@ async fn store_of_0_3_keeps_its_users_and_permissions() {
     let flags = ["--name=n1".to_owned(), data, format!("--listen-client-urls={url}")];
     let _store = Process::start(&binary("raft-store"), &flags, &directory.path().join("log"));
     let get = |user: &str, key: &str| {
-        let output = Command::new("etcdctl").args(["--endpoints", &url, "--user", user, "get", key]).output().unwrap();
+        // The dial timeout, 2 seconds by default, includes the password check.
+        let output = Command::new("etcdctl")
+            .args(["--dial-timeout=30s", "--command-timeout=30s"])
+            .args(["--endpoints", &url, "--user", user, "get", key])
+            .output()
+            .unwrap();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
     eventually("the user reads its key", || async {

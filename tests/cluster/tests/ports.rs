@@ -211,6 +211,7 @@ async fn no_port_serves_more_than_the_table_says() {
         ("store-peer", ports.store_peer_port, &of_store),
     ];
     let mut table = "# Port, then what is not refused there: method or path, answer, users.\n".to_owned();
+    let grpc_methods = methods();
     for (name, port, (ca_pem, owner)) in ports {
         let connect = |identity: Option<Identity>| {
             let tls = ClientTls { ca_pem: ca_pem.clone(), identity };
@@ -227,7 +228,7 @@ async fn no_port_serves_more_than_the_table_says() {
         let mut served = BTreeMap::<_, Vec<&str>>::new();
         for (user, identity) in if name == "kubelet" { &users[..] } else { &users[..without_roles] } {
             let mut channel = connect(identity.clone());
-            let calls = methods().into_iter().map(|method| (method, true));
+            let calls = grpc_methods.iter().map(|method| (method.clone(), true));
             for (path, is_grpc) in calls.chain(PATHS.map(|path| (path.to_owned(), false))) {
                 if let Some(answer) = answer(&mut channel, user, &path, is_grpc).await {
                     served.entry((path, answer)).or_default().push(user);

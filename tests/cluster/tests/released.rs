@@ -433,7 +433,7 @@ async fn defaults_of_0_2_go_with_what_they_were_derived_from() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn resources_verbs_and_routes_of_the_releases_are_served() {
-    let listed = |name: &str| promised(&[RELEASE_0_2, RELEASE_0_3, RELEASE_0_4], name);
+    let listed = |name: &str| BTreeSet::from_iter(promised(&[RELEASE_0_2, RELEASE_0_3, RELEASE_0_4], name));
     let cluster = Cluster::of_data_directory(RELEASE_0_2);
     let (process, client) = cluster.start().await;
     for line in listed("resources.txt") {

@@ -27,7 +27,7 @@ async fn more_clients_than_a_member_may_have_open_files_do_not_end_it() {
     let mut last = clients.pop().unwrap();
     last.set_read_timeout(Some(TIMEOUT)).unwrap();
     assert_eq!(last.read(&mut [0]).unwrap(), 0, "the last client is refused");
-    assert!(cluster.log(leader).contains("refusing new client connections"));
+    assert!(cluster.log(leader).contains("LimitNOFILE="));
     // The first connections are accepted. When they close, new ones are.
     clients.drain(..50);
     eventually("a client is served", async || cluster.put(leader, "k", "v").await.is_ok()).await;

@@ -138,10 +138,7 @@ async fn a_flip_in_the_middle_of_the_log_refuses_to_start() {
     let middle = written / 2;
     write_at(&file, middle, &[bytes[middle as usize] ^ 0x40]);
     let refused = format!("{:#}", Member::start(options(&place)).await.err().expect("a damaged log was opened"));
-    assert!(
-        refused.contains("is corrupt at byte") && refused.contains("opening it would lose acknowledged writes"),
-        "{refused}"
-    );
+    assert!(refused.contains("raft-store repair"), "{refused}");
     // Nothing was changed: with the original file, all data is there.
     write_at(&file, middle, &[bytes[middle as usize]]);
     let member = Member::start(options(&place)).await.unwrap();

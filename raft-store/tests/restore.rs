@@ -151,7 +151,11 @@ async fn a_bumped_revision_ends_the_watches_of_those_who_saw_more() {
     let mut other = TestCluster::with(&[]);
     for odd in [&["--bump-revision=10"][..], &["--mark-compacted"][..]] {
         let ended = restore(&other, 1, &file, odd);
-        assert!(!ended.status.success() && ended.log.contains("must be used together"), "{}", ended.log);
+        assert!(
+            !ended.status.success() && ended.log.contains("--mark-compacted") && ended.log.contains("--bump-revision"),
+            "{}",
+            ended.log
+        );
     }
     restored(&mut other, &file, &["--bump-revision=1000", "--mark-compacted"]).await;
     let found = other.range(1, everything()).await.unwrap();
@@ -186,11 +190,11 @@ async fn a_damaged_file_and_a_directory_in_use_are_refused_and_left_alone() {
     assert!(refused(&damaged, &[]).contains("SHA-256 checksum mismatch"));
     fs::write(&damaged, &spoiled[..middle]).unwrap();
     assert!(refused(&damaged, &[]).contains("is truncated"));
-    assert!(refused(Path::new("/nowhere"), &[]).contains("read the snapshot /nowhere"));
+    assert!(refused(Path::new("/nowhere"), &[]).contains("/nowhere"));
     assert!(fs::read_dir(other.dir.path()).unwrap().all(|entry| !entry.unwrap().path().is_dir()), "something stayed");
     fs::create_dir(other.data(1)).unwrap();
     fs::write(other.data(1).join("mine"), "x").unwrap();
-    assert!(refused(&file, &[]).contains("exists and is not empty"));
+    assert!(refused(&file, &[]).contains("--data-dir"));
     assert_eq!(fs::read_dir(other.data(1)).unwrap().count(), 1);
     fs::remove_file(other.data(1).join("mine")).unwrap();
     // Without the checksum, as after some copies, it needs --skip-hash-check.

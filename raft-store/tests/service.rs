@@ -141,5 +141,5 @@ async fn what_etcd_reads_from_the_environment_is_read_from_there() {
     environment.insert("ETCD_INITIAL_CLUSTER_TOKEN".to_owned(), "other".to_owned());
     let mut refused = Command::new(env!("CARGO_BIN_EXE_raft-store"));
     let log = refused.env_clear().envs(&environment).output().unwrap();
-    assert!(String::from_utf8(log.stderr).unwrap().contains("use the flags the cluster was created with"));
+    assert!(String::from_utf8(log.stderr).unwrap().contains("--initial-cluster-token"));
 }

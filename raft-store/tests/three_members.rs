@@ -521,7 +521,7 @@ async fn flags_that_contradict_the_data_directory_are_refused() {
     let log = refused(&|command| {
         command.arg("--initial-cluster-token=other");
     });
-    assert!(log.contains("use the flags the cluster was created with"), "{log}");
+    assert!(log.contains("--initial-cluster-token"), "{log}");
     let log = refused(&|command| {
         command.arg(format!("--data-dir={}", cluster.data(2).display()));
     });
@@ -572,7 +572,7 @@ async fn a_store_of_one_grows_to_three_while_it_serves_and_shrinks_back() {
         command.args(joining(&cluster, &[1, 2]));
         command
     });
-    assert!(!unknown.status.success() && unknown.log.contains("add this member first"), "{}", unknown.log);
+    assert!(!unknown.status.success() && unknown.log.contains("etcdctl member add"), "{}", unknown.log);
 
     // As a learner, promoted manually.
     let added = etcdctl(&cluster, 1, &["member", "add", "n2", "--learner", "--peer-urls", &cluster.peer_url(2)]);

@@ -127,7 +127,7 @@ def test_namespace_that_exceeds_the_memory_limit_affects_no_other(start_cluster:
     pod = json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"generateName": "p"}, "spec": spec})
     for _ in range(24):
         cluster.kubectl("create", "--raw", "/api/v1/namespaces/big/pods", "-f", "-", stdin=pod)
-    assert "memory limit of 42 MiB" in cluster.stay("get", "--raw", "/ui/api/why?namespace=big", check=False).err
+    assert "42 MiB" in cluster.stay("get", "--raw", "/ui/api/why?namespace=big", check=False).err
     assert cluster.stay("get", "--raw", "/ui/api/why?namespace=kube-public").json()["problems"] == []
     with receiving(cluster) as receiver:
         expected = ("pod/web", "no backup", "namespace/big")

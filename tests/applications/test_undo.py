@@ -139,7 +139,7 @@ def test_repeated_undo_steps_back_through_a_release(ns: Namespace) -> None:
     assert (image(ns, "app"), statuses(ns, "app")) == ("busybox:1", ["deployed"])
     ns.stay("undo", "helm/app", "--yes")
     assert ns.items("deployments,secrets") == []
-    assert "no operation to undo" in ns.stay("undo", "helm/app", check=False).err
+    assert "stay history" in ns.stay("undo", "helm/app", check=False).err
 
 
 @pytest.mark.long

@@ -27,7 +27,7 @@ def test_kept_release_key_verifies_upgrades(start_cluster: StartCluster, tmp_pat
     generate = f"openssl genpkey -algorithm ed25519 -out {key}"
     sign = f"openssl pkeyutl -sign -rawin -inkey {key} -in SHA256SUMS -out SHA256SUMS.sig"
     shell(f"{generate}; mkdir /etc/forestay; openssl pkey -in {key} -pubout -out /etc/forestay/release.pub")
-    assert "the build is not signed" in cluster.stay(*upgrade, check=False).err
+    assert "SHA256SUMS.sig" in cluster.stay(*upgrade, check=False).err
     shell(sign)
     cluster.stay(*upgrade)
     shell(f"{generate}; {sign}")

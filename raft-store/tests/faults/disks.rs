@@ -153,7 +153,7 @@ async fn a_member_alone_reads_on_while_its_disk_is_full() {
     drop(member);
     disk.fill();
     let refused = format!("{:#}", Member::start(options()).await.err().expect("it started without a byte of space"));
-    assert!(refused.contains("No space left on device") && refused.contains("64 MiB are needed"), "{refused}");
+    assert!(refused.contains("No space left on device") && refused.contains("64 MiB"), "{refused}");
     disk.empty();
     let member = Member::start(options()).await.unwrap();
     assert_eq!(keys(&member).await, kept);

@@ -115,7 +115,7 @@ fn a_kernel_without_the_module_is_refused() {
     let machine = Namespace::new();
     fs::rename("/lib/modules", "/lib/hidden").unwrap();
     let refusal = machine.run(wireguard::check_kernel()).unwrap_err().to_string();
-    assert!(refusal.contains("--wireguard") && refusal.contains("does not support WireGuard"), "{refusal}");
+    assert!(refusal.contains("--wireguard") && refusal.contains("CONFIG_WIREGUARD"), "{refusal}");
     fs::rename("/lib/hidden", "/lib/modules").unwrap();
     machine.run(wireguard::check_kernel()).unwrap();
 }

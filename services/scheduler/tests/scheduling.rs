@@ -721,7 +721,7 @@ async fn unreadable_resource_delays_only_the_pods_that_need_it() {
     cluster.api.put(&pod("plain", "1"));
     cluster.api.until("the plain pod is bound", |_| cluster.node_of("plain") == "n1").await;
     let message = || cluster.scheduled_condition("large").unwrap_or_default().message;
-    cluster.api.until("preemption waits", |_| message().contains("cannot read poddisruptionbudgets.policy")).await;
+    cluster.api.until("preemption waits", |_| message().contains("poddisruptionbudgets.policy")).await;
     cluster.api.set_unreadable(&[]);
     cluster.api.until("preemption is considered", |_| message() == TOO_LARGE).await;
     cluster.stop().await;

@@ -154,7 +154,7 @@ async fn a_failure_is_an_event_a_metric_and_a_line_of_doctor_and_deletes_nothing
         let (events, _) = client.list::<Event>("kube-system", Selection::default()).await.ok()?;
         events
             .iter()
-            .any(|event| event.reason == "BackupFailed" && event.message.contains("not enough space"))
+            .any(|event| event.reason == "BackupFailed" && event.message.contains("--backup-free-percent"))
             .then_some(())
     })
     .await;
@@ -273,7 +273,7 @@ async fn the_claim_of_another_node_is_backed_up_and_comes_back() {
     node.spawn("node --eviction-hard=nodefs.available<1Pi");
     eventually("the unfinished restore is removed", || async { (!staging.exists()).then_some(()) }).await;
     eventually("the node has no room", || async {
-        master.run(&overwrite).unwrap_err().contains("to avoid pod evictions").then_some(())
+        master.run(&overwrite).unwrap_err().contains("--eviction-hard").then_some(())
     })
     .await;
     assert!(rows() == "newer" && !staging.exists());

@@ -316,7 +316,7 @@ async fn a_load_balancers_address_passes_from_a_deleted_service_to_the_next_one(
     eventually("an event says why the second has none", || async {
         let (events, _) = client.list::<Event>("default", Selection::default()).await.unwrap();
         let of_second = |event: &&Event| event.involved_object.as_ref().is_some_and(|it| it.name == "second");
-        events.iter().filter(of_second).any(|event| event.message.contains("are in use: add more")).then_some(())
+        events.iter().filter(of_second).any(|event| event.message.contains("--load-balancer-addresses")).then_some(())
     })
     .await;
     client.delete::<Service>("default", "first", Default::default()).await.unwrap();

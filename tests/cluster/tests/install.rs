@@ -258,7 +258,7 @@ async fn a_cluster_without_masters_is_restored_from_its_backup() {
     let from = format!("--from={}", kept.display());
     first.run(&["restore", &from]);
     let refused = first.command(&["restore", &from]).output().unwrap();
-    assert!(String::from_utf8(refused.stderr).unwrap().contains("already holds master data"));
+    assert!(String::from_utf8(refused.stderr).unwrap().contains("--replace"));
     let first = Master::start_with(first.settings.clone(), folder.path(), "a", &[]);
     eventually("what was there at the backup is there again", || async {
         client.get::<ConfigMap>("default", "before").await.ok()

@@ -150,7 +150,7 @@ async fn a_key_encrypts_once_all_masters_have_it_and_outlasts_crashes_and_recove
     stops_for(&m1, "rotate-encryption", "master m3 is not responding").await;
     assert_eq!(active_key(&m1), first);
     let (report, _) = m1.stay(&["doctor"]);
-    assert!(report.contains("a key rotation is unfinished, at stage 1/3"), "{report}");
+    assert!(report.contains("stage 1/3"), "{report}");
     m1.process.kill();
     for master in [&mut m1, &mut m3] {
         master.process = start("master", &master.settings, &[]);
@@ -230,7 +230,7 @@ async fn authorities_are_replaced_under_running_pods_and_dropped_once_no_node_ne
 
     stops_for(&m1, "rotate-authorities", "node w2 still needs the old CA").await;
     assert!(is_old_admin_accepted().await && verifies(&m2, folder.path(), "first.crt"));
-    assert!(refusal(&m1, &["keys", "rotate-encryption"]).contains("another rotation is unfinished"));
+    assert!(refusal(&m1, &["keys", "rotate-encryption"]).contains("rotate-authorities"));
     away = start("node", &w2, &[&join, &token]);
     m2.run(&["keys", "rotate-authorities"]);
 

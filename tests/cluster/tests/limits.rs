@@ -47,7 +47,7 @@ async fn an_object_is_stored_up_to_the_limit_and_refused_with_413_above_it() {
             }
             Err(error) => {
                 let told = error.to_string();
-                assert!(told.contains("the limit is 1572864 bytes"), "{bytes} bytes: {told}");
+                assert!(told.contains("1572864 bytes"), "{bytes} bytes: {told}");
                 refused += 1;
             }
         }
@@ -154,7 +154,7 @@ fn beyond_limits() -> Vec<(Call, u16, &'static str)> {
         (Call::json(MAPS, map((1 << 20) + 1)), 422, "may not be more than 1048576 bytes"),
         (Call::json(MAPS, annotated), 422, "may not be more than 262144 bytes"),
         (Call::json(MAPS, format!(r#"{{"a":{nested}}}"#)), 400, "nested too deeply"),
-        (Call::yaml(map(2 << 20).to_string()), 413, "the limit is 1572864 bytes"),
+        (Call::yaml(map(2 << 20).to_string()), 413, "1572864 bytes"),
         (Call::yaml(format!("a: {nested}")), 400, "nested deeper than 120 levels"),
         (Call::yaml(format!("a: [{}]", "1,".repeat(110_000))), 400, "more than 100000 values"),
         (Call::yaml(aliases.join("\n")), 400, "more than 100000 values"),

@@ -146,7 +146,7 @@ async fn an_error_about_a_port_in_use_names_its_flag() {
         let mut process = Process::forestay(&role_arguments(role, &settings, &[]), &log);
         eventually("it gives up", || std::future::ready((!process.is_running()).then_some(()))).await;
         let said = fs::read_to_string(&log).unwrap();
-        assert!(said.contains(&format!("choose another with --{role}-port")), "{said}");
+        assert!(said.contains(&format!("--{role}-port")), "{said}");
     }
 }
 

@@ -134,7 +134,7 @@ async fn a_running_survivor_continues_with_every_write_and_old_masters_are_refus
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let [mut a, mut b, mut c] = three_masters(folder).await;
-    assert!(refused(&a, &["recover"]).contains("other masters are responding"));
+    assert!(refused(&a, &["recover"]).contains("forestay recover --force"));
     let settings = settings_on(&folder.join("n1"), spaced_free_ports(), &FAKE_NODE);
     // The old masters first: it would prefer them.
     let servers = [&b, &c, &a].map(|master| format!("--server={}", master.server()));

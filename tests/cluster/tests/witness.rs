@@ -122,7 +122,7 @@ async fn two_masters_and_a_witness_without_data_survive_the_loss_of_any_one() {
 
     let mut written = kill_under_writes(&mut witness, &a).await;
     until_stay_says(&a, "doctor", 1, "witness w is not responding").await;
-    assert!(refusal(&witness, &["master", "--init"]).contains("contains witness data"));
+    assert!(refusal(&witness, &["master", "--init"]).contains("forestay reset --witness"));
     restart("witness", &mut witness);
     let (mut first, mut second) = if leader_of_three(&a).await == "a" { (a, b) } else { (b, a) };
     written.extend(kill_under_writes(&mut first, &second).await);

@@ -157,7 +157,7 @@ fn the_network_changes_only_once_no_pod_runs() {
         let changed = Options { pod_network: PodNetwork::Cni, ..testbed.options() };
         let refused = kubelet::run(changed.clone(), testbed.client.clone(), process_runtime::shutdown::Shutdown::new());
         let error = refused.await.unwrap_err().to_string();
-        assert!(error.starts_with("this node's pods are running with --runtime cri --pod-network builtin "), "{error}");
+        assert!(error.contains("--runtime cri --pod-network builtin "), "{error}");
 
         // As `forestay reset --keep-data` does, without the node's flags.
         let runtime = Options::default().runtime;

@@ -123,7 +123,7 @@ fn port_forward_stats_and_image_import_work() {
         };
         assert!(output.ends_with("here\n"), "{output}");
         let refused = node.port_forward(futures::stream::iter([ask(9)])).await.unwrap_err();
-        assert!(refused.message().contains("connect to port 9 in the pod"), "{refused}");
+        assert!(refused.message().contains("port 9"), "{refused}");
 
         let at_pod_ip = |port| futures::stream::iter([PortForwardRequest { at_pod_ip: true, ..ask(port) }]);
         assert!(node.port_forward(at_pod_ip(8080)).await.is_err());

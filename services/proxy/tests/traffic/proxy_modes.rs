@@ -21,10 +21,7 @@ fn a_kernel_without_ipvs_says_what_to_use_instead() {
         let refusal =
             proxy::run(options, testbed.client(), process_runtime::shutdown::Shutdown::new()).await.unwrap_err();
         let refusal = format!("{refusal:#}");
-        assert!(
-            refusal.contains("--proxy-mode nftables") && refusal.contains("this kernel does not support IPVS"),
-            "{refusal}"
-        );
+        assert!(refusal.contains("--proxy-mode nftables") && refusal.contains("ip_vs"), "{refusal}");
     });
 }
 

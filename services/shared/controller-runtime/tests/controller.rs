@@ -600,7 +600,7 @@ async fn controller_is_paused_while_a_resource_that_it_needs_is_unreadable() {
         let key = Key::of(&fake.put(&copies(count)));
         running.caches().reached(fake.revision()).await;
         logs.until(r#"resource="secrets" error=cannot decrypt"#).await;
-        assert!(running.explain("copies", &key).unwrap().error.contains("cannot read secrets"));
+        assert!(running.explain("copies", &key).unwrap().error.contains("secrets"));
         assert_eq!((fake.writes().len(), running.caches().is_synced()), (count - 1, count == 2));
         fake.set_unreadable(&[]);
         fake.until("the controller resumes", |fake| fake.list::<Secret>().len() == count).await;

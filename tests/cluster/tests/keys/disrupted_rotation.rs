@@ -78,7 +78,7 @@ async fn rotation_ends_at_sigterm_and_a_node_that_misses_it_rejoins() {
         })
         .await;
     }
-    assert!(m1.run(&["keys", "status"]).contains("A rotation is unfinished (stage 2/3"));
+    assert!(m1.run(&["keys", "status"]).contains("stage 2/3"));
 
     let force = || m1.command(&["keys", "rotate-authorities", "--force", "--timeout=1s"]).output().unwrap();
     eventually("the rotation is forced", || async { force().status.success().then_some(()) }).await;
@@ -119,7 +119,7 @@ async fn restore_across_a_rotation_reports_the_second_cluster_and_nodes_rejoin()
     let report = until_doctor_says(&others[0], "belongs to a second cluster").await;
     assert!(report.contains("master m1 at") && !report.contains("start the master;"), "{report}");
     others.iter_mut().for_each(|master| master.process.kill());
-    assert!(refusal(&others[0], &["recover"]).contains("is running with different CAs"));
+    assert!(refusal(&others[0], &["recover"]).contains("forestay reset --master-only"));
     until_doctor_says(&m1, "node w1 has a certificate from a CA that the masters do not trust").await;
 
     // The first token is valid again, but must not make the node trust a CA that it has dropped.

@@ -67,7 +67,7 @@ async fn restore_brings_back_a_deleted_claim(cluster: &mut Cluster<'_>) {
 
 async fn lost_nodes_claim_moves(cluster: &mut Cluster<'_>) {
     cluster.add_node("w2").await;
-    assert!(forestay(cluster, "m1", MOVE).unwrap_err().contains("node w1 is ready and still has"));
+    assert!(forestay(cluster, "m1", MOVE).unwrap_err().contains("--to-node"));
     cluster.testbed.machine_mut("w1").stop("forestay");
     forestay(cluster, "w1", "reset").unwrap();
     until_stay_says(cluster, "delete node w1", &["deleted"]).await;

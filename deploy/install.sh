@@ -206,7 +206,8 @@ install_deb() {
         -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold "$work/$package"
 }
 
-install_rpm() { dnf install --assumeyes --setopt=install_weak_deps=True "$work/$package"; }
+# The RPM has no OpenPGP signature, but its signed checksum has been verified. Unlike --nogpgcheck, this still checks dependencies.
+install_rpm() { dnf install --assumeyes --setopt=install_weak_deps=True --setopt=localpkg_gpgcheck=False "$work/$package"; }
 
 install_archive() { tar -xzf "$work/$package" -C "$work" && "$work/forestay-$version/deploy/install"; }
 

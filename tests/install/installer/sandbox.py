@@ -52,7 +52,12 @@ case " $* " in
 esac
 """
 
-DNF = 'for package; do :; done; exec rpm --upgrade --nodeps --oldpackage --replacepkgs "$package"'
+# A system that requires signatures, also of local packages.
+DNF = """
+for package; do :; done
+case " $* " in *" --setopt=localpkg_gpgcheck=False "*) level=digest ;; *) level=all ;; esac
+exec rpm --define "_pkgverify_level $level" --upgrade --nodeps --oldpackage --replacepkgs "$package"
+"""
 
 
 class Sandbox:

@@ -10,13 +10,9 @@ permissions:
 
 jobs:
   tests:
-    strategy:
-      fail-fast: false
-      matrix:
-        tier: [store proxy-modes containers, all-cases scenarios, simulations properties, disasters, vm, packages]
     uses: ./.github/workflows/tests.yml
     with:
-      tiers: ${{ matrix.tier }}
+      level: release
 
   advisories:
     uses: ./.github/workflows/advisories.yml

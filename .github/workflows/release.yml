@@ -26,6 +26,8 @@ jobs:
   tests:
     needs: version
     uses: ./.github/workflows/tests.yml
+    with:
+      level: release
 
   advisories:
     uses: ./.github/workflows/advisories.yml
@@ -33,37 +35,6 @@ jobs:
   stay:
     needs: version
     uses: ./.github/workflows/stay.yml
-
-  linux:
-    needs: version
-    strategy:
-      matrix:
-        include:
-          - { runner: ubuntu-24.04, parts: deb rpm tar stay images cluster sbom }
-          # The separate SBOM has no architecture in its name. Each package includes its own.
-          - { runner: ubuntu-24.04-arm, parts: deb rpm tar stay images cluster }
-    runs-on: ${{ matrix.runner }}
-    timeout-minutes: 240
-    container:
-      image: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
-      # The training workloads create namespaces and run pods.
-      options: --privileged
-    env:
-      FORESTAY_PGO: require
-    steps:
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
-        with:
-          persist-credentials: false
-      - run: git config --global --add safe.directory "$PWD"
-      - run: rustup component add llvm-tools
-      - run: deploy/package --version "${GITHUB_REF_NAME#v}" ${{ matrix.parts }}
-      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
-        with:
-          name: packages-${{ runner.arch }}
-          path: |
-            packages/*
-            !packages/SHA256SUMS
-          if-no-files-found: error
 
   stay-archives:
     needs: stay
@@ -88,14 +59,16 @@ jobs:
           path: packages/*
           if-no-files-found: error
 
-  # The only job with the key. It compiles nothing, so no build script of a dependency can read the key.
+  # The only job with the key. It compiles nothing and runs no built file, so no build script of a dependency can read the key.
   draft:
-    needs: [tests, advisories, linux, stay-archives]
+    needs: [tests, advisories, stay-archives]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release
     permissions:
       contents: write
+    env:
+      CARGO_TARGET_DIR: /var/tmp/target
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
@@ -105,7 +78,19 @@ jobs:
           pattern: packages-*
           path: packages
           merge-multiple: true
-      - name: Add the installer and sign
+      - uses: actions/download-artifact@018cc2cf5baa6db3ef3c5f8a56943fffe632ef53 # v6.0.0
+        with:
+          pattern: results-*
+          path: /var/tmp/target/results
+          merge-multiple: true
+      - uses: actions/download-artifact@018cc2cf5baa6db3ef3c5f8a56943fffe632ef53 # v6.0.0
+        with:
+          name: binaries
+          path: /tmp/binaries
+      - name: Unpack the tested binaries
+        run: tar --extract --file /tmp/binaries/binaries.tar.zst --directory "$CARGO_TARGET_DIR" --exclude debug/deps
+      - run: tests/run release --report >>"$GITHUB_STEP_SUMMARY"
+      - name: Check the packages against the results, add the installer and sign
         env:
           RELEASE_SIGNING_KEY: ${{ secrets.RELEASE_SIGNING_KEY }}
         run: |

@@ -2,6 +2,13 @@
 # What the scripts of this repository share: packages, a Rust toolchain, the build's folder, Docker.
 # Sourced, not run. Every step says what it does and how long it took.
 
+# Keep this first, and compatible with the bash 3.2 of macOS.
+if [ "$(uname -s)" != Linux ]; then
+    echo "error: Forestay's servers and tests need Linux, but this system is $(uname -s)." \
+        "Run this command in a virtual machine with Debian 12 or 13, for example with Lima on macOS or WSL 2 on Windows." >&2
+    case $- in *i*) return 1 ;; *) exit 1 ;; esac
+fi
+
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/forestay/target}")
 export CARGO_TARGET_DIR
@@ -87,6 +94,38 @@ same_content() {
     if [ -d "$2" ]; then [ -d "$1" ] && [ "$(ls -A "$1")" = "$(ls -A "$2")" ]; else cmp -s "$1" "$2"; fi
 }
 
+# why_no_containers: prints the reason and succeeds if this user cannot run real pods, and otherwise fails. It tries the
+# operations in temporary namespaces, and needs no packages.
+why_no_containers() {
+    if [ "$(id -u)" != 0 ]; then echo "you are not root"; return; fi
+    local cgroups=/sys/fs/cgroup
+    [ -f $cgroups/cgroup.controllers ] || cgroups+=/memory
+    root_cannot "create namespaces" true ||
+        root_cannot "configure network interfaces" 'mount -t sysfs probe /sys/fs && echo 1500 | tee /sys/fs/class/net/lo/mtu' ||
+        root_cannot "create device files" 'mount -t tmpfs probe /dev && mknod /dev/null c 1 3' ||
+        root_cannot "create cgroups" "ls $cgroups/cgroup.procs && probe=\$(mktemp -d $cgroups/forestay-probe.XXXXXX) && rmdir \$probe"
+}
+
+# root_cannot ACTION SCRIPT: prints the reason and succeeds if the script fails in new namespaces.
+root_cannot() {
+    local error
+    if error=$(unshare --mount --net --uts --ipc --pid --fork --mount-proc sh -c "$2" 2>&1 >/dev/null); then return 1; fi
+    echo "root cannot $1 here, as in an unprivileged container (${error%%$'\n'*})"
+}
+
+# need_binaries: sets FORESTAY_BIN to the absolute path of a directory with built binaries, by default bin/.
+need_binaries() {
+    local name
+    FORESTAY_BIN=$(realpath -ms "${FORESTAY_BIN:-$root/bin}")
+    export FORESTAY_BIN
+    for name in forestay stay; do
+        [ -x "$FORESTAY_BIN/$name" ] ||
+            fail "cannot run $FORESTAY_BIN/$name. Set FORESTAY_BIN to the directory of the binaries, or unset it and run deploy/build dev"
+    done
+}
+
+need_quickstart_programs() { need_programs nft iptables ip conntrack ps curl tar busybox-static; }
+
 docker_root=/var/lib/docker
 docker_answers() { docker version >/dev/null 2>&1; }
 
@@ -106,7 +145,7 @@ need_app_armor() {
 # need_builtin_runtime: what a node without Docker starts containers with.
 need_builtin_runtime() {
     # crun refuses a machine whose controllers are divided between both versions of cgroups.
-    if grep -qs . /sys/fs/cgroup/unified/cgroup.controllers; then need_programs conmon runc; else need_programs conmon crun; fi
+    if [ -d /sys/fs/cgroup/unified ]; then need_programs conmon runc; else need_programs conmon crun; fi
     need_app_armor
 }
 
@@ -146,7 +185,7 @@ need_docker() {
     local pid=$! waited=0
     until docker_answers; do
         kill -0 "$pid" 2>/dev/null || { tail -n 20 "$log" >&2; fail "dockerd exited; see the log above"; }
-        [ $waited -lt 300 ] || fail "dockerd did not respond within 60 s; see $log"
+        [ $waited -lt 900 ] || fail "dockerd did not respond within three minutes; see $log"
         sleep 0.2; waited=$((waited + 1))
     done
     echo "$pid" >"$pidfile"

@@ -18,6 +18,7 @@ libclang        libclang-dev   clang-devel     clang-devel     clang
 nft             nftables       nftables        nftables        nftables
 node            nodejs         nodejs          nodejs-default  nodejs
 ps              procps         procps-ng       procps          procps-ng
+redis-check-rdb redis-tools    redis           redis           redis
 '
 
 # package_manager: prints the distribution's, if it is known. Debian packages dnf and Fedora apt, so PATH does not tell.
@@ -87,20 +88,38 @@ need_packages() {
         [ "$(dpkg-query -W -f '${Status}' "$name" 2>/dev/null)" = "install ok installed" ] || missing+=("$name")
     done
     [ ${#missing[@]} != 0 ] || return 0
-    [ "$(id -u)" = 0 ] || fail "packages are missing. Install them with: sudo apt-get install ${missing[*]}"
+    can_install || fail "packages are missing. Install them with: sudo apt-get install ${missing[*]}"
     update_package_lists
-    DEBIAN_FRONTEND=noninteractive step "Installing ${missing[*]}" apt-get install -yq --no-install-recommends "${missing[@]}"
+    apt_step "Installing ${missing[*]}" install -yq --no-install-recommends "${missing[@]}"
+}
+
+sudo_is_allowed() { [ "${FORESTAY_SUDO:-}" != no ] && has sudo; }
+on_terminal() { [ -t 0 ] && [ -t 2 ]; }
+
+# can_install: this user is root, or can use sudo. Only a terminal gets a password prompt, and not again after a failure.
+can_install() {
+    [ "$(id -u)" != 0 ] || return 0
+    sudo_is_allowed || return 1
+    if sudo -n true 2>/dev/null || { on_terminal && sudo -p "Password of %p, to install packages with sudo: " true; }; then return 0; fi
+    export FORESTAY_SUDO=no
+    return 1
+}
+
+# apt_step TEXT ARGUMENT...
+apt_step() {
+    local apt_get=(env DEBIAN_FRONTEND=noninteractive apt-get "${@:2}")
+    if [ "$(id -u)" = 0 ]; then step "$1" "${apt_get[@]}"; else step "$1 with sudo" sudo "${apt_get[@]}"; fi
 }
 
 packages_are_listed=
 update_package_lists() {
-    if [ -z "$packages_are_listed" ] && [ "$(id -u)" = 0 ]; then step "Updating the list of packages" apt-get update -q; fi
+    if [ -z "$packages_are_listed" ] && can_install; then apt_step "Updating the list of packages" update -q; fi
     packages_are_listed=yes
 }
 
-# apt_offers PACKAGE
+# apt_offers PACKAGE: apt has the package, and this user can install it.
 apt_offers() {
-    [ "$(package_manager)" = apt-get ] || return 1
+    [ "$(package_manager)" = apt-get ] && can_install || return 1
     update_package_lists
     [[ $(LC_ALL=C apt-cache policy "$1") = *"Candidate: "[0-9]* ]]
 }

@@ -1,4 +1,4 @@
-//! Delays that batch the writes caused by a large rollout (docs/design/0086).
+//! Delays that batch the writes caused by a large rollout (docs/design/tuning.md).
 
 use std::time::Duration;
 

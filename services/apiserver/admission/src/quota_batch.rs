@@ -1,4 +1,4 @@
-//! Lets the creates of a namespace share a disk sync although all of them update the same quotas (docs/design/0077).
+//! Lets the creates of a namespace share a disk sync although all of them update the same quotas (docs/design/tuning.md).
 //!
 //! Creates take turns to compute their charge and to send their transaction, but do not wait for each other's commit. Each
 //! transaction requires the quota value that the previous one writes. Correctness depends only on that comparison: after a

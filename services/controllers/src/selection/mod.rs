@@ -1,4 +1,4 @@
-//! Label indexes in both directions (docs/design/0077).
+//! Label indexes in both directions (docs/design/tuning.md).
 //!
 //! A controller key subscribes to a selector through a [`Feed`]. A relevant change of a selected object is recorded and enqueues
 //! the key, under the caches' write lock. Totals that `observe` updates from a feed are therefore at the caches' revision.

@@ -125,7 +125,8 @@ fn renamed_folders_do_not_lead_out_of_the_root() {
 /// A bind mount has the device of the folder around it.
 #[test]
 fn mounts_below_the_root_are_not_entered() {
-    if !nix::unistd::geteuid().is_root() {
+    let probe = std::process::Command::new("unshare").args(["--mount", "true"]).output();
+    if !probe.is_ok_and(|output| output.status.success()) {
         return skips::skip("root", "it mounts");
     }
     let dir = tempfile::tempdir().unwrap();

@@ -12,6 +12,7 @@ from pathlib import Path
 from table import Job, Table, UsageError
 
 PROGRAMS = ("forestay", "stay", "raft-store")
+VM_PROGRAMS = ("cluster-in-vms", "vm-agent")
 # Generated from the results, so it must not invalidate them.
 REPORT = "docs/reference/results.md"
 
@@ -81,7 +82,8 @@ def key(table: Table, job: Job) -> str:
     """Identifies a job's inputs: its programs, the sources, and the Markdown files in its paths."""
     paths = tuple(job.paths)
     files = {name: value for name, value in sources().items() if not name.endswith(".md") or name.startswith(paths)}
-    programs = [digest(Path(place, name)) for place in variables(table, job).values() for name in ("", *PROGRAMS)]
+    names = (*PROGRAMS, *VM_PROGRAMS) if job.level == "release" else PROGRAMS
+    programs = [digest(Path(place, name)) for place in variables(table, job).values() for name in names]
     return hashlib.sha256(json.dumps([files, programs]).encode()).hexdigest()
 
 

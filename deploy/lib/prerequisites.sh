@@ -107,7 +107,8 @@ can_install() {
 
 # apt_step TEXT ARGUMENT...
 apt_step() {
-    local apt_get=(env DEBIAN_FRONTEND=noninteractive apt-get "${@:2}")
+    # apt fails instead of waiting if another script is installing packages.
+    local apt_get=(flock --close /var/lib/apt env DEBIAN_FRONTEND=noninteractive apt-get "${@:2}")
     if [ "$(id -u)" = 0 ]; then step "$1" "${apt_get[@]}"; else step "$1 with sudo" sudo "${apt_get[@]}"; fi
 }
 

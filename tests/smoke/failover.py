@@ -9,6 +9,8 @@ from loopback import Server, Testbed, testbed
 
 # Through each master, both before and after the failure.
 WRITES = 10
+# With the default timeout, a busy or emulated machine holds one election after another.
+MASTER = ["master", "--store-election-timeout=3s"]
 
 
 def find_leader(masters: list[Server]) -> Server:
@@ -19,11 +21,11 @@ def find_leader(masters: list[Server]) -> Server:
 
 def start_cluster(bed: Testbed) -> list[Server]:
     first, *others = masters = [Server(bed, name) for name in ("m1", "m2", "m3")]
-    first.start("master", "--init")
+    first.start(*MASTER, "--init")
     first.wait_for_api()
     tokens = {role: first.forestay("token", "create", "--for", role) for role in ("master", "node")}
     for master in others:
-        master.start("master", "--join", first.address, "--token", tokens["master"])
+        master.start(*MASTER, "--join", first.address, "--token", tokens["master"])
         master.wait_for_api()
     bed.until("three masters vote", lambda: find_leader(masters))
     Server(bed, "n1").start("node", "--join", first.address, "--token", tokens["node"])
@@ -83,5 +85,5 @@ with testbed() as bed:
     for master in survivors:
         assert_nothing_lost(master, acknowledged)
     survivors[0].roll_out("hello:2")
-    killed.start("master")
+    killed.start(*MASTER)
     assert_nothing_lost(killed, acknowledged)

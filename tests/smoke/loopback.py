@@ -94,8 +94,8 @@ class Server:
         bed.cleanup.callback(self.kill)
 
     def start(self, *args: str) -> None:
-        # The server must not outlive a test that is killed.
-        argv = ["setpriv", "--pdeathsig=KILL", "forestay", *args, *self.flags]
+        # Linux shares CPU time by session, so the server needs its own, like each client. It must not outlive a killed test.
+        argv = ["setsid", "setpriv", "--pdeathsig=KILL", "forestay", *args, *self.flags]
         with (self.bed.directory / f"{self.name}.log").open("a") as log:
             process = subprocess.Popen(argv, env=self.bed.environment(), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.bed.running[self.name] = process

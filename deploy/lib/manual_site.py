@@ -43,8 +43,8 @@ def stage(source: Path) -> None:
         text = without_source_links(page, page.read_text()).replace("[table of contents](SUMMARY.md)", "sidebar")
         (source / page.relative_to(DOCS)).write_text(text)
     with (source / "SUMMARY.md").open("a") as summary:
-        summary.write("- [Design records]()\n")
-        for page in sorted(DOCS.glob("design/*.md")):
+        summary.write("- [Design records](design/index.md)\n")
+        for page in sorted(set(DOCS.glob("design/*.md")) - {DOCS / "design/index.md"}):
             title = page.read_text().partition("\n")[0].removeprefix("# ")
             summary.write(f"  - [{title}](design/{page.name})\n")
 

@@ -28,7 +28,9 @@ def start_cluster(bed: Testbed) -> list[Server]:
         master.start(*MASTER, "--join", first.address, "--token", tokens["master"])
         master.wait_for_api()
     bed.until("three masters vote", lambda: find_leader(masters))
-    Server(bed, "n1").start("node", "--join", first.address, "--token", tokens["node"])
+    # A node does not discover masters on loopback, because they are not endpoints of the kubernetes Service.
+    servers = [f"--server=https://{master.address}" for master in masters]
+    Server(bed, "n1").start("node", "--join", first.address, "--token", tokens["node"], *servers)
     return masters
 
 

@@ -155,6 +155,15 @@ suits_builtin_runtime() {
     case $(stat -f -c %T "$1") in ext2/ext3 | xfs | btrfs) ;; *) return 1 ;; esac
 }
 
+# is_on_overlay DIRECTORY: as in a container. The built-in runtime cannot mount its own overlays there.
+is_on_overlay() { [ "$(stat -f -c %T "$1")" = overlayfs ]; }
+
+# why_no_test_machine: like why_no_containers, for pods on tests/support/on-machine.
+why_no_test_machine() {
+    why_no_containers && return
+    is_on_overlay "${TMPDIR:-/var/tmp}" && echo "${TMPDIR:-/var/tmp} is on an overlay; set TMPDIR to a directory on ext4, XFS or btrfs"
+}
+
 # unstarted COMMAND...: runs it while systemd starts no Docker. Its package would have it started, and nothing here would
 # stop that one again, nor take away the bridge and the rules it makes.
 unstarted() {

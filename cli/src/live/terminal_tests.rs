@@ -214,7 +214,11 @@ fn the_terminal_is_given_back_as_it_was() {
     let output = read_until(&mut master, Some("Running"));
     assert!(output.contains(ENTER) && !output.contains(LEAVE), "{output:?}");
     assert!(!same(&tcgetattr(&master).unwrap(), &before), "keys arrive one by one");
-    let killed = Command::new("kill").args(["-TERM", &child.id().to_string()]).status().unwrap();
+    let killed = Command::new("sh")
+        .args(["-c", r#"kill "$@""#, "sh"])
+        .args(["-TERM", &child.id().to_string()])
+        .status()
+        .unwrap();
     assert!(killed.success());
     let output = read_until(&mut master, None);
     assert!(output.contains(LEAVE), "{output:?}");

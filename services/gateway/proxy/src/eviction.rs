@@ -1,6 +1,6 @@
 //! Chooses the connections to close when memory is scarce.
 
-use std::{cmp::Reverse, collections::HashMap, hash::Hash, time::Instant};
+use std::{cmp::Reverse, collections::HashMap, hash::Hash, net::IpAddr, time::Instant};
 
 use crate::budget::Holder;
 
@@ -33,12 +33,20 @@ pub struct Candidate {
 /// largest namespace.
 pub fn victims(all: &[Candidate], shortfall: Shortfall) -> Vec<usize> {
     let mut held: HashMap<&str, u64> = HashMap::new();
-    for candidate in all {
-        *held.entry(&candidate.holder.namespace).or_default() += candidate.bytes;
+    let mut unrouted: HashMap<IpAddr, u64> = HashMap::new();
+    for Candidate { holder, bytes, .. } in all {
+        *held.entry(&holder.namespace).or_default() += bytes;
+        if holder.namespace.is_empty() {
+            *unrouted.entry(holder.client).or_default() += bytes;
+        }
     }
+    // Unrouted connections belong to all sites, and under load they can seem idle while their request waits to be read.
+    let mean = unrouted.values().sum::<u64>() / unrouted.len().max(1) as u64;
+    let is_small_visitor = |holder: &Holder| holder.namespace.is_empty() && unrouted[&holder.client] < mean / 2;
     let (mut inactive, mut idle, mut active) = (Vec::new(), Vec::new(), Vec::new());
     for (index, Candidate { holder, state, .. }) in all.iter().enumerate() {
         match state {
+            _ if is_small_visitor(holder) => active.push(index),
             State::Idle | State::Stalled if held[&*holder.namespace] > shortfall.share => inactive.push(index),
             State::Idle => idle.push(index),
             State::Stalled | State::Active => active.push(index),
@@ -81,6 +89,20 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn unfinished_requests_of_one_client_do_not_evict_a_waiting_visitor() {
+        let now = Instant::now();
+        let waiting = |client: u8| Candidate {
+            holder: Holder::unrouted([192, 0, 2, client].into()),
+            bytes: 10,
+            progress: now,
+            state: State::Idle,
+        };
+        let shortfall = Shortfall { scarce: 30, critical: 10, share: 20 };
+        assert_eq!(victims(&[1, 2, 2, 2, 2, 2].map(waiting), shortfall), [1, 2, 3]);
+        assert_eq!(victims(&[1, 2, 3, 4, 5, 6].map(waiting), shortfall), [0, 1, 2]);
+    }
 
     #[test]
     fn eviction_spares_small_namespaces_and_clients() {

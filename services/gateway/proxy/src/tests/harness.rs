@@ -75,6 +75,8 @@ impl Proxy {
         let directory = TempDir::new().unwrap();
         let socket = OwnedFd::from(UnixListener::bind(directory.path().join("control")).unwrap());
         let mut command = Command::new("/proc/self/exe");
+        // Tests use glibc's allocator, which would keep the memory that one thread has freed from the others.
+        command.env("MALLOC_ARENA_MAX", "1");
         let child = command.arg(test).env(CHILD, "1").stdin(socket).stdout(Stdio::null()).kill_on_drop(true).spawn();
         (Self::attach(directory, rules).await, child.unwrap())
     }

@@ -98,8 +98,8 @@ def main() -> int:
     elif arguments.slowest:
         reports = {result.job: Path(result.log).with_suffix(".xml") for result in history}
         cases = [case for job in jobs if job.name in reports for case in results.read_cases(reports[job.name])]
-        for case in sorted(cases, key=lambda case: -case.seconds)[:40]:
-            print(f"{case.seconds:7.1f} s  {case.name}")
+        slowest = sorted(cases, key=lambda case: -case.seconds)[:40]
+        sys.stdout.write("".join(f"{case.seconds:7.1f} s  {case.name}\n" for case in slowest))
     elif arguments.status or arguments.report:
         present = [results.latest(history, job.name, checkout.key(table, job)) for job in jobs]
         print(report.markdown(present) if arguments.report else report.summary(present, history))

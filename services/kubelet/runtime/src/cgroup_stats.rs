@@ -13,7 +13,7 @@ pub fn read(parent: &str, id: &str) -> Stats {
     let folders = cgroup::container_paths(parent, id);
     stats(&|name| {
         // A machine with both versions of cgroups has a `cpu.stat` in each.
-        let folders = folders.iter().filter(|folder| name == "cpu.stat" || cgroup::may_have_file(folder, name));
+        let folders = folders.iter().filter(|folder| name.ends_with("cpu.stat") || cgroup::may_have_file(folder, name));
         // trusted: provided by the kernel
         folders.filter_map(|folder| std::fs::read_to_string(folder.join(name)).ok()).collect()
     })
@@ -22,6 +22,8 @@ pub fn read(parent: &str, id: &str) -> Stats {
 /// `file` reads a file of the cgroup, v1 or v2, and is empty for a missing one. Pure.
 fn stats(file: &dyn Fn(&str) -> String) -> Stats {
     let (cpu, memory) = (file("cpu.stat") + &file("cpuacct.stat"), file("memory.stat"));
+    // Under systemd, crun sets the quota on a cgroup below the scope, and the kernel counts throttling only there.
+    let limited = file("container/cpu.stat") + &cpu;
     // The first of these keys that the text has, times its unit.
     let value = |text: &str, keys: &[(&str, u64)]| {
         let of = |key| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' ')?.parse::<u64>().ok());
@@ -34,9 +36,9 @@ fn stats(file: &dyn Fn(&str) -> String) -> Stats {
         cpu_user_ns: value(&cpu, &[("user_usec", 1000), ("user", TICK_NS)]),
         cpu_system_ns: value(&cpu, &[("system_usec", 1000), ("system", TICK_NS)]),
         throttling: Throttling {
-            periods: value(&cpu, &[("nr_periods", 1)]),
-            throttled_periods: value(&cpu, &[("nr_throttled", 1)]),
-            throttled_ns: value(&cpu, &[("throttled_usec", 1000), ("throttled_time", 1)]),
+            periods: value(&limited, &[("nr_periods", 1)]),
+            throttled_periods: value(&limited, &[("nr_throttled", 1)]),
+            throttled_ns: value(&limited, &[("throttled_usec", 1000), ("throttled_time", 1)]),
         },
         memory_bytes: usage.saturating_sub(value(&memory, &[("total_inactive_file", 1), ("inactive_file", 1)])),
         memory: MemoryStats {
@@ -83,6 +85,16 @@ fn disks(file: &dyn Fn(&str) -> String) -> Vec<DiskStats> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn throttling_comes_from_the_cgroup_that_crun_limits() {
+        let stats = stats(&|name| match name {
+            "cpu.stat" => "usage_usec 7\nnr_periods 0\n".to_owned(),
+            "container/cpu.stat" => "usage_usec 6\nnr_periods 9\n".to_owned(),
+            _ => String::new(),
+        });
+        assert_eq!((stats.cpu_ns, stats.throttling.periods), (7000, 9));
+    }
 
     #[test]
     fn both_versions_of_cgroups_give_the_same_figures() {

@@ -53,7 +53,7 @@ class Runs(unittest.TestCase):
         self.assertIn("broken", self.output)
         self.assertIn("Not run: b", self.output)
 
-    def test_a_skip_is_listed_and_is_no_pass(self):
+    def test_a_skip_is_listed_and_is_not_a_pass(self):
         self.table(job("a", f"CI= {SKIP} helm no-helm"), job("b", f"{SKIP} other-kernel elsewhere"))
         self.assertEqual(self.call()[0], 0)
         self.assertRegex(self.output, r"(?s)no-helm.*1 passed, 0 failed, 1 skipped")

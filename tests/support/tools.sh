@@ -40,7 +40,7 @@ run_tests() {
     nextest run --tool-config-file "runner:$settings" --no-fail-fast --no-tests fail "$@"
 }
 
-# A tool that cannot be downloaded is no error here: the tests that need it report a skip.
+# A tool that cannot be downloaded is not an error here: the tests that need it report a skip.
 need_test_tools() {
     local program
     need_packages nftables iptables iproute2 procps curl openssl busybox-static e2fsprogs mount conmon containernetworking-plugins \

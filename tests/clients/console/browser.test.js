@@ -530,6 +530,22 @@ test("pages show the cluster as it was, and offer no change of it", async () => 
   assert.equal(await page.getByText("As declared at").count(), 0, "an undo is offered in the past");
 });
 
+test("a preview waits for discovery", async () => {
+  let release;
+  const released = new Promise((resolve) => (release = resolve));
+  const isDiscovery = (url) => url.pathname === "/apis";
+  await page.route(isDiscovery, (route) => released.then(() => route.continue()));
+  await go("apply");
+  await page.reload();
+  await replaceText("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: early}\n");
+  await press("Preview changes");
+  release();
+  await page.locator(".diff .added").getByText("name: early").waitFor();
+  await page.unrouteAll({ behavior: "wait" });
+  await menu("Overview");
+  await heading("Overview");
+});
+
 test("Secret values stay masked until revealed, also in YAML and previews", async () => {
   const secret = (value) => `apiVersion: v1\nkind: Secret\nmetadata: {name: login, namespace: shop}\nstringData: {password: ${value}}\n`;
   const leaks = () => page.getByText(new RegExp(`swordfish|${btoa("swordfish")}`)).count();

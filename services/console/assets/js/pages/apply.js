@@ -1,7 +1,7 @@
 // New or changed objects from YAML of any kind, by server-side apply.
 
 import { asApiError, newSession } from "../api/client.js";
-import { apiVersion, pathOf } from "../api/resources.js";
+import { apiVersion, discover, pathOf } from "../api/resources.js";
 import { diff } from "../model/diff.js";
 import { isSecret, masked } from "../model/secret.js";
 import { comparable, decodeFile, documents, withoutManagedFields } from "../model/yaml.js";
@@ -31,7 +31,7 @@ const EXAMPLES = { guestbook: "Guestbook" };
 export function applyPage(app) {
   const resources = () => app.cluster.resources().value ?? [];
   /** @param {{ apiVersion: string, kind: string }} document */
-  const resourceOf = (document) => resources().find((one) => apiVersion(one) === document.apiVersion && one.kind === document.kind);
+  const resourceOf = (document, served = resources()) => served.find((one) => apiVersion(one) === document.apiVersion && one.kind === document.kind);
   /** @type {Editor} */
   const editor = new Editor(app, () => {
     const before = documents(editor.text.slice(0, editor.cursor)).length;
@@ -70,10 +70,17 @@ export function applyPage(app) {
    * @returns {Promise<Outcome>}
    */
   const apply = async (document, isDryRun, force, session) => {
-    const resource = resourceOf(document);
+    let resource, discoveryError;
+    try {
+      // The cached list may still be loading, or may be older than the kind's CustomResourceDefinition.
+      resource = resourceOf(document) ?? resourceOf(document, await discover(app.api));
+    } catch (error) {
+      discoveryError = `Cannot list the server's resources: ${asApiError(error).message}`;
+    }
     const namespace = resource?.isNamespaced === false ? "" : document.namespace || app.namespace || "default";
     const object = { kind: document.kind || "Object", namespace, name: document.name };
     const failed = (/** @type {string} */ error, isConflict = false) => ({ ...object, error, isConflict, changes: [] });
+    if (discoveryError) return failed(discoveryError);
     if (!resource) return failed(`The server does not serve the kind ${document.kind || "(missing)"} in ${document.apiVersion || "(no apiVersion)"}.`);
     if (!document.name) return failed("metadata.name is missing.");
     const path = pathOf(resource, namespace, document.name);

@@ -39,7 +39,8 @@ export class Editor {
         if (this.shown && !this.shown.isReadOnly) this.text = this.shown.text = text;
         this.app.update();
       });
-      this.app.update();
+      // Text that is typed before the field is first drawn would be lost.
+      this.app.draw();
     } catch (error) {
       this.app.notify(`The editor could not be loaded: reload the page. ${error}`, true);
     }

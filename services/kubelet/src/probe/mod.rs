@@ -3,6 +3,7 @@
 mod counts;
 mod error;
 mod grpc;
+mod hook;
 mod http;
 mod threshold;
 
@@ -240,7 +241,7 @@ impl Prober {
         if let Some(exec) = &hook.exec {
             self.exec(exec, id, limit).await
         } else if let Some(get) = &hook.http_get {
-            self.http(get, &target, limit).await.map(drop)
+            self.http_hook(get, &target, limit).await
         } else if let Some(sleep) = &hook.sleep {
             let seconds = Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or(0));
             tokio::time::sleep(seconds.min(limit)).await;

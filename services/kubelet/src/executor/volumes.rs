@@ -97,7 +97,10 @@ impl PodExecutor {
         for (volume, updated) in needed.into_iter().zip(updated) {
             mounted.insert(volume.name.clone(), updated.map_err(failed)?);
         }
-        let objects = objects.map_err(|error| action_error(FailureReason::Config)(error.message))?;
+        let objects = objects.map_err(|error| {
+            self.events.warning(pod, crate::events::FAILED, &format!("Error: {}", error.message));
+            action_error(FailureReason::Config)(error.message)
+        })?;
         let Some(volumes) = &self.volumes else { return Ok((objects, PodFiles::default())) };
         self.publish_volumes(volumes, pod, &mounted).await;
         Ok((objects, volumes.files(pod, ips, mounted, container.is_none()).map_err(failed)?))

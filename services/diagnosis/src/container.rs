@@ -30,6 +30,7 @@ use crate::{
 
 /// Reasons of a container that the runtime could not start.
 const START_FAILED: [&str; 3] = [reason::CREATE_CONTAINER_ERROR, reason::RUN_CONTAINER_ERROR, reason::START_ERROR];
+const POST_START_HOOK_ERROR: &str = "PostStartHookError";
 /// No process starts with less memory.
 const MEMORY_BYTES_MIN: i64 = 256 << 10;
 /// How much longer than its last run a container must run before that failure no longer explains it.
@@ -135,7 +136,7 @@ fn of_status(snapshot: &Snapshot, pod: &Pod, status: &ContainerStatus, steps: &m
     };
     let (reason, message) = (waiting.reason.as_str(), waiting.message.as_str());
     match (reason, last) {
-        (reason::CRASH_LOOP_BACK_OFF, Some(last)) => {
+        (reason::CRASH_LOOP_BACK_OFF | POST_START_HOOK_ERROR, Some(last)) => {
             return exit::explain(snapshot, pod, &container, last, status.restart_count, steps);
         }
         (reason, Some(last)) if is_creating(reason) && message.is_empty() && exit::is_recent_failure(subject, last) => {

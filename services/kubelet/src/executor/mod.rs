@@ -177,6 +177,9 @@ impl PodExecutor {
         let ip = state.live_sandbox().and_then(|sandbox| sandbox.ips.first().copied());
         match action {
             Action::StartSandbox { attempt, is_retry } => {
+                if *attempt > 0 && !*is_retry {
+                    self.events.pod(pod, "SandboxChanged", "Pod sandbox changed, it will be killed and re-created.");
+                }
                 if deleted.run_until_cancelled(self.wait_for_network(pod)).await.is_none() {
                     return Ok(());
                 }
@@ -366,13 +369,18 @@ impl PodExecutor {
             cgroup::kill_as_a_whole(&config.cgroup_parent, &id);
         }
         // A hook may never end, either.
-        deleted.run_until_cancelled(self.post_start(pod, container, &id, ips.first().copied())).await;
-        Ok(())
+        deleted.run_until_cancelled(self.post_start(pod, container, &id, ips.first().copied())).await.unwrap_or(Ok(()))
     }
 
-    async fn post_start(&self, pod: &Pod, container: &ContainerSpec, id: &str, ip: Option<IpAddr>) {
+    async fn post_start(
+        &self,
+        pod: &Pod,
+        container: &ContainerSpec,
+        id: &str,
+        ip: Option<IpAddr>,
+    ) -> Result<(), ActionError> {
         let Some(hook) = container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref()) else {
-            return;
+            return Ok(());
         };
         // As in Kubernetes, the hook has no timeout.
         if let Err(error) = self.prober.run_hook(hook, container, id, ip, Duration::MAX).await {
@@ -392,7 +400,10 @@ impl PodExecutor {
                 }
                 tokio::time::sleep(retry.wait()).await;
             }
+            let message = format!("the postStart hook of container {:?} failed: {error}", container.name);
+            return Err(ActionError { reason: FailureReason::PostStart, message });
         }
+        Ok(())
     }
 
     /// Writes a pod's status: that of a static pod stays here, and its mirror follows.

@@ -24,8 +24,8 @@ use crate::{
     volume::TERMINATION_MESSAGE_BYTES_MAX,
 };
 
-/// Grace period that is left to a container after a preStop hook used up all of it.
-const GRACE_AFTER_HOOK_MIN: Duration = Duration::from_secs(plan::GRACE_SECONDS_MIN.unsigned_abs());
+/// The shortest time between the stop signal and SIGKILL, even with a grace period of zero. Follows `killContainer`.
+const GRACE_MIN: Duration = Duration::from_secs(plan::GRACE_SECONDS_MIN.unsigned_abs());
 
 /// How a container is stopped.
 #[derive(Clone, Copy)]
@@ -53,17 +53,19 @@ impl PodExecutor {
             .map(Cow::into_owned)
             .unwrap_or_else(|| ContainerSpec { name: name.to_owned(), ..Default::default() });
         let then = if reason.restarts(restart_policy_of(spec(pod), &container)) { ", will be restarted" } else { "" };
+        let is_init = spec(pod).init_containers.iter().any(|init| init.name == name);
+        let (kind, then) = if is_init { ("Init container", "") } else { ("Container", then) };
         let message = match reason {
-            StopReason::UnknownState => format!("Container {name} is in an unknown state, will be restarted"),
+            StopReason::UnknownState => format!("{kind} {name} is in an unknown state{then}"),
             StopReason::Resized => format!("Container {name} resize requires restart"),
             StopReason::PodRestarts => format!("Stopping container {name}: all containers in the pod are restarting"),
             StopReason::Deleted | StopReason::PodFinished | StopReason::LostSandbox => {
                 format!("Stopping container {name}")
             }
-            StopReason::FailedLiveness => format!("Container {name} failed liveness probe{then}"),
-            StopReason::FailedStartup => format!("Container {name} failed startup probe{then}"),
+            StopReason::FailedLiveness => format!("{kind} {name} failed liveness probe{then}"),
+            StopReason::FailedStartup => format!("{kind} {name} failed startup probe{then}"),
             StopReason::FailedPostStart => "FailedPostStartHook".to_owned(),
-            StopReason::SpecChanged => format!("Container {name} definition changed, will be restarted"),
+            StopReason::SpecChanged => format!("{kind} {name} definition changed{then}"),
             StopReason::Superseded => format!("Stopping an earlier instance of restarted container {name}"),
         };
         let failed_probe = match reason {
@@ -76,7 +78,7 @@ impl PodExecutor {
             true => self.pre_stop(pod, name, id, grace_seconds, ip).await,
             false => duration(grace_seconds),
         };
-        self.runtime.stop_container(id, grace).await.map_err(stop_error("cannot stop container"))
+        self.runtime.stop_container(id, grace.max(GRACE_MIN)).await.map_err(stop_error("cannot stop container"))
     }
 
     /// Runs the container's preStop hook, if it has one. Returns what is left of the grace period.
@@ -97,7 +99,7 @@ impl PodExecutor {
             warn!(container = name, error = ?error.to_string(), "the preStop hook failed");
             self.events.container_warning(pod, &container, "FailedPreStopHook", "PreStopHook failed");
         }
-        grace.saturating_sub(start.elapsed()).max(GRACE_AFTER_HOOK_MIN)
+        grace.saturating_sub(start.elapsed())
     }
 
     /// Removes a dead container with its termination log.

@@ -13,10 +13,11 @@ use proto::{
 };
 
 use super::{
+    phase::{has_init_failed, is_init_complete, is_initialized},
     plan::restarts_all,
     resize,
     snapshot::{Snapshot, can_restart_all, is_sidecar, status as known_status},
-    status::{connected_sandbox, is_init_complete, is_initialized, time},
+    status::{connected_sandbox, time},
 };
 
 /// Status, reason and message of a condition.
@@ -59,7 +60,8 @@ pub fn conditions(snapshot: &Snapshot, status: &PodStatus) -> Vec<PodCondition> 
         let reason = if error.is_empty() { "" } else { reason::ERROR };
         (condition::POD_RESIZE_IN_PROGRESS, ConditionValue { reason, message: error, holds: true })
     });
-    let disrupted = snapshot.rejection.filter(|rejection| rejection.is_disruption).map(|rejection| {
+    let cause = snapshot.rejection.filter(|rejection| is_over && rejection.reason == status.reason);
+    let disrupted = cause.filter(|rejection| rejection.is_disruption).map(|rejection| {
         let value =
             ConditionValue { reason: reason::TERMINATION_BY_KUBELET, message: rejection.message.clone(), holds: true };
         (condition::DISRUPTION_TARGET, value)
@@ -78,8 +80,8 @@ pub fn conditions(snapshot: &Snapshot, status: &PodStatus) -> Vec<PodCondition> 
         };
         (condition::ALL_CONTAINERS_RESTARTING, value)
     });
-    let others = pending.into_iter().chain(resizing).chain(disrupted).chain(restarting);
-    let own: Vec<(&str, ConditionValue)> = own.into_iter().chain(others).collect();
+    let first = disrupted.into_iter().chain(pending).chain(resizing);
+    let own: Vec<(&str, ConditionValue)> = first.chain(own).chain(restarting).collect();
     let names: Vec<&str> = own.iter().map(|(name, _)| *name).collect();
     let known = &known_status(snapshot.pod).conditions;
     let is_own = |name: &str| {
@@ -87,7 +89,7 @@ pub fn conditions(snapshot: &Snapshot, status: &PodStatus) -> Vec<PodCondition> 
     };
     let others = known.iter().filter(|condition| !is_own(&condition.r#type)).cloned();
     let own = own.into_iter().map(|(name, value)| condition(snapshot, known, name, value));
-    own.chain(others).collect()
+    others.chain(own).collect()
 }
 
 /// Builds one condition. Its transition time changes only with its status.
@@ -96,7 +98,11 @@ fn condition(snapshot: &Snapshot, known: &[PodCondition], name: &str, value: Con
     let before = known.iter().find(|condition| condition.r#type == name && condition.status == status);
     PodCondition {
         r#type: name.to_owned(),
-        observed_generation: snapshot.pod.meta().generation,
+        observed_generation: if name == condition::ALL_CONTAINERS_RESTARTING {
+            0
+        } else {
+            snapshot.pod.meta().generation
+        },
         status: status.to_owned(),
         last_probe_time: None,
         last_transition_time: before
@@ -111,7 +117,9 @@ fn initialized(snapshot: &Snapshot, status: &PodStatus) -> ConditionValue {
     if status.phase == SUCCEEDED {
         return ConditionValue { reason: "PodCompleted", ..ConditionValue::met() };
     }
-    if is_initialized(snapshot) {
+    // It stays true while a new sandbox is initialized.
+    let was_met = |known: &PodCondition| known.r#type == condition::INITIALIZED && known.status == condition::TRUE;
+    if is_initialized(snapshot) || known_status(snapshot.pod).conditions.iter().any(was_met) {
         return ConditionValue::met();
     }
     let open: Vec<&str> = snapshot
@@ -128,17 +136,18 @@ fn initialized(snapshot: &Snapshot, status: &PodStatus) -> ConditionValue {
 }
 
 fn containers_ready(snapshot: &Snapshot, status: &PodStatus) -> ConditionValue {
-    match status.phase.as_str() {
-        SUCCEEDED => return ConditionValue::unmet("PodCompleted", String::new()),
-        FAILED => return ConditionValue::unmet("PodFailed", String::new()),
-        _ => {}
+    if status.phase == SUCCEEDED {
+        return ConditionValue::unmet("PodCompleted", String::new());
     }
-    let sidecars = snapshot.spec().init_containers.iter().zip(&status.init_container_statuses);
-    let sidecars = sidecars.filter(|(spec, _)| is_sidecar(spec)).map(|(_, status)| status);
+    if status.phase == FAILED || snapshot.is_past_deadline() || has_init_failed(snapshot) {
+        return ConditionValue::unmet("PodFailed", String::new());
+    }
+    let statuses = || status.init_container_statuses.iter().chain(&status.container_statuses);
+    let sidecars = snapshot.spec().init_containers.iter().filter(|spec| is_sidecar(spec));
     let unready: Vec<&str> = sidecars
-        .chain(&status.container_statuses)
-        .filter(|status| !status.ready)
-        .map(|status| status.name.as_str())
+        .chain(&snapshot.spec().containers)
+        .filter(|spec| !statuses().any(|status| status.name == spec.name && status.ready))
+        .map(|spec| spec.name.as_str())
         .collect();
     match unready.is_empty() {
         true => ConditionValue::met(),
@@ -159,7 +168,7 @@ fn ready(snapshot: &Snapshot, containers: &ConditionValue) -> ConditionValue {
     let closed: Vec<String> = gates
         .filter_map(|gate| match known.get(gate) {
             Some(&condition::TRUE) => None,
-            Some(_) => Some(format!("the status of pod readiness gate \"{gate}\" is not \"True\"")),
+            Some(other) => Some(format!("the status of pod readiness gate \"{gate}\" is not \"True\", but {other}")),
             None => Some(format!("corresponding condition of pod readiness gate \"{gate}\" does not exist.")),
         })
         .collect();

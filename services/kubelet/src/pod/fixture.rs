@@ -17,6 +17,7 @@ use proto::{
 use super::{
     admission::Rejection,
     backoff::BackoffPolicy,
+    history::History,
     plan::{self, Action},
     resize::PendingResize,
     runtime_config::container_hash,
@@ -30,6 +31,8 @@ pub struct PodFixture {
     pub pod: Pod,
     pub orphaned: bool,
     pub state: PodState,
+    pub history: History,
+    pub holds_resources: bool,
     pub probes: HashMap<String, ProbeResults>,
     pub failures: HashMap<String, Failure>,
     pub busy: HashSet<Target>,
@@ -65,6 +68,8 @@ pub fn pod(containers: &[&str]) -> PodFixture {
         pod,
         orphaned: false,
         state: PodState::default(),
+        history: History::default(),
+        holds_resources: false,
         probes: HashMap::new(),
         failures: HashMap::new(),
         busy: HashSet::new(),
@@ -236,7 +241,8 @@ impl PodFixture {
 
     /// Removes all containers and sandboxes.
     pub fn removed_from_runtime(mut self) -> Self {
-        self.state = PodState::default();
+        let before = std::mem::take(&mut self.state);
+        self.history.update(before.containers, &self.state, self.now);
         self
     }
 
@@ -277,6 +283,8 @@ impl PodFixture {
             pod: &self.pod,
             orphaned: self.orphaned,
             state: &self.state,
+            history: &self.history,
+            holds_resources: self.holds_resources,
             probes: &self.probes,
             failures: &self.failures,
             busy: &self.busy,

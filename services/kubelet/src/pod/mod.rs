@@ -3,7 +3,9 @@
 pub mod admission;
 pub mod backoff;
 mod conditions;
+pub mod history;
 pub mod image_user;
+pub mod phase;
 pub mod plan;
 pub mod resize;
 pub mod runtime_config;
@@ -19,3 +21,7 @@ pub use kubelet_pod::{dns, env, env_file, expansion, resources};
 
 #[cfg(test)]
 mod fixture;
+#[cfg(test)]
+mod invariant_tests;
+#[cfg(test)]
+mod lifecycle_tests;

@@ -10,11 +10,13 @@ use process_runtime::clock::later;
 use proto::k8s::core::v1::Container as ContainerSpec;
 
 use super::{
+    history::ATTEMPTS_KEPT,
+    phase,
     resize::{self, Change},
     runtime_config::container_hash,
     snapshot::{
-        Failure, ProbeResult, RestartPolicy, Snapshot, Target, container, ephemeral_containers, is_sidecar,
-        restarts_all_after,
+        Failure, FailureReason, ProbeResult, RestartPolicy, Snapshot, Target, container, ephemeral_containers,
+        is_plain_init, is_sidecar, restarts_all_after,
     },
     start_order, status,
 };
@@ -76,8 +78,10 @@ impl StopReason {
     /// Whether the container starts again even if its own end is no reason to.
     pub fn restarts(self, policy: RestartPolicy) -> bool {
         match self {
-            Self::SpecChanged | Self::Resized | Self::UnknownState => true,
-            Self::FailedLiveness | Self::FailedStartup => policy != RestartPolicy::Never,
+            Self::SpecChanged | Self::Resized => true,
+            Self::FailedLiveness | Self::FailedStartup | Self::LostSandbox | Self::UnknownState => {
+                policy != RestartPolicy::Never
+            }
             _ => false,
         }
     }
@@ -110,10 +114,10 @@ impl Action {
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let mut actions = if snapshot.is_deleted() {
         delete_pod(snapshot)
-    } else if status::is_finished(snapshot) {
+    } else if phase::is_finished(snapshot) {
         stop_finished_pod(snapshot)
     } else {
-        run_pod(snapshot)
+        run_pod(snapshot).into_iter().chain(snapshot.deadline().map(Action::WakeAt)).collect()
     };
     let mut targets = HashSet::new();
     actions.retain(|action| action.target().is_none_or(|target| !snapshot.is_busy(&target) && targets.insert(target)));
@@ -154,16 +158,13 @@ fn delete_pod(snapshot: &Snapshot) -> Vec<Action> {
 
 /// When containers that are still stopping are killed. A later deletion may have shortened the grace period.
 fn force_kill_at(snapshot: &Snapshot) -> Option<Timestamp> {
-    if snapshot.grace_seconds() == 0 {
-        return Some(snapshot.now);
-    }
     snapshot.kill_at.map(|at| later(at, SignedDuration::from_secs(GRACE_SECONDS_MIN + 1)))
 }
 
 fn stop_finished_pod(snapshot: &Snapshot) -> Vec<Action> {
     let mut actions = stop_all(snapshot, StopReason::PodFinished);
     let is_quiet = actions.is_empty() && snapshot.busy.is_empty();
-    if is_quiet && snapshot.state.live_sandbox().is_some() {
+    if is_quiet && (snapshot.holds_resources || snapshot.state.live_sandbox().is_some()) {
         actions.push(backoff_after(snapshot, REMOVAL).unwrap_or(Action::StopSandbox));
     }
     actions
@@ -176,10 +177,14 @@ fn stop_all(snapshot: &Snapshot, reason: StopReason) -> Vec<Action> {
         snapshot.spec().init_containers.iter().filter(|c| is_sidecar(c)).map(|c| c.name.as_str()).collect();
     let is_sidecar = |container: &&Container| sidecars.contains(&container.name.as_str());
     let (mut late, mut next): (Vec<_>, Vec<_>) = running(snapshot).partition(is_sidecar);
-    if next.is_empty() {
+    if snapshot.kill_at.is_some_and(|at| at <= snapshot.now) {
+        // No time is left for an order.
+        next.append(&mut late);
+    } else if next.is_empty() {
         late.sort_by_key(|container| sidecars.iter().position(|name| *name == container.name));
         next.extend(late.pop());
     }
+    let wake = snapshot.kill_at.filter(|_| !late.is_empty()).map(Action::WakeAt);
     let grace_seconds = remaining_grace(snapshot);
     let hooks = late.into_iter().filter(|sidecar| grace_seconds > 0 && is_hook_due(snapshot, sidecar, reason));
     let hooks = hooks.map(|sidecar| Action::RunPreStopHook {
@@ -187,7 +192,7 @@ fn stop_all(snapshot: &Snapshot, reason: StopReason) -> Vec<Action> {
         id: sidecar.id.clone(),
         grace_seconds,
     });
-    next.into_iter().map(|container| stop(snapshot, container, reason)).chain(hooks).collect()
+    next.into_iter().map(|container| stop(snapshot, container, reason)).chain(hooks).chain(wake).collect()
 }
 
 /// Whether a container that is stopped for this reason has a preStop hook to run.
@@ -222,14 +227,13 @@ fn run_pod(snapshot: &Snapshot) -> Vec<Action> {
     start_order::hold_back(snapshot, sandbox, &mut actions);
     start_ephemeral_containers(snapshot, sandbox, &mut actions);
     remove_old_attempts(snapshot, &mut actions);
-    actions.extend(snapshot.deadline().map(Action::WakeAt));
     actions
 }
 
 /// The container of this sandbox whose end makes all others start anew, by one of its rules.
 pub fn restarts_all<'a>(snapshot: &Snapshot<'a>, sandbox: &Sandbox) -> Option<&'a Container> {
     objects::pod::containers(snapshot.pod).find_map(|spec| {
-        let newest = snapshot.state.newest(&spec.name)?;
+        let newest = snapshot.newest(&spec.name)?;
         let has_ended = newest.is_dead() && newest.sandbox_id == sandbox.id;
         (has_ended && restarts_all_after(spec, newest.exit_code)).then_some(newest)
     })
@@ -252,7 +256,7 @@ fn start_ephemeral_containers(snapshot: &Snapshot, sandbox: &Sandbox, actions: &
         let is_unstarted = |newest: &Container| {
             newest.state == ContainerState::Created && !newest.is_dead() && newest.sandbox_id == sandbox.id
         };
-        if snapshot.state.newest(&container.name).is_none_or(is_unstarted) {
+        if snapshot.newest(&container.name).is_none_or(is_unstarted) {
             actions.push(backoff_after(snapshot, &container.name).unwrap_or_else(|| start(&container, 0, 0)));
         }
     }
@@ -272,26 +276,21 @@ fn replace_sandbox(snapshot: &Snapshot) -> Vec<Action> {
 
 /// Runs init containers in order. True if the main containers may start.
 fn start_init_containers(snapshot: &Snapshot, sandbox: &Sandbox, actions: &mut Vec<Action>) -> bool {
-    let spec = snapshot.spec();
-    let initialized = status::is_initialized(snapshot);
-    for container in &spec.init_containers {
-        if is_sidecar(container) || (!initialized && !status::is_init_complete(snapshot, container)) {
-            keep_running(snapshot, sandbox, container, actions);
-        }
-        if !initialized && !status::is_init_complete(snapshot, container) {
-            return false;
-        }
+    let (inits, position) = (&snapshot.spec().init_containers, phase::init_position(snapshot));
+    let sidecars = inits.iter().take(position).filter(|passed| is_sidecar(passed));
+    for container in sidecars.chain(inits.get(position)) {
+        keep_running(snapshot, sandbox, container, actions);
     }
-    true
+    position == inits.len()
 }
 
 /// Starts, restarts or stops one container according to its spec.
 fn keep_running(snapshot: &Snapshot, sandbox: &Sandbox, spec: &ContainerSpec, actions: &mut Vec<Action>) {
-    if let Some(older) = snapshot.state.attempts(&spec.name).skip(1).find(|container| container.is_running()) {
+    if let Some(older) = snapshot.attempts(&spec.name).skip(1).find(|container| container.is_running()) {
         actions.push(stop(snapshot, older, StopReason::Superseded));
         return;
     }
-    let newest = snapshot.state.newest(&spec.name);
+    let newest = snapshot.newest(&spec.name);
     let action = match newest {
         Some(container) if container.is_running() => {
             let in_place = container.sandbox_id == sandbox.id;
@@ -301,9 +300,11 @@ fn keep_running(snapshot: &Snapshot, sandbox: &Sandbox, spec: &ContainerSpec, ac
         Some(created) if !created.is_dead() && created.sandbox_id == sandbox.id => {
             Some(start(spec, created.attempt, created.failures))
         }
-        // A new sandbox starts all containers again, whatever their state in the old one.
+        // A new sandbox is initialized again, but main containers that have finished stay finished.
         Some(other) if other.sandbox_id != sandbox.id => {
-            Some(start(spec, other.attempt + 1, snapshot.backoff.failures_after(other)))
+            let is_due =
+                is_plain_init(snapshot.spec(), spec) || !other.is_dead() || !phase::is_over(snapshot, spec, other);
+            is_due.then(|| start(spec, other.attempt + 1, snapshot.backoff.failures_after(other)))
         }
         Some(dead) if snapshot.restarts(spec, dead) && is_outdated(snapshot, dead, spec) => {
             Some(start(spec, dead.attempt + 1, 1))
@@ -316,8 +317,18 @@ fn keep_running(snapshot: &Snapshot, sandbox: &Sandbox, spec: &ContainerSpec, ac
         Some(_) => None,
         None => Some(start(spec, 0, 0)),
     };
-    let waits =
-        matches!(action, Some(Action::StartContainer { .. })).then(|| backoff_after(snapshot, &spec.name)).flatten();
+    let failure = snapshot.failures.get(&spec.name);
+    let waits = match (&action, failure) {
+        // After a failed hook, only the back-off of the stopped attempt applies.
+        (Some(Action::StartContainer { .. }), Some(failure)) if failure.reason != FailureReason::PostStart => {
+            backoff_after(snapshot, &spec.name)
+        }
+        (Some(Action::WakeAt(at)), Some(crash)) if crash.reason.is_crash() => {
+            let reported_at = status::backoff_reported_at(crash, snapshot.backoff);
+            (reported_at > snapshot.now).then_some(Action::WakeAt(reported_at.min(*at)))
+        }
+        _ => None,
+    };
     actions.extend(waits.or(action));
 }
 
@@ -356,12 +367,12 @@ fn stop_reason(snapshot: &Snapshot, container: &Container, spec: &ContainerSpec)
     let results = snapshot.probes.get(&container.id).copied().unwrap_or_default();
     if container.is_unknown {
         Some(StopReason::UnknownState)
+    } else if has_other_spec(container, spec) && !is_plain_init(snapshot.spec(), spec) {
+        Some(StopReason::SpecChanged)
     } else if results.startup == ProbeResult::Failure {
         Some(StopReason::FailedStartup)
     } else if results.liveness == ProbeResult::Failure {
         Some(StopReason::FailedLiveness)
-    } else if has_other_spec(container, spec) {
-        Some(StopReason::SpecChanged)
     } else {
         None
     }
@@ -371,7 +382,8 @@ fn stop_reason(snapshot: &Snapshot, container: &Container, spec: &ContainerSpec)
 fn remove_old_attempts(snapshot: &Snapshot, actions: &mut Vec<Action>) {
     let state = snapshot.state;
     let names: BTreeSet<&str> = state.containers.iter().map(|container| container.name.as_str()).collect();
-    let dead = names.iter().flat_map(|name| state.attempts(name).skip(2)).filter(|container| container.is_dead());
+    let dead =
+        names.iter().flat_map(|name| state.attempts(name).skip(ATTEMPTS_KEPT)).filter(|container| container.is_dead());
     actions.extend(dead.map(|container| Action::RemoveContainer { id: container.id.clone() }));
     // A runtime may remove the containers of a sandbox with it.
     let is_empty = |sandbox: &Sandbox| state.containers.iter().all(|container| container.sandbox_id != sandbox.id);
@@ -397,7 +409,7 @@ fn stop(snapshot: &Snapshot, running: &Container, reason: StopReason) -> Action 
     let own = probe.and_then(|probe| probe.termination_grace_period_seconds);
     let grace_seconds = match reason {
         // The one already had its grace period when it was first stopped. The other gets none (KEP-5532).
-        StopReason::Superseded | StopReason::PodRestarts => GRACE_SECONDS_MIN.min(snapshot.grace_seconds()),
+        StopReason::Superseded | StopReason::PodRestarts => GRACE_SECONDS_MIN,
         _ => own.unwrap_or_else(|| remaining_grace(snapshot)),
     };
     let is_hook_due = is_hook_due(snapshot, running, reason);
@@ -407,7 +419,7 @@ fn stop(snapshot: &Snapshot, running: &Container, reason: StopReason) -> Action 
 /// What is left of the pod's grace period, in seconds. All containers share it, also those that stop later, such as
 /// sidecars.
 fn remaining_grace(snapshot: &Snapshot) -> i64 {
-    let whole = snapshot.grace_seconds();
+    let whole = if phase::is_finished(snapshot) { snapshot.final_grace_seconds() } else { snapshot.grace_seconds() };
     match snapshot.kill_at {
         Some(at) => {
             let left = at.duration_since(snapshot.now).as_secs_f64().ceil() as i64;

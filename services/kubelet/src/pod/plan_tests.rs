@@ -142,7 +142,7 @@ fn pre_stop_hooks_of_sidecars_run_while_the_main_containers_end() {
     let without_main = deleted.after_plan(0);
     check(&without_main, expect!["stop q in 30s Deleted"]);
     check(&without_main.after_plan(0), expect!["stop p in 30s Deleted"]);
-    check(&fixture().running("a").deleted(0), expect!["stop a in 0s Deleted"]);
+    check(&fixture().running("a").deleted(0), expect!["stop a in 1s Deleted\nrun hook of p in 1s"]);
     let alone = pod(&["a"]).sidecar("p").pre_stop("p").sandbox().running("p").deleted(30);
     check(&alone, expect!["stop p in 30s Deleted with hook"]);
 }
@@ -212,6 +212,7 @@ fn a_container_that_the_runtime_has_lost_is_stopped() {
     let mut fixture = pod(&["a"]).sandbox().running("a");
     fixture.state.containers[0].is_unknown = true;
     check(&fixture, expect!["stop a in 30s UnknownState"]);
+    assert!(!super::StopReason::UnknownState.restarts(super::RestartPolicy::Never));
 }
 
 #[test]
@@ -228,9 +229,12 @@ fn deletion_stops_containers_then_removes_the_pod() {
 }
 
 #[test]
-fn a_forced_deletion_takes_the_grace_back() {
-    let fixture = pod(&["a"]).sandbox().running("a").busy(Target::Container("a".into()));
-    check(&fixture.deleted(0), expect!["kill a0"]);
+fn a_deletion_without_grace_leaves_time_for_the_hook_and_the_signal() {
+    let fixture = pod(&["a"]).pre_stop("a").sandbox().running("a").deleted(0).killed_at(101);
+    check(&fixture, expect!["stop a in 1s Deleted with hook"]);
+    let stopping = fixture.busy(Target::Container("a".into()));
+    check(&stopping, expect!["wake at 104"]);
+    check(&stopping.at_second(104), expect!["kill a0"]);
 }
 
 #[test]

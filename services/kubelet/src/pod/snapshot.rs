@@ -15,7 +15,12 @@ use proto::{
 pub use kubelet_pod::lookup::{NodeIdentity, container, ephemeral_containers, key};
 pub use objects::pod::{is_sidecar, spec, status};
 
-use super::{admission::Rejection, backoff::BackoffPolicy, resize::PendingResize};
+use super::{
+    admission::Rejection,
+    backoff::BackoffPolicy,
+    history::{EXIT_CODE_KILLED, History},
+    resize::PendingResize,
+};
 use crate::runtime::{Container, DiscardedLimits, PodState};
 
 /// The state of one pod at a point in time.
@@ -25,6 +30,9 @@ pub struct Snapshot<'a> {
     /// The pod was deleted from the API, or replaced by another of its name. It is removed without status updates.
     pub orphaned: bool,
     pub state: &'a PodState,
+    pub history: &'a History,
+    /// The pod may hold an address, volumes or devices, even if no sandbox runs.
+    pub holds_resources: bool,
     /// Probe results by container id, so a new attempt starts without results.
     pub probes: &'a HashMap<String, ProbeResults>,
     /// The last failure of each action: starts by container name or `plan::SANDBOX`, stops and removals by container
@@ -40,7 +48,7 @@ pub struct Snapshot<'a> {
     pub pre_stopped: &'a BTreeSet<String>,
     /// A change of the pod's resources that waits for room on the node.
     pub pending_resize: Option<&'a PendingResize>,
-    /// When the deleted pod's grace period ends, by this node's clock.
+    /// When the deleted or finished pod's grace period ends, by this node's clock.
     pub kill_at: Option<Timestamp>,
     /// Health of the pod's devices by container.
     pub devices: &'a BTreeMap<String, Vec<ResourceStatus>>,
@@ -103,6 +111,8 @@ pub enum FailureReason {
     Create,
     /// The runtime created the container but could not start it.
     Run,
+    /// The postStart hook failed, and the container was stopped.
+    PostStart,
     Sandbox,
     Mount,
     /// The node has as many volumes as it can. The pod fails.
@@ -114,6 +124,11 @@ pub enum FailureReason {
 }
 
 impl FailureReason {
+    /// The failure leaves a dead attempt, which backs off like a container that crashed.
+    pub fn is_crash(self) -> bool {
+        matches!(self, Self::Run | Self::PostStart)
+    }
+
     /// The reason in the container's waiting state, directly after the failure.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -123,6 +138,7 @@ impl FailureReason {
             Self::Config => reason::CREATE_CONTAINER_CONFIG_ERROR,
             Self::Create => reason::CREATE_CONTAINER_ERROR,
             Self::Run => reason::RUN_CONTAINER_ERROR,
+            Self::PostStart => "PostStartHookError",
             Self::Sandbox | Self::Mount | Self::AttachLimit | Self::Stop | Self::Resize => reason::CONTAINER_CREATING,
         }
     }
@@ -136,13 +152,17 @@ const MOUNT_BACKOFF: BackoffPolicy =
 const CONFIG_BACKOFF: BackoffPolicy =
     BackoffPolicy { first: Duration::from_secs(1), max: Duration::from_secs(10), reset_after: Duration::ZERO };
 
+/// The longest delay after failures without a back-off of their own. Follows `completeWork`.
+const RETRY_MAX: Duration = Duration::from_secs(10);
+
 impl Failure {
     /// The back-off that follows.
     pub fn delay(&self, backoff: &BackoffPolicy) -> Duration {
         match self.reason {
             FailureReason::Mount => MOUNT_BACKOFF.delay(self.count),
             FailureReason::Config => CONFIG_BACKOFF.delay(self.count).min(backoff.delay(self.count)),
-            _ => backoff.delay(self.count),
+            FailureReason::ImagePull => backoff.delay(self.count),
+            _ => backoff.delay(self.count).min(RETRY_MAX),
         }
     }
 
@@ -182,9 +202,28 @@ impl<'a> Snapshot<'a> {
         self.busy.contains(target) || self.busy.contains(&Target::Pod)
     }
 
+    /// The newest attempt of a container, even if it was removed from the runtime.
+    pub fn newest(&self, name: &str) -> Option<&'a Container> {
+        self.history.newest(self.state, name)
+    }
+
+    /// The existing and the removed attempts of a container, newest first.
+    pub fn attempts(&self, name: &str) -> std::vec::IntoIter<&'a Container> {
+        self.history.attempts(self.state, name)
+    }
+
+    /// The exit code that decides what follows. An init container that lost a process to the OOM killer has failed.
+    /// Follows `isInitContainerFailed`.
+    pub fn exit_code(&self, spec: &ContainerSpec, dead: &Container) -> i32 {
+        match dead.exit_code {
+            0 if dead.oom_killed && is_plain_init(self.spec(), spec) => EXIT_CODE_KILLED,
+            code => code,
+        }
+    }
+
     /// Whether a dead container is started again.
     pub fn restarts(&self, spec: &ContainerSpec, dead: &Container) -> bool {
-        self.restarting.contains(&dead.id) || restarts_after(self.spec(), spec, dead.exit_code)
+        self.restarting.contains(&dead.id) || restarts_after(self.spec(), spec, self.exit_code(spec, dead))
     }
 
     /// The pod's termination grace period.
@@ -198,6 +237,11 @@ impl<'a> Snapshot<'a> {
         let wanted = meta.deletion_grace_period_seconds.unwrap_or(own).max(0);
         let evicted = self.rejection.and_then(|rejection| rejection.grace_seconds);
         evicted.map_or(wanted, |seconds| seconds.min(wanted))
+    }
+
+    /// The grace period of a pod that is deleted or has finished. Follows `calculateEffectiveGracePeriod`.
+    pub fn final_grace_seconds(&self) -> i64 {
+        self.grace_seconds().max(1)
     }
 
     /// The phase in the API. Terminal phases are final.
@@ -217,8 +261,13 @@ impl<'a> Snapshot<'a> {
     }
 
     pub fn is_past_deadline(&self) -> bool {
-        self.deadline().is_some_and(|deadline| deadline <= self.now)
+        !objects::pod::is_terminal(self.pod) && self.deadline().is_some_and(|deadline| deadline <= self.now)
     }
+}
+
+/// Whether this is an init container that has to complete, unlike a sidecar.
+pub fn is_plain_init(pod: &PodSpec, container: &ContainerSpec) -> bool {
+    !is_sidecar(container) && pod.init_containers.iter().any(|init| init.name == container.name)
 }
 
 pub fn restart_policy(spec: &PodSpec) -> RestartPolicy {
@@ -244,9 +293,7 @@ pub fn restarts_after(pod: &PodSpec, container: &ContainerSpec, exit_code: i32) 
     let policy = match (&container.restart_policy, restart_policy(pod)) {
         (Some(_), _) if restart_rule(container, exit_code).is_some() => return true,
         (Some(own), _) => parse_policy(own),
-        (None, RestartPolicy::Always) if pod.init_containers.iter().any(|init| init.name == container.name) => {
-            RestartPolicy::OnFailure
-        }
+        (None, RestartPolicy::Always) if is_plain_init(pod, container) => RestartPolicy::OnFailure,
         (None, of_pod) => of_pod,
     };
     policy.restarts_after(exit_code)
@@ -295,5 +342,8 @@ mod tests {
         };
         assert_eq!(delays(FailureReason::Config), [1, 2, 10, 10]);
         assert_eq!(delays(FailureReason::ImagePull), [10, 20, 160, 300]);
+        for reason in [FailureReason::Sandbox, FailureReason::Create, FailureReason::ImageNeverPull] {
+            assert_eq!(delays(reason), [10; 4]);
+        }
     }
 }

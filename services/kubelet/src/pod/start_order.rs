@@ -14,7 +14,7 @@ use crate::runtime::Sandbox;
 /// cannot be started, or whose hook has failed, holds back nothing. Follows `SyncPod` and `startContainer`.
 pub fn hold_back(snapshot: &Snapshot, sandbox: &Sandbox, actions: &mut Vec<Action>) {
     let has_had_its_turn = |spec: &ContainerSpec| {
-        snapshot.state.attempts(&spec.name).any(|attempt| attempt.is_dead() && attempt.sandbox_id == sandbox.id)
+        snapshot.attempts(&spec.name).any(|attempt| attempt.is_dead() && attempt.sandbox_id == sandbox.id)
     };
     let mut pending: Vec<&ContainerSpec> = Vec::new();
     for spec in objects::pod::containers(snapshot.pod) {

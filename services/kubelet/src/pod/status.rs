@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use kubelet_host::duration::go_duration;
 use objects::{
     condition,
-    phase::pod::{FAILED, PENDING, RUNNING, SUCCEEDED},
+    phase::pod::{FAILED, RUNNING, SUCCEEDED},
     reason,
 };
 use proto::{
@@ -24,32 +24,39 @@ use proto::{
 use super::{
     backoff::BackoffPolicy,
     conditions::conditions,
+    history::{EXIT_CODE_KILLED, reported_statuses},
+    phase::{current_sandbox, is_finished, is_initialized, reported_phase, restarts_with_all},
     plan::{is_outdated, restarts_all},
     resize,
     snapshot::{
-        Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, can_restart_all, ephemeral_containers,
-        is_sidecar, restarts_after, restarts_all_after, status as known_status,
+        Failure, FailureReason, ProbeResult, ProbeResults, Snapshot, Target, ephemeral_containers, is_plain_init,
+        is_sidecar, status as known_status,
     },
     status_resources,
 };
 use crate::runtime::{Container, PodState, Sandbox};
 
+pub const DEADLINE_MESSAGE: &str = "Pod was active on the node longer than the specified deadline";
+/// The room for termination messages, of which each container gets an equal share. Follows `normalizeStatus`.
+const MESSAGES_BYTES_MAX: usize = 12 * 1024;
+
 /// The complete status, as the API should have it.
 pub fn status(snapshot: &Snapshot) -> PodStatus {
     let known = known_status(snapshot.pod);
     let spec = snapshot.spec();
+    let phase = reported_phase(snapshot);
+    // The cause of a failure is reported together with the final phase.
+    let fails_now = phase == FAILED && known.phase != FAILED;
     let (reason, message) = match snapshot.rejection {
-        Some(rejection) => (rejection.reason.clone(), rejection.message.clone()),
-        None if snapshot.is_past_deadline() || known.reason == reason::DEADLINE_EXCEEDED => (
-            reason::DEADLINE_EXCEEDED.to_owned(),
-            "Pod was active on the node longer than the specified deadline".to_owned(),
-        ),
-        None => (known.reason.clone(), known.message.clone()),
+        Some(rejection) if fails_now => (rejection.reason.clone(), rejection.message.clone()),
+        None if fails_now && snapshot.is_past_deadline() => {
+            (reason::DEADLINE_EXCEEDED.to_owned(), DEADLINE_MESSAGE.to_owned())
+        }
+        _ => (known.reason.clone(), known.message.clone()),
     };
     if is_refused(snapshot) {
         return refused(snapshot, reason, message);
     }
-    let phase = reported_phase(snapshot);
     let ips = pod_ips(snapshot, phase);
     let mut status = PodStatus {
         observed_generation: snapshot.pod.meta().generation,
@@ -72,9 +79,12 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
             .collect(),
         allocated_resources: objects::resources::pod_requests(snapshot.pod).quantities(),
         qos_class: objects::pod::qos(spec).as_str().to_owned(),
-        nominated_node_name: known.nominated_node_name.clone(),
+        nominated_node_name: String::new(),
         ..known.clone()
     };
+    for statuses in [&mut status.container_statuses, &mut status.ephemeral_container_statuses] {
+        statuses.sort_by(|one, other| one.name.cmp(&other.name));
+    }
     if is_terminal(phase) {
         end_waiting_containers(&mut status);
     }
@@ -126,35 +136,8 @@ fn refused(snapshot: &Snapshot, reason: String, message: String) -> PodStatus {
     status
 }
 
-/// The pod has finished and will never run again.
-pub fn is_finished(snapshot: &Snapshot) -> bool {
-    snapshot.is_past_deadline() || is_terminal(snapshot.known_phase()) || is_terminal(phase(snapshot))
-}
-
 pub fn is_terminal(phase: &str) -> bool {
     phase == SUCCEEDED || phase == FAILED
-}
-
-/// All init containers have completed in the current sandbox.
-pub fn is_initialized(snapshot: &Snapshot) -> bool {
-    let spec = snapshot.spec();
-    let sandbox = current_sandbox(snapshot);
-    let main_ran = spec.containers.iter().any(|main| {
-        let mut attempts = snapshot.state.attempts(&main.name);
-        attempts.any(|container| sandbox.is_none_or(|sandbox| container.sandbox_id == sandbox.id))
-    });
-    main_ran || spec.init_containers.iter().all(|container| is_init_complete(snapshot, container))
-}
-
-/// Whether an init container has completed in the current sandbox. A sidecar must have started instead.
-pub fn is_init_complete(snapshot: &Snapshot, spec: &ContainerSpec) -> bool {
-    let Some(newest) = snapshot.state.newest(&spec.name) else { return false };
-    let is_in_current_sandbox = current_sandbox(snapshot).is_none_or(|sandbox| newest.sandbox_id == sandbox.id);
-    let is_done = match is_sidecar(spec) {
-        true => is_up(snapshot, spec, newest) && is_started(snapshot, spec, newest),
-        false => newest.is_dead() && newest.exit_code == 0,
-    };
-    is_in_current_sandbox && is_done
 }
 
 /// Probe results from the pod's status in the API. A restarted kubelet uses them until its own probes have results.
@@ -193,10 +176,6 @@ pub fn backoff_reported_at(failure: &Failure, backoff: &BackoffPolicy) -> Timest
     failure.at + (failure.delay(backoff) / 2).min(FRESH_MAX)
 }
 
-fn current_sandbox<'a>(snapshot: &Snapshot<'a>) -> Option<&'a Sandbox> {
-    snapshot.state.live_sandbox().or(snapshot.state.sandboxes.first())
-}
-
 /// The running sandbox, if it is connected to the network. A new sandbox runs for a moment before it is.
 pub fn connected_sandbox<'a>(snapshot: &Snapshot<'a>) -> Option<&'a Sandbox> {
     let has_run = |sandbox: &Sandbox| snapshot.state.containers.iter().any(|c| c.sandbox_id == sandbox.id);
@@ -220,106 +199,6 @@ fn pod_ips(snapshot: &Snapshot, phase: &str) -> Vec<String> {
     }
 }
 
-/// Main containers by state.
-#[derive(Default)]
-struct ContainerCounts {
-    waiting: usize,
-    running: usize,
-    stopped: usize,
-    succeeded: usize,
-    /// Stopped, and will not start again.
-    ended: usize,
-}
-
-/// The phase for the API. A pod becomes Succeeded or Failed only after all containers, including sidecars, have
-/// stopped.
-fn reported_phase(snapshot: &Snapshot) -> &'static str {
-    let phase = phase(snapshot);
-    let is_new = is_terminal(phase) && !is_terminal(snapshot.known_phase());
-    if is_new && snapshot.state.containers.iter().any(Container::is_running) { RUNNING } else { phase }
-}
-
-/// The phase by Kubernetes' rules. Terminal phases never change.
-pub fn phase(snapshot: &Snapshot) -> &'static str {
-    if snapshot.rejection.is_some() {
-        return FAILED;
-    }
-    match snapshot.known_phase() {
-        SUCCEEDED => return SUCCEEDED,
-        FAILED => return FAILED,
-        _ => {}
-    }
-    let spec = snapshot.spec();
-    let mut counts = ContainerCounts::default();
-    for container in &spec.containers {
-        match snapshot.state.newest(&container.name) {
-            Some(newest) if is_up(snapshot, container, newest) => counts.running += 1,
-            Some(dead) if dead.is_dead() => {
-                counts.stopped += 1;
-                counts.succeeded += usize::from(dead.exit_code == 0);
-                counts.ended += usize::from(is_over(snapshot, container, dead));
-            }
-            // The previous attempt has ended, and the next one has not started yet.
-            Some(container) if container.attempt > 0 => counts.stopped += 1,
-            Some(_) => counts.waiting += 1,
-            None => match status_of_removed_container(snapshot, &container.name) {
-                Some(reported) => {
-                    let code = terminated_state(&reported).map_or(-1, |end| end.exit_code);
-                    counts.stopped += 1;
-                    counts.succeeded += usize::from(code == 0);
-                    counts.ended += usize::from(!restarts_after(spec, container, code));
-                }
-                None => counts.waiting += 1,
-            },
-        }
-    }
-    if snapshot.is_past_deadline() && counts.running == 0 {
-        return FAILED;
-    }
-    // Stopped containers end the pod only if none will be restarted.
-    let is_final = counts.ended == counts.stopped;
-    // Otherwise a new sandbox would run the init containers again.
-    let has_ended = is_final && counts.stopped > 0 && counts.stopped == spec.containers.len();
-    if !has_ended && !is_initialized(snapshot) && !spec.init_containers.is_empty() {
-        let failed = spec.init_containers.iter().filter(|container| !is_sidecar(container)).any(|container| {
-            let newest = snapshot.state.newest(&container.name);
-            newest.is_some_and(|dead| dead.is_dead() && dead.exit_code != 0 && is_over(snapshot, container, dead))
-        });
-        return if failed { FAILED } else { PENDING };
-    }
-    if counts.waiting > 0 && !snapshot.is_deleted() {
-        return PENDING;
-    }
-    if counts.running > 0 {
-        return RUNNING;
-    }
-    if counts.stopped > 0 {
-        let ends = snapshot.is_deleted() || is_final;
-        return match (ends, counts.succeeded == counts.stopped) {
-            (false, _) => RUNNING,
-            (true, true) => SUCCEEDED,
-            (true, false) => FAILED,
-        };
-    }
-    PENDING
-}
-
-/// Whether a dead container starts again neither by itself nor with all others.
-fn is_over(snapshot: &Snapshot, spec: &ContainerSpec, dead: &Container) -> bool {
-    !snapshot.restarts(spec, dead) && !restarts_with_all(snapshot, dead)
-}
-
-/// Whether the rule of a container that ended no later restarts the whole pod, or its new sandbox is there already. Follows
-/// `getPhase` (KEP-5532).
-fn restarts_with_all(snapshot: &Snapshot, dead: &Container) -> bool {
-    let is_replaced = current_sandbox(snapshot).is_some_and(|sandbox| sandbox.id != dead.sandbox_id);
-    let is_cause = |spec: &ContainerSpec| {
-        let ended = snapshot.state.newest(&spec.name).filter(|c| c.is_dead() && c.sandbox_id == dead.sandbox_id);
-        ended.is_some_and(|ended| restarts_all_after(spec, ended.exit_code) && ended.finished_at <= dead.finished_at)
-    };
-    objects::pod::containers(snapshot.pod).any(|spec| can_restart_all(spec) && (is_replaced || is_cause(spec)))
-}
-
 #[derive(Clone, Copy, PartialEq)]
 enum Role {
     Init,
@@ -331,14 +210,14 @@ fn container_status(snapshot: &Snapshot, spec: &ContainerSpec, role: Role) -> Co
     if let Some(reported) = status_of_removed_container(snapshot, &spec.name) {
         return reported;
     }
-    let mut attempts = snapshot.state.attempts(&spec.name);
+    let mut attempts = snapshot.attempts(&spec.name);
     let newest = attempts.next();
     let previous = attempts.find(|container| container.is_dead());
     let (state, last) = states(snapshot, spec, role, newest, previous);
     let is_started = newest.is_some_and(|c| is_up(snapshot, spec, c) && is_started(snapshot, spec, c));
     let is_ready = match (role, newest) {
         (Role::Ephemeral, _) => false,
-        (Role::Init, Some(c)) if !is_sidecar(spec) => c.is_dead() && c.exit_code == 0,
+        (Role::Init, _) if !is_sidecar(spec) => state.terminated.as_ref().is_some_and(|end| end.exit_code == 0),
         (_, Some(c)) => is_started && is_probed_ready(snapshot, spec, c),
         (_, None) => false,
     };
@@ -353,7 +232,7 @@ fn container_status(snapshot: &Snapshot, spec: &ContainerSpec, role: Role) -> Co
         container_id: newest.map(container_id).unwrap_or_default(),
         started: (role != Role::Ephemeral).then_some(is_started),
         allocated_resources: spec.resources.as_ref().map(|r| r.requests.clone()).unwrap_or_default(),
-        resources: (role != Role::Ephemeral && newest.is_some()).then(|| resources(snapshot, spec, newest)),
+        resources: newest.is_some().then(|| resources(snapshot, spec, newest)),
         allocated_resources_status: snapshot.devices.get(&spec.name).cloned().unwrap_or_default(),
         volume_mounts: spec
             .volume_mounts
@@ -404,28 +283,12 @@ fn resources(snapshot: &Snapshot, spec: &ContainerSpec, newest: Option<&Containe
     reported.or(spec.resources.as_ref()).cloned().unwrap_or_default()
 }
 
-/// The final status of a container that was removed while its pod is being deleted. The state in the API is kept. A
-/// container that was running there has ended with an unknown exit code. None if the container still exists, or never
-/// ran.
+/// In a pod with a final phase, the status of a terminated container does not change when the container is removed.
 fn status_of_removed_container(snapshot: &Snapshot, name: &str) -> Option<ContainerStatus> {
-    let will_not_run = snapshot.is_deleted() || is_terminal(snapshot.known_phase());
-    if !will_not_run || snapshot.state.newest(name).is_some() {
+    if !is_terminal(snapshot.known_phase()) || snapshot.state.newest(name).is_some() {
         return None;
     }
-    let known = known_status(snapshot.pod);
-    let reported = known.init_container_statuses.iter().chain(&known.container_statuses);
-    let mut reported = reported.chain(&known.ephemeral_container_statuses);
-    let mut reported = reported.find(|status| status.name == name)?.clone();
-    let state = reported.state.take()?;
-    reported.state = match (state.terminated, state.running) {
-        (Some(ended), _) => Some(ContainerState { terminated: Some(ended), ..Default::default() }),
-        (None, Some(_)) => Some(unknown_termination(&reported.container_id)),
-        (None, None) => return None,
-    };
-    if terminated_state(&reported).is_some_and(|end| end.reason == reason::CONTAINER_STATUS_UNKNOWN) {
-        (reported.ready, reported.started) = (false, Some(false));
-    }
-    Some(reported)
+    reported_statuses(snapshot.pod).find(|status| status.name == name && terminated_state(status).is_some()).cloned()
 }
 
 fn terminated_state(status: &ContainerStatus) -> Option<&ContainerStateTerminated> {
@@ -435,7 +298,7 @@ fn terminated_state(status: &ContainerStatus) -> Option<&ContainerStateTerminate
 /// The state that Kubernetes reports if a container's exit was not observed.
 fn unknown_termination(container_id: &str) -> ContainerState {
     let terminated = ContainerStateTerminated {
-        exit_code: 137,
+        exit_code: EXIT_CODE_KILLED,
         reason: reason::CONTAINER_STATUS_UNKNOWN.to_owned(),
         message: "The container could not be located when the pod was terminated".to_owned(),
         container_id: container_id.to_owned(),
@@ -453,6 +316,15 @@ fn states(
     previous: Option<&Container>,
 ) -> (ContainerState, Option<ContainerState>) {
     let last = previous.map(|container| terminated(snapshot, container));
+    let is_passed = is_plain_init(snapshot.spec(), spec) && is_initialized(snapshot);
+    if is_passed && newest.is_none_or(|newest| newest.is_unknown) {
+        let completed = ContainerStateTerminated {
+            reason: reason::COMPLETED.to_owned(),
+            message: "The init container was removed from the runtime after the pod was initialized".to_owned(),
+            ..Default::default()
+        };
+        return (ContainerState { terminated: Some(completed), ..Default::default() }, last);
+    }
     let newest = match newest {
         Some(container) if is_up(snapshot, spec, container) => {
             let running = ContainerStateRunning { started_at: container.started_at.map(time) };
@@ -462,13 +334,18 @@ fn states(
         Some(_) | None => return (waiting(why_waiting(snapshot, spec)), last),
     };
     let ended = terminated(snapshot, newest);
-    let may_restart = role != Role::Ephemeral && !snapshot.is_deleted() && !is_finished(snapshot);
-    let restarts = may_restart && snapshot.restarts(spec, newest);
-    if let Some(failure) = snapshot.failures.get(&spec.name).filter(|_| restarts) {
+    let may_restart = role != Role::Ephemeral && !is_finished(snapshot);
+    let restarts = may_restart && !is_passed && snapshot.restarts(spec, newest);
+    let (_, delay) = snapshot.backoff.next_attempt(newest);
+    let is_shown = |failure: &&Failure| {
+        !failure.reason.is_crash() || delay.is_zero() || snapshot.now < backoff_reported_at(failure, snapshot.backoff)
+    };
+    // An init container that completed in an earlier sandbox runs again, too.
+    let is_due = restarts || (may_restart && role == Role::Init && !is_passed);
+    if let Some(failure) = snapshot.failures.get(&spec.name).filter(|failure| is_due && is_shown(failure)) {
         return (waiting(waiting_reason(failure, spec, snapshot)), Some(ended));
     }
     // Back-off is reported until the next attempt runs, also while that is being created.
-    let (_, delay) = snapshot.backoff.next_attempt(newest);
     let cause = current_sandbox(snapshot).and_then(|sandbox| restarts_all(snapshot, sandbox)).filter(|_| may_restart);
     if cause.is_some_and(|cause| cause.id != newest.id || delay.is_zero()) {
         let message = "The container is removed because RestartAllContainers in place".to_owned();
@@ -535,18 +412,38 @@ pub(super) fn termination_reason(dead: &Container) -> &'static str {
 }
 
 fn terminated(snapshot: &Snapshot, container: &Container) -> ContainerState {
-    let message = snapshot.messages.get(&container.id).cloned().unwrap_or_default();
+    if snapshot.history.contains(&container.id) {
+        let id = container_id(container);
+        let states = reported_statuses(snapshot.pod).flat_map(|status| [&status.state, &status.last_state]);
+        match states.flatten().find(|state| state.terminated.as_ref().is_some_and(|end| end.container_id == id)) {
+            Some(reported) => return reported.clone(),
+            None if container.is_unknown => return unknown_termination(&id),
+            None => {}
+        }
+    }
     let terminated = ContainerStateTerminated {
         exit_code: container.exit_code,
         signal: 0,
         reason: termination_reason(container).to_owned(),
-        message: if message.is_empty() { container.error.clone() } else { message },
+        message: termination_message(snapshot, container),
         started_at: container.started_at.map(time),
         // Under Docker, a container that could not start has none.
         finished_at: Some(time(container.finished_at.unwrap_or(container.created_at))),
         container_id: container_id(container),
     };
     ContainerState { terminated: Some(terminated), ..Default::default() }
+}
+
+/// The runtime's error, followed by the container's own message.
+fn termination_message(snapshot: &Snapshot, dead: &Container) -> String {
+    let own = snapshot.messages.get(&dead.id).map_or("", String::as_str);
+    let separator = if own.is_empty() || dead.error.is_empty() { "" } else { ": " };
+    let mut message = format!("{}{separator}{own}", dead.error);
+    let containers = objects::pod::containers(snapshot.pod).count() + snapshot.spec().ephemeral_containers.len();
+    while message.len() > MESSAGES_BYTES_MAX / containers.max(1) {
+        message.pop();
+    }
+    message
 }
 
 pub(super) fn container_id(container: &Container) -> String {
@@ -558,7 +455,7 @@ fn probe_results(snapshot: &Snapshot, container: &Container) -> ProbeResults {
 }
 
 /// The container runs, and its postStart hook has finished.
-fn is_up(snapshot: &Snapshot, spec: &ContainerSpec, container: &Container) -> bool {
+pub(super) fn is_up(snapshot: &Snapshot, spec: &ContainerSpec, container: &Container) -> bool {
     container.is_running() && !(has_post_start(spec) && snapshot.starting.contains(&spec.name))
 }
 
@@ -566,7 +463,7 @@ pub fn has_post_start(spec: &ContainerSpec) -> bool {
     spec.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.post_start.is_some())
 }
 
-fn is_started(snapshot: &Snapshot, spec: &ContainerSpec, container: &Container) -> bool {
+pub(super) fn is_started(snapshot: &Snapshot, spec: &ContainerSpec, container: &Container) -> bool {
     spec.startup_probe.is_none() || probe_results(snapshot, container).startup == ProbeResult::Success
 }
 

@@ -435,18 +435,6 @@ fn an_unobserved_exit_is_reported_as_unknown() {
             PodScheduled=True
             a: terminated 137 ContainerStatusUnknown; last -; ready=false restarts=0"#]],
     );
-    // A container that never ran has no final state.
-    check(
-        &pod(&["a"]).status_reported().deleted(1).removed_from_runtime(),
-        expect![[r#"
-        Pending
-        PodReadyToStartContainers=False
-        Initialized=True
-        Ready=False ContainersNotReady containers with unready status: [a]
-        ContainersReady=False ContainersNotReady containers with unready status: [a]
-        PodScheduled=True
-        a: waiting ContainerCreating; last -; ready=false restarts=0"#]],
-    );
 }
 
 #[test]

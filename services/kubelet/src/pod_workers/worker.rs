@@ -44,6 +44,8 @@ use crate::{
     pod::{
         admission::Rejection,
         backoff::BackoffPolicy,
+        history::History,
+        phase,
         plan::{self, Action},
         resize::{self, PendingResize},
         snapshot::{
@@ -146,6 +148,8 @@ pub fn spawn(
         probe_sender,
         probe_updates,
         state: PodState::default(),
+        history: History::default(),
+        holds_resources: false,
         needs_inspect: true,
         is_stale: true,
         inspected_at: None,
@@ -226,6 +230,8 @@ struct Worker {
     probe_sender: mpsc::Sender<Box<ProbeUpdate>>,
     probe_updates: mpsc::Receiver<Box<ProbeUpdate>>,
     state: PodState,
+    history: History,
+    holds_resources: bool,
     needs_inspect: bool,
     /// The last read of `state` failed. No actions are started and no status is written until it succeeds.
     is_stale: bool,
@@ -264,7 +270,7 @@ struct Worker {
     kill_at: Option<Timestamp>,
     /// The pod when its deletion began. Stopping its containers erases reasons such as CrashLoopBackOff.
     before_deletion: Option<Arc<Pod>>,
-    /// Cancelled when the pod is deleted: aborts image pulls and postStart hooks.
+    /// Cancelled when the pod is deleted or has finished: aborts image pulls and postStart hooks.
     deleted: CancellationToken,
     /// Containers in back-off that have an Event.
     backoffs: BTreeMap<String, &'static str>,
@@ -331,6 +337,7 @@ impl Worker {
 
     /// Starts the planned actions and updates the status. Returns when to plan again at the latest.
     fn sync(&mut self, now: Timestamp) -> Option<Timestamp> {
+        self.start_grace_period();
         self.sync_probes();
         self.node = self.executor.node();
         self.devices = self.executor.devices.health(&self.pod.meta().uid);
@@ -343,11 +350,7 @@ impl Worker {
         };
         self.record_back_offs(&wanted);
         self.record_resize(&wanted);
-        self.record_deadline(&wanted);
-        if wanted.reason == objects::reason::DEADLINE_EXCEEDED {
-            // Pulls and hooks must not outlast the deadline.
-            self.deleted.cancel();
-        }
+        self.record_deadline(now);
         self.update_cgroup();
         let change = match (self.orphaned, self.is_publishing) {
             (true, _) => StatusChange::None,
@@ -372,6 +375,8 @@ impl Worker {
             pod: &self.pod,
             orphaned: self.orphaned,
             state: &self.state,
+            history: &self.history,
+            holds_resources: self.holds_resources,
             probes: &self.probes,
             failures: &self.failures,
             busy: &self.busy,
@@ -397,7 +402,7 @@ impl Worker {
         let uid = self.pod.meta().uid.clone();
         match tokio::time::timeout(INSPECT_TIMEOUT, self.executor.runtime.pod(&uid)).await {
             Ok(Ok(state)) => {
-                self.state = state;
+                self.set_state(state);
                 for container in self.state.containers.iter_mut().filter(|container| container.is_running()) {
                     container.resources =
                         self.before_resize.get(&container.name).copied().unwrap_or(container.resources);
@@ -412,7 +417,7 @@ impl Worker {
                     containers.any(|known| known == id) || self.state.sandboxes.iter().any(|sandbox| sandbox.id == *id)
                 };
                 self.failures.retain(|id, failure| failure.reason != FailureReason::Stop || exists(id));
-                self.restarting.retain(exists);
+                self.restarting.retain(|id| exists(id) || self.history.contains(id));
                 self.pre_stopped.retain(exists);
             }
             Ok(Err(error)) => return self.retry_inspect(&error),
@@ -436,7 +441,9 @@ impl Worker {
             }
             self.retry_at = Some(Instant::now() + self.network_retry.wait());
         }
-        self.messages.retain(|id, _| self.state.containers.iter().any(|container| container.id == *id));
+        self.messages.retain(|id, _| {
+            self.history.contains(id) || self.state.containers.iter().any(|container| container.id == *id)
+        });
         let new_dead: Vec<Container> = self
             .state
             .containers
@@ -448,6 +455,20 @@ impl Worker {
             self.executor.terminations.add(&self.pod, &dead);
             let message = self.executor.termination_message(&self.pod, &dead).await;
             self.messages.insert(dead.id, message);
+        }
+    }
+
+    /// Replaces the runtime's state, and keeps the containers that have disappeared in the history.
+    fn set_state(&mut self, state: PodState) {
+        let (before, now) = (std::mem::replace(&mut self.state, state), self.executor.now());
+        if self.inspected_at.is_some() {
+            return self.history.update(before.containers, &self.state, now);
+        }
+        self.holds_resources =
+            snapshot::status(&self.pod).start_time.is_some() && !objects::pod::is_terminal(&self.pod);
+        // The simulated containers of a hollow node end with its process, which must not count as their failure.
+        if self.executor.volumes.is_some() || phase::is_finished(&self.snapshot(now)) {
+            self.history = History::restore(&self.pod, &self.state, now);
         }
     }
 
@@ -502,6 +523,14 @@ impl Worker {
             Action::StartContainer { name, .. } => _ = self.starting.insert(name.clone()),
             Action::ResizeContainer { name, .. } => {
                 self.before_resize.insert(name.clone(), self.state.newest(name).and_then(|newest| newest.resources));
+            }
+            Action::StartSandbox { .. } => self.holds_resources = true,
+            // The exit may be seen before the action ends, and must not finish the pod.
+            Action::StopContainer { name, id, reason, .. } => {
+                let spec = snapshot::spec(&self.pod);
+                if snapshot::container(spec, name).is_some_and(|it| reason.restarts(restart_policy_of(spec, &it))) {
+                    self.restarting.insert(id.clone());
+                }
             }
             Action::RunPreStopHook { id, .. } => _ = self.pre_stopped.insert(id.clone()),
             _ => {}
@@ -605,6 +634,12 @@ impl Worker {
         let has_new_fields =
             pod.meta().labels != self.pod.meta().labels || pod.meta().annotations != self.pod.meta().annotations;
         if orphaned || is_current(&pod, &self.pod) {
+            // A corrected image does not wait for the back-off of the previous one.
+            for (new, old) in objects::pod::containers(&pod).zip(objects::pod::containers(&self.pod)) {
+                if new.image != old.image {
+                    self.failures.remove(&new.name);
+                }
+            }
             let is_resized = !resize::has_same_resources(&pod, &self.pod);
             self.is_cgroup_outdated |= is_resized;
             (self.pod, self.pending_resize) = (pod, pending_resize);
@@ -613,21 +648,24 @@ impl Worker {
         self.orphaned |= orphaned;
         if self.rejection.is_none() && eviction.is_some() {
             self.rejection = eviction;
-            // Pulls and hooks must not hold it up.
-            self.deleted.cancel();
         }
         self.start_grace_period();
     }
 
-    /// The grace period starts when this node sees the deletion. A later deletion can shorten it.
+    /// The grace period starts when this node sees that the pod is deleted or has finished. A later deletion can shorten it.
     fn start_grace_period(&mut self) {
         let now = self.executor.now();
         let snapshot = self.snapshot(now);
-        if snapshot.is_deleted() {
-            let at = later(now, SignedDuration::from_secs(snapshot.grace_seconds()));
+        if phase::is_finished(&snapshot) {
+            let at = later(now, SignedDuration::from_secs(snapshot.final_grace_seconds()));
+            if snapshot.is_deleted() {
+                self.before_deletion.get_or_insert_with(|| self.pod.clone());
+            }
             self.kill_at = Some(self.kill_at.map_or(at, |known| known.min(at)));
-            self.before_deletion.get_or_insert_with(|| self.pod.clone());
             self.deleted.cancel();
+        } else if self.kill_at.take().is_some() {
+            // A restart rule or another program revived the pod before its final phase was reported.
+            self.deleted = CancellationToken::new();
         }
     }
 
@@ -652,13 +690,9 @@ impl Worker {
     }
 
     /// Records an Event when the pod has passed its `activeDeadlineSeconds`.
-    fn record_deadline(&mut self, wanted: &PodStatus) {
-        let is_new = wanted.reason != snapshot::status(&self.pod).reason;
-        if wanted.reason == objects::reason::DEADLINE_EXCEEDED
-            && is_new
-            && !std::mem::replace(&mut self.has_recorded_deadline, true)
-        {
-            self.executor.events.pod(&self.pod, &wanted.reason, &wanted.message);
+    fn record_deadline(&mut self, now: Timestamp) {
+        if self.snapshot(now).is_past_deadline() && !std::mem::replace(&mut self.has_recorded_deadline, true) {
+            self.executor.events.pod(&self.pod, objects::reason::DEADLINE_EXCEEDED, status::DEADLINE_MESSAGE);
         }
     }
 
@@ -707,13 +741,6 @@ impl Worker {
             Finished::Action(target, action, outcome) => {
                 self.release(&target);
                 self.needs_inspect = true;
-                let spec = snapshot::spec(&self.pod);
-                if let Action::StopContainer { name, id, reason, .. } = &action
-                    && outcome.is_ok()
-                    && snapshot::container(spec, name).is_some_and(|it| reason.restarts(restart_policy_of(spec, &it)))
-                {
-                    self.restarting.insert(id.clone());
-                }
                 let resized = match &action {
                     Action::ResizeContainer { name, .. } => resize::failure_key(name),
                     _ => String::new(),
@@ -730,6 +757,7 @@ impl Worker {
                     Ok(()) if action == Action::RemovePod => return true,
                     Ok(()) => {
                         self.panic_retry.reset();
+                        self.holds_resources &= action != Action::StopSandbox;
                         self.failures.remove(&name);
                     }
                     Err(ActionError { reason: FailureReason::AttachLimit, message }) => {
@@ -790,6 +818,9 @@ impl Worker {
             let message = resize::event_message(&self.pod, "error", &failed.message);
             self.executor.events.warning(&self.pod, "ResizeError", &message);
         }
+        if failed.reason == FailureReason::Stop && self.kill_at.is_some() {
+            self.executor.events.warning(&self.pod, "FailedKillPod", &format!("error killing pod: {}", failed.message));
+        }
         // Failed starts have Events; failed stops and removals are logged.
         if is_new && (failed.reason == FailureReason::Stop || name == plan::REMOVAL) {
             warn!(error = failed.message, "cannot stop or remove one of the pod's containers, retrying");
@@ -804,10 +835,10 @@ impl Worker {
     fn sync_probes(&mut self) {
         let running: HashMap<&str, &Container> =
             self.state.containers.iter().filter(|c| c.is_running()).map(|c| (c.id.as_str(), c)).collect();
-        let is_deleted = self.orphaned || self.pod.meta().deletion_timestamp.is_some();
+        let is_ending = self.kill_at.is_some();
         self.probe_tasks.retain(|(id, kind), task| {
             // Containers that are being stopped may fail their probes. Only readiness still matters.
-            let is_needed = running.contains_key(id.as_str()) && (!is_deleted || *kind == ProbeKind::Readiness);
+            let is_needed = running.contains_key(id.as_str()) && (!is_ending || *kind == ProbeKind::Readiness);
             if !is_needed {
                 task.abort();
             }
@@ -823,7 +854,7 @@ impl Worker {
             let wanted =
                 if is_started { &[ProbeKind::Liveness, ProbeKind::Readiness][..] } else { &[ProbeKind::Startup][..] };
             let is_in_post_start = status::has_post_start(spec) && self.starting.contains(&spec.name);
-            let may_stop = !is_deleted && !start_order::is_other_starting(&self.pod, &self.starting, &spec.name);
+            let may_stop = !is_ending && !start_order::is_other_starting(&self.pod, &self.starting, &spec.name);
             let is_enabled = |kind: &ProbeKind| kind.of(spec).is_some() && (may_stop || *kind == ProbeKind::Readiness);
             for kind in wanted.iter().copied().filter(|kind| !is_in_post_start && is_enabled(kind)) {
                 self.probe_tasks.entry((id.to_owned(), kind)).or_insert_with(|| {

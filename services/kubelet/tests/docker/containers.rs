@@ -514,7 +514,7 @@ fn missing_programs_and_images_are_reported() {
             status.is_some_and(|status| status.restart_count > 1)
         };
         testbed.until_pod("again", "it is tried again", is_tried_again).await;
-        testbed.until_pod("again", "it says why", |pod| waits_for(pod) == "RunContainerError").await;
+        testbed.until_pod("again", "it backs off", |pod| waits_for(pod) == "CrashLoopBackOff").await;
 
         let mut never = pod("never", &[("a", "sleep 1000")]);
         first(&mut never).image = "nowhere/web:1".into();

@@ -1,0 +1,167 @@
+//! Rules of a pod's lifecycle that involve both its plan and its status.
+
+use proto::k8s::core::v1::{PodCondition, PodReadinessGate};
+
+use super::{
+    admission::Rejection,
+    fixture::{PodFixture, pod},
+    history::History,
+    snapshot::{FailureReason, ProbeResult, ProbeResults, Target},
+    status::status,
+};
+
+/// The first line of the status is `phase`, and another one starts with `line`.
+#[track_caller]
+fn shows(fixture: &PodFixture, phase: &str, line: &str) {
+    let text = fixture.status();
+    assert!(text.lines().next() == Some(phase) && text.lines().any(|it| it.starts_with(line)), "{text}");
+}
+
+fn with_deadline(mut fixture: PodFixture) -> PodFixture {
+    fixture.spec().active_deadline_seconds = Some(60);
+    fixture.started(50)
+}
+
+#[test]
+fn deleted_pod_with_an_unstarted_container_fails_once_no_start_is_in_progress() {
+    let mut fixture = pod(&["a", "b"]).sandbox().exited("a", 0).deleted(30);
+    shows(&fixture, "Failed", "b: terminated 137 ContainerStatusUnknown");
+    fixture.starting.insert("b".into());
+    shows(&fixture, "Pending", "b: waiting");
+}
+
+#[test]
+fn pruning_changes_neither_the_status_nor_the_plan() {
+    let mut fixture = pod(&["a"]).init("i").sandbox().exited("i", 0).exited("a", 3).running("a");
+    fixture.messages.insert("a0".into(), "disk full".into());
+    fixture = fixture.status_reported();
+    fixture.state.containers.truncate(1);
+    fixture.messages.clear();
+    shows(&fixture, "Running", "i: terminated 0 Completed; last -; ready=true");
+    fixture.history = History::restore(&fixture.pod, &fixture.state, fixture.now);
+    assert_eq!(Some(status(&fixture.snapshot())), fixture.pod.status);
+    assert_eq!(fixture.plan(), "");
+}
+
+#[test]
+fn status_from_a_backup_does_not_stop_a_running_container() {
+    let mut fixture = pod(&["a"]).sandbox().running("a");
+    let backup = pod(&["a"]).sandbox().exited("a", 1).exited("a", 1).running("a").status_reported();
+    fixture.history = History::restore(&backup.pod, &fixture.state, fixture.now);
+    assert_eq!(fixture.plan(), "");
+}
+
+#[test]
+fn pod_that_ends_without_a_sandbox_releases_its_resources() {
+    let mut fixture = pod(&["a"]).policy("Never").sandbox().running("a").removed_from_runtime();
+    fixture.holds_resources = true;
+    assert_eq!(fixture.plan(), "stop sandbox");
+}
+
+#[test]
+fn deadline_applies_to_blocked_and_running_pods_but_not_to_finished_ones() {
+    assert_eq!(with_deadline(pod(&["a"]).busy(Target::Sandbox)).plan(), "wake at 110");
+    shows(&with_deadline(pod(&["a"]).sandbox().running("a")).at_second(110), "Running", "Ready=False PodFailed");
+    let done = with_deadline(pod(&["a"]).policy("Never").sandbox().exited("a", 0)).status_reported();
+    shows(&done.at_second(200), "Succeeded", "Ready=False PodCompleted");
+}
+
+#[test]
+fn eviction_is_reported_with_the_final_phase_and_spares_a_succeeded_pod() {
+    let evicted = |mut fixture: PodFixture| {
+        let (reason, grace_seconds) = ("Evicted".to_owned(), Some(0));
+        fixture.rejection = Some(Rejection { reason, grace_seconds, is_disruption: true, ..Rejection::default() });
+        fixture
+    };
+    let stopping = evicted(pod(&["a"]).sandbox().running("a"));
+    shows(&stopping, "Running", "a: running");
+    assert!(!stopping.status().contains("DisruptionTarget"));
+    shows(&stopping.after_plan(1), "Failed Evicted", "DisruptionTarget=True");
+    let done = evicted(pod(&["a"]).policy("Never").sandbox().exited("a", 0).status_reported());
+    assert_eq!(Some(status(&done.snapshot())), done.pod.status);
+}
+
+#[test]
+fn crashed_sidecar_does_not_hold_back_initialization() {
+    let fixture = pod(&["a"]).sidecar("s").init("i").sandbox().exited("s", 1).exited("i", 0);
+    assert_eq!(fixture.plan(), "start s 1 after 1\nstart a 0 after 0");
+}
+
+#[test]
+fn sidecars_stop_together_when_the_grace_period_ends() {
+    let fixture = pod(&["a"]).policy("Never").sidecar("p").sidecar("q").sandbox().running("p").running("q");
+    let fixture = fixture.exited("a", 0).killed_at(108);
+    assert_eq!(fixture.plan(), "stop q in 8s PodFinished\nwake at 108");
+    assert_eq!(fixture.at_second(108).plan(), "stop q in 2s PodFinished\nstop p in 2s PodFinished");
+}
+
+#[test]
+fn oom_killed_init_container_has_failed_despite_its_exit_code() {
+    let mut fixture = pod(&["a"]).init("i").sandbox().exited("i", 0);
+    fixture.state.containers[0].oom_killed = true;
+    assert_eq!(fixture.plan(), "start i 1 after 1");
+    let fixture = fixture.policy("Never");
+    shows(&fixture, "Failed", "i: terminated 0 OOMKilled");
+    // Earlier releases continued, and their pods keep running.
+    assert_eq!(fixture.running("a").plan(), "");
+}
+
+#[test]
+fn new_image_spares_an_init_container_and_outranks_a_failed_probe() {
+    let mut fixture = pod(&["a"]).init("i").sandbox().running("i");
+    fixture.spec().init_containers[0].image = "img:2".into();
+    assert_eq!(fixture.plan(), "");
+    let failed = ProbeResults { liveness: ProbeResult::Failure, ..Default::default() };
+    let mut fixture = pod(&["a"]).sandbox().running("a").with_probe_results("a0", failed);
+    fixture.spec().containers[0].image = "img:2".into();
+    assert_eq!(fixture.plan(), "stop a in 30s SpecChanged");
+}
+
+#[test]
+fn failed_start_shows_its_error_and_then_the_back_off() {
+    for reason in [FailureReason::PostStart, FailureReason::Run] {
+        let fixture = pod(&["a"]).sandbox().exited("a", 1).exited("a", 1).failed("a", reason, "oh", 20).at_second(21);
+        shows(&fixture, "Running", &format!("a: waiting {} oh", reason.as_str()));
+        assert_eq!(fixture.plan(), "wake at 25");
+        shows(&fixture.at_second(25), "Running", "a: waiting CrashLoopBackOff");
+    }
+}
+
+#[test]
+fn pod_stays_initialized_in_a_new_sandbox_and_shows_a_blocked_init_container() {
+    let fixture = pod(&["a"]).init("i").sandbox().exited("i", 0).exited("a", 255).status_reported().sandbox();
+    shows(&fixture, "Pending", "Initialized=True");
+    shows(&fixture.failed("i", FailureReason::ImagePull, "gone", 99), "Pending", "i: waiting ErrImagePull");
+}
+
+#[test]
+fn pod_with_a_failed_init_container_is_pending_while_its_sidecar_stops() {
+    let fixture = pod(&["a"]).policy("Never").sidecar("s").init("i").sandbox().running("s").exited("i", 1);
+    shows(&fixture, "Pending", "Ready=False PodFailed");
+}
+
+#[test]
+fn statuses_are_sorted_by_name_and_messages_follow_the_spec() {
+    let fixture = pod(&["web", "log"]);
+    assert_eq!(status(&fixture.snapshot()).container_statuses[0].name, "log");
+    shows(&fixture, "Pending", "Ready=False ContainersNotReady containers with unready status: [web log]");
+}
+
+#[test]
+fn termination_message_follows_the_runtime_error_and_is_cut_to_its_share() {
+    let mut fixture = pod(&["a", "b", "c", "d"]).sandbox().exited("a", 1);
+    fixture.state.containers[0].error = "bad".into();
+    fixture.messages.insert("a0".into(), "é".repeat(2000));
+    let end = status(&fixture.snapshot()).container_statuses.remove(0).state.unwrap().terminated.unwrap();
+    assert_eq!(end.message, format!("bad: {}", "é".repeat(1533)));
+}
+
+#[test]
+fn closed_readiness_gate_is_listed_first_and_named_with_its_status() {
+    let mut fixture = pod(&["a"]).sandbox().running("a");
+    fixture.spec().readiness_gates.push(PodReadinessGate { condition_type: "lb".into() });
+    let gate = PodCondition { r#type: "lb".into(), status: "Unknown".into(), ..Default::default() };
+    fixture.pod.status.as_mut().unwrap().conditions.push(gate);
+    let text = fixture.status();
+    assert!(text.starts_with("Running\nlb=Unknown") && text.contains("is not \"True\", but Unknown"), "{text}");
+}

@@ -25,6 +25,7 @@ use crate::{
     builders::{first, phase, quantities, share},
     cpus::a_guaranteed_container_has_its_cpu_for_itself,
     deletion::deleted_pod_keeps_its_logs_and_final_status,
+    faults::faults_neither_repeat_nor_skip_containers,
     registry,
     testbed::{self, IMAGE, Testbed, container_id, is_node_ready, pod, saved_image, sh},
 };
@@ -45,17 +46,20 @@ contract! {
     docker: DOCKER [
         a_pod_has_its_network_through_restarts_and_leaves_nothing, commands_have_input_a_terminal_and_an_exit_code,
         a_container_is_confined_and_limited, images_are_loaded_pulled_mounted_and_kept_while_in_use,
-        a_guaranteed_container_has_its_cpu_for_itself, deleted_pod_keeps_its_logs_and_final_status
+        a_guaranteed_container_has_its_cpu_for_itself, deleted_pod_keeps_its_logs_and_final_status,
+        faults_neither_repeat_nor_skip_containers
     ];
     containerd: CONTAINERD [
         a_pod_has_its_network_through_restarts_and_leaves_nothing, commands_have_input_a_terminal_and_an_exit_code,
         a_container_is_confined_and_limited, images_are_loaded_pulled_mounted_and_kept_while_in_use,
-        a_guaranteed_container_has_its_cpu_for_itself, deleted_pod_keeps_its_logs_and_final_status
+        a_guaranteed_container_has_its_cpu_for_itself, deleted_pod_keeps_its_logs_and_final_status,
+        faults_neither_repeat_nor_skip_containers
     ];
     builtin: BUILTIN [
         a_pod_has_its_network_through_restarts_and_leaves_nothing, commands_have_input_a_terminal_and_an_exit_code,
         a_container_is_confined_and_limited, images_are_loaded_pulled_mounted_and_kept_while_in_use,
-        a_guaranteed_container_has_its_cpu_for_itself, deleted_pod_keeps_its_logs_and_final_status
+        a_guaranteed_container_has_its_cpu_for_itself, deleted_pod_keeps_its_logs_and_final_status,
+        faults_neither_repeat_nor_skip_containers
     ];
     builtin_with_plugins: BUILTIN_WITH_PLUGINS [a_pod_has_its_network_through_restarts_and_leaves_nothing];
     docker_with_plugins: DOCKER_WITH_PLUGINS [a_pod_has_its_network_through_restarts_and_leaves_nothing];

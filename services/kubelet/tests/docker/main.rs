@@ -14,6 +14,7 @@ mod csi;
 mod deletion;
 mod devices;
 mod eviction;
+mod faults;
 mod network;
 mod node_service;
 mod pod_logs;

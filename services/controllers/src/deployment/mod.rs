@@ -2,6 +2,7 @@
 
 mod plan;
 mod revision;
+mod rollback;
 mod rollout;
 mod size;
 mod status;
@@ -94,7 +95,7 @@ impl Controller for Deployments {
         match result {
             Ok(()) => drop(failures.remove(key)),
             // Not a refusal: the next try does better by itself.
-            Err(error) if error.is_conflict() || error.is_outage() => {}
+            Err(error) if error.is_conflict() || error.is_outage() || error.is_namespace_terminating() => {}
             Err(error) => drop(failures.insert(key.clone(), error.to_string())),
         }
     }

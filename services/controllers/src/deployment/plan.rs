@@ -11,12 +11,16 @@ use proto::{
 };
 
 use super::{
-    revision,
+    revision, rollback,
     rollout::{Rollout, Step},
     size,
     status::{self, NewReplicaSet},
 };
 use crate::ownership::{ClaimedObjects, adopt, claim, release};
+
+const CREATION_FAILED: (&str, &str) =
+    (reason::REPLICA_SET_CREATE_ERROR, "Failed to create new replica set \"{name}\": {error}");
+const SCALING_FAILED: (&str, &str) = ("FailedUpdate", "Failed to scale replica set {name} {remark}: {error}");
 
 #[derive(Debug, Clone)]
 pub struct Snapshot {
@@ -49,6 +53,9 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
         return actions;
     }
     let rollout = Rollout::of(deployment, sets.iter().map(|set| &**set));
+    if let Some(actions) = rollback::plan(deployment, &rollout) {
+        return actions;
+    }
 
     let counted = deployment.status.clone().unwrap_or_default();
     let step = if is_deleting(deployment.meta()) {
@@ -76,7 +83,7 @@ fn changes(deployment: &Deployment, rollout: &Rollout<'_>, step: Step<'_>, new_s
         Step::Create(_) if new_set == NewReplicaSet::NameTaken => {}
         Step::Create(replicas) => {
             let set = revision::new_set(deployment, replicas, rollout.newest_revision());
-            let created = Action::create(&set);
+            let created = Action::create(&set).with_failure_event(deployment, CREATION_FAILED);
             actions.push(if replicas > 0 { scaled(created, deployment, 0, replicas) } else { created });
         }
         Step::Resize(sizes) => resized = sizes,
@@ -107,11 +114,8 @@ fn changes(deployment: &Deployment, rollout: &Rollout<'_>, step: Step<'_>, new_s
 /// A write that changes the size of a ReplicaSet, and the event that tells of it.
 fn scaled(write: Action, deployment: &Deployment, from: i32, to: i32) -> Action {
     let message = if to > from { "Scaled up replica set " } else { "Scaled down replica set " };
-    write.remark(format!("from {from} to {to}")).with_event(
-        deployment,
-        ("ScalingReplicaSet", message),
-        (reason::REPLICA_SET_CREATE_ERROR, "Failed to create new replica set: "),
-    )
+    let failed = if matches!(write, Action::Create(_)) { CREATION_FAILED } else { SCALING_FAILED };
+    write.remark(format!("from {from} to {to}")).with_event(deployment, ("ScalingReplicaSet", message), failed)
 }
 
 /// The status, where it is not what is stored, with the revision of the present template.

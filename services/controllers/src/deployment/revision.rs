@@ -19,12 +19,12 @@ use proto::{
 use super::size::{RollingUpdateLimits, wanted};
 use crate::content_hash::content_hash;
 
-const ROLLBACK_TO: &str = "deprecated.deployment.rollback.to";
+pub const ROLLBACK_TO: &str = "deprecated.deployment.rollback.to";
 /// What the history of revisions may take in an annotation.
 const HISTORY_BYTES_MAX: usize = 2000;
 
 /// Annotations of a Deployment that its ReplicaSets do not take over.
-const OWN: [&str; 6] = [
+pub const OWN: [&str; 6] = [
     annotation::LAST_APPLIED,
     annotation::REVISION,
     annotation::REVISION_HISTORY,
@@ -34,7 +34,7 @@ const OWN: [&str; 6] = [
 ];
 
 pub fn number(set: &ReplicaSet, annotation: &str) -> Option<i32> {
-    set.meta().annotations.get(annotation)?.parse().ok()
+    set.meta().annotations.get(annotation)?.parse::<i32>().ok().filter(|number| *number >= 0)
 }
 
 /// The revision of a ReplicaSet; 0 where it has none yet.
@@ -48,13 +48,28 @@ pub fn has_template(set: &ReplicaSet, template: &PodTemplateSpec) -> bool {
     without_hash(made_from) == without_hash(template.clone())
 }
 
-/// Whether a ReplicaSet's template differs from this one only in the defaults of another version.
+/// Whether a ReplicaSet's template differs from this one only in notation, or in the defaults of another version.
 pub fn has_same_pods(set: &ReplicaSet, template: &PodTemplateSpec) -> bool {
     let made_from = set.spec.as_ref().and_then(|spec| spec.template.clone()).unwrap_or_default();
-    make_same_pods(&without_hash(made_from), &without_hash(template.clone()))
+    let [one, other] = [made_from, template.clone()].map(without_hash).map(with_decimal_resources);
+    one == other || make_same_pods(&one, &other)
 }
 
-fn without_hash(mut template: PodTemplateSpec) -> PodTemplateSpec {
+/// Writes the resources of containers in one notation, so that `1Gi` equals `1073741824`.
+fn with_decimal_resources(mut template: PodTemplateSpec) -> PodTemplateSpec {
+    let containers =
+        template.spec.iter_mut().flat_map(|spec| spec.init_containers.iter_mut().chain(&mut spec.containers));
+    for resources in containers.filter_map(|container| container.resources.as_mut()) {
+        for quantity in resources.requests.values_mut().chain(resources.limits.values_mut()) {
+            if let Ok(amount) = proto::quantity::parse(&quantity.string) {
+                quantity.string = amount.in_decimal().to_string();
+            }
+        }
+    }
+    template
+}
+
+pub fn without_hash(mut template: PodTemplateSpec) -> PodTemplateSpec {
     let mut meta = template.metadata.take().unwrap_or_default();
     meta.labels.remove(label::POD_TEMPLATE_HASH);
     meta.creation_timestamp = None;
@@ -133,7 +148,7 @@ pub fn up_to_date(set: &ReplicaSet, deployment: &Deployment, newest: i64) -> Rep
         if own > 0 {
             let mut history: Vec<String> = annotations
                 .get(annotation::REVISION_HISTORY)
-                .map(|text| text.split(',').map(str::to_owned).collect())
+                .map(|text| text.split_terminator(',').map(str::to_owned).collect())
                 .unwrap_or_default();
             history.push(own.to_string());
             while history.len() > 1

@@ -10,7 +10,8 @@ use proto::{
 
 use super::{
     revision::{has_same_pods, has_template, is_own, name_of_new_set, revision},
-    size::{self, Resized, available, is_recreate, present, size, total, wanted},
+    rollback,
+    size::{self, Resized, is_recreate, present, size, total, wanted},
 };
 
 /// The ReplicaSets of a Deployment.
@@ -57,7 +58,7 @@ impl<'a> Rollout<'a> {
 
     /// The revision that the present template has, or gets.
     pub fn newest_revision(&self) -> i64 {
-        self.old.iter().map(|set| revision(set)).max().unwrap_or(0) + 1
+        self.old.iter().map(|set| revision(set)).max().unwrap_or(0).saturating_add(1)
     }
 
     /// The next step; `running` has the uids of the ReplicaSets with unfinished pods.
@@ -71,7 +72,8 @@ impl<'a> Rollout<'a> {
             }
         }
         if is_paused {
-            return self.clean(deployment);
+            // A pending rollback needs the history.
+            return if rollback::requested(deployment).is_some() { Step::Wait } else { self.clean(deployment) };
         }
         let step = if is_recreate(deployment) { self.recreate(deployment, running) } else { self.roll(deployment) };
         if step == Step::Wait && is_complete { self.clean(deployment) } else { step }
@@ -113,7 +115,7 @@ impl<'a> Rollout<'a> {
             ([one], _) => vec![(*one, wanted)],
             ([], Some(new)) => vec![(new, wanted)],
             ([], None) => self.old.last().map(|latest| (*latest, wanted)).into_iter().collect(),
-            (_, Some(new)) if size(new) == wanted && available(new) == wanted => {
+            (_, Some(new)) if size::is_saturated(deployment, new) => {
                 self.old.iter().filter(|set| size(set) > 0).map(|set| (*set, 0)).collect()
             }
             _ if is_recreate(deployment) => Vec::new(),

@@ -124,7 +124,7 @@ pub fn proportional<'a>(deployment: &Deployment, sets: &[&'a ReplicaSet]) -> Vec
     let age = |set: &ReplicaSet| set.meta().creation_timestamp.map_or(0, |time| time.seconds);
     // The largest first; of equal ones the newest where pods are added, the oldest where they are taken.
     if to_add > 0 {
-        sets.sort_by_key(|set| (Reverse(size(set)), Reverse(age(set)), set.meta().name.clone()));
+        sets.sort_by_key(|set| Reverse((size(set), age(set), set.meta().name.clone())));
     } else {
         sets.sort_by_key(|set| (Reverse(size(set)), age(set), set.meta().name.clone()));
     }
@@ -170,4 +170,10 @@ pub fn was_scaled(deployment: &Deployment, sets: &[&ReplicaSet]) -> bool {
     sets.iter()
         .filter(|set| size(set) > 0)
         .any(|set| number(set, annotation::DESIRED_REPLICAS).is_some_and(|desired| desired != wanted(deployment)))
+}
+
+/// Whether a ReplicaSet has all wanted pods because the rollout got there, and not because the Deployment was scaled down.
+pub fn is_saturated(deployment: &Deployment, set: &ReplicaSet) -> bool {
+    let wanted = wanted(deployment);
+    size(set) == wanted && available(set) == wanted && number(set, annotation::DESIRED_REPLICAS) == Some(wanted)
 }

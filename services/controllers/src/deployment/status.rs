@@ -1,7 +1,7 @@
 //! What a Deployment's status says of its rollout: counts, and the conditions that `kubectl rollout status` waits for.
 
 use jiff::{SignedDuration, Timestamp};
-use objects::{condition, reason};
+use objects::{condition, meta::is_deleting, reason};
 use process_runtime::clock::later;
 use proto::{
     Kind,
@@ -47,7 +47,7 @@ pub fn status(
         ready_replicas: total(all(), |set| set.status.as_ref().map_or(0, |status| status.ready_replicas)),
         available_replicas: available,
         unavailable_replicas: (total(all(), size) - available).max(0),
-        terminating_replicas: all().map(|set| set.status.as_ref().and_then(|status| status.terminating_replicas)).sum(),
+        terminating_replicas: all().map(terminating).sum(),
         conditions: before.conditions.clone(),
         collision_count: before.collision_count,
     };
@@ -61,12 +61,21 @@ pub fn status(
     };
     let availability = condition(condition::AVAILABLE, condition::status_of(is_available), reason, message);
     set(&mut status.conditions, availability, now);
+    if is_deleting(deployment.meta()) {
+        return (status, None);
+    }
     let wake = progress(deployment, rollout, new_set, &before, &mut status, now);
     match failure(rollout) {
         Some(failure) => set(&mut status.conditions, failure, now),
         None => status.conditions.retain(|condition| condition.r#type != condition::REPLICA_FAILURE),
     }
     (status, wake)
+}
+
+/// A ReplicaSet that was never reconciled has no terminating pods.
+fn terminating(set: &ReplicaSet) -> Option<i32> {
+    let Some(status) = &set.status else { return Some(0) };
+    status.terminating_replicas.or((status.observed_generation == 0).then_some(0))
 }
 
 /// Whether every pod is of the present template and available, and none is left of another.
@@ -96,6 +105,10 @@ fn progress(
     let present = condition::find(&before.conditions, condition::PROGRESSING).cloned();
     let reason = present.as_ref().map_or("", |condition| condition.reason.as_str());
     let name = rollout.new.map_or_else(|| super::revision::name_of_new_set(deployment), |set| set.meta().name.clone());
+    let subject = match rollout.new {
+        Some(_) => format!("ReplicaSet {name:?}"),
+        None => format!("Deployment {:?}", deployment.meta().name),
+    };
     let say =
         |state: &str, reason: &str, message: String| Some(condition(condition::PROGRESSING, state, reason, &message));
     if spec.paused {
@@ -106,8 +119,9 @@ fn progress(
         return None;
     }
     let is_complete = is_complete(deployment, status);
+    let has_recovered = new_set == NewReplicaSet::Exists && reason == reason::REPLICA_SET_CREATE_ERROR;
     let wanted = match new_set {
-        NewReplicaSet::Created => {
+        _ if new_set == NewReplicaSet::Created || has_recovered => {
             say(condition::TRUE, "NewReplicaSetCreated", format!("Created new replica set {name:?}"))
         }
         NewReplicaSet::CreationFailed(error) => say(
@@ -117,16 +131,14 @@ fn progress(
         ),
         _ if reason == PAUSED => say(condition::UNKNOWN, "DeploymentResumed", "Deployment is resumed".to_owned()),
         _ if reason == NEW_SET_AVAILABLE && status.replicas == status.updated_replicas => return None,
-        _ if is_complete => {
-            say(condition::TRUE, NEW_SET_AVAILABLE, format!("ReplicaSet {name:?} has successfully progressed."))
-        }
+        _ if is_complete => say(condition::TRUE, NEW_SET_AVAILABLE, format!("{subject} has successfully progressed.")),
         _ if is_moving(before, status) => {
             // Each step begins the time anew.
             let mut moving = condition(
                 condition::PROGRESSING,
                 condition::TRUE,
                 "ReplicaSetUpdated",
-                &format!("ReplicaSet {name:?} is progressing."),
+                &format!("{subject} is progressing."),
             );
             moving.last_transition_time = present
                 .filter(|present| present.status == condition::TRUE)
@@ -149,7 +161,12 @@ fn progress(
         return None;
     }
     let present = condition::find(&status.conditions, condition::PROGRESSING)?;
-    if present.reason == reason::PROGRESS_DEADLINE_EXCEEDED {
+    // The timestamp of a completed rollout says nothing about the next one:
+    // https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/controller/deployment/util/deployment_util.go
+    if matches!(
+        present.reason.as_str(),
+        NEW_SET_AVAILABLE | reason::PROGRESS_DEADLINE_EXCEEDED | reason::REPLICA_SET_CREATE_ERROR
+    ) {
         return None;
     }
     let since = present.last_update_time.as_ref().map_or(now, instant);
@@ -157,7 +174,7 @@ fn progress(
     if now <= due {
         return Some(later(due, SignedDuration::from_secs(1)));
     }
-    let message = format!("ReplicaSet {name:?} has timed out progressing.");
+    let message = format!("{subject} has timed out progressing.");
     set(
         &mut status.conditions,
         condition(condition::PROGRESSING, condition::FALSE, reason::PROGRESS_DEADLINE_EXCEEDED, &message),
@@ -199,12 +216,13 @@ fn condition(r#type: &str, status: &str, reason: &str, message: &str) -> Deploym
     }
 }
 
-/// Sets a condition; one that says the same already stays as it is, with its times.
+/// Sets a condition and moves it to the end; one that says the same already stays as it is, with its times.
 fn set(conditions: &mut Vec<DeploymentCondition>, mut wanted: DeploymentCondition, now: Timestamp) {
     let present = condition::find(conditions, &wanted.r#type);
     if present.is_some_and(|present| present.status == wanted.status && present.reason == wanted.reason) {
         return;
     }
-    wanted.last_update_time = Some(api_time(now));
+    wanted.last_update_time.get_or_insert(api_time(now));
+    conditions.sort_by_key(|condition| condition.r#type == wanted.r#type);
     condition::set(conditions, wanted, api_time(now));
 }

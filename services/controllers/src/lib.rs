@@ -15,6 +15,7 @@ mod cooldown;
 mod cronjob;
 mod customresource;
 mod daemonset;
+mod deletion_order;
 mod deployment;
 mod discovery;
 mod disruption;

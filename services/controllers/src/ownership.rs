@@ -88,7 +88,7 @@ pub enum Relation {
 /// `is_matched`: the owner's selector matches the object.
 pub fn relation(owner: &ObjectMeta, object: &ObjectMeta, is_matched: bool) -> Relation {
     let is_controlled = is_controlled_by(object, &owner.uid);
-    if is_controlled && (is_matched || is_deleting(owner)) {
+    if is_controlled && is_matched {
         Relation::Member
     } else if is_deleting(object) || is_deleting(owner) {
         Relation::Unrelated
@@ -109,7 +109,7 @@ pub fn claims_alike(one: &ObjectMeta, other: &ObjectMeta) -> bool {
 /// Objects by their relation to an owner.
 #[derive(Debug)]
 pub struct ClaimedObjects<K> {
-    /// Controlled by it, and matched by its selector. While the owner is being deleted: all that it controls.
+    /// Controlled by it, and matched by its selector.
     pub members: Vec<Arc<K>>,
     /// Matched, and controlled by nobody: to be adopted.
     pub adoptable: Vec<Arc<K>>,
@@ -138,6 +138,7 @@ pub fn claim<O: Kind, K: Kind>(
 /// The write that makes `owner` the object's controller.
 pub fn adopt<O: Kind, K: Resource + Clone>(owner: &O, object: &K) -> Action {
     let mut adopted = object.clone();
+    adopted.meta_mut().owner_references.retain(|reference| reference.uid != owner.meta().uid);
     adopted.meta_mut().owner_references.push(controlled_by(owner));
     Action::update(&adopted).remark("adopted")
 }
@@ -152,18 +153,22 @@ pub fn release<O: Kind, K: Resource + Clone>(owner: &O, object: &K) -> Action {
 /// A pod that `owner` controls. The API server generates its name.
 pub fn pod_from_template(owner: &impl Kind, template: Option<&PodTemplateSpec>) -> Pod {
     let template = template.cloned().unwrap_or_default();
-    let mut pod = Pod { metadata: template.metadata, spec: template.spec, status: None };
-    let meta = pod.meta_mut();
-    meta.name.clear();
-    meta.generate_name = format!("{}-", owner.meta().name);
-    meta.namespace.clone_from(&owner.meta().namespace);
-    meta.owner_references = vec![controlled_by(owner)];
-    pod
+    let ObjectMeta { labels, annotations, finalizers, .. } = template.metadata.unwrap_or_default();
+    let meta = ObjectMeta {
+        generate_name: format!("{}-", owner.meta().name),
+        namespace: owner.meta().namespace.clone(),
+        owner_references: vec![controlled_by(owner)],
+        labels,
+        annotations,
+        finalizers,
+        ..ObjectMeta::default()
+    };
+    Pod { metadata: Some(meta), spec: template.spec, status: None }
 }
 
 pub fn create_pod(owner: &impl Kind, pod: &Pod) -> Action {
     let failed = (reason::FAILED_CREATE, "Error creating: ");
-    Action::create(pod).with_event(owner, ("SuccessfulCreate", "Created pod: "), failed)
+    Action::create(pod).with_event(owner, ("SuccessfulCreate", "Created pod: {name}"), failed)
 }
 
 pub fn delete_pod(owner: &impl Kind, pod: &Pod) -> Action {

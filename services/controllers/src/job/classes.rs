@@ -24,10 +24,11 @@ use super::{
     backoff::replace_at,
     failure_policy::{Verdict, judge},
     pod_counts::Stage,
-    pods::{Loss, earlier_failures, has_place, index, is_failed, is_terminating, is_tracked, loss},
+    pods::{earlier_failures, has_place, index, is_failed, is_terminating, is_tracked},
 };
 use crate::{
     adoption::Adopter,
+    deletion_order::DeletionOrder,
     ownership::{Relation, claims_alike, controller_name, is_pod_of, pod_names, relation},
     tally::{Classified, EveryChange, Index, Rules, Tallies, Tally},
 };
@@ -60,7 +61,7 @@ impl Class {
 
 pub struct Detail {
     /// Present while the pod is active.
-    loss: Option<Loss>,
+    loss: Option<DeletionOrder>,
     /// The completion index that gets no other pod while this one runs.
     pub held_index: Option<i32>,
     waiting_index: Option<i32>,
@@ -100,7 +101,7 @@ impl PodRules {
         };
         let holds_index = class.is_live || (class.is_terminating && awaits_the_end(spec));
         let detail = Detail {
-            loss: class.is_active().then(|| loss(pod)),
+            loss: class.is_active().then(|| DeletionOrder::of(pod)),
             held_index: index(pod).filter(|_| holds_index && is_indexed(spec)),
             waiting_index: index(pod).filter(|_| class.is_waiting),
         };
@@ -150,7 +151,7 @@ pub fn actionable(tally: &Tally<PodRules>, stage: Stage) -> BTreeSet<Arc<str>> {
 pub struct Holders {
     pub held: PodsByIndex,
     pub waiting: PodsByIndex,
-    pub by_loss: BTreeSet<(Loss, Arc<str>)>,
+    pub by_loss: BTreeSet<(DeletionOrder, Arc<str>)>,
 }
 
 impl Index<Arc<str>, Detail> for Holders {

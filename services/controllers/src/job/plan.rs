@@ -28,6 +28,7 @@ use super::{
 };
 use crate::{
     adoption::Adopter,
+    deletion_order::DeletionOrder,
     ownership::{ClaimedObjects, adopt, claim, delete_pod, release},
     tally::Counts,
     time::{api_time, instant},
@@ -124,10 +125,10 @@ fn claim_pods(job: &Job, pods: &[Arc<Pod>]) -> Result<Vec<Arc<Pod>>, Vec<Action>
     };
     let mut actions: Vec<Action> = strays.iter().map(|pod| release(job, &changed(pod, remove_finalizer))).collect();
     actions.extend(adoptable.iter().map(|pod| adopt(job, &changed(pod, add_finalizer))));
-    // A stray that is being deleted is let go.
+    // A stray is not released while it or the Job is being deleted, but loses its finalizer.
     let is_held = |pod: &&Arc<Pod>| {
         let is_stray = is_controlled_by(pod.meta(), &job.meta().uid) && !selector.matches(&pod.meta().labels);
-        is_stray && !is_deleting(job.meta()) && is_deleting(pod.meta()) && is_tracked(pod)
+        is_stray && (is_deleting(job.meta()) || is_deleting(pod.meta())) && is_tracked(pod)
     };
     actions.extend(pods.iter().filter(is_held).map(|pod| pods::untrack(pod)));
     if actions.is_empty() { Ok(members) } else { Err(actions) }
@@ -215,7 +216,7 @@ fn wanted(spec: &JobSpec, succeeded: i32, active: usize) -> usize {
 /// The pods that are too many: those without an index of their own, then those that lose least.
 fn surplus<'a>(spec: &JobSpec, active: &[&'a Pod], excess: usize) -> Vec<&'a Pod> {
     let mut active = active.to_vec();
-    active.sort_by_cached_key(|pod| (pods::loss(pod), pod.meta().name.clone()));
+    active.sort_by_cached_key(|pod| (DeletionOrder::of(pod), pod.meta().name.clone()));
     let (mut surplus, mut kept) = (Vec::new(), active);
     if is_indexed(spec) {
         // Of two with one index, the later in order is kept.

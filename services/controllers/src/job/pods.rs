@@ -1,10 +1,7 @@
 //! The pods of a Job: how they are made, and which of them have ended.
 
-use std::cmp::Reverse;
-
 use controller_runtime::Action;
 use objects::{
-    condition,
     job::{COMPLETION_INDEX, TRACKING_FINALIZER, is_indexed, spec},
     meta::{add_finalizer, has_finalizer, is_deleting, remove_finalizer},
     pod::{self, phase},
@@ -120,22 +117,4 @@ pub fn untrack(pod: &Pod) -> Action {
     let mut untracked = pod.clone();
     remove_finalizer(untracked.meta_mut(), TRACKING_FINALIZER);
     Action::update(&untracked).remark("untracked")
-}
-
-/// How much is lost with a running pod; the smallest loss comes first.
-pub type Loss = (bool, bool, bool, Reverse<Option<i64>>, Reverse<i32>, Reverse<Option<i64>>);
-
-pub fn loss(pod: &Pod) -> Loss {
-    let ready =
-        condition::find(&pod::status(pod).conditions, condition::READY).filter(|ready| ready.status == condition::TRUE);
-    let restarts = pod::status(pod).container_statuses.iter().map(|container| container.restart_count).max();
-    let seconds = |time: Option<proto::k8s::meta::v1::Time>| time.map(|time| time.seconds);
-    (
-        pod::is_scheduled(pod),
-        pod::phase(pod) == phase::RUNNING,
-        ready.is_some(),
-        Reverse(ready.and_then(|ready| seconds(ready.last_transition_time))),
-        Reverse(restarts.unwrap_or(0)),
-        Reverse(seconds(pod.meta().creation_timestamp)),
-    )
 }

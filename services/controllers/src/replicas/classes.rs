@@ -7,21 +7,21 @@ use std::{
 };
 
 use api_client::{Aggregate, ObjectName, Reflector};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use objects::{
-    annotation, condition,
+    annotation,
     meta::is_deleting,
-    pod::{is_live, is_ready, is_scheduled, is_terminal, phase, spec, status},
+    pod::{is_live, is_ready, is_terminal, spec},
     selector::Labels,
 };
-use process_runtime::clock::later;
 use proto::{Kind, k8s::core::v1::Pod};
 
 use super::owner::ReplicaOwner;
 use crate::{
+    availability::available_at,
+    deletion_order::DeletionOrder,
     ownership::{Relation, claims_alike, controller_name, is_pod_of, pod_names, relation},
     tally::{Classified, EveryChange, Rules, Tallies},
-    time::instant,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,15 +48,15 @@ impl<O: ReplicaOwner> PodRules<O> {
         let (meta, mut class, mut expires_at) = (pod.meta(), Class::default(), None);
         match relation(self.owner.meta(), meta, self.selector.matches(&meta.labels)) {
             _ if !is_pod_of(&*self.owner, pod) => return None,
-            Relation::Stray => class.is_stray = true,
+            Relation::Stray if is_live(pod) => class.is_stray = true,
             Relation::Member if is_live(pod) => {
-                let min_ready = SignedDuration::from_secs(self.owner.min_ready_seconds().into());
-                expires_at = ready_since(pod).map(|since| later(since, min_ready)).filter(|time| *time > now);
+                let available_at = available_at(pod, self.owner.min_ready_seconds());
+                expires_at = available_at.filter(|time| *time > now);
                 let mut labels = self.template_labels().into_iter().flatten();
                 class.is_live = true;
                 class.is_fully_labeled = labels.all(|(name, value)| meta.labels.get(name) == Some(value));
                 class.is_ready = is_ready(pod);
-                class.is_available = class.is_ready && expires_at.is_none();
+                class.is_available = available_at.is_some() && expires_at.is_none();
             }
             Relation::Member if is_deleting(meta) && !is_terminal(pod) => class.is_terminating = true,
             _ => return None,
@@ -105,29 +105,20 @@ impl<O: ReplicaOwner> Aggregate<Pod> for Tallies<PodRules<O>> {
 /// How much is lost by deleting a pod.
 pub struct Loss {
     pub node: Box<str>,
-    /// Whether it is scheduled, its phase, and whether it is ready.
-    progress: (bool, u8, bool),
+    order: DeletionOrder,
     cost: i32,
-    ready_since: i64,
-    restarts: i32,
-    created_at: i64,
+    /// The start of the uid, as a random tie-break.
+    uid: [u8; 8],
 }
 
 impl Loss {
     pub fn of(pod: &Pod) -> Self {
-        let phase = match phase(pod) {
-            phase::PENDING => 0,
-            phase::UNKNOWN => 1,
-            _ => 2,
-        };
         let meta = pod.meta();
         Self {
             node: spec(pod).node_name.as_str().into(),
-            progress: (is_scheduled(pod), phase, is_ready(pod)),
+            order: DeletionOrder::of(pod),
             cost: meta.annotations.get(annotation::POD_DELETION_COST).and_then(|cost| cost.parse().ok()).unwrap_or(0),
-            ready_since: ready_since(pod).map_or(i64::MIN, Timestamp::as_second),
-            restarts: status(pod).container_statuses.iter().map(|container| container.restart_count).max().unwrap_or(0),
-            created_at: meta.creation_timestamp.map_or(i64::MIN, |time| time.seconds),
+            uid: meta.uid.as_bytes().first_chunk().copied().unwrap_or_default(),
         }
     }
 
@@ -135,13 +126,8 @@ impl Loss {
     ///
     /// The order is: unscheduled, not running, not ready, lower deletion cost, more related pods on its node, ready
     /// for a shorter time, more restarts, younger.
-    pub fn rank(&self, pods_per_node: &HashMap<String, usize>) -> impl Ord + use<> {
+    pub fn rank(&self, pods_per_node: &HashMap<String, usize>, now: Timestamp) -> impl Ord + use<> {
         let neighbors = pods_per_node.get(&*self.node).copied().unwrap_or(0);
-        (self.progress, self.cost, Reverse((neighbors, self.ready_since, self.restarts, self.created_at)))
+        (self.order.progress, self.cost, Reverse(neighbors), self.order.with_rounded_ages(now), self.uid)
     }
-}
-
-fn ready_since(pod: &Pod) -> Option<Timestamp> {
-    let ready = condition::find(&status(pod).conditions, condition::READY)?;
-    (ready.status == condition::TRUE).then(|| ready.last_transition_time.as_ref().map(instant)).flatten()
 }

@@ -14,7 +14,7 @@ use proto::k8s::core::v1::Pod;
 
 use crate::{
     adoption,
-    ownership::retry_on_quota_change,
+    ownership::{by_owner, retry_on_quota_change},
     tally::{Tallies, Tally, lowest},
 };
 use classes::{Loss, PodRules};
@@ -39,7 +39,8 @@ impl<O: ReplicaOwner> Controller for Replicas<O> {
     const NAME: &'static str = O::CONTROLLER;
 
     fn watches(&self, watches: Watches) -> Watches {
-        let watches = adoption::watch::<O, Pod>(watches.each::<O>()).aggregate::<Pod, Tallies<PodRules<O>>>();
+        let watches =
+            adoption::watch::<O, Pod>(by_owner::<O>(watches.each::<O>())).aggregate::<Pod, Tallies<PodRules<O>>>();
         retry_on_quota_change::<O>(watches, |owner| owner.status().replicas < owner.replicas())
     }
 
@@ -64,7 +65,7 @@ impl<O: ReplicaOwner> Controller for Replicas<O> {
             names.extend(read_tally(caches, &owner, now, |tally| {
                 let live = tally.scan(caches, &|class| class.is_live);
                 count_by_node(&live, &mut pods_per_node);
-                lowest(live.into_iter().map(|(name, loss)| (loss.rank(&pods_per_node), name)).collect(), surplus)
+                lowest(live.into_iter().map(|(name, loss)| (loss.rank(&pods_per_node, now), name)).collect(), surplus)
             }));
         }
         pods.extend(names.iter().filter_map(|name| caches.cache::<Pod>().get(&key.namespace, name)));
@@ -76,6 +77,7 @@ impl<O: ReplicaOwner> Controller for Replicas<O> {
         let mut failures = self.failures.lock();
         match result {
             Ok(()) => drop(failures.remove(key)),
+            Err(error) if error.is_namespace_terminating() => drop(failures.remove(key)),
             // Not a refusal: the next try does better by itself.
             Err(error) if error.is_conflict() || error.is_outage() => {}
             Err(error) => drop(failures.insert(key.clone(), error.to_string())),

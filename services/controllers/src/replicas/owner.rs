@@ -4,14 +4,9 @@ use std::{fmt::Debug, sync::Arc};
 
 use api_client::Reflector;
 use objects::meta::controller_of;
-use proto::{
-    Kind,
-    k8s::{
-        apps::v1::{ReplicaSet, ReplicaSetCondition, ReplicaSetStatus},
-        core::v1::{
-            PodTemplateSpec, ReplicationController, ReplicationControllerCondition, ReplicationControllerStatus,
-        },
-    },
+use proto::k8s::{
+    apps::v1::{ReplicaSet, ReplicaSetCondition, ReplicaSetStatus},
+    core::v1::{PodTemplateSpec, ReplicationController, ReplicationControllerCondition, ReplicationControllerStatus},
 };
 
 use crate::{adoption::Adopter, ownership::BY_CONTROLLER};
@@ -28,8 +23,11 @@ pub trait ReplicaOwner: Adopter + Clone + Debug + PartialEq {
     fn with_status(&self, status: ReplicaSetStatus) -> Self;
 
     /// The other owners whose pods should be spread over nodes together with its own.
-    fn siblings(&self, _caches: &Reflector) -> Vec<Arc<Self>> {
-        Vec::new()
+    fn siblings(&self, caches: &Reflector) -> Vec<Arc<Self>> {
+        let Some(owner) = controller_of(self.meta()) else { return Vec::new() };
+        let mut sets = caches.cache::<Self>().by_index(BY_CONTROLLER, &owner.uid);
+        sets.retain(|set| set.meta().uid != self.meta().uid);
+        sets
     }
 }
 
@@ -54,14 +52,6 @@ impl ReplicaOwner for ReplicaSet {
 
     fn with_status(&self, status: ReplicaSetStatus) -> Self {
         Self { status: Some(status), ..self.clone() }
-    }
-
-    /// Those of one Deployment.
-    fn siblings(&self, caches: &Reflector) -> Vec<Arc<Self>> {
-        let Some(owner) = controller_of(self.meta()) else { return Vec::new() };
-        let mut sets = caches.cache::<Self>().by_index(BY_CONTROLLER, &owner.uid);
-        sets.retain(|set| set.meta().uid != self.meta().uid);
-        sets
     }
 }
 

@@ -54,14 +54,14 @@ pub fn plan<O: ReplicaOwner>(snapshot: &Snapshot<O>) -> Vec<Action> {
     if is_deleting(owner.meta()) {
         return actions;
     }
-    actions.extend(strays.iter().map(|pod| release(&**owner, &**pod)));
+    actions.extend(strays.iter().filter(|pod| is_live(pod)).map(|pod| release(&**owner, &**pod)));
 
     let mut live: Vec<&Arc<Pod>> = members.iter().chain(&adoptable).filter(|pod| is_live(pod)).collect();
     let wanted = usize::try_from(owner.replicas()).unwrap_or(0);
     let present = present(counts, &adoptable);
     let missing = wanted.saturating_sub(present).min(BURST);
 
-    live.sort_by_cached_key(|pod| (Loss::of(pod).rank(pods_per_node), pod.meta().name.clone()));
+    live.sort_by_cached_key(|pod| (Loss::of(pod).rank(pods_per_node, *now), pod.meta().name.clone()));
     let (removed, kept) = live.split_at(surplus(&**owner, present).min(live.len()));
     actions.extend(removed.iter().map(|pod| delete_pod(&**owner, pod)));
     let adopted = kept.iter().filter(|pod| !is_controlled_by(pod.meta(), &owner.meta().uid));

@@ -1,3 +1,5 @@
+mod edge_cases;
+
 use client_testing::FakeApi;
 use expect_test::expect;
 use jiff::Timestamp;

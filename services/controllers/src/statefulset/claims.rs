@@ -14,9 +14,16 @@ use super::identity::{parse, spec};
 
 const DELETE: &str = "Delete";
 
+/// Of several templates with one name, only the last counts.
+fn templates(set: &StatefulSet) -> impl Iterator<Item = &PersistentVolumeClaim> {
+    let all = &spec(set).volume_claim_templates;
+    let is_last = move |at: &usize| all[at + 1..].iter().all(|later| later.meta().name != all[*at].meta().name);
+    (0..all.len()).filter(is_last).map(move |at| &all[at])
+}
+
 /// The claims of the pod with this ordinal, each with the name of its volume.
 pub fn wanted(set: &StatefulSet, ordinal: i32) -> impl Iterator<Item = (&str, PersistentVolumeClaim)> {
-    spec(set).volume_claim_templates.iter().map(move |template| {
+    templates(set).map(move |template| {
         let mut claim = PersistentVolumeClaim { status: None, ..template.clone() };
         let meta = claim.meta_mut();
         meta.name = name(set, template, ordinal);
@@ -29,7 +36,7 @@ pub fn wanted(set: &StatefulSet, ordinal: i32) -> impl Iterator<Item = (&str, Pe
 
 /// The names of the claims of [`wanted`].
 pub fn wanted_names(set: &StatefulSet, ordinal: i32) -> impl Iterator<Item = String> {
-    spec(set).volume_claim_templates.iter().map(move |template| name(set, template, ordinal))
+    templates(set).map(move |template| name(set, template, ordinal))
 }
 
 /// The StatefulSets that could give a claim its name, with the ordinal: `a-web` and `web` for `data-a-web-0`.
@@ -51,6 +58,17 @@ pub fn is_of(set: &StatefulSet, claim: &PersistentVolumeClaim) -> bool {
 /// Whether the claim goes with a pod of this name that is gone: a new pod needs a claim of its own.
 pub fn is_left_behind(claim: &PersistentVolumeClaim, set: &StatefulSet, pod: &str) -> bool {
     policy(set).when_scaled == DELETE && claim.meta().owner_references.iter().any(|owner| names::<Pod>(owner, pod))
+}
+
+/// Whether another controller, or an earlier set or pod of the same name, overrides the retention policy.
+pub fn has_conflict(claim: &PersistentVolumeClaim, set: &StatefulSet, pod: &Pod) -> bool {
+    let is_conflict = |owner: &OwnerReference| {
+        let has_same_name = names::<StatefulSet>(owner, &set.meta().name) || names::<Pod>(owner, &pod.meta().name);
+        owner.uid != set.meta().uid && owner.uid != pod.meta().uid && (has_same_name || owner.controller == Some(true))
+    };
+    let policy = policy(set);
+    (policy.when_scaled == DELETE || policy.when_deleted == DELETE)
+        && claim.meta().owner_references.iter().any(is_conflict)
 }
 
 /// The claim with the owner that `persistentVolumeClaimRetentionPolicy` asks for; `None` where it has it.

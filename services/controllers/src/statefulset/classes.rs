@@ -43,6 +43,8 @@ pub struct Class {
     changes_owner: bool,
     /// Its pod or claims need a write, regardless of updates.
     needs_write: bool,
+    /// Its claims need another owner before a scale-down deletes its pod.
+    reowns_claims: bool,
     /// It has a pod of this set, which the remaining fields describe.
     pub has_pod: bool,
     pub revision: String,
@@ -92,6 +94,7 @@ impl OrdinalRules {
                 let upkeep = Upkeep { set: &self.set, claims };
                 let writes = if class.is_wanted { upkeep.repair(pod, ordinal) } else { upkeep.remove(pod) };
                 class.needs_write = !writes.is_empty();
+                class.reowns_claims = !class.is_wanted && !upkeep.reown_claims(pod, ordinal, true).is_empty();
                 class.has_pod = true;
                 revision(pod).clone_into(&mut class.revision);
                 class.is_ready = phase(pod) == phase::RUNNING && is_ready(pod);
@@ -116,6 +119,7 @@ pub fn actionable(tally: &Tally<OrdinalRules>, set: &StatefulSet, update: Option
         let blocker = tally.first(1, .., &|class| class.is_wanted && !class.is_up());
         end = blocker.first().copied().unwrap_or(end);
         found.extend(blocker);
+        found.extend(tally.last(BURST, .., &|class| class.reowns_claims && end == i32::MAX));
         found.extend(tally.last(1, .., &is_condemned));
         found.extend(tally.first(1, .., &|class| is_condemned(class) && !class.is_up()));
     } else {

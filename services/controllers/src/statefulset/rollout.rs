@@ -77,6 +77,16 @@ impl<'a> Rollout<'a> {
         let condemned: Vec<&'a Pod> =
             self.pods.iter().rev().filter(|(ordinal, _)| !wanted.contains(ordinal)).map(|(_, pod)| *pod).collect();
         if let Some(last) = condemned.first().filter(|_| is_ordered(self.set)) {
+            // All claims come first: a pod that is evicted before its turn would otherwise leave its claims behind.
+            let surplus = self.pods.iter().rev().filter(|(ordinal, _)| !wanted.contains(ordinal));
+            let reowned: Vec<Action> = surplus
+                .flat_map(|(ordinal, pod)| self.upkeep().reown_claims(pod, *ordinal, true))
+                .take(BURST)
+                .collect();
+            if !reowned.is_empty() {
+                actions.extend(reowned);
+                return actions;
+            }
             let first_unavailable = condemned.iter().rev().find(|pod| !self.is_up(pod));
             if self.is_up(last) || first_unavailable.is_some_and(|first| first.meta().name == last.meta().name) {
                 actions.extend(self.upkeep().remove(last));
@@ -131,7 +141,9 @@ impl<'a> Rollout<'a> {
         }
         let made_of = if self.is_held_back(ordinal) { &self.current } else { &self.update };
         let pod = new_pod(self.set, &made_of.template, &made_of.name, ordinal);
-        vec![self.create_pod(&pod)]
+        let mut actions = self.upkeep().conflicts(&pod, ordinal);
+        actions.push(self.create_pod(&pod));
+        actions
     }
 
     /// Whether a new pod with this ordinal is one of the earlier revision.

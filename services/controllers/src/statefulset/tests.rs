@@ -1,3 +1,5 @@
+mod edge_cases;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use client_testing::FakeApi;
@@ -296,10 +298,9 @@ fn claims_go_with_the_pods_that_the_set_is_scaled_down_by_where_the_policy_says_
     edit(&mut fake_objects, |set| set.spec.as_mut().unwrap().replicas = Some(1));
     expect![[r#"
         update persistentvolumeclaim/data-web-2 owner
+        update persistentvolumeclaim/data-web-1 owner
         --
         delete pod/web-2
-        --
-        update persistentvolumeclaim/data-web-1 owner
         --
         delete pod/web-1
     "#]]

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use api_client::events::WARNING;
 use controller_runtime::Action;
 use objects::{
     meta::is_deleting,
@@ -60,10 +61,38 @@ impl Upkeep<'_> {
     }
 
     /// Gives a pod's claims the owners that the retention policy asks for.
-    fn reown_claims(&self, pod: &Pod, ordinal: i32, is_condemned: bool) -> Vec<Action> {
+    pub fn reown_claims(&self, pod: &Pod, ordinal: i32, is_condemned: bool) -> Vec<Action> {
         let claims = claims::wanted_names(self.set, ordinal).filter_map(|name| self.claims.get(&name));
         let changed = claims.filter_map(|claim| claims::with_owner(claim, self.set, pod, is_condemned));
-        changed.map(|claim| Action::update(&claim).remark("owner")).collect()
+        let update = |claim: PersistentVolumeClaim| {
+            let update = Action::update(&claim).remark("owner");
+            let failed = ("FailedUpdate", "Failed to apply the retention policy to claim {name}: {error}");
+            if is_condemned || phase(pod) == phase::PENDING {
+                update.with_failure_event(self.set, failed)
+            } else {
+                update.with_event(
+                    self.set,
+                    ("SuccessfulUpdate", "Applied the retention policy to claim {name}"),
+                    failed,
+                )
+            }
+        };
+        let mut actions: Vec<Action> = changed.map(update).collect();
+        if !actions.is_empty() {
+            actions.extend(self.conflicts(pod, ordinal));
+        }
+        actions
+    }
+
+    /// Warnings about the pod's claims to which the retention policy cannot be applied.
+    pub fn conflicts(&self, pod: &Pod, ordinal: i32) -> Vec<Action> {
+        let has_conflict =
+            |name: &String| self.claims.get(name).is_some_and(|claim| claims::has_conflict(claim, self.set, pod));
+        let warn = |name: String| {
+            let message = format!("The retention policy does not apply to claim {name}, which has another controller");
+            Action::event(self.set, WARNING, "ConflictingController", message)
+        };
+        claims::wanted_names(self.set, ordinal).filter(has_conflict).map(warn).collect()
     }
 
     /// Deletes a pod that the set is scaled down by, once its claims are noted to go with it or to stay.

@@ -1,0 +1,38 @@
+use super::*;
+
+#[test]
+fn claim_with_another_controller_causes_a_warning() {
+    for (policy, is_warned) in [("Delete", true), ("Retain", false)] {
+        let mut set = web(0);
+        with_claims(&mut set, "Retain", policy);
+        let mut claim: PersistentVolumeClaim = named("data-web-0");
+        claim.meta_mut().owner_references = vec![objects::meta::controlled_by(&pod("operator", &[]))];
+        let mut fake_objects = settled(set).with([claim]);
+        edit(&mut fake_objects, |set| set.spec.as_mut().unwrap().replicas = Some(1));
+        let actions = plan(&observe(&fake_objects));
+        assert_eq!(actions.iter().any(|action| action.to_string().contains("ConflictingController")), is_warned);
+        assert_eq!(settle(&mut fake_objects), "create pod/web-0\n");
+    }
+}
+
+#[test]
+fn last_claim_template_of_a_name_wins() {
+    let mut set = web(1);
+    with_claims(&mut set, "Retain", "Retain");
+    let templates = &mut set.spec.as_mut().unwrap().volume_claim_templates;
+    templates.push(templates[0].clone());
+    templates[1].meta_mut().labels = labels(&[("tier", "fast")]);
+    let fake_objects = settled(set);
+    assert_eq!(objects::pod::spec(&fake_objects.list::<Pod>()[0]).volumes.len(), 1);
+    assert_eq!(fake_objects.list::<PersistentVolumeClaim>()[0].meta().labels["tier"], "fast");
+}
+
+#[test]
+fn policy_change_is_reported_as_an_update() {
+    let mut set = web(1);
+    with_claims(&mut set, "Retain", "Retain");
+    let mut fake_objects = settled(set);
+    edit(&mut fake_objects, |set| with_claims(set, "Retain", "Delete"));
+    let Some(Action::Update(write)) = plan(&observe(&fake_objects)).pop() else { panic!("no update") };
+    assert_eq!(write.telling.unwrap().done.0, "SuccessfulUpdate");
+}

@@ -35,6 +35,9 @@ pub trait HasRevisions: Adopter + Clone + Debug {
     /// The label that holds a revision's hash.
     const HASH_LABEL: &'static str;
     const REVISION_NAME_BYTES_MAX: usize;
+    /// Whether old revisions in use count toward the history limit, and copies of the present one are deleted:
+    /// <https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/controller/daemon/update.go>.
+    const HAS_STRICT_HISTORY: bool;
 
     fn template(&self) -> Option<&PodTemplateSpec>;
     /// How often the name of a new revision belonged to another one.
@@ -44,10 +47,11 @@ pub trait HasRevisions: Adopter + Clone + Debug {
 }
 
 macro_rules! has_revisions {
-    ($kind:ty, $hash_label:expr, $name_bytes_max:expr) => {
+    ($kind:ty, $hash_label:expr, $name_bytes_max:expr, $is_strict:expr) => {
         impl HasRevisions for $kind {
             const HASH_LABEL: &'static str = $hash_label;
             const REVISION_NAME_BYTES_MAX: usize = $name_bytes_max;
+            const HAS_STRICT_HISTORY: bool = $is_strict;
 
             fn template(&self) -> Option<&PodTemplateSpec> {
                 self.spec.as_ref()?.template.as_ref()
@@ -71,8 +75,8 @@ macro_rules! has_revisions {
 }
 
 // The pods of a StatefulSet have the name of their revision as a label.
-has_revisions!(StatefulSet, "controller.kubernetes.io/hash", LABEL_VALUE_BYTES_MAX);
-has_revisions!(DaemonSet, label::CONTROLLER_REVISION_HASH, NAME_BYTES_MAX);
+has_revisions!(StatefulSet, "controller.kubernetes.io/hash", LABEL_VALUE_BYTES_MAX, false);
+has_revisions!(DaemonSet, label::CONTROLLER_REVISION_HASH, NAME_BYTES_MAX, true);
 
 /// The labels that the pods of the present template get.
 pub fn template_labels<O: HasRevisions>(owner: &O) -> &BTreeMap<String, String> {
@@ -160,16 +164,20 @@ impl History {
         self.revisions.iter().find(|revision| revision.meta().name == name)
     }
 
-    /// Deletes revisions beyond the owner's limit, the oldest first. Those in use stay, and do not count.
+    /// Deletes revisions beyond the owner's limit, the oldest first. Those in use stay.
     pub fn truncation<O: HasRevisions>(&self, owner: &O, is_used: impl Fn(&ControllerRevision) -> bool) -> Vec<Action> {
         // Below zero is no limit.
         let Ok(limit) = usize::try_from(owner.history_limit()) else { return Vec::new() };
-        let is_past = |revision: &&Arc<ControllerRevision>| {
-            revision.meta().name != self.present.meta().name && !is_used(revision) && !is_deleting(revision.meta())
-        };
-        let past: Vec<&Arc<ControllerRevision>> = self.revisions.iter().filter(is_past).collect();
-        let surplus = past.len().saturating_sub(limit);
-        past[..surplus].iter().map(|revision| Action::delete(&***revision)).collect()
+        let (copies, past): (Vec<&ControllerRevision>, Vec<&ControllerRevision>) = self
+            .revisions
+            .iter()
+            .map(|revision| &**revision)
+            .filter(|revision| revision.meta().name != self.present.meta().name && !is_deleting(revision.meta()))
+            .partition(|revision| O::HAS_STRICT_HISTORY && raw(revision) == raw(&self.present));
+        let is_unused = |revision: &&ControllerRevision| !is_used(revision);
+        let counted = past.iter().filter(|revision| O::HAS_STRICT_HISTORY || !is_used(revision)).count();
+        let surplus = past.into_iter().filter(is_unused).take(counted.saturating_sub(limit));
+        surplus.chain(copies.into_iter().filter(is_unused)).map(Action::delete).collect()
     }
 }
 

@@ -132,6 +132,7 @@ impl Rules for NodeRules {
 
     fn differences(&self, earlier: &Self) -> Option<Vec<Arc<str>>> {
         let is_same = claims_alike(self.set.meta(), earlier.set.meta())
+            && self.set.meta().generation == earlier.set.meta().generation
             && self.hash == earlier.hash
             && self.set.meta().annotations.get(GENERATION) == earlier.set.meta().annotations.get(GENERATION)
             && self.set.spec == earlier.set.spec;

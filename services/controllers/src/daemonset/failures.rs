@@ -27,9 +27,9 @@ struct Failure {
 impl Failures {
     /// When a failed pod may be replaced: the first at once.
     pub fn due(&mut self, node: &str, pod: &str, generation: i64, now: Timestamp) -> Timestamp {
-        if let Some(last) = self.0.get_mut(node) {
+        if let Some(last) = self.0.get_mut(node).filter(|last| last.generation == generation) {
             let is_known = last.pods.iter().any(|known| known == pod);
-            let is_waiting = last.generation == generation && last.due > now;
+            let is_waiting = last.due > now;
             if is_waiting && !is_known {
                 last.pods.push(pod.to_owned());
             }

@@ -1,3 +1,5 @@
+mod edge_cases;
+
 use std::collections::HashMap;
 
 use client_testing::FakeApi;

@@ -68,7 +68,7 @@ impl Allowance {
         if max_surge == 0 {
             // With both limits at zero, nothing could ever be replaced.
             let replacements =
-                scaled(max_unavailable.as_ref(), desired).max(1).saturating_sub(count(|_| true) - stable);
+                scaled(max_unavailable.as_ref(), desired).max(desired.min(1)).saturating_sub(count(|_| true) - stable);
             return Some(Self { is_surge: false, replacements, misplaced: 0 });
         }
         let surging = count(|node| matches!(node, Progress::Crowded | Progress::Both { is_new_available: false, .. }));

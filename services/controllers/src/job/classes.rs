@@ -24,7 +24,7 @@ use super::{
     backoff::replace_at,
     failure_policy::{Verdict, judge},
     pod_counts::Stage,
-    pods::{earlier_failures, has_place, index, is_failed, is_terminating, is_tracked},
+    pods::{earlier_failures, has_place, index, is_failed, is_surplus, is_terminating, is_tracked},
 };
 use crate::{
     adoption::Adopter,
@@ -37,6 +37,7 @@ use crate::{
 pub struct Class {
     is_stray: bool,
     pub is_tracked: bool,
+    is_surplus: bool,
     pub is_live: bool,
     pub is_ready: bool,
     pub is_terminating: bool,
@@ -55,7 +56,7 @@ pub struct Class {
 
 impl Class {
     pub fn is_active(&self) -> bool {
-        self.is_live && self.is_tracked
+        self.is_live && !self.is_surplus
     }
 }
 
@@ -85,6 +86,7 @@ impl PodRules {
             Relation::Member => Class {
                 is_stray: false,
                 is_tracked: is_tracked(pod),
+                is_surplus: is_surplus(pod),
                 is_live: is_live(pod),
                 is_ready: is_live(pod) && is_ready(pod),
                 is_terminating: is_terminating(pod),
@@ -134,7 +136,7 @@ fn restarts(pod: &Pod) -> i64 {
 /// The pods that the next plan counts, stops or releases, except for a surplus.
 pub fn actionable(tally: &Tally<PodRules>, stage: Stage) -> BTreeSet<Arc<str>> {
     let is_due = |class: &Class| match stage {
-        Stage::Running if class.is_live => !class.is_tracked || !class.has_place,
+        Stage::Running if class.is_live => class.is_surplus || !class.has_place,
         Stage::Running => class.is_tracked && class.has_result && !class.is_waiting,
         Stage::Failing | Stage::Succeeding => class.is_tracked || class.is_live,
         Stage::Deleting => class.is_tracked,

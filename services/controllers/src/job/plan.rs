@@ -83,7 +83,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let pods: Vec<&Pod> = members.iter().map(|pod| &**pod).collect();
     let (stage, mut pod_counts) = (Stage::of(job), PodCounts::of(job, &pods));
     pod_counts.failed += snapshot.waiting.failures;
-    if !spec(job).suspend() && stage != Stage::Deleting {
+    if !spec(job).suspend() {
         pod_counts.status.start_time.get_or_insert(api_time(*now));
     }
     let mut actions: Vec<Action> = pod_counts.settled.iter().map(|pod| pods::untrack(pod)).collect();
@@ -91,14 +91,16 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     pod_counts.status.ready = Some(counts.count_i32(|class| class.is_ready));
     pod_counts.status.terminating = Some(counts.count_i32(|class| class.is_terminating));
     match stage {
-        Stage::Running => match decide(job, counts, &pod_counts, &pods, *now) {
+        Stage::Running | Stage::Deleting => match decide(job, counts, &pod_counts, &pods, *now) {
             // Its pods are stopped once this is stored.
             Some(decision) => {
                 condition::set(&mut pod_counts.status.conditions, decision, api_time(*now));
             }
             None => {
-                actions.extend(manage(snapshot, &pod_counts, &pods));
-                actions.extend(suspend_or_resume(job, &mut pod_counts.status, *now));
+                if stage == Stage::Running {
+                    actions.extend(manage(snapshot, &pod_counts, &pods));
+                    actions.extend(suspend_or_resume(job, &mut pod_counts.status, *now));
+                }
                 actions.extend(deadline(spec(job), &pod_counts.status).map(Action::WakeAt));
             }
         },
@@ -108,7 +110,6 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
                 actions.extend(finish(job, &mut pod_counts.status, *now));
             }
         }
-        Stage::Deleting => {}
     }
     actions.extend(report(job, pod_counts.status));
     actions
@@ -160,11 +161,11 @@ fn manage(snapshot: &Snapshot, pod_counts: &PodCounts<'_>, pods: &[&Pod]) -> Vec
     let Snapshot { job, counts, held, waiting, failures, now, .. } = snapshot;
     let spec = spec(job);
     let (active, taken_back): (Vec<&Pod>, Vec<&Pod>) =
-        pods.iter().copied().filter(|pod| is_live(pod)).partition(|pod| is_tracked(pod));
+        pods.iter().copied().filter(|pod| is_live(pod)).partition(|pod| !pods::is_surplus(pod));
     let mut actions: Vec<Action> = taken_back.iter().map(|pod| delete_pod(&**job, pod)).collect();
     let surplus = surplus(spec, &active, excess(spec, counts, pod_counts));
     if spec.suspend() || !surplus.is_empty() {
-        actions.extend(surplus.into_iter().take(BURST).map(pods::untrack));
+        actions.extend(surplus.into_iter().take(BURST).map(pods::mark_surplus));
         return actions;
     }
     let occupied = counts.count(|class| class.is_live || (class.is_terminating && objects::job::awaits_the_end(spec)));

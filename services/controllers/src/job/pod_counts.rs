@@ -37,7 +37,7 @@ pub enum Stage {
     Failing,
     /// It has succeeded, and the pods that are left are stopped.
     Succeeding,
-    /// It is being deleted.
+    /// It is being deleted. It gets no new pods, but can still succeed or fail.
     Deleting,
 }
 
@@ -62,9 +62,9 @@ pub struct PodCounts<'a> {
 impl Stage {
     pub fn of(job: &Job) -> Self {
         match () {
-            () if is_deleting(job.meta()) => Self::Deleting,
             () if is_true(job, SUCCESS_CRITERIA_MET) => Self::Succeeding,
             () if is_true(job, FAILURE_TARGET) => Self::Failing,
+            () if is_deleting(job.meta()) => Self::Deleting,
             () => Self::Running,
         }
     }
@@ -216,6 +216,8 @@ fn failed_indexes(spec: &JobSpec, stage: Stage, stored: &Stored, completed: &Ind
         has_place(spec, pod)
             && pod::phase(pod) != phase::SUCCEEDED
             && stage.is_failure(spec, pod)
+            // A pod that was stopped because the Job failed does not fail its index.
+            && (stage != Stage::Failing || !is_deleting(pod.meta()))
             && match judge(spec, pod) {
                 Verdict::Ignore => false,
                 Verdict::FailIndex => true,

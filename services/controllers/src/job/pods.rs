@@ -19,6 +19,8 @@ use crate::ownership::{create_pod, pod_from_template};
 
 const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
 const IGNORED_FAILURES: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
+/// Distinguishes a surplus pod from one whose finalizer someone else removed.
+pub const SURPLUS: &str = "forestay.dev/job-surplus";
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 /// What a generated name leaves of its beginning.
 const PREFIX_MAX: usize = 58;
@@ -117,4 +119,15 @@ pub fn untrack(pod: &Pod) -> Action {
     let mut untracked = pod.clone();
     remove_finalizer(untracked.meta_mut(), TRACKING_FINALIZER);
     Action::update(&untracked).remark("untracked")
+}
+
+/// Removes the finalizer of a surplus pod, which the next plan deletes.
+pub fn mark_surplus(pod: &Pod) -> Action {
+    let mut marked = pod.clone();
+    marked.meta_mut().annotations.insert(SURPLUS.to_owned(), "true".to_owned());
+    untrack(&marked)
+}
+
+pub fn is_surplus(pod: &Pod) -> bool {
+    !is_tracked(pod) && pod.meta().annotations.contains_key(SURPLUS)
 }

@@ -1,3 +1,5 @@
+mod edge_cases;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -164,6 +166,7 @@ fn a_new_job_starts_as_many_pods_as_may_run_at_once() {
 fn an_index_gets_no_second_pod_before_the_first_is_deleted() {
     let mut taken_back = of_index(member("a"), 0);
     taken_back.meta_mut().finalizers.clear();
+    taken_back.meta_mut().annotations.insert(pods::SURPLUS.into(), "true".into());
     acts(with_status(indexed(1, |_| ()), |status| status.active = 1), vec![taken_back], expect!["delete pod/a\n"]);
 }
 
@@ -307,6 +310,7 @@ fn a_suspended_job_takes_its_pods_back_without_counting_them() {
     );
     let mut untracked = member("a");
     untracked.meta_mut().finalizers.clear();
+    untracked.meta_mut().annotations.insert(pods::SURPLUS.into(), "true".into());
     acts(
         suspended(),
         vec![untracked],

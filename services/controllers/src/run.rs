@@ -195,7 +195,7 @@ pub(crate) fn manager(
         .with_client(account("daemon-set-controller")?, DaemonSets::default())
         .with_client(account("job-controller")?, Jobs::default())
         .with_client(account("job-controller")?, OrphanedJobPods)
-        .with_client(account("cronjob-controller")?, CronJobs)
+        .with_client(account("cronjob-controller")?, CronJobs::default())
         .with_client(autoscaler.clone(), Autoscalers::new(autoscaler, catalog.clone()))
         .with_client(
             certificates.clone(),

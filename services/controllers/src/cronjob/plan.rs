@@ -7,7 +7,7 @@ use controller_runtime::Action;
 use jiff::Timestamp;
 use objects::{
     job::{conditions::COMPLETE, end},
-    meta::{controlled_by, is_deleting},
+    meta::{controlled_by, is_controlled_by, is_deleting},
     reason,
 };
 use proto::{
@@ -19,7 +19,7 @@ use proto::{
     },
 };
 
-use super::schedule::{InvalidSchedule, ScheduleTimes, local_time, name_at};
+use super::schedule::{InvalidSchedule, ScheduleTimes, UNKNOWN_TIME_ZONE, local_time, name_at};
 use crate::time::{api_time, instant};
 
 const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
@@ -27,7 +27,7 @@ const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 #[derive(Debug, Clone)]
 pub struct Snapshot {
     pub cron: Arc<CronJob>,
-    /// The Jobs it controls.
+    /// The Jobs it controls, and active ones that were orphaned.
     pub jobs: Vec<Arc<Job>>,
     pub times: Result<ScheduleTimes, InvalidSchedule>,
     /// Whether the Job that is due exists already.
@@ -41,9 +41,9 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let (mut status, mut actions) = follow(cron, jobs);
     // Until the stored status has its time, only the Job itself keeps that time from being started again.
     if status.last_schedule_time == cron.status.as_ref().and_then(|stored| stored.last_schedule_time) {
-        actions.extend(surplus(&spec, jobs).iter().map(|job| delete(cron, job)));
+        actions.extend(surplus(cron, &spec, jobs).iter().map(|job| delete(cron, job)));
     }
-    if !is_deleting(cron.meta()) && !spec.suspend() {
+    if !is_deleting(cron.meta()) && (!spec.suspend() || matches!(times, Err((UNKNOWN_TIME_ZONE, _)))) {
         match times {
             Ok(times) => actions.extend(begin(snapshot, &spec, times, &mut status)),
             Err((reason, message)) => actions.push(Action::event(&**cron, "Warning", reason, message)),
@@ -107,13 +107,14 @@ fn scheduled_at(cron: &CronJob, job: &Job) -> Option<Timestamp> {
 }
 
 /// Ended Jobs beyond those that are kept, the oldest first.
-fn surplus<'a>(spec: &CronJobSpec, jobs: &'a [Arc<Job>]) -> Vec<&'a Job> {
+fn surplus<'a>(cron: &CronJob, spec: &CronJobSpec, jobs: &'a [Arc<Job>]) -> Vec<&'a Job> {
     let mut surplus = Vec::new();
     let limits = [(true, spec.successful_jobs_history_limit), (false, spec.failed_jobs_history_limit)];
     for (is_success, limit) in limits {
         let Some(limit) = limit.map(|limit| usize::try_from(limit).unwrap_or(0)) else { continue };
         let is_such = |job: &&Job| end(job).is_some_and(|end| (end.r#type == COMPLETE) == is_success);
         let mut ended: Vec<&Job> = jobs.iter().map(|job| &**job).filter(is_such).collect();
+        ended.retain(|job| is_controlled_by(job.meta(), &cron.meta().uid));
         ended.sort_by_cached_key(|job| {
             let started = job.status.as_ref().and_then(|status| status.start_time).map(|time| time.seconds);
             (started.is_none(), started, job.meta().name.clone())
@@ -139,10 +140,6 @@ fn begin(snapshot: &Snapshot, spec: &CronJobSpec, times: &ScheduleTimes, status:
     let Snapshot { cron, jobs, is_started, .. } = snapshot;
     let mut actions: Vec<Action> = times.next.map(Action::WakeAt).into_iter().collect();
     let mut tell = |r#type, reason, message: &str| actions.push(Action::event(&**cron, r#type, reason, message));
-    let last = status.last_schedule_time.as_ref().map(instant);
-    let Some(due) = times.due.filter(|due| !is_started && last.is_none_or(|last| last < *due)) else {
-        return actions;
-    };
     if spec.schedule.contains("TZ") {
         let message = format!(
             "CRON_TZ or TZ used in schedule {:?} is not officially supported, see \
@@ -151,6 +148,10 @@ fn begin(snapshot: &Snapshot, spec: &CronJobSpec, times: &ScheduleTimes, status:
         );
         tell("Warning", "UnsupportedSchedule", &message);
     }
+    let last = status.last_schedule_time.as_ref().map(instant);
+    let Some(due) = times.due.filter(|due| !is_started && last.is_none_or(|last| last < *due)) else {
+        return actions;
+    };
     if times.has_missed_many {
         let message = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
         tell("Warning", "TooManyMissedTimes", message);

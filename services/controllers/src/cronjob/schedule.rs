@@ -9,6 +9,7 @@ use proto::{
 
 use crate::time::instant;
 
+pub const UNKNOWN_TIME_ZONE: &str = "UnknownTimeZone";
 /// With this many missed starts there is a warning: the clock may be wrong.
 const MISSED_MAX: i64 = 100;
 
@@ -30,7 +31,7 @@ pub type InvalidSchedule = (&'static str, String);
 pub fn times(cron: &CronJob, now: Timestamp) -> Result<ScheduleTimes, InvalidSchedule> {
     let spec = cron.spec.clone().unwrap_or_default();
     let zone = zone(&spec).map_err(|error| {
-        ("UnknownTimeZone", format!("invalid timeZone: {:?}: {error}", spec.time_zone.as_deref().unwrap_or("")))
+        (UNKNOWN_TIME_ZONE, format!("invalid timeZone: {:?}: {error}", spec.time_zone.as_deref().unwrap_or("")))
     })?;
     let text = &spec.schedule;
     let schedule = Schedule::parse(text)

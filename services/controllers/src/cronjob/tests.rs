@@ -1,3 +1,5 @@
+mod edge_cases;
+
 use std::sync::Arc;
 
 use expect_test::{Expect, expect};

@@ -129,7 +129,7 @@ async fn measure(server: &Server, flags: &Flags, began: Instant) {
     }
     let answers = writes(server).await;
     let refused = answers.iter().filter(|(labels, _)| labels.contains("code=\"429\"")).map(|(_, count)| count);
-    let selection = Selection { fields: "reason=NodeNotReady".into(), ..Selection::default() };
+    let selection = Selection { fields: "reason=NodeNotReady,involvedObject.kind=Node".into(), ..Selection::default() };
     let (lost, _) = server.client.list::<Event>("", selection).await.unwrap();
     let (refused, peak) = (refused.sum::<f64>().abs(), server.peak_rss_mib());
     println!("so far {refused} writes got 429, {} events say NodeNotReady; peak RSS {peak:.0} MiB", lost.len());

@@ -17,7 +17,7 @@ fn tolerating(name: &str, seconds: i64) -> Pod {
 async fn marking_or_evicting_a_pod_does_not_read_the_others() {
     fn populate(fake: &FakeApi, size: usize) {
         let mut node = ready_node(0);
-        node.status.get_or_insert_default().conditions[0].status = "False".into();
+        node.status.get_or_insert_default().conditions[0].status = "Unknown".into();
         let taint = Taint { key: "drain".into(), effect: "NoExecute".into(), ..Taint::default() };
         node.spec.get_or_insert_default().taints.push(taint);
         fake.put(&node);

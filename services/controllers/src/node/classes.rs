@@ -1,20 +1,17 @@
 //! Groups the pods of an unready, tainted or deleted node, so that a plan reads only those that are due. A slot is a pod.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
 
 use api_client::{Aggregate, ObjectName, Reflector};
 use controller_runtime::Key;
-use jiff::SignedDuration;
-use objects::{
-    pod::{is_scheduled, spec},
-    taint,
-};
+use objects::pod::{is_scheduled, spec};
 use proto::k8s::core::v1::{Pod, Taint};
 
 use super::{
     BY_NODE,
     health::NodeHealthMap,
-    plan::{Snapshot, is_due, is_not_ready, needs_pods, tolerated_for},
+    plan::{Snapshot, is_unreachable, needs_pods},
+    timers::Timer,
 };
 use crate::tally::{Classified, EveryChange, Rules, Tallies};
 
@@ -24,8 +21,7 @@ pub type PodTallies = Tallies<PodRules>;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Class {
     is_unmarked: bool,
-    /// For each NoExecute taint of the node.
-    tolerated_for: Vec<Option<SignedDuration>>,
+    timer: Option<Timer>,
 }
 
 #[derive(PartialEq)]
@@ -35,34 +31,35 @@ pub struct PodRules {
     mark_resets: u64,
 }
 
-/// The pods to mark or remove now, and one pod of each other class, from which the plan computes its next wake-up.
-pub fn needed_pods(caches: &Reflector, key: &Key, snapshot: &Snapshot, health: &NodeHealthMap) -> Vec<Arc<Pod>> {
+/// The pods to mark or remove now, and the next one to evict, from which the plan computes its next wake-up.
+pub fn needed_pods(caches: &Reflector, key: &Key, snapshot: &Snapshot, health: &mut NodeHealthMap) -> Vec<Arc<Pod>> {
     let node = snapshot.node.as_deref();
     if !needs_pods(node) {
         PodTallies::forget(caches, key);
         return Vec::new();
     }
-    let taints = node.and_then(|node| node.spec.as_ref()).into_iter().flat_map(|spec| &spec.taints);
-    let taints = taints.filter(|it| it.effect == taint::NO_EXECUTE).cloned().collect();
+    let taints = snapshot.evicting_taints().cloned().collect();
     let rules = PodRules { node: key.name.clone(), taints, mark_resets: health.mark_resets(&key.name) };
     let cache = caches.cache::<Pod>();
     let load = |name: &ObjectName| cache.get(&name.namespace, &name.name).filter(|it| spec(it).node_name == key.name);
-    let classify = |rules: &PodRules, name: &ObjectName| {
-        let pod = load(name)?;
-        let class = Class {
-            is_unmarked: health.is_unmarked(&pod),
-            tolerated_for: rules.taints.iter().map(|taint| tolerated_for(&pod, taint, snapshot.timeouts)).collect(),
-        };
+    let health = RefCell::new(health);
+    let classify = |_: &PodRules, name: &ObjectName| {
+        let (pod, mut health) = (load(name), health.borrow_mut());
+        let timer = health.update_timer(&key.name, name, pod.as_deref(), snapshot);
+        let class = Class { is_unmarked: health.is_unmarked(pod.as_deref()?), timer };
         Some(Classified { class, detail: (), expires_at: None })
     };
+    let due_at = |class: &Class| match node {
+        Some(_) => class.timer.map(|timer| snapshot.eviction_time(timer.deadline(snapshot))),
+        None => Some(snapshot.silent_at()),
+    };
+    let is_due = |class: &Class| {
+        class.is_unmarked && node.is_some_and(is_unreachable) || due_at(class).is_some_and(|time| time <= snapshot.now)
+    };
     let names = PodTallies::read(caches, key, rules, snapshot.now, &classify, |tally| {
-        let mut names: BTreeSet<ObjectName> = BTreeSet::new();
-        for class in tally.counts().classes.into_keys() {
-            let first = |limit: usize| tally.first(limit, .., &|other: &Class| *other == class);
-            let needs_all = class.is_unmarked && node.is_some_and(is_not_ready)
-                || first(1).iter().filter_map(load).any(|pod| is_due(&pod, snapshot));
-            names.extend(first(if needs_all { usize::MAX } else { 1 }));
-        }
+        let mut names: BTreeSet<ObjectName> = tally.first(usize::MAX, .., &is_due).into_iter().collect();
+        let next = tally.counts().classes.keys().filter_map(due_at).filter(|time| *time > snapshot.now).min();
+        names.extend(tally.first(1, .., &|class: &Class| next.is_some() && due_at(class) == next));
         names
     });
     names.iter().filter_map(load).collect()
@@ -103,6 +100,7 @@ mod tests {
 
     use client_testing::FakeApi;
     use controller_runtime::{Action, Controller, Manager};
+    use objects::taint;
     use process_runtime::shutdown::{Shutdown, Tasks};
     use proto::k8s::core::v1::{Node, NodeCondition, Toleration};
 
@@ -120,7 +118,7 @@ mod tests {
             1..4 => _ = fake.remove::<Pod>("default", &name),
             4..8 => {
                 let mut node: Node = named("n1");
-                let status = random.pick(&["True", "False"]).to_owned();
+                let status = random.pick(&["True", "False", "Unknown"]).to_owned();
                 let condition = NodeCondition { r#type: "Ready".into(), status, ..NodeCondition::default() };
                 node.status.get_or_insert_default().conditions.push(condition);
                 let effect = random.pick(&[taint::NO_EXECUTE, taint::NO_SCHEDULE]).to_owned();
@@ -158,8 +156,7 @@ mod tests {
             caches.reached(fake.revision()).await;
             let Some(incremental) = controller.observe(&caches, &Key::new("", "n1"), now()) else { continue };
             let pods = caches.cache::<Pod>().by_index(BY_NODE, "n1");
-            let complete = controller.health.lock().with_pods(incremental.clone(), pods);
-            // A set, because the pods of a class have the same wake-up.
+            let complete = controller.health.lock().with_pods("n1", incremental.clone(), pods);
             let [actions, expected] = [incremental, complete]
                 .map(|snapshot| Nodes::plan(&snapshot).iter().map(Action::to_string).collect::<BTreeSet<_>>());
             assert_eq!(actions, expected, "step {step}");

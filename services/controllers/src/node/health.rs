@@ -5,11 +5,15 @@
 //! server: a controller that was cut off starts its timers anew.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::{Duration, Instant},
 };
 
+use api_client::{
+    ObjectName,
+    events::{EventRecord, NORMAL},
+};
 use jiff::{SignedDuration, Timestamp};
 use objects::{
     condition,
@@ -22,11 +26,20 @@ use proto::{
     k8s::{
         coordination::v1::Lease,
         core::v1::{Node, Pod},
-        meta::v1::MicroTime,
+        meta::v1::{MicroTime, Time},
     },
 };
 
-use super::plan::{Eviction, NodeTimeouts, Snapshot, heartbeat, is_marked, is_silence_taint, ready_status};
+use super::{
+    eviction::is_silence_taint,
+    plan::{Eviction, NodeTimeouts, Snapshot, heartbeat, is_marked, ready_status},
+    timers::{Timer, Timers},
+};
+
+/// Nodes with this label do not count toward the health of their zone.
+const EXCLUDE_DISRUPTION: &str = "node.kubernetes.io/exclude-disruption";
+/// Older nodes get no `RegisteredNode` event, so that a new leader does not write one for every node.
+const NEW_NODE_AGE: SignedDuration = SignedDuration::from_secs(300);
 
 /// The present time by the wall clock and the monotonic clock.
 #[derive(Clone, Copy, Debug)]
@@ -69,13 +82,20 @@ pub struct NodeHealthMap {
 
 #[derive(Debug)]
 struct NodeHealth {
-    /// The `renewTime` of its lease and the heartbeat of its status, and when they last changed.
+    /// The `renewTime` of its lease, and when it last changed.
     renewal: String,
     renewed_at: Instant,
+    /// The heartbeat of its status, and when it last changed.
+    heartbeat: Option<(Time, Instant)>,
     /// Its zone, and whether it is ready; `None` if there is no such Node.
     counted: Option<(String, bool)>,
-    /// When each of its NoExecute taints was first seen.
-    tainted_at: HashMap<String, Instant>,
+    /// It does not count toward the health of its zone.
+    is_excluded: bool,
+    timers: Timers,
+    /// The event to record when the Node is deleted.
+    removal: Option<EventRecord>,
+    /// Events that have not been recorded yet.
+    events: Vec<EventRecord>,
     /// Its pods may be evicted.
     is_evicted: bool,
     /// The uids of pods that were marked as not ready with the node. Later changes of their readiness are by the
@@ -99,7 +119,9 @@ impl NodeHealthMap {
     pub fn update(&mut self, name: &str, node: Option<&Node>, instant: Instant) -> Vec<String> {
         let counted = node.map(|node| (zone::key(node), ready_status(node) == Some(condition::TRUE)));
         let known = self.nodes.entry(name.to_owned()).or_insert_with(|| NodeHealth::new(instant));
-        if known.counted == counted {
+        let is_excluded = node.is_some_and(|node| node.meta().labels.contains_key(EXCLUDE_DISRUPTION));
+        let was_excluded = std::mem::replace(&mut known.is_excluded, is_excluded);
+        if known.counted == counted && was_excluded == is_excluded {
             return Vec::new();
         }
         if counted.as_ref().is_none_or(|(_, is_ready)| *is_ready) {
@@ -112,14 +134,14 @@ impl NodeHealthMap {
         let was_disrupted = self.is_disrupted();
         let intervals = |health: &Self| zones.iter().map(|zone| health.eviction_interval(zone)).collect::<Vec<_>>();
         let intervals_before = intervals(self);
-        if let Some((zone, is_ready)) = before {
+        if let Some((zone, is_ready)) = before.filter(|_| !was_excluded) {
             let health = self.zones.entry(zone.clone()).or_default();
             *health.nodes.count_mut(is_ready) -= 1;
             if health.nodes.total() == 0 {
                 self.zones.remove(&zone);
             }
         }
-        if let Some((zone, is_ready)) = counted {
+        if let Some((zone, is_ready)) = counted.filter(|_| !is_excluded) {
             *self.zones.entry(zone).or_default().nodes.count_mut(is_ready) += 1;
         }
         let is_disrupted = self.is_disrupted();
@@ -157,7 +179,8 @@ impl NodeHealthMap {
 
     /// Whether no node at all is ready: then the masters rather than all nodes have lost their network.
     pub fn is_disrupted(&self) -> bool {
-        !self.zones.is_empty() && self.zones.values().all(|zone| zone.nodes.state() == ZoneState::FullDisruption)
+        let mut zones = self.zones.values().filter(|zone| zone.nodes.total() > 0).peekable();
+        zones.peek().is_some() && zones.all(|zone| zone.nodes.state() == ZoneState::FullDisruption)
     }
 
     /// Whether a pod is ready, and has not been marked as unready since its node was last ready.
@@ -171,9 +194,42 @@ impl NodeHealthMap {
         self.nodes.get(name).map_or(0, |known| known.mark_resets)
     }
 
-    pub fn with_pods(&self, snapshot: Snapshot, pods: Vec<Arc<Pod>>) -> Snapshot {
+    /// Whether the deletion of the Node, or anything else, has yet to be reported.
+    pub fn has_events_left(&self, name: &str) -> bool {
+        self.nodes.get(name).is_some_and(|known| known.removal.is_some() || !known.events.is_empty())
+    }
+
+    /// Drops the first `count` events, which a plan has recorded.
+    pub fn forget_events(&mut self, name: &str, count: usize) {
+        if let Some(known) = self.nodes.get_mut(name) {
+            let count = count.min(known.events.len());
+            known.events.drain(..count);
+        }
+    }
+
+    /// See [`Timers::update`].
+    pub fn update_timer(
+        &mut self,
+        node: &str,
+        name: &ObjectName,
+        pod: Option<&Pod>,
+        snapshot: &Snapshot,
+    ) -> Option<Timer> {
+        let known = self.nodes.get_mut(node)?;
+        known.timers.update(name, pod, snapshot, &mut known.events)
+    }
+
+    pub fn with_pods(&mut self, name: &str, snapshot: Snapshot, pods: Vec<Arc<Pod>>) -> Snapshot {
         let unmarked = pods.iter().filter(|pod| self.is_unmarked(pod)).map(|pod| pod.meta().uid.clone()).collect();
-        Snapshot { pods, unmarked, ..snapshot }
+        let deadline = |pod: &Arc<Pod>| {
+            let meta = pod.meta();
+            let timer =
+                self.update_timer(name, &ObjectName::new(&meta.namespace, &meta.name), Some(&**pod), &snapshot)?;
+            Some((meta.uid.clone(), timer.deadline(&snapshot)))
+        };
+        let deadlines = pods.iter().filter_map(deadline).collect();
+        let events = self.nodes.get(name).map(|known| known.events.clone()).unwrap_or_default();
+        Snapshot { pods, unmarked, deadlines, events, ..snapshot }
     }
 
     /// Everything the plan for one node depends on, except its pods: see [`Self::with_pods`].
@@ -182,32 +238,58 @@ impl NodeHealthMap {
         name: &str,
         NodeObjects { node, lease, deferred }: NodeObjects,
         clocks: Clocks,
-        timeouts: NodeTimeouts,
+        mut timeouts: NodeTimeouts,
     ) -> Snapshot {
         let restarted_at = clocks.current_since.max(self.recovered_at.unwrap_or(clocks.current_since));
         let known = self.nodes.entry(name.to_owned()).or_insert_with(|| NodeHealth::new(clocks.instant));
         known.renewed(renewal(node.as_deref(), lease.as_deref()), clocks.instant);
         let renewed_at = last_renewal(lease.as_deref(), known.renewed_at, deferred.filter(|_| node.is_some()));
-        let heard_at = clocks.on_wall_clock(renewed_at.max(restarted_at));
-        let taints = node.as_ref().and_then(|node| node.spec.as_ref()).map(|spec| spec.taints.as_slice());
-        let taints = taints.unwrap_or_default().iter().filter(|taint| taint.effect == taint::NO_EXECUTE);
-        let keys: Vec<&String> = taints.map(|taint| &taint.key).collect();
-        known.tainted_at.retain(|key, _| keys.contains(&key));
-        let mut tainted_at = BTreeMap::new();
-        for key in &keys {
-            let seen_at = *known.tainted_at.entry((*key).clone()).or_insert(clocks.instant);
-            tainted_at.insert((*key).clone(), clocks.on_wall_clock(seen_at.max(restarted_at)));
+        let reported = node.as_deref().and_then(heartbeat);
+        if reported != known.heartbeat.map(|(time, _)| time) {
+            known.heartbeat = reported.map(|time| (time, clocks.instant));
         }
-        let (pods, unmarked) = Default::default();
-        let is_tainted = keys.iter().any(|key| is_silence_taint(key));
+        let reported_at = known.heartbeat.map_or(renewed_at, |(_, seen_at)| seen_at);
+        let heard_at = clocks.on_wall_clock(renewed_at.max(reported_at).max(restarted_at));
+        known.track_registration(node.as_deref(), clocks.now);
+        if node.as_deref().is_some_and(|node| ready_status(node).is_none()) {
+            // A kubelet has longer for its first report: by default, a minute.
+            timeouts.grace = timeouts.grace.saturating_add(timeouts.grace / 2);
+        }
+        let taints = node.as_ref().and_then(|node| node.spec.as_ref()).map(|spec| spec.taints.as_slice());
+        let is_tainted =
+            taints.unwrap_or_default().iter().any(|it| it.effect == taint::NO_EXECUTE && is_silence_taint(&it.key));
         let is_not_ready =
             node.as_ref().and_then(|node| ready_status(node)).is_some_and(|status| status != condition::TRUE);
         let eviction = if is_not_ready { self.eviction(name, is_tainted, &clocks) } else { Eviction::Stopped };
-        Snapshot { node, pods, unmarked, heard_at, tainted_at, eviction, now: clocks.now, timeouts }
+        let (pods, unmarked, deadlines, events) = Default::default();
+        let Clocks { now, instant, .. } = clocks;
+        let snapshot = Snapshot {
+            node,
+            pods,
+            unmarked,
+            heard_at,
+            deadlines,
+            events,
+            eviction,
+            now,
+            instant,
+            restarted_at,
+            timeouts,
+        };
+        if snapshot.evicting_taints().next().is_none()
+            && let Some(known) = self.nodes.get_mut(name)
+        {
+            known.timers.cancel_all(&snapshot, &mut known.events);
+        }
+        snapshot
     }
 
     /// Whether the pods of a node that is not ready may be evicted; one node of a zone after the other.
     fn eviction(&mut self, name: &str, is_tainted: bool, clocks: &Clocks) -> Eviction {
+        // The state of a zone limits only new taints.
+        if is_tainted && !self.is_disrupted() {
+            return Eviction::Allowed;
+        }
         let counted = self.nodes.get(name).and_then(|known| known.counted.clone());
         let interval = counted.as_ref().and_then(|(zone, _)| self.eviction_interval(zone));
         let (Some((zone, _)), Some(known)) = (counted, self.nodes.get_mut(name)) else { return Eviction::Stopped };
@@ -216,7 +298,7 @@ impl NodeHealthMap {
             return Eviction::Stopped;
         };
         let zone = self.zones.entry(zone).or_default();
-        if !known.is_evicted && !is_tainted {
+        if !known.is_evicted {
             let next = zone.evicted_at.map(|at| at + interval);
             if let Some(next) = next.filter(|next| *next > clocks.instant) {
                 return Eviction::At(clocks.on_wall_clock(next));
@@ -229,7 +311,8 @@ impl NodeHealthMap {
 
     /// The time between evictions from two nodes of a zone; `None` if evictions are suspended.
     fn eviction_interval(&self, zone: &str) -> Option<Duration> {
-        self.zones.get(zone).filter(|_| !self.is_disrupted())?.nodes.eviction_interval()
+        let nodes = self.zones.get(zone).map(|zone| zone.nodes).unwrap_or_default();
+        nodes.eviction_interval().filter(|_| !self.is_disrupted())
     }
 }
 
@@ -238,12 +321,30 @@ impl NodeHealth {
         Self {
             renewal: String::new(),
             renewed_at: instant,
+            heartbeat: None,
             counted: None,
-            tainted_at: HashMap::new(),
+            is_excluded: false,
+            timers: Timers::default(),
+            removal: None,
+            events: Vec::new(),
             is_evicted: false,
             marked_pods: HashSet::new(),
             mark_resets: 0,
         }
+    }
+
+    fn track_registration(&mut self, node: Option<&Node>, now: Timestamp) {
+        if self.removal.as_ref().map(|event| &event.regarding.uid) == node.map(|node| &node.meta().uid) {
+            return;
+        }
+        self.events.extend(self.removal.take());
+        let Some(node) = node else { return };
+        let name = &node.meta().name;
+        let created_at = node.meta().creation_timestamp.as_ref().map(crate::time::instant);
+        if created_at.is_some_and(|time| now.duration_since(time) < NEW_NODE_AGE) {
+            self.events.push(EventRecord::new(node, NORMAL, "RegisteredNode", format!("Node {name} was registered")));
+        }
+        self.removal = Some(EventRecord::new(node, NORMAL, "RemovingNode", format!("Node {name} was removed")));
     }
 
     fn renewed(&mut self, renewal: String, instant: Instant) {
@@ -258,7 +359,7 @@ fn renewal(node: Option<&Node>, lease: Option<&Lease>) -> String {
     match (node, lease) {
         (None, _) => "absent".to_owned(),
         (Some(_), Some(lease)) => format!("lease {:?}", lease.spec.as_ref().and_then(|spec| spec.renew_time)),
-        (Some(node), None) => format!("status {:?}", heartbeat(node)),
+        (Some(_), None) => "no lease".to_owned(),
     }
 }
 

@@ -2,21 +2,22 @@
 
 mod classes;
 mod confirmation;
+mod eviction;
 mod health;
 mod plan;
+mod timers;
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use api_client::{Client, Reflector, Selection};
+use api_client::{Client, Error, Reflector, Selection};
 use classes::{PodTallies, needed_pods};
 use confirmation::{Confirmations, Silence};
 use controller_runtime::{Action, Controller, Key, Watches};
 use health::{Clocks, NodeHealthMap, NodeObjects};
 use jiff::Timestamp;
-use objects::condition;
 use parking_lot::Mutex;
 use proto::{
     Kind,
@@ -57,10 +58,10 @@ impl Nodes {
 
     /// Extends the grace period of a node until its silence is confirmed.
     fn confirm(&self, name: &str, snapshot: &mut Snapshot, renew_time: Option<MicroTime>, instant: Instant) {
-        if snapshot.node.as_deref().is_none_or(|node| ready_status(node) == Some(condition::UNKNOWN)) {
+        if snapshot.node.as_deref().is_none_or(plan::is_unreachable) {
             return self.confirmations.lock().forget(name);
         }
-        let grace = self.timeouts.grace.unsigned_abs();
+        let grace = snapshot.timeouts.grace.unsigned_abs();
         let duration: Duration = snapshot.now.duration_since(snapshot.heard_at).try_into().unwrap_or_default();
         let wait = self.confirmations.lock().check(name, Silence { duration, grace, renew_time }, instant);
         if !wait.is_zero() {
@@ -141,7 +142,10 @@ impl Controller for Nodes {
     fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
         let node = caches.cache::<Node>().get("", &key.name);
         let mut health = self.health.lock();
-        if node.is_none() && caches.cache::<Pod>().count_by_index(BY_NODE, &key.name) == 0 {
+        if node.is_none()
+            && caches.cache::<Pod>().count_by_index(BY_NODE, &key.name) == 0
+            && !health.has_events_left(&key.name)
+        {
             PodTallies::forget(caches, key);
             health.forget(&key.name);
             self.confirmations.lock().forget(&key.name);
@@ -153,8 +157,12 @@ impl Controller for Nodes {
         let renewed = lease.as_deref().and_then(renew_time);
         let mut snapshot = health.snapshot(&key.name, NodeObjects { node, lease, deferred }, clocks, self.timeouts);
         self.confirm(&key.name, &mut snapshot, renewed, clocks.instant);
-        let pods = needed_pods(caches, key, &snapshot, &health);
-        Some(health.with_pods(snapshot, pods))
+        let pods = needed_pods(caches, key, &snapshot, &mut health);
+        Some(health.with_pods(&key.name, snapshot, pods))
+    }
+
+    fn remember(&self, key: &Key, snapshot: &Snapshot, _: Result<(), &Error>) {
+        self.health.lock().forget_events(&key.name, snapshot.events.len());
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
@@ -162,6 +170,8 @@ impl Controller for Nodes {
     }
 }
 
+#[cfg(test)]
+mod lifecycle_tests;
 #[cfg(test)]
 mod outages;
 #[cfg(test)]

@@ -110,7 +110,8 @@ impl Cluster {
         let clocks = Clocks { now: self.now(), instant, current_since: self.current_since };
         let observed = NodeObjects { node, lease: self.fake_objects.get(name), deferred: None };
         let snapshot = self.health.snapshot(name, observed, clocks, TIMEOUTS);
-        let snapshot = self.health.with_pods(snapshot, pods);
+        let snapshot = self.health.with_pods(name, snapshot, pods);
+        self.health.forget_events(name, snapshot.events.len());
         for action in plan(&snapshot) {
             let line = action.to_string();
             if line.starts_with("delete") {
@@ -176,11 +177,13 @@ fn a_lost_rack_loses_the_pods_of_one_node_after_the_other() {
 }
 
 #[test]
-fn a_small_zone_most_of_which_is_silent_keeps_its_pods() {
+fn disrupted_small_zone_evicts_only_from_nodes_that_are_already_tainted() {
     let mut cluster = Cluster::new(&[("a", 10), ("b", 3)]);
     cluster.run(20, |_| false);
     cluster.run(900, |name| name.starts_with('a') && name != "a0");
-    cluster.check(expect![""]);
+    cluster.check(expect![[r#"
+        354 s: delete pod/on-a9
+    "#]]);
 }
 
 #[test]

@@ -3,26 +3,27 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Instant,
 };
 
-use api_client::events::{NORMAL, WARNING};
+use api_client::events::{EventRecord, NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use objects::{
-    condition,
-    disruption::mark_target,
-    pod::{is_deleting, is_ready, is_terminal, spec, status},
+    condition, label,
+    pod::{is_ready, status},
     reason, taint,
 };
 use process_runtime::clock::later;
 use proto::{
     Kind,
     k8s::{
-        core::v1::{Node, NodeCondition, Pod, PodCondition, Taint, Toleration},
+        core::v1::{Node, NodeCondition, Pod, PodCondition, Taint},
         meta::v1::Time,
     },
 };
 
+use super::eviction::{evict, is_silence_taint, tolerated_for};
 use crate::{podgc::give_up, time::api_time};
 
 /// Conditions that become a taint while they are true.
@@ -63,42 +64,69 @@ pub struct Snapshot {
     pub unmarked: BTreeSet<String>,
     /// When it last renewed its lease or reported its status.
     pub heard_at: Timestamp,
-    /// When each of its NoExecute taints was first seen, by key.
-    pub tainted_at: BTreeMap<String, Timestamp>,
+    /// When the pods' eviction timers expire, by uid.
+    pub deadlines: BTreeMap<String, Timestamp>,
+    /// Events that have not been recorded yet.
+    pub events: Vec<EventRecord>,
     pub eviction: Eviction,
     pub now: Timestamp,
+    /// `now` on the monotonic clock.
+    pub instant: Instant,
+    /// Time before this does not count, because the masters may have been cut off.
+    pub restarted_at: Instant,
     pub timeouts: NodeTimeouts,
+}
+
+impl Snapshot {
+    /// The end of the node's grace period.
+    pub fn silent_at(&self) -> Timestamp {
+        later(self.heard_at, self.timeouts.grace)
+    }
+
+    /// The node's NoExecute taints, except those that are about to be removed.
+    pub fn evicting_taints(&self) -> impl Iterator<Item = &Taint> {
+        let is_lost = self.eviction == Eviction::Allowed && self.node.as_deref().is_some_and(is_not_ready);
+        let taints = self.node.iter().flat_map(|node| &node.spec).flat_map(|spec| &spec.taints);
+        taints.filter(move |it| it.effect == taint::NO_EXECUTE && (is_lost || !is_silence_taint(&it.key)))
+    }
+
+    /// When a pod with this deadline is evicted. A node that may still renew in time is not unreachable, whatever an earlier
+    /// controller found.
+    pub fn eviction_time(&self, deadline: Timestamp) -> Timestamp {
+        let is_only_unreachable = self.evicting_taints().all(|it| it.key == taint::UNREACHABLE);
+        if is_only_unreachable { deadline.max(self.silent_at()) } else { deadline }
+    }
 }
 
 /// Steps from what is to what is wanted.
 ///
 /// Status and taints are two writes of one object, so they follow each other in two plans.
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
-    let Some(node) = &snapshot.node else { return abandoned(snapshot) };
-    let silent_at = later(snapshot.heard_at, snapshot.timeouts.grace);
+    let mut actions: Vec<Action> = snapshot.events.iter().cloned().map(Action::Event).collect();
+    let Some(node) = &snapshot.node else {
+        actions.extend(abandoned(snapshot));
+        return actions;
+    };
+    let silent_at = snapshot.silent_at();
     let is_silent = silent_at <= snapshot.now;
-    let mut actions = Vec::new();
     if !is_silent {
         actions.push(Action::WakeAt(next_check(silent_at, snapshot.now)));
     }
     let unknown = if is_silent { unknown(node, snapshot.now) } else { None };
-    let tainted = tainted(node, snapshot);
     if let Some(unknown) = unknown {
         actions.push(Action::update_status(unknown.as_ref()).remark("Ready=Unknown"));
-        actions.push(Action::event(
-            unknown.as_ref(),
-            NORMAL,
-            reason::NODE_NOT_READY,
-            format!("Node {} status is now: NodeNotReady", node.meta().name),
-        ));
-    } else if let Some((tainted, remark)) = tainted {
-        actions.push(Action::update(&tainted).remark(remark));
+        if ready_status(node) == Some(condition::TRUE) {
+            let message = format!("Node {} status is now: NodeNotReady", node.meta().name);
+            actions.push(Action::event(unknown.as_ref(), NORMAL, reason::NODE_NOT_READY, message));
+        }
+    } else {
+        actions.extend(update_taints_and_labels(node, snapshot));
     }
-    if is_not_ready(node) {
+    if is_unreachable(node) {
         let unmarked = snapshot.pods.iter().filter(|pod| snapshot.unmarked.contains(&pod.meta().uid));
-        actions.extend(unmarked.map(|pod| unready(pod, snapshot.now)));
+        actions.extend(unmarked.flat_map(|pod| unready(pod, snapshot.now)));
     }
-    actions.extend(evictions(node, snapshot));
+    actions.extend(evictions(snapshot));
     actions
 }
 
@@ -121,12 +149,14 @@ pub fn needs_pods(node: Option<&Node>) -> bool {
 /// Whether [`plan`] may have anything to do for this pod of the node.
 pub fn concerns(node: Option<&Node>, pod: &Pod) -> bool {
     let Some(node) = node else { return true };
-    let may_evict = |taint: &Taint| {
-        let mut tolerations = spec(pod).tolerations.iter().filter(|it| tolerates(it, taint)).peekable();
-        tolerations.peek().is_none() || tolerations.any(|it| it.toleration_seconds.is_some())
-    };
-    let mut taints = node.spec.iter().flat_map(|spec| &spec.taints).filter(|it| it.effect == taint::NO_EXECUTE);
-    is_not_ready(node) && is_ready(pod) || !is_deleting(pod) && !is_terminal(pod) && taints.any(may_evict)
+    let taints = node.spec.iter().flat_map(|spec| &spec.taints);
+    is_unreachable(node) && is_ready(pod) || tolerated_for(pod, taints, SignedDuration::ZERO).is_some()
+}
+
+/// Only the pods of such a node are marked as unready. A kubelet that reports NotReady also reports on its pods:
+/// <https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/controller/nodelifecycle/node_lifecycle_controller.go>.
+pub fn is_unreachable(node: &Node) -> bool {
+    ready_status(node) == Some(condition::UNKNOWN)
 }
 
 /// False for a node that has not reported yet.
@@ -142,7 +172,7 @@ pub fn heartbeat(node: &Node) -> Option<Time> {
 
 /// No kubelet will report the end of these pods: they are removed after the grace period of the node.
 fn abandoned(snapshot: &Snapshot) -> Vec<Action> {
-    let gone_at = later(snapshot.heard_at, snapshot.timeouts.grace);
+    let gone_at = snapshot.silent_at();
     if gone_at > snapshot.now {
         return vec![Action::WakeAt(gone_at)];
     }
@@ -174,17 +204,12 @@ fn unknown(node: &Arc<Node>, now: Timestamp) -> Option<Arc<Node>> {
             status: condition::UNKNOWN.into(),
             reason: reason.into(),
             message: message.into(),
-            last_heartbeat_time: known.and_then(|known| known.last_heartbeat_time),
+            last_heartbeat_time: known.map_or(node.meta().creation_timestamp, |known| known.last_heartbeat_time),
             ..Default::default()
         };
         is_news |= condition::set(conditions, condition, api_time(now));
     }
     is_news.then(|| Arc::new(unknown))
-}
-
-/// Whether the taint says that the node itself is not ready, or silent.
-pub fn is_silence_taint(key: &str) -> bool {
-    [taint::NOT_READY, taint::UNREACHABLE].contains(&key)
 }
 
 /// The taints a node's state asks for: name and effect.
@@ -214,33 +239,39 @@ fn wanted_taints(node: &Node, eviction: Eviction) -> Vec<(&'static str, &'static
     wanted
 }
 
-/// The node with the taints that are ours to set; none where it has them. Others' taints stay.
-fn tainted(node: &Arc<Node>, Snapshot { eviction, now, .. }: &Snapshot) -> Option<(Node, String)> {
+/// Sets the taints that follow from the node's state, and the deprecated copies of its platform labels. Other taints stay.
+fn update_taints_and_labels(node: &Node, Snapshot { eviction, now, .. }: &Snapshot) -> Option<Action> {
     let (wanted, now) = (wanted_taints(node, *eviction), *now);
     let before = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
     let mut taints = before.to_vec();
-    let is_ours = |key: &str| {
-        is_silence_taint(key) || key == taint::UNSCHEDULABLE || PRESSURES.iter().any(|(_, taint)| *taint == key)
+    let is_ours = |Taint { key, effect, .. }: &Taint| match effect.as_str() {
+        taint::NO_EXECUTE => is_silence_taint(key),
+        taint::NO_SCHEDULE => {
+            is_silence_taint(key) || key == taint::UNSCHEDULABLE || PRESSURES.iter().any(|(_, it)| key == it)
+        }
+        _ => false,
     };
-    taints.retain(|taint| !is_ours(&taint.key) || wanted.contains(&(taint.key.as_str(), taint.effect.as_str())));
+    taints.retain(|taint| !is_ours(taint) || wanted.contains(&(taint.key.as_str(), taint.effect.as_str())));
     for (key, effect) in wanted {
         if !taints.iter().any(|taint| taint.key == key && taint.effect == effect) {
-            let time_added = (effect == taint::NO_EXECUTE).then(|| api_time(now));
+            let time_added = Some(api_time(now));
             taints.push(Taint { key: key.into(), effect: effect.into(), value: String::new(), time_added });
         }
     }
-    // Others set theirs without a time.
-    for taint in taints.iter_mut().filter(|taint| taint.effect == taint::NO_EXECUTE) {
-        taint.time_added.get_or_insert(api_time(now));
-    }
-    if taints == before {
+    let labels = &node.meta().labels;
+    let copies = [(label::OS, label::BETA_OS), (label::ARCH, label::BETA_ARCH)].map(|(stable, beta)| {
+        let value = labels.get(stable)?;
+        (labels.get(beta) != Some(value)).then(|| (beta.to_owned(), value.clone()))
+    });
+    if taints == before && copies.iter().all(Option::is_none) {
         return None;
     }
     let named: Vec<String> = taints.iter().map(|taint| format!("{}:{}", taint.key, taint.effect)).collect();
     let remark = format!("taints=[{}]", named.join(" "));
     let mut tainted = Node::clone(node);
     tainted.spec.get_or_insert_default().taints = taints;
-    Some((tainted, remark))
+    tainted.meta_mut().labels.extend(copies.into_iter().flatten());
+    Some(Action::update(&tainted).remark(remark))
 }
 
 /// Whether the pod's readiness is what [`unready`] has written.
@@ -251,90 +282,34 @@ pub fn is_marked(pod: &Pod) -> bool {
 
 /// A pod whose node is not ready must not get traffic, unless its kubelet still answers and says otherwise: this is
 /// written once.
-fn unready(pod: &Arc<Pod>, now: Timestamp) -> Action {
+fn unready(pod: &Arc<Pod>, now: Timestamp) -> [Action; 2] {
     let mut unready = Pod::clone(pod);
+    let before = condition::find(&status(pod).conditions, condition::READY).cloned().unwrap_or_default();
     let condition = PodCondition {
         r#type: condition::READY.into(),
         status: condition::FALSE.into(),
         reason: reason::NODE_NOT_READY.into(),
-        ..Default::default()
+        ..before
     };
     condition::set(&mut unready.status.get_or_insert_default().conditions, condition, api_time(now));
-    Action::update_status(&unready).remark("Ready=False")
+    [
+        Action::update_status(&unready).remark("Ready=False"),
+        Action::event(&unready, WARNING, reason::NODE_NOT_READY, "Node is not ready"),
+    ]
 }
 
-/// Deletes pods that do not tolerate the node's NoExecute taints, now or when their `tolerationSeconds` have passed.
-fn evictions(node: &Node, snapshot: &Snapshot) -> Vec<Action> {
-    let mut actions = Vec::new();
+/// Evicts the pods whose timers have expired, and wakes up for the next one.
+fn evictions(snapshot: &Snapshot) -> Vec<Action> {
+    let (mut actions, mut pending) = (Vec::new(), Vec::new());
     if let Eviction::At(time) = snapshot.eviction {
-        actions.push(Action::WakeAt(time));
+        pending.push(time);
     }
     for pod in &snapshot.pods {
-        match eviction_time(node, pod, snapshot) {
-            Some(time) if time <= snapshot.now => {
-                // The owner of the pod can tell this end from a failure of its own.
-                let mut marked = Pod::clone(pod);
-                let why = "Taint manager: deleting due to NoExecute taint";
-                if mark_target(&mut marked, "DeletionByTaintManager", why, api_time(snapshot.now)) {
-                    actions.push(Action::update_status(&marked).remark("DisruptionTarget=True"));
-                    continue;
-                }
-                let message = format!("Marking for deletion Pod {}", objects::meta::key(pod.meta()));
-                actions.push(Action::event(pod.as_ref(), WARNING, "TaintManagerEviction", message));
-                actions.push(Action::delete(pod.as_ref()));
-            }
-            Some(time) => actions.push(Action::WakeAt(time)),
-            None => {}
+        match snapshot.deadlines.get(&pod.meta().uid).map(|deadline| snapshot.eviction_time(*deadline)) {
+            Some(time) if time <= snapshot.now => actions.extend(evict(pod, snapshot.now)),
+            time => pending.extend(time),
         }
     }
+    actions.extend(pending.into_iter().min().map(Action::WakeAt));
     actions
-}
-
-/// Whether [`plan`] evicts this pod now, or removes it because its node is deleted.
-pub fn is_due(pod: &Pod, snapshot: &Snapshot) -> bool {
-    match &snapshot.node {
-        Some(node) => eviction_time(node, pod, snapshot).is_some_and(|time| time <= snapshot.now),
-        None => later(snapshot.heard_at, snapshot.timeouts.grace) <= snapshot.now,
-    }
-}
-
-fn eviction_time(node: &Node, pod: &Pod, snapshot: &Snapshot) -> Option<Timestamp> {
-    // A node that is back, or whose zone is disrupted, still has its taint until that is taken off.
-    let is_driving = |taint: &&Taint| {
-        taint.effect == taint::NO_EXECUTE
-            && (!is_silence_taint(&taint.key) || is_not_ready(node) && snapshot.eviction == Eviction::Allowed)
-    };
-    let driving = node.spec.iter().flat_map(|spec| &spec.taints).filter(is_driving);
-    driving.filter_map(|taint| driven_out_at(pod, taint, snapshot)).min()
-}
-
-/// When a pod is evicted for a taint; `None` if it tolerates the taint without a limit.
-fn driven_out_at(pod: &Pod, taint: &Taint, snapshot: &Snapshot) -> Option<Timestamp> {
-    let seen_at = snapshot.tainted_at.get(&taint.key).copied().unwrap_or(snapshot.now);
-    // A node that may still renew in time has not been lost yet, whatever an earlier controller found.
-    let silent_at = later(snapshot.heard_at, snapshot.timeouts.grace);
-    let since = if taint.key == taint::UNREACHABLE { seen_at.max(silent_at) } else { seen_at };
-    tolerated_for(pod, taint, snapshot.timeouts).map(|duration| later(since, duration))
-}
-
-/// How long a pod may stay on a node with this taint; `None` if the taint never evicts it.
-pub fn tolerated_for(pod: &Pod, taint: &Taint, timeouts: NodeTimeouts) -> Option<SignedDuration> {
-    if is_deleting(pod) || is_terminal(pod) {
-        return None;
-    }
-    let tolerations: Vec<&Toleration> =
-        spec(pod).tolerations.iter().filter(|toleration| tolerates(toleration, taint)).collect();
-    if tolerations.is_empty() {
-        return Some(if is_silence_taint(&taint.key) { timeouts.eviction_after } else { SignedDuration::ZERO });
-    }
-    let seconds =
-        tolerations.iter().map(|toleration| toleration.toleration_seconds).min_by_key(|it| it.unwrap_or(i64::MAX));
-    seconds.flatten().map(|seconds| SignedDuration::from_secs(seconds.max(0)))
-}
-
-/// An empty key with `Exists` tolerates every taint, an empty effect every effect.
-fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let is_effect = toleration.effect.is_empty() || toleration.effect == taint.effect;
-    let is_key = toleration.key == taint.key || (toleration.key.is_empty() && toleration.operator == "Exists");
-    is_effect && is_key && (toleration.operator == "Exists" || toleration.value == taint.value)
 }

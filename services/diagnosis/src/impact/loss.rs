@@ -67,8 +67,8 @@ pub fn run(trial: &mut Trial<'_>, lost: &[String]) {
 
 fn stays_for_good(pod: &Pod) -> bool {
     let unreachable = taint(UNREACHABLE, effect::NO_EXECUTE);
-    let mut matching = spec(pod).tolerations.iter().filter(|toleration| tolerates(toleration, &unreachable)).peekable();
-    matching.peek().is_some() && matching.all(|toleration| toleration.toleration_seconds.is_none())
+    let first = spec(pod).tolerations.iter().find(|toleration| tolerates(toleration, &unreachable));
+    first.is_some_and(|toleration| toleration.toleration_seconds.is_none())
 }
 
 /// Whether its controller creates no other pod while this one exists.

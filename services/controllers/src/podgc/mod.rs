@@ -91,7 +91,7 @@ impl Controller for PodGarbage {
             .collect();
         let surplus = caches.aggregate(|FinishedPods(finished): &FinishedPods| {
             let surplus = finished.iter().take(finished.len().saturating_sub(self.ended_pods_max));
-            surplus.filter_map(|(_, pod)| pods.get(&pod.namespace, &pod.name)).collect()
+            surplus.filter_map(|(_, _, pod)| pods.get(&pod.namespace, &pod.name)).collect()
         });
         Some(Snapshot { surplus, abandoned, targets: pods.by_index(TARGETS, ""), now })
     }
@@ -103,7 +103,7 @@ impl Controller for PodGarbage {
 
 /// Finished pods in the order of their removal: evicted ones, which have neither result nor logs, and then the oldest.
 #[derive(Default)]
-struct FinishedPods(BTreeSet<((bool, i64), ObjectName)>);
+struct FinishedPods(BTreeSet<((bool, i64), Arc<str>, ObjectName)>);
 
 impl Aggregate<Pod> for FinishedPods {
     type Summary = (bool, i64);
@@ -115,9 +115,9 @@ impl Aggregate<Pod> for FinishedPods {
 
     fn update(&mut self, pod: &ObjectName, before: Option<Self::Summary>, after: Option<Self::Summary>) {
         if let Some(rank) = before {
-            self.0.remove(&(rank, pod.clone()));
+            self.0.remove(&(rank, pod.name.clone(), pod.clone()));
         }
-        self.0.extend(after.map(|rank| (rank, pod.clone())));
+        self.0.extend(after.map(|rank| (rank, pod.name.clone(), pod.clone())));
     }
 }
 
@@ -186,7 +186,8 @@ pub fn give_up(pod: &Pod, disruption: Option<&str>, now: Timestamp) -> Action {
     if let Some(why) = disruption {
         mark_target(&mut failed, "DeletionByPodGC", why, api_time(now));
     }
-    failed.status.get_or_insert_default().phase = objects::pod::phase::FAILED.to_owned();
+    let status = failed.status.get_or_insert_default();
+    (status.phase, status.observed_generation) = (objects::pod::phase::FAILED.to_owned(), pod.meta().generation);
     Action::update_status(&failed).remark("phase=Failed")
 }
 
@@ -277,6 +278,14 @@ mod tests {
             fake.put(&marked);
         });
         assert_eq!(target.await, ["status pod/marked DisruptionTarget=False"]);
+    }
+
+    #[test]
+    fn failed_status_has_the_generation_of_the_pod() {
+        let Action::UpdateStatus(write) = give_up(&pod("lost", &[]), None, now()) else {
+            panic!("not a status update")
+        };
+        assert_eq!(status(&write.object.decode_as::<Pod>().unwrap()).observed_generation, 1);
     }
 
     #[test]

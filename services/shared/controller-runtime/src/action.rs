@@ -167,6 +167,7 @@ impl Action {
     ) -> Self {
         if let Self::Create(Write { telling, .. })
         | Self::Update(Write { telling, .. })
+        | Self::UpdateStatus(Write { telling, .. })
         | Self::Delete(Deletion { telling, .. }) = &mut self
         {
             *telling = Some(OutcomeEvent { regarding: reference(regarding), done, failed });

@@ -119,7 +119,9 @@ impl Executor {
                 (write.target, answer?)
             }
             Action::UpdateStatus(write) => {
-                (write.target.clone(), self.client.update_status_object(write.target, write.object).await?)
+                let answer = self.client.update_status_object(write.target.clone(), write.object).await;
+                self.record(write.telling, &write.target.name, &write.remark, answer.as_ref().err());
+                (write.target, answer?)
             }
             Action::Patch(patch) => {
                 (patch.target.clone(), self.client.patch_object(patch.target, patch.kind, patch.body).await?)

@@ -48,9 +48,10 @@ impl Catalog {
         self.0.read().all.iter().any(|it| it.namespaced && it.group == group && it.plural == plural)
     }
 
-    /// The resource of a kind, in whatever version.
+    /// The resource of a kind, in whatever version. As in Kubernetes, kinds may also be written in lowercase.
     pub fn of_group_kind(&self, group: &str, kind: &str) -> Option<Resource> {
-        self.0.read().all.iter().find(|resource| resource.group == group && resource.kind == kind).cloned()
+        let is_kind = |found: &str| found == kind || found.to_ascii_lowercase() == kind;
+        self.0.read().all.iter().find(|resource| resource.group == group && is_kind(&resource.kind)).cloned()
     }
 
     /// Where the objects of a kind are found.
@@ -68,6 +69,7 @@ impl Resources {
         for resource in resources.into_iter().filter(is_watched) {
             // Two versions of one resource are one set of objects.
             let place = places.entry((resource.group.clone(), resource.plural.clone())).or_insert(found.all.len());
+            found.by_kind.entry((api_version(&resource), resource.kind.to_ascii_lowercase())).or_insert(*place);
             found.by_kind.insert((api_version(&resource), resource.kind.clone()), *place);
             if *place == found.all.len() {
                 found.all.push(resource);
@@ -111,6 +113,10 @@ mod tests {
         let widgets = |version| resource("example.com", version, "widgets", "Widget");
         catalog.replace(vec![widgets("v2"), widgets("v1")]);
         assert_eq!(catalog.all().len(), 1);
+        for (kind, is_found) in [("widget", true), ("WIDGET", false), ("widgets", false)] {
+            assert_eq!(catalog.of_group_kind("example.com", kind).is_some(), is_found);
+            assert_eq!(catalog.of_kind("example.com/v1", kind).is_some(), is_found);
+        }
         for version in ["example.com/v1", "example.com/v2"] {
             assert_eq!(catalog.of_kind(version, "Widget").unwrap().plural, "widgets");
         }

@@ -93,10 +93,16 @@ pub fn normalize(
     now: Timestamp,
 ) -> LimitedReplicas {
     let (up, down) = rules(spec);
-    let stable = stabilize(history, &up, &down, current, wanted, now);
+    let stable = if spec.behavior.is_some() {
+        stabilize(history, &up, &down, current, wanted, now)
+    } else {
+        // A recent peak applies even if it is above the current size:
+        // https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/controller/podautoscaler/horizontal.go
+        history.recommended(down.window_seconds, now).fold(wanted, i32::max)
+    };
     let able_to_scale = match stable {
         stable if stable == wanted => ("ReadyForNewScale", "recommended size matches current size"),
-        _ if wanted >= current => (
+        _ if stable < wanted => (
             "ScaleUpStabilized",
             "recent recommendations were lower than current one, applying the lowest recent recommendation",
         ),

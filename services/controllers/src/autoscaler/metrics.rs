@@ -173,7 +173,7 @@ fn resource(
 /// Memory is written in powers of 1024, as the metrics are.
 fn quantity(resource: &str, milli: i64) -> Quantity {
     match resource {
-        "memory" => Amount::bytes(u64::try_from(milli / 1000).unwrap_or(0)).quantity(),
+        "memory" if milli % 1000 == 0 => Amount::bytes(u64::try_from(milli / 1000).unwrap_or(0)).quantity(),
         _ => Amount::milli(milli).quantity(),
     }
 }

@@ -171,7 +171,9 @@ pub fn remember(snapshot: &Snapshot, refusal: Option<&str>) -> AutoscalerState {
     } else {
         let message = format!("the HPA controller was able to update the target scale to {to}");
         status::set(&mut status, condition::ABLE_TO_SCALE, true, "SucceededRescale", message, *now);
-        status::set_scaled_to_zero(&mut status, to == 0, *now);
+        if from == 0 || to == 0 {
+            status::set_scaled_to_zero(&mut status, to == 0, *now);
+        }
         (status.desired_replicas, status.last_scale_time) = (to, Some(api_time(*now)));
         memory.history.changes.push((*now, to - from));
     }

@@ -171,7 +171,9 @@ fn recommend_by(
     }
 
     let busy = |name: &str| match target {
-        Target::Utilization(percent) => requests.get(name).copied().unwrap_or(0) * i64::from(percent.max(100)) / 100,
+        Target::Utilization(percent) => {
+            requests.get(name).copied().unwrap_or(0).saturating_mul(percent.max(100).into()) / 100
+        }
         Target::AverageMilli(milli) => milli,
     };
     if measured.ratio < 1.0 {
@@ -281,7 +283,7 @@ fn request(pod: &Pod, Measure { resource, container }: Measure<'_>) -> Result<i6
             .ok_or_else(|| format!("missing request for {resource} in container {} of Pod {name}", found.name))
     };
     if container.is_empty() {
-        return containers.map(of).sum();
+        return containers.try_fold(0_i64, |sum, found| of(found).map(|milli| sum.saturating_add(milli)));
     }
     let found = containers.find(|found| found.name == container);
     of(found.ok_or_else(|| format!("container {container} not found in Pod {name}"))?)

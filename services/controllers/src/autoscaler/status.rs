@@ -53,5 +53,9 @@ pub fn update(autoscaler: &HorizontalPodAutoscaler, status: HorizontalPodAutosca
     let remark =
         format!("current={} desired={} {}", status.current_replicas, status.desired_replicas, reasons.join(" "));
     let updated = HorizontalPodAutoscaler { status: Some(status), ..autoscaler.clone() };
-    Some(Action::update_status(&updated).remark(remark))
+    Some(
+        Action::update_status(&updated)
+            .remark(remark)
+            .with_failure_event(autoscaler, ("FailedUpdateStatus", "{error}")),
+    )
 }

@@ -149,27 +149,27 @@ fn load_adds_replicas_at_once_and_its_end_removes_them_after_five_minutes() {
         simulation.share(300),
         expect![[r#"
         scale scale/web New size: 4; reason: cpu resource utilization (percentage of request) above target
-        status horizontalpodautoscaler/web current=1 desired=4 AbleToScale=True/SucceededRescale ScalingActive=True/ValidMetricFound ScalingLimited=True/ScaleUpLimit ScaledToZero=False/NotScaledToZero
+        status horizontalpodautoscaler/web current=1 desired=4 AbleToScale=True/SucceededRescale ScalingActive=True/ValidMetricFound ScalingLimited=True/ScaleUpLimit
     "#]],
     );
     check(
         simulation.share(300),
         expect![[r#"
         scale scale/web New size: 6; reason: cpu resource utilization (percentage of request) above target
-        status horizontalpodautoscaler/web current=4 desired=6 AbleToScale=True/SucceededRescale ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange ScaledToZero=False/NotScaledToZero
+        status horizontalpodautoscaler/web current=4 desired=6 AbleToScale=True/SucceededRescale ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange
     "#]],
     );
     let last_needed = simulation.now;
     check(
         simulation.share(300),
         expect![[r#"
-        status horizontalpodautoscaler/web current=6 desired=6 AbleToScale=True/ReadyForNewScale ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange ScaledToZero=False/NotScaledToZero
+        status horizontalpodautoscaler/web current=6 desired=6 AbleToScale=True/ReadyForNewScale ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange
     "#]],
     );
     check(
         simulation.share(50),
         expect![[r#"
-        status horizontalpodautoscaler/web current=6 desired=6 AbleToScale=True/ScaleDownStabilized ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange ScaledToZero=False/NotScaledToZero
+        status horizontalpodautoscaler/web current=6 desired=6 AbleToScale=True/ScaleDownStabilized ScalingActive=True/ValidMetricFound ScalingLimited=False/DesiredWithinRange
     "#]],
     );
     let mut looked = simulation.now;
@@ -356,7 +356,7 @@ fn replicas_out_of_bounds_are_corrected_and_none_are_left_alone() {
         simulation.share(0),
         expect![[r#"
         scale scale/web New size: 5; reason: Current number of replicas above Spec.MaxReplicas
-        status horizontalpodautoscaler/web current=9 desired=5 AbleToScale=True/SucceededRescale ScaledToZero=False/NotScaledToZero
+        status horizontalpodautoscaler/web current=9 desired=5 AbleToScale=True/SucceededRescale
     "#]],
     );
     simulation.replicas = 1;
@@ -516,4 +516,23 @@ proptest! {
             replicas.push(now);
         }
     }
+}
+
+#[test]
+fn recent_peak_is_restored_only_without_behavior() {
+    for (behavior, expected) in [(None, 4), (Some(HorizontalPodAutoscalerBehavior::default()), 2)] {
+        let mut simulation = Simulation::of(autoscaler(1, 10), 6);
+        simulation.autoscaler.spec.as_mut().unwrap().behavior = behavior;
+        simulation.share(300);
+        simulation.replicas = 2;
+        simulation.share(100);
+        assert_eq!(simulation.replicas, expected);
+    }
+}
+
+#[test]
+fn rejected_status_is_reported_in_an_event() {
+    let actions = Simulation::of(autoscaler(1, 10), 1).share(50);
+    let [Action::UpdateStatus(write)] = actions.as_slice() else { panic!("{actions:?}") };
+    assert_eq!(write.telling.as_ref().unwrap().failed.0, "FailedUpdateStatus");
 }

@@ -68,7 +68,8 @@ impl Controller for Garbage {
         let (unresolved, of_group, kind) = (self.unresolved.clone(), group.to_owned(), resource.kind.clone());
         let held = self.held.clone();
         self.follow(watches, group, plural).map_coverage(group, plural, move |_| {
-            let is_known = |api_version: &str, found: &str| group_of(api_version) == of_group && found == kind;
+            let is_known =
+                |api_version: &str, found: &str| group_of(api_version) == of_group && found.eq_ignore_ascii_case(&kind);
             let mut unresolved = unresolved.lock();
             let resolved = unresolved.extract_if(|(api_version, found), _| is_known(api_version, found));
             let held = std::mem::take(&mut *held.lock());
@@ -87,7 +88,9 @@ impl Controller for Garbage {
             references.map(|owner| (owner.clone(), self.owner(caches, &object.partial, owner))).collect();
         let counts = caches.aggregate(|dependents: &Dependents| dependents.of(&key.name));
         let is_orphaning = plan::is_orphaning(&object.partial.metadata);
-        let dependents = if is_orphaning { by_index(caches, BY_OWNER, &key.name) } else { Vec::new() };
+        let is_awaited = !objects::meta::is_deleting(&object.partial.metadata)
+            && owners.iter().any(|(_, owner)| *owner == Owner::Waiting);
+        let dependents = if is_orphaning || is_awaited { by_index(caches, BY_OWNER, &key.name) } else { Vec::new() };
         if dependents.is_empty() && self.may_await_unseen_dependents(caches, &object.partial.metadata) {
             self.held.lock().insert(key.clone());
             return None;

@@ -46,7 +46,7 @@ pub struct Snapshot {
     pub object: ResourceObject,
     pub owners: Vec<(OwnerReference, Owner)>,
     pub counts: DependentCounts,
-    /// Only if the object orphans them.
+    /// Only if the object orphans them, or is about to be deleted for a waiting owner.
     pub dependents: Vec<ResourceObject>,
 }
 
@@ -66,6 +66,8 @@ pub fn resolve(
         Some(_) => Owner::Present,
         None => match elsewhere() {
             None => Owner::Gone,
+            // A mismatched reference must not block the owner forever.
+            Some(found) if is_in_foreground(&found.partial.metadata) => Owner::Waiting,
             Some(ResourceObject { partial, .. }) if !["", namespace].contains(&partial.metadata.namespace.as_str()) => {
                 Owner::InvalidNamespace
             }
@@ -113,7 +115,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
         };
         with_owners(object, owners.iter().map(unblocked))
     } else {
-        delete(object, is_awaited)
+        delete(object, is_awaited && !dependents.is_empty())
     });
     actions
 }
@@ -164,13 +166,13 @@ fn let_go(object: &ResourceObject, dependents: &[ResourceObject]) -> Vec<Action>
 }
 
 /// A dependent of an owner that waits takes its own dependents with it before it leaves.
-fn delete(object: &ResourceObject, is_awaited: bool) -> Action {
+fn delete(object: &ResourceObject, has_awaited_dependents: bool) -> Action {
     let mut action = Action::delete_partial(&object.group, &object.plural, &object.partial);
     if let Action::Delete(deletion) = &mut action {
         let has = |finalizer| has_finalizer(&object.partial.metadata, finalizer);
         // What the object already says of its dependents is kept.
         let policy = match () {
-            () if is_awaited || has(finalizer::FOREGROUND_DELETION) => "Foreground",
+            () if has_awaited_dependents || has(finalizer::FOREGROUND_DELETION) => "Foreground",
             () if has(finalizer::ORPHAN) => "Orphan",
             () => "Background",
         };

@@ -127,6 +127,7 @@ fn an_owner_is_gone_only_where_nothing_has_its_uid() {
     assert_eq!(plan::resolve("default", true, None, nowhere), Owner::Gone);
     // Under another name or kind than the reference says.
     assert_eq!(plan::resolve("default", true, None, here), Owner::Unknown);
+    assert_eq!(plan::resolve("default", true, None, || Some(leaving(finalizer::FOREGROUND_DELETION))), Owner::Waiting);
     assert_eq!(plan::resolve("shop", true, None, here), Owner::InvalidNamespace);
     // A cluster-scoped object has no owner in a namespace, whether it lives or not.
     assert_eq!(plan::resolve("", true, None, nowhere), Owner::InvalidNamespace);
@@ -135,8 +136,12 @@ fn an_owner_is_gone_only_where_nothing_has_its_uid() {
 
 #[test]
 fn an_owner_in_the_foreground_leaves_after_its_dependents() {
-    let Action::Delete(deletion) = &plan(&owned(pod(&["web"]), &[Owner::Waiting]))[0] else { panic!("a deletion") };
-    assert_eq!(deletion.options.propagation_policy.as_deref(), Some("Foreground"));
+    for (dependents, policy) in [(vec![object("secrets", "Secret", "s", &["a"])], "Foreground"), (vec![], "Background")]
+    {
+        let actions = plan(&Snapshot { dependents, ..owned(pod(&["web"]), &[Owner::Waiting]) });
+        let Action::Delete(deletion) = &actions[0] else { panic!("a deletion") };
+        assert_eq!(deletion.options.propagation_policy.as_deref(), Some(policy));
+    }
     let waiting = Snapshot {
         counts: DependentCounts { blocking: 1, in_foreground: 0 },
         ..owned(leaving(finalizer::FOREGROUND_DELETION), &[])

@@ -240,7 +240,7 @@ fn terminating(caches: &Reflector, name: &str) -> Vec<Key> {
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let Snapshot { namespace, contents, discovery, begins_at, now, .. } = snapshot;
     let finalizers = namespace.spec.as_ref().map(|spec| spec.finalizers.as_slice()).unwrap_or_default();
-    if !finalizers.iter().any(|finalizer| finalizer == finalizer::NAMESPACE) {
+    if finalizers.is_empty() {
         return Vec::new();
     }
     let updated = conditions::update(snapshot);
@@ -253,6 +253,9 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
         // Other finalizers may keep the namespace, so its conditions have to be up to date.
         if let Some(updated) = updated.filter(|_| conditions::has_problems(namespace)) {
             return vec![updated];
+        }
+        if !finalizers.iter().any(|finalizer| finalizer == finalizer::NAMESPACE) {
+            return Vec::new();
         }
         let mut finalized = Namespace::clone(namespace);
         finalized.spec.get_or_insert_default().finalizers.retain(|finalizer| finalizer != finalizer::NAMESPACE);
@@ -380,6 +383,15 @@ mod tests {
             delete configmap/kube-root-ca.crt
         "#]],
         );
+    }
+
+    #[test]
+    fn namespace_with_only_foreign_finalizers_is_emptied() {
+        let mut namespace = leaving();
+        namespace.spec.get_or_insert_default().finalizers = vec!["example.com/hold".into()];
+        let held = |contents| plan(&Snapshot { namespace: Arc::new(namespace.clone()), ..snapshot(contents) });
+        assert_eq!(held(vec![content("pods", "Pod", &["a"])])[1].to_string(), "delete pod/a");
+        assert!(held(vec![]).is_empty());
     }
 
     #[test]

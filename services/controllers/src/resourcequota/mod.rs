@@ -111,11 +111,6 @@ impl Controller for ResourceQuotas {
         for limit in limits(&quota) {
             let Some((group, plural)) = usage::counted_resource(limit) else { continue };
             if caches.is_unreadable(group, plural) || (lacks_devices && usage::is_extended_limit(limit)) {
-                // The stored usage stays, and admission continues to add to it.
-                if let Some(status) = quota.status.as_ref().filter(|status| status.used.contains_key(limit)) {
-                    used.set(limit, Resources::of(&status.used).get(limit));
-                    known.insert(limit.clone());
-                }
                 continue;
             }
             // What is not watched yet must not be called zero.
@@ -142,14 +137,13 @@ impl Controller for ResourceQuotas {
 
 /// The status as counted, where it is not what is stored.
 pub fn plan(Snapshot { quota, used, known, next_overdue }: &Snapshot) -> Vec<Action> {
-    if objects::meta::is_deleting(quota.meta()) {
-        return Vec::new();
-    }
     let mut actions: Vec<Action> = next_overdue.iter().map(|time| Action::WakeAt(*time)).collect();
     let hard = quota.spec.as_ref().map(|spec| spec.hard.clone()).unwrap_or_default();
-    // What nothing counts must not be called zero.
-    let wanted = Resources(known.iter().map(|name| (name.clone(), used.get(name))).collect());
     let stored = quota.status.clone().unwrap_or_default();
+    // Usage that cannot be counted here stays as stored. Admission or another controller may maintain it.
+    let mut wanted = Resources::of(&stored.used);
+    wanted.0.retain(|name, _| hard.contains_key(name));
+    wanted.0.extend(known.iter().map(|name| (name.clone(), used.get(name))));
     if stored.hard == hard && Resources::of(&stored.used) == wanted {
         return actions;
     }
@@ -227,6 +221,16 @@ mod tests {
             status resourcequota/limit count/pods=3 pods=2 requests.cpu=750m secrets=0
         "#]],
         );
+    }
+
+    #[test]
+    fn terminating_quota_is_recounted_and_keeps_uncountable_usage() {
+        let mut stored = quota(&[("pods", "4"), ("example.com/seats", "9")]);
+        stored.meta_mut().deletion_timestamp = Some(crate::testing::ago(1));
+        stored.status.get_or_insert_default().used =
+            quota(&[("pods", "3"), ("example.com/seats", "2"), ("secrets", "1")]).spec.unwrap().hard;
+        let actions = plan(&Snapshot { known: ["pods".to_owned()].into(), ..snapshot(stored, &[]) });
+        assert_eq!(actions[0].to_string(), "status resourcequota/limit example.com/seats=2 pods=0");
     }
 
     #[test]

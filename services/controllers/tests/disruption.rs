@@ -8,9 +8,10 @@ use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Kind,
     k8s::{
-        core::v1::{Pod, PodCondition, PodTemplateSpec, ReplicationController},
+        apps::v1::ReplicaSet,
+        core::v1::{Event, Pod, PodCondition, PodTemplateSpec, ReplicationController},
         intstr::IntOrString,
-        meta::v1::{LabelSelector, Time},
+        meta::v1::{LabelSelector, OwnerReference, Time},
         policy::v1::PodDisruptionBudget,
     },
 };
@@ -74,6 +75,39 @@ async fn a_budget_follows_its_pods_and_the_size_of_their_controller() {
     // The controller wants fewer pods, and removes the unready one.
     fake.edit::<ReplicationController>("default", "web", |web| web.spec.as_mut().unwrap().replicas = Some(2));
     fake.until("one may go again", |fake| counts(fake) == (1, 2, 1)).await;
+
+    shutdown.trigger();
+    tasks.join(Duration::from_secs(10)).await;
+}
+
+#[tokio::test]
+async fn overlapping_budgets_warn_and_count_a_replica_set_of_a_foreign_deployment() {
+    let (client, fake) = FakeApi::start().await;
+    let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+    let (theirs, stop) = (fake.client(), shutdown.clone());
+    tasks.spawn("controllers", async move { controllers::run(Options::default(), theirs, stop).await.unwrap() });
+
+    let mut set = ReplicaSet { metadata: web(3).metadata, ..Default::default() };
+    set.meta_mut().owner_references.push(OwnerReference {
+        api_version: "example.com/v1".into(),
+        kind: "Deployment".into(),
+        name: "web".into(),
+        uid: "foreign".into(),
+        controller: Some(true),
+        ..Default::default()
+    });
+    let spec = set.spec.get_or_insert_default();
+    (spec.replicas, spec.template) = (Some(3), web(3).spec.unwrap().template);
+    spec.selector = budget(1).spec.unwrap().selector;
+    client.create(&set).await.unwrap();
+    for name in ["web", "second"] {
+        let mut budget = budget(1);
+        budget.meta_mut().name = name.into();
+        client.create(&budget).await.unwrap();
+    }
+    fake.until("the size of the ReplicaSet counts", |fake| counts(fake) == (0, 0, 2)).await;
+    let is_warning = |event: &Event| event.reason == "MultiplePodDisruptionBudgets";
+    fake.until("the overlap is reported", |fake| fake.list::<Event>().iter().any(is_warning)).await;
 
     shutdown.trigger();
     tasks.join(Duration::from_secs(10)).await;

@@ -4,6 +4,7 @@
 //! revision, so that an eviction between counting and writing makes this controller count again.
 
 mod covered;
+mod overlaps;
 mod plan;
 mod sizes;
 
@@ -13,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use api_client::{Client, Reflector, Target, target_of};
+use api_client::{Client, Error, Reflector, Target, events::EventRecord, target_of};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::{disruption::selector, meta::controller_of, selector::Labels};
@@ -36,7 +37,7 @@ use self::{
 };
 use crate::{
     catalog::Catalog,
-    selection::{Feed, Interest},
+    selection::{Feed, Interest, SelectorIndex},
 };
 pub use plan::{Scale, Snapshot, plan};
 
@@ -45,6 +46,7 @@ pub struct DisruptionBudgets {
     catalog: Arc<Catalog>,
     pods: Feed<Pod>,
     states: Mutex<HashMap<Key, State>>,
+    selectors: Mutex<SelectorIndex<Key>>,
 }
 
 /// What is known about one budget.
@@ -57,12 +59,14 @@ struct State {
     sizes: Sizes,
     /// The sizes of owners that are not watched here, such as custom resources.
     fetched: BTreeMap<Arc<Owner>, Scale>,
+    /// Events that have not been recorded yet.
+    warnings: Vec<EventRecord>,
 }
 
 impl DisruptionBudgets {
     pub fn new(client: Client, catalog: Arc<Catalog>) -> Self {
         let pods = Feed::new(Interest::Disruption);
-        Self { client, catalog, pods, states: Mutex::default() }
+        Self { client, catalog, pods, states: Mutex::default(), selectors: Mutex::default() }
     }
 
     /// Brings the state of a budget to the caches' revision and reads it. Returns `None` if the budget does not exist.
@@ -74,9 +78,11 @@ impl DisruptionBudgets {
     ) -> Option<T> {
         let _revision = caches.read_lock();
         let mut states = self.states.lock();
+        let mut selectors = self.selectors.lock();
         let known = states.remove(key);
         let Some(budget) = caches.cache::<PodDisruptionBudget>().get(&key.namespace, &key.name) else {
             self.pods.unsubscribe(caches, key);
+            selectors.remove(key);
             Dependencies::with(caches, |all| all.forget(key));
             return None;
         };
@@ -86,12 +92,15 @@ impl DisruptionBudgets {
             (self.pods.changes(caches, key), known)
         } else {
             Dependencies::with(caches, |all| all.forget(key));
+            selectors.insert(key.clone(), &key.namespace, &selector);
             (self.pods.subscribe(caches, key, selector.clone()), State { selector, needs_scales, ..State::default() })
         };
         let mut owners = Dependencies::with(caches, |all| all.take_changed(key));
         for (name, pod) in changes {
             let before = state.pods.owner_of(&name);
-            state.pods.set(name.clone(), pod.map(|pod| pod.load()).as_deref());
+            let pod = pod.map(|pod| pod.load());
+            state.pods.set(name.clone(), pod.as_deref());
+            state.warnings.extend(pod.and_then(|pod| overlaps::warning(caches, &selectors, key, &pod)));
             let after = state.pods.owner_of(&name);
             if needs_scales && before != after {
                 owners.extend(before.into_iter().chain(after));
@@ -182,12 +191,27 @@ impl Controller for DisruptionBudgets {
             let disrupted = budget.status.iter().flat_map(|status| status.disrupted_pods.keys());
             let covered = disrupted.filter(|name| state.pods.contains(name));
             let evicted = covered.filter_map(|name| caches.cache::<Pod>().get(&key.namespace, name)).collect();
-            Snapshot { budget, pods: state.pods.counts(), evicted, replicas: state.sizes.total(), scales, now }
+            Snapshot {
+                budget,
+                pods: state.pods.counts(),
+                evicted,
+                replicas: state.sizes.total(),
+                scales,
+                warnings: state.warnings.clone(),
+                now,
+            }
         })
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
-        plan(snapshot)
+        snapshot.warnings.iter().cloned().map(Action::Event).chain(plan(snapshot)).collect()
+    }
+
+    fn remember(&self, key: &Key, snapshot: &Snapshot, _: Result<(), &Error>) {
+        if let Some(state) = self.states.lock().get_mut(key) {
+            let recorded = snapshot.warnings.len().min(state.warnings.len());
+            state.warnings.drain(..recorded);
+        }
     }
 
     fn cooldown(snapshot: &Snapshot) -> Duration {
@@ -196,23 +220,22 @@ impl Controller for DisruptionBudgets {
 }
 
 /// How many pods the controller of a pod wants, if its kind is watched here. The ReplicaSet of a Deployment counts as that
-/// Deployment. Adds the names that the result depends on to `workloads`.
+/// Deployment while it exists. Adds the names that the result depends on to `workloads`.
 fn watched_scale(caches: &Reflector, namespace: &str, owner: &Owner, workloads: &mut Vec<Key>) -> Option<Scale> {
     workloads.push(Key::new(namespace, &owner.name));
     let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
     let found = match (group, owner.kind.as_str()) {
         ("", "ReplicationController") => replicas::<ReplicationController>(caches, namespace, owner),
         ("apps", "StatefulSet") => replicas::<StatefulSet>(caches, namespace, owner),
-        ("apps", "ReplicaSet") => {
-            let set = caches.cache::<ReplicaSet>().get(namespace, &owner.name);
+        ("apps" | "extensions", "ReplicaSet") => {
+            let set =
+                caches.cache::<ReplicaSet>().get(namespace, &owner.name).filter(|set| set.meta().uid == owner.uid);
             let deployment = set.as_ref().and_then(|set| controller_of(set.meta()));
-            match deployment.filter(|owner| owner.kind == "Deployment") {
-                Some(deployment) => {
-                    workloads.push(Key::new(namespace, &deployment.name));
-                    replicas::<Deployment>(caches, namespace, &deployment.into())
-                }
-                None => replicas::<ReplicaSet>(caches, namespace, owner),
-            }
+            let size = deployment.filter(|owner| owner.kind == "Deployment").and_then(|deployment| {
+                workloads.push(Key::new(namespace, &deployment.name));
+                replicas::<Deployment>(caches, namespace, &deployment.into())
+            });
+            size.or_else(|| replicas::<ReplicaSet>(caches, namespace, owner))
         }
         _ => return None,
     };

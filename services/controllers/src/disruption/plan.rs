@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use api_client::events::{NORMAL, WARNING};
+use api_client::events::{EventRecord, NORMAL, WARNING};
 use controller_runtime::Action;
 use jiff::{SignedDuration, Timestamp};
 use objects::{
@@ -52,6 +52,8 @@ pub struct Snapshot {
     pub replicas: i32,
     /// The size of each other controller, by the name of its first pod. Empty unless the budget [`needs_scales`].
     pub scales: BTreeMap<Arc<str>, Scale>,
+    /// Events for changed pods that other budgets also cover.
+    pub warnings: Vec<EventRecord>,
     pub now: Timestamp,
 }
 

@@ -53,6 +53,7 @@ fn snapshot(budget: PodDisruptionBudget, replicas: i32, healthy: usize) -> Snaps
         pods: covered::PodCounts { total: healthy, healthy, unmanaged: 0 },
         replicas: 0,
         scales: (healthy > 0).then_some(scale).into_iter().collect(),
+        warnings: Vec::new(),
         now: now(),
     }
 }

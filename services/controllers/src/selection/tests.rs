@@ -173,8 +173,9 @@ fn is_budget_correct(fake: &FakeApi, budget: &PodDisruptionBudget) -> bool {
     let owners: BTreeSet<&String> = pods.iter().filter_map(|pod| Some(&controller_of(pod.meta())?.name)).collect();
     let size = |name: &String| {
         let set = fake.get::<ReplicaSet>("default", name)?;
-        Some(match controller_of(set.meta()) {
-            Some(owner) => (owner.name.clone(), fake.get::<Deployment>("default", &owner.name)?.spec?.replicas?),
+        let deployment = controller_of(set.meta()).and_then(|owner| fake.get::<Deployment>("default", &owner.name));
+        Some(match deployment {
+            Some(deployment) => (deployment.meta().name.clone(), deployment.spec?.replicas?),
             None => (name.clone(), set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)),
         })
     };

@@ -232,7 +232,7 @@ pub(crate) fn manager(
         .with_client(account("ephemeral-volume-controller")?, EphemeralClaims)
         .with_client(account("resource-claim-controller")?, PodResourceClaims)
         .with_client(account("resource-claim-controller")?, ResourceClaims)
-        .with_client(account("device-taint-eviction-controller")?, DeviceTaintEviction)
+        .with_client(account("device-taint-eviction-controller")?, DeviceTaintEviction::default())
         .with_client(account("device-taint-eviction-controller")?, DeviceTaintRuleStatuses)
         .with_client(account("attachdetach-controller")?, Attachments::default())
         .with_client(account("volumeattributesclass-protection-controller")?, AttributesClasses)

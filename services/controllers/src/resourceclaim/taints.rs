@@ -1,8 +1,8 @@
 //! Evicts pods whose devices have got a `NoExecute` taint that their claims do not tolerate (KEP-5055).
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
-use api_client::{Reflector, events::NORMAL};
+use api_client::{Error, Reflector, events::NORMAL};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::{SignedDuration, Timestamp};
 use objects::{
@@ -11,6 +11,7 @@ use objects::{
     resource_claim::{PodClaim, is_made_for, is_pod, is_reserved_for, taint_by_rule, tolerates},
     taint,
 };
+use parking_lot::Mutex;
 use process_runtime::clock::later;
 use proto::{
     Kind,
@@ -31,7 +32,13 @@ const BY_POOL: &str = "devicepool";
 /// As [`BY_POOL`], for the slices that have a `NoExecute` taint.
 const TAINTED: &str = "tainted";
 
-pub struct DeviceTaintEviction;
+const EVENT_REASON: &str = "DeviceTaintManagerEviction";
+
+#[derive(Default)]
+pub struct DeviceTaintEviction {
+    /// The uids of the pods whose eviction is scheduled.
+    pending: Mutex<HashMap<Key, String>>,
+}
 
 #[derive(Clone, Debug)]
 pub struct Snapshot {
@@ -39,6 +46,8 @@ pub struct Snapshot {
     /// The devices of its claims, each with the slices of its pool if any of them has a taint.
     pub devices: Vec<(DeviceRequestAllocationResult, Vec<Arc<ResourceSlice>>)>,
     pub rules: Vec<Arc<DeviceTaintRule>>,
+    /// Whether the previous plan scheduled an eviction.
+    pub was_pending: bool,
     pub now: Timestamp,
 }
 
@@ -64,7 +73,7 @@ impl Controller for DeviceTaintEviction {
             })
             .map::<ResourceSlice>(|caches, slice| {
                 let pool = pool_of(slice);
-                if caches.cache::<ResourceSlice>().count_by_index(TAINTED, &pool) == 0 {
+                if caches.cache::<ResourceSlice>().count_by_index(TAINTED, &pool) == 0 && !can_evict(slice) {
                     return Vec::new();
                 }
                 let claims = caches.cache::<ResourceClaim>().by_index(BY_POOL, &pool);
@@ -73,7 +82,11 @@ impl Controller for DeviceTaintEviction {
     }
 
     fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
-        let pod = caches.cache::<Pod>().get(&key.namespace, &key.name)?;
+        let Some(pod) = caches.cache::<Pod>().get(&key.namespace, &key.name) else {
+            self.pending.lock().remove(key);
+            return None;
+        };
+        let was_pending = self.pending.lock().get(key) == Some(&pod.meta().uid);
         let slices = caches.cache::<ResourceSlice>();
         let with_pool = |device: DeviceRequestAllocationResult| {
             let pool = key_text(&device.driver, &device.pool);
@@ -81,7 +94,15 @@ impl Controller for DeviceTaintEviction {
             (device, if is_tainted { slices.by_index(BY_POOL, &pool) } else { Vec::new() })
         };
         let devices = devices_of(caches, &pod).into_iter().map(with_pool).collect();
-        Some(Snapshot { pod, devices, rules: caches.cache::<DeviceTaintRule>().list(), now })
+        Some(Snapshot { pod, devices, rules: caches.cache::<DeviceTaintRule>().list(), was_pending, now })
+    }
+
+    fn remember(&self, key: &Key, snapshot: &Snapshot, _: Result<(), &Error>) {
+        if eviction_time(snapshot).is_some() {
+            self.pending.lock().insert(key.clone(), snapshot.pod.meta().uid.clone());
+        } else {
+            self.pending.lock().remove(key);
+        }
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
@@ -90,15 +111,16 @@ impl Controller for DeviceTaintEviction {
 }
 
 /// Marks the pod when its time has come, then deletes it.
-pub fn plan(Snapshot { pod, devices, rules, now }: &Snapshot) -> Vec<Action> {
+pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
+    let Snapshot { pod, was_pending, now, .. } = snapshot;
     if !is_evictable(pod) {
         return Vec::new();
     }
-    let by_slices = devices.iter().filter_map(|(device, pool)| evicted_at(device, pool));
-    let by_rules =
-        rules.iter().flat_map(|rule| devices.iter().filter_map(move |(device, _)| evicted_by_rule_at(device, rule)));
-    let Some(due) = by_slices.chain(by_rules).min() else {
-        return Vec::new();
+    let Some(due) = eviction_time(snapshot) else {
+        return was_pending
+            .then(|| Action::event(&**pod, NORMAL, EVENT_REASON, "Cancelling deletion"))
+            .into_iter()
+            .collect();
     };
     if due > *now {
         return vec![Action::WakeAt(due)];
@@ -108,7 +130,14 @@ pub fn plan(Snapshot { pod, devices, rules, now }: &Snapshot) -> Vec<Action> {
     if mark_target(&mut marked, "DeletionByDeviceTaintManager", why, api_time(*now)) {
         return vec![Action::update_status(&marked).remark("DisruptionTarget=True")];
     }
-    vec![Action::event(&marked, NORMAL, "DeviceTaintManagerEviction", "Marking for deletion"), Action::delete(&marked)]
+    vec![Action::event(&marked, NORMAL, EVENT_REASON, "Marking for deletion"), Action::delete(&marked)]
+}
+
+fn eviction_time(Snapshot { devices, rules, .. }: &Snapshot) -> Option<Timestamp> {
+    let by_slices = devices.iter().filter_map(|(device, pool)| evicted_at(device, pool));
+    let by_rules =
+        rules.iter().flat_map(|rule| devices.iter().filter_map(move |(device, _)| evicted_by_rule_at(device, rule)));
+    by_slices.chain(by_rules).min()
 }
 
 /// When the pods of a device have to go, by the newest generation of its pool. Follows `claimEvictionTime`.
@@ -236,6 +265,7 @@ mod tests {
             pod: Arc::new(running(pod("web", &[]), "n1", "10.0.0.1")),
             devices: vec![(device, pool)],
             rules: Vec::new(),
+            was_pending: false,
             now: now(),
         }
     }
@@ -265,6 +295,8 @@ mod tests {
             using("a", &[], vec![slice(1, taint::NO_EXECUTE), slice(2, "NoSchedule")]),
         ] {
             check(plan(&spared), expect![""]);
+            let canceled = plan(&Snapshot { was_pending: true, ..spared });
+            assert_eq!(canceled[0].to_string(), "event pod/web Normal DeviceTaintManagerEviction: Cancelling deletion");
         }
     }
 }

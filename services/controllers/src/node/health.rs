@@ -36,8 +36,6 @@ use super::{
     timers::{Timer, Timers},
 };
 
-/// Nodes with this label do not count toward the health of their zone.
-const EXCLUDE_DISRUPTION: &str = "node.kubernetes.io/exclude-disruption";
 /// Older nodes get no `RegisteredNode` event, so that a new leader does not write one for every node.
 const NEW_NODE_AGE: SignedDuration = SignedDuration::from_secs(300);
 
@@ -119,7 +117,7 @@ impl NodeHealthMap {
     pub fn update(&mut self, name: &str, node: Option<&Node>, instant: Instant) -> Vec<String> {
         let counted = node.map(|node| (zone::key(node), ready_status(node) == Some(condition::TRUE)));
         let known = self.nodes.entry(name.to_owned()).or_insert_with(|| NodeHealth::new(instant));
-        let is_excluded = node.is_some_and(|node| node.meta().labels.contains_key(EXCLUDE_DISRUPTION));
+        let is_excluded = node.is_some_and(zone::is_excluded);
         let was_excluded = std::mem::replace(&mut known.is_excluded, is_excluded);
         if known.counted == counted && was_excluded == is_excluded {
             return Vec::new();

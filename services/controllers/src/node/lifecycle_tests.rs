@@ -171,3 +171,10 @@ fn update_sets_beta_labels_and_keeps_taints_with_other_effects() {
     let times: Vec<_> = updated.spec.unwrap().taints.iter().map(|taint| taint.time_added).collect();
     assert_eq!(times, [None, Some(ago(0))]);
 }
+
+#[test]
+fn deprecated_zone_label_takes_precedence() {
+    let mut node = node("True", &[]);
+    node.meta_mut().labels = labels(&[(label::REGION, "north"), (label::ZONE, "new"), (label::BETA_ZONE, "old")]);
+    assert_eq!(objects::zone::key(&node), "north/old");
+}

@@ -179,7 +179,7 @@ mod tests {
     use expect_test::expect;
     use proptest::prelude::*;
     use proto::k8s::{
-        core::v1::{Container, Pod, ResourceQuotaSpec, ResourceRequirements},
+        core::v1::{Container, ContainerStatus, Pod, ResourceQuotaSpec, ResourceRequirements},
         resource::Quantity,
     };
 
@@ -231,6 +231,19 @@ mod tests {
             quota(&[("pods", "3"), ("example.com/seats", "2"), ("secrets", "1")]).spec.unwrap().hard;
         let actions = plan(&Snapshot { known: ["pods".to_owned()].into(), ..snapshot(stored, &[]) });
         assert_eq!(actions[0].to_string(), "status resourcequota/limit example.com/seats=2 pods=0");
+    }
+
+    #[test]
+    fn resizing_pod_counts_with_its_larger_size() {
+        for (wanted, actual) in [("1", "2"), ("2", "1")] {
+            let (mut pod, resources) =
+                (asking("a", wanted), asking("a", actual).spec.unwrap().containers.remove(0).resources);
+            pod.status.as_mut().unwrap().container_statuses.push(ContainerStatus { resources, ..Default::default() });
+            assert_eq!(
+                plan(&snapshot(quota(&[("cpu", "4")]), &[pod]))[0].to_string(),
+                "status resourcequota/limit cpu=2"
+            );
+        }
     }
 
     #[test]

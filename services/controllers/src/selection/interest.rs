@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, Hash, Hasher};
 use objects::{
     meta::controller_of,
     pod::{is_deleting, is_ready, is_terminal, spec, status},
-    quota::usage::overdue_at,
+    quota::usage::{overdue_at, resizing_containers},
     resource_claim::extended_claim_name,
 };
 use proto::{
@@ -90,7 +90,11 @@ fn usage(pod: &Pod, uid: u64) -> u64 {
     let (spec, mut hasher) = (spec(pod), HASHER.build_hasher());
     (uid, is_terminal(pod), overdue_at(pod), spec.active_deadline_seconds, extended_claim_name(pod)).hash(&mut hasher);
     let containers = spec.containers.iter().chain(&spec.init_containers);
-    for resources in containers.map(|container| &container.resources).chain([&spec.resources]) {
+    for (name, quantity) in resizing_containers(pod).flat_map(|it| &it.allocated_resources) {
+        (name, &quantity.string).hash(&mut hasher);
+    }
+    let actual = resizing_containers(pod).map(|it| &it.resources);
+    for resources in containers.map(|container| &container.resources).chain([&spec.resources]).chain(actual) {
         resources.as_ref().map(|it| (it.requests.len(), it.limits.len())).hash(&mut hasher);
         for (name, quantity) in resources.iter().flat_map(|it| it.requests.iter().chain(&it.limits)) {
             (name, &quantity.string).hash(&mut hasher);

@@ -81,11 +81,11 @@ fn awaits_the_end(snapshot: &Snapshot, pod: &Pod) -> bool {
 fn evicted_nodes(trial: &mut Trial<'_>, lost: &[String]) -> Vec<String> {
     let nodes = trial.before.list::<Node>("").unwrap_or_default();
     let mut zones: BTreeMap<String, NodeCounts> = BTreeMap::new();
-    for one in &nodes {
+    for one in nodes.iter().filter(|one| !zone::is_excluded(one)) {
         *zones.entry(zone::key(one)).or_default().count_mut(node::is_ready(one) && !lost.contains(&one.meta().name)) +=
             1;
     }
-    let is_any_ready = zones.values().any(|counts| counts.ready > 0);
+    let is_any_ready = zones.is_empty() || zones.values().any(|counts| counts.ready > 0);
     let mut evicted = Vec::new();
     for one in nodes.into_iter().filter(|one| lost.contains(&one.meta().name)) {
         let counts = zones.get(&zone::key(one)).copied().unwrap_or_default();

@@ -20,6 +20,7 @@ pub const CONTROL_PLANE_ROLE: &str = "node-role.kubernetes.io/control-plane";
 pub const MASTER_ROLE: &str = "node-role.kubernetes.io/master";
 /// Its value is the name of a role.
 pub const LEGACY_ROLE: &str = "kubernetes.io/role";
+pub const EXCLUDE_DISRUPTION: &str = "node.kubernetes.io/exclude-disruption";
 pub const EXCLUDE_FROM_EXTERNAL_LOAD_BALANCERS: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 // Namespaces

@@ -73,10 +73,16 @@ pub fn name(node: &Node) -> &str {
     first_label(node, [label::ZONE, label::BETA_ZONE])
 }
 
-/// Region and zone: regions may have zones of the same name.
+/// Whether the node does not count toward the health of its zone.
+pub fn is_excluded(node: &Node) -> bool {
+    node.meta().labels.contains_key(label::EXCLUDE_DISRUPTION)
+}
+
+/// Region and zone: regions may have zones of the same name. As in Kubernetes, the deprecated labels take precedence.
 pub fn key(node: &Node) -> String {
-    match first_label(node, [label::REGION, label::BETA_REGION]) {
-        "" => name(node).to_owned(),
-        region => format!("{region}/{}", name(node)),
+    let zone = first_label(node, [label::BETA_ZONE, label::ZONE]);
+    match first_label(node, [label::BETA_REGION, label::REGION]) {
+        "" => zone.to_owned(),
+        region => format!("{region}/{zone}"),
     }
 }

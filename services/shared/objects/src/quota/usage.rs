@@ -1,14 +1,16 @@
 //! What objects use, under every name that a quota may have for it.
 
+use std::borrow::Cow;
+
 use proto::k8s::{
-    core::v1::{PersistentVolumeClaim, Pod, Service},
+    core::v1::{ContainerStatus, PersistentVolumeClaim, Pod, Service},
     resource::v1::{DeviceClass, ResourceClaim},
 };
 
 use crate::{
     annotation,
     meta::is_deleting,
-    pod::is_terminal,
+    pod::{is_sidecar, is_terminal, spec, status},
     resource_claim::CLASS_RESOURCE_PREFIX,
     resources::{Amount, Resources, pod_limits, pod_requests},
 };
@@ -94,16 +96,44 @@ pub fn of_pod(pod: &Pod, now_seconds: i64) -> Resources {
         return used;
     }
     used.set("pods", Amount::count(1));
-    for (name, amount) in pod_requests(pod).0 {
+    let pod = with_held_resources(pod);
+    for (name, amount) in pod_requests(&pod).0 {
         used.set(&format!("requests.{name}"), amount);
         if !name.contains('/') {
             used.set(&name, amount);
         }
     }
-    for (name, amount) in pod_limits(pod).0.into_iter().filter(|(name, _)| is_compute(name)) {
+    for (name, amount) in pod_limits(&pod).0.into_iter().filter(|(name, _)| is_compute(name)) {
         used.set(&format!("limits.{name}"), amount);
     }
     used
+}
+
+/// The statuses of the containers and sidecars whose actual resources differ from their spec.
+pub fn resizing_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    let statuses = status(pod).container_statuses.iter().chain(&status(pod).init_container_statuses);
+    statuses.filter(move |actual| {
+        let sidecars = spec(pod).init_containers.iter().filter(|it| is_sidecar(it));
+        let mut containers = spec(pod).containers.iter().chain(sidecars);
+        actual.resources.is_some() && containers.any(|it| it.name == actual.name && it.resources != actual.resources)
+    })
+}
+
+/// A container that is being resized counts with the larger of its desired and its actual resources.
+fn with_held_resources(pod: &Pod) -> Cow<'_, Pod> {
+    let mut held = Cow::Borrowed(pod);
+    for resizing in resizing_containers(pod) {
+        let spec = held.to_mut().spec.get_or_insert_default();
+        let container = spec.containers.iter_mut().chain(&mut spec.init_containers).find(|it| it.name == resizing.name);
+        let (Some(container), Some(actual)) = (container, &resizing.resources) else { continue };
+        let wanted = container.resources.get_or_insert_default();
+        let (mut requests, mut limits) = (Resources::of(&wanted.requests), Resources::of(&wanted.limits));
+        requests.raise_to(&Resources::of(&actual.requests));
+        requests.raise_to(&Resources::of(&resizing.allocated_resources));
+        limits.raise_to(&Resources::of(&actual.limits));
+        (wanted.requests, wanted.limits) = (requests.quantities(), limits.quantities());
+    }
+    held
 }
 
 /// The second since 1970 at which a terminating pod stops to count, as its node may be lost.

@@ -118,7 +118,7 @@ fn an_unknown_node_is_tainted_and_its_pods_are_not_ready() {
         expect![[r#"
         update node/n1 taints=[node.kubernetes.io/unreachable:NoSchedule node.kubernetes.io/unreachable:NoExecute]
         status pod/a Ready=False
-            event pod/a Warning NodeNotReady: Node is not ready
+        event pod/a Warning NodeNotReady: Node is not ready
     "#]],
     );
 }
@@ -255,11 +255,8 @@ fn a_node_that_is_back_keeps_its_pods() {
 
 #[test]
 fn a_node_whose_zone_is_disrupted_keeps_its_pods() {
-    let stopped = Snapshot {
-        eviction: Eviction::Stopped,
-        deadlines: BTreeMap::new(),
-        ..silent_for(400, Some(tainted(400)), vec![member("a")])
-    };
+    let stopped = Snapshot { eviction: Eviction::Stopped, ..silent_for(400, Some(tainted(400)), vec![]) };
+    assert_eq!(stopped.evicting_taints().count(), 0);
     check(
         plan(&stopped),
         expect![[r#"

@@ -1,14 +1,15 @@
 //! The pods behind a Service: addresses, ports, readiness. Pure.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, net::Ipv6Addr, sync::Arc};
 
 use objects::{
     ip_family::Family,
+    label,
     pod::{is_deleting, is_ready, is_terminal, port_number, spec, status},
 };
 use proto::{
     Kind,
-    k8s::core::v1::{ObjectReference, Pod, Service, ServicePort, ServiceSpec},
+    k8s::core::v1::{EndpointPort, ObjectReference, Pod, Service, ServicePort, ServiceSpec},
 };
 
 /// A port of an endpoint.
@@ -18,6 +19,22 @@ pub struct Port {
     pub protocol: String,
     pub number: i32,
     pub app_protocol: Option<String>,
+}
+
+impl Port {
+    pub fn of(port: &EndpointPort) -> Self {
+        Self {
+            name: port.name.clone(),
+            protocol: if port.protocol.is_empty() { "TCP".into() } else { port.protocol.clone() },
+            number: port.port,
+            app_protocol: port.app_protocol.clone(),
+        }
+    }
+
+    pub fn for_endpoints(&self) -> EndpointPort {
+        let Self { name, protocol, number, app_protocol } = self.clone();
+        EndpointPort { name, port: number, protocol, app_protocol }
+    }
 }
 
 /// The fields of a selected pod that its endpoints depend on. `selection::interest` must cover the mutable ones.
@@ -30,12 +47,12 @@ pub struct Member {
     lengths: [u32; 3],
     /// The pod's number for each port of the Service.
     ports: Box<[Option<i32>]>,
-    is_serving: bool,
+    pub is_serving: bool,
     is_terminating: bool,
 }
 
 impl Member {
-    /// Returns `None` for a pod that has ended, has no address, or has none of the Service's ports.
+    /// Returns `None` for a pod that has ended or has no address.
     pub fn of(service: &Service, name: Arc<str>, pod: &Pod) -> Option<Self> {
         let number = |port: &ServicePort| match &port.target_port {
             Some(target) if target.r#type != 0 || target.int_val != 0 => port_number(pod, target, &port.protocol),
@@ -43,7 +60,7 @@ impl Member {
         };
         let ports: Box<[Option<i32>]> = spec_of(service).ports.iter().map(number).collect();
         let ips = ips(pod).join(",");
-        if is_terminal(pod) || ips.is_empty() || !ports.is_empty() && ports.iter().all(Option::is_none) {
+        if is_terminal(pod) || ips.is_empty() {
             return None;
         }
         let hostname = if spec(pod).subdomain == service.meta().name { spec(pod).hostname.as_str() } else { "" };
@@ -105,12 +122,23 @@ pub fn spec_of(service: &Service) -> &ServiceSpec {
     service.spec.as_ref().unwrap_or(&EMPTY)
 }
 
-pub fn is_headless(service: &Service) -> bool {
-    spec_of(service).cluster_ip == "None"
+/// The labels that Endpoints and slices inherit. Proxies ignore slices with the headless label, so a Service cannot set it.
+pub fn inherited_labels(service: &Service) -> BTreeMap<String, String> {
+    let mut labels = service.meta().labels.clone();
+    labels.remove(label::HEADLESS);
+    if spec_of(service).cluster_ip == "None" {
+        labels.insert(label::HEADLESS.to_owned(), String::new());
+    }
+    labels
+}
+
+/// The canonical form of an IP address.
+pub fn canonical(ip: &str) -> String {
+    ip.parse::<Ipv6Addr>().map_or_else(|_| ip.to_owned(), |address| address.to_string())
 }
 
 /// The families a service wants addresses of; all its pods have, where it does not say.
-pub fn wants(service: &Service, family: Family) -> bool {
+fn wants(service: &Service, family: Family) -> bool {
     let families = &spec_of(service).ip_families;
     families.is_empty() || families.iter().any(|wanted| wanted == family.name())
 }

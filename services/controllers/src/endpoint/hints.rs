@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use api_client::{Aggregate, ObjectName};
+use api_client::{
+    Aggregate, ObjectName,
+    events::{NORMAL, WARNING},
+};
+use controller_runtime::Action;
 use objects::{annotation, condition, label, resources::Amount};
 use proto::{
     Kind,
@@ -119,6 +123,26 @@ pub fn add(service: &Service, topology: &Topology, mut endpoints: Vec<&mut Endpo
     for endpoint in endpoints {
         endpoint.hints = hints(endpoint.zone.clone(), endpoint.node_name.clone().filter(|_| prefers_node));
     }
+}
+
+/// The event that tells whether the topology mode has taken effect.
+pub fn event(service: &Service, is_mode_changed: bool, had_hints: bool, has_hints: bool) -> Option<Action> {
+    let disabled = |why: &str| {
+        Action::event(service, WARNING, "TopologyAwareHintsDisabled", format!("Topology-aware routing is off: {why}"))
+    };
+    if !is_balanced(service) {
+        return (is_mode_changed && had_hints).then(|| disabled("the topology mode is no longer Auto"));
+    }
+    if !is_mode_changed && had_hints == has_hints {
+        return None;
+    }
+    Some(if has_hints {
+        Action::event(service, NORMAL, "TopologyAwareHintsEnabled", "Topology-aware routing is on")
+    } else {
+        disabled(
+            "it needs a zone label on every node, at least two zones, and enough ready endpoints for each zone's share of the CPU",
+        )
+    })
 }
 
 fn hints(zone: Option<String>, node: Option<String>) -> Option<EndpointHints> {

@@ -4,6 +4,8 @@ mod backend;
 mod hints;
 mod plan;
 mod slices;
+mod subsets;
+mod trigger;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -29,12 +31,14 @@ pub use self::plan::{Snapshot, plan};
 use self::{
     backend::{Member, spec_of},
     hints::{Zones, cpu_of, is_balanced, zone_of},
+    trigger::Trigger,
 };
 use crate::{
     node::BY_NODE,
     ownership::all_keys,
     packed::Packed,
     selection::{Feed, Interest, subscribers},
+    time::instant,
 };
 
 const BY_SERVICE: &str = "service";
@@ -44,6 +48,8 @@ const BALANCED: &str = "balanced";
 pub struct EndpointsOfServices {
     pods: Feed<Pod>,
     members: Mutex<HashMap<Key, Members>>,
+    /// The uid of the manual Endpoints of each Service, which are deleted with it.
+    manual: Mutex<HashMap<Key, String>>,
 }
 
 /// The pods that a Service selects, by name.
@@ -54,36 +60,63 @@ struct Members {
 
 impl EndpointsOfServices {
     pub fn new() -> Self {
-        Self { pods: Feed::new(Interest::Endpoints), members: Mutex::default() }
+        Self { pods: Feed::new(Interest::Endpoints), members: Mutex::default(), manual: Mutex::default() }
+    }
+
+    /// Whether manual Endpoints have been seen together with their Service. Others may still be waiting for it.
+    fn had_service(&self, key: &Key, has_service: bool, endpoints: Option<&ObjectMeta>) -> bool {
+        let mut manual = self.manual.lock();
+        // Nodes find the masters through these Endpoints.
+        let is_api = key.namespace == "default" && key.name == "kubernetes";
+        let Some(endpoints) = endpoints.filter(|meta| !is_api && !plan::is_managed(meta)) else {
+            manual.remove(key);
+            return false;
+        };
+        if has_service {
+            manual.insert(key.clone(), endpoints.uid.clone());
+        }
+        manual.get(key) == Some(&endpoints.uid)
     }
 
     /// Reads only the pods that changed, unless the Service has a new selector or new ports.
-    fn members(&self, caches: &Reflector, key: &Key, service: Option<&Arc<Service>>) -> Vec<Arc<Member>> {
+    fn members(&self, caches: &Reflector, key: &Key, service: Option<&Arc<Service>>) -> (Vec<Arc<Member>>, Trigger) {
         let mut all = self.members.lock();
         let known = all.remove(key);
         let Some(service) = service.filter(|service| !spec_of(service).selector.is_empty()) else {
             self.pods.unsubscribe(caches, key);
-            return Vec::new();
+            return (Vec::new(), Trigger::default());
+        };
+        let previous = known.as_ref().filter(|known| known.service.meta().uid == service.meta().uid);
+        let created = service.meta().creation_timestamp.as_ref().map(instant);
+        let mut trigger = Trigger {
+            time: created.filter(|_| previous.is_none()),
+            is_mode_changed: previous.is_some_and(|known| is_balanced(&known.service)) != is_balanced(service),
         };
         let spec = spec_of(service);
         let is_valid = |known: &Members| {
             let before = spec_of(&known.service);
             before.selector == spec.selector && before.ports == spec.ports
         };
-        let (mut pods, changes) = match known.filter(is_valid) {
+        let known = known.filter(is_valid);
+        let is_incremental = known.is_some();
+        let (mut pods, changes) = match known {
             Some(known) => (known.pods, self.pods.changes(caches, key)),
             None => (BTreeMap::new(), self.pods.subscribe(caches, key, Labels::exactly(&spec.selector))),
         };
         for (name, pod) in changes {
-            match pod.and_then(|pod| Member::of(service, name.clone(), &pod.load())) {
-                Some(member) => pods.insert(name, Arc::new(member)),
-                None => pods.remove(&name),
-            };
+            let before = pods.remove(&name);
+            let Some(pod) = pod else { continue };
+            let pod = pod.load();
+            let Some(member) = Member::of(service, name.clone(), &pod) else { continue };
+            if is_incremental && before.is_some_and(|before| before.is_serving) != member.is_serving {
+                trigger.add_readiness_change(&pod);
+            }
+            pods.insert(name, Arc::new(member));
         }
         caches.count_reads(pods.len());
         let members = pods.values().cloned().collect();
         all.insert(key.clone(), Members { service: service.clone(), pods });
-        members
+        (members, trigger)
     }
 }
 
@@ -124,14 +157,17 @@ impl Controller for EndpointsOfServices {
 
     fn observe(&self, caches: &Reflector, key: &Key, _: Timestamp) -> Option<Snapshot> {
         let service = caches.cache::<Service>().get(&key.namespace, &key.name);
-        let pods = self.members(caches, key, service.as_ref());
+        let (pods, trigger) = self.members(caches, key, service.as_ref());
+        let endpoints = Packed::<Endpoints>::cache(caches).get(&key.namespace, &key.name);
         let nodes = pods.iter().map(|pod| pod.node());
         let topology = caches.aggregate(|zones: &Zones| zones.topology(service.as_deref(), nodes));
         Some(Snapshot {
             pods,
             topology,
             are_endpoints_unreadable: caches.is_unreadable(Endpoints::GROUP, Endpoints::PLURAL),
-            endpoints: Packed::<Endpoints>::cache(caches).get(&key.namespace, &key.name),
+            trigger,
+            had_service: self.had_service(key, service.is_some(), endpoints.as_ref().map(|it| &it.metadata)),
+            endpoints,
             slices: slices_of(caches, key),
             service,
         })

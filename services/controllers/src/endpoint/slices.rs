@@ -1,13 +1,17 @@
-//! EndpointSlices: at most 100 endpoints in each, with as few writes as possible. Pure.
+//! EndpointSlices: of limited size, with as few writes as possible. Pure.
 
 use std::{
     collections::{BTreeMap, HashMap},
-    net::Ipv6Addr,
     sync::Arc,
 };
 
 use controller_runtime::Action;
-use objects::{annotation, ip_family::Family, label, meta::controlled_by};
+use objects::{
+    annotation,
+    ip_family::Family,
+    label,
+    meta::{controlled_by, is_controlled_by, is_deleting},
+};
 use proto::{
     Kind,
     k8s::{
@@ -18,19 +22,23 @@ use proto::{
 };
 
 use super::{
-    backend::{Backend, Port, is_headless, wants},
+    backend::{Backend, Port, canonical, inherited_labels, spec_of},
     hints::{self, Topology},
-    plan::is_mirrored,
+    subsets,
+    trigger::{TRIGGER_TIME, Trigger},
 };
 
 /// Endpoints in one slice: what a change of one of them costs every watcher.
 pub const SLICE_MAX: usize = 100;
+const MIRRORED_SLICE_MAX: usize = 1000;
 
-const OF_PODS: &str = "endpointslice-controller.k8s.io";
-const MIRRORED: &str = "endpointslicemirroring-controller.k8s.io";
+/// On Endpoints that are the lock of a leader election.
+const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
+pub const OF_PODS: &str = "endpointslice-controller.k8s.io";
+pub const MIRRORED: &str = "endpointslicemirroring-controller.k8s.io";
 
 /// Annotations of Endpoints that slices do not take over.
-const OWN_ANNOTATIONS: [&str; 2] = ["endpoints.kubernetes.io/last-change-trigger-time", annotation::LAST_APPLIED];
+const OWN_ANNOTATIONS: [&str; 2] = [TRIGGER_TIME, annotation::LAST_APPLIED];
 
 /// The object that slices are made of, and what they have from it.
 struct Source {
@@ -39,15 +47,23 @@ struct Source {
     /// `None` leaves those of a slice as they are.
     annotations: Option<BTreeMap<String, String>>,
     owner: OwnerReference,
+    /// The slices of a terminating owner are updated, but none is created or adopted.
+    is_terminating: bool,
+    slice_max: usize,
+    trigger: Trigger,
 }
 
 impl Source {
-    fn of_service(service: &Service) -> Self {
-        let mut labels = service.meta().labels.clone();
-        if is_headless(service) {
-            labels.insert(label::HEADLESS.to_owned(), String::new());
+    fn of_service(service: &Service, trigger: Trigger) -> Self {
+        Self {
+            manager: OF_PODS,
+            labels: inherited_labels(service),
+            annotations: None,
+            owner: controlled_by(service),
+            is_terminating: is_deleting(service.meta()),
+            slice_max: SLICE_MAX,
+            trigger,
         }
-        Self { manager: OF_PODS, labels, annotations: None, owner: controlled_by(service) }
     }
 
     fn of_endpoints(endpoints: &Endpoints) -> Self {
@@ -55,7 +71,15 @@ impl Source {
         let mut annotations = meta.annotations.clone();
         annotations.retain(|name, _| !OWN_ANNOTATIONS.contains(&name.as_str()));
         let (labels, owner) = (meta.labels.clone(), controlled_by(endpoints));
-        Self { manager: MIRRORED, labels, annotations: Some(annotations), owner }
+        Self {
+            manager: MIRRORED,
+            labels,
+            annotations: Some(annotations),
+            owner,
+            is_terminating: is_deleting(meta),
+            slice_max: MIRRORED_SLICE_MAX,
+            trigger: Trigger::default(),
+        }
     }
 
     /// The slice with the metadata it should have.
@@ -75,9 +99,19 @@ impl Source {
 /// The endpoints wanted for one set of ports.
 type Wanted = BTreeMap<(Family, Vec<Port>), Vec<Endpoint>>;
 
-pub fn is_ours(slice: &EndpointSlice) -> bool {
-    let by = slice.meta().labels.get(label::ENDPOINT_SLICE_MANAGED_BY).map(String::as_str);
-    by == Some(OF_PODS) || by == Some(MIRRORED)
+#[derive(Default)]
+struct Writes<'a> {
+    create: Vec<EndpointSlice>,
+    update: Vec<EndpointSlice>,
+    delete: Vec<&'a Arc<EndpointSlice>>,
+}
+
+pub fn delete_all(slices: &[Arc<EndpointSlice>], manager: &str) -> Vec<Action> {
+    slices.iter().filter(|slice| is_managed_by(slice, manager)).filter_map(|slice| delete(slice)).collect()
+}
+
+fn delete(slice: &EndpointSlice) -> Option<Action> {
+    (!is_deleting(slice.meta())).then(|| Action::delete(slice))
 }
 
 /// Slices of the pods that a service selects.
@@ -85,6 +119,7 @@ pub fn of_pods(
     service: &Service,
     backends: &BTreeMap<(Family, Vec<Port>), Vec<Backend>>,
     topology: &Topology,
+    trigger: Trigger,
     slices: &[Arc<EndpointSlice>],
 ) -> Vec<Action> {
     let wanted = backends.iter().map(|(group, backends)| (group.clone(), backends.iter().map(endpoint).collect()));
@@ -92,42 +127,50 @@ pub fn of_pods(
     for family in Family::ALL {
         let groups = wanted.iter_mut().filter(|(group, _)| group.0 == family);
         hints::add(service, topology, groups.flat_map(|(_, endpoints)| endpoints).collect());
+        // An empty slice shows that a family has no endpoints, as opposed to not having been processed yet.
+        let families = &spec_of(service).ip_families;
+        let is_needed = families.iter().any(|it| it == family.name()) || (families.is_empty() && wanted.is_empty());
+        if is_needed && wanted.keys().all(|group| group.0 != family) {
+            wanted.insert((family, Vec::new()), Vec::new());
+        }
     }
-    reconcile(service, &Source::of_service(service), wanted, slices)
+    let own: Vec<_> =
+        slices.iter().filter(|slice| is_managed_by(slice, OF_PODS) && !is_deleting(slice.meta())).collect();
+    let had_hints = own.iter().flat_map(|slice| &slice.endpoints).any(|it| it.hints.is_some());
+    let has_hints = wanted.values().flatten().any(|it| it.hints.is_some());
+    let mut actions = reconcile(service, &Source::of_service(service, trigger), wanted, own);
+    actions.extend(hints::event(service, trigger.is_mode_changed, had_hints, has_hints));
+    actions
 }
 
 /// Slices that say what Endpoints written by hand say.
 pub fn mirror(service: &Service, endpoints: Option<&Endpoints>, slices: &[Arc<EndpointSlice>]) -> Vec<Action> {
+    let Some(endpoints) = endpoints.filter(|it| is_mirrored(it)) else { return delete_all(slices, MIRRORED) };
     let mut wanted = Wanted::new();
-    let endpoints = endpoints.filter(|it| is_mirrored(it));
-    for subset in endpoints.iter().flat_map(|it| &it.subsets) {
-        let port = |port: &proto::k8s::core::v1::EndpointPort| Port {
-            name: port.name.clone(),
-            protocol: if port.protocol.is_empty() { "TCP".into() } else { port.protocol.clone() },
-            number: port.port,
-            app_protocol: port.app_protocol.clone(),
-        };
-        let ports: Vec<Port> = subset.ports.iter().map(port).collect();
-        let ready = subset.addresses.iter().map(|address| (address, true));
-        for (address, is_ready) in ready.chain(subset.not_ready_addresses.iter().map(|address| (address, false))) {
+    for subset in subsets::repack(&endpoints.subsets) {
+        let ports: Vec<Port> = subset.ports.iter().map(Port::of).collect();
+        for (address, is_ready) in subsets::addresses(&subset) {
             let family = if address.ip.contains(':') { Family::IPv6 } else { Family::IPv4 };
             wanted.entry((family, ports.clone())).or_default().push(mirrored(address, is_ready));
         }
     }
-    let mine: Vec<&Arc<EndpointSlice>> = slices.iter().filter(|slice| is_managed_by(slice, MIRRORED)).collect();
-    match endpoints.filter(|_| !wanted.is_empty()) {
-        Some(endpoints) => reconcile(service, &Source::of_endpoints(endpoints), wanted, slices),
-        None => mine.into_iter().map(|slice| Action::delete(slice.as_ref())).collect(),
+    // A duplicate would never be found in a slice, and be added on every pass.
+    for group in wanted.values_mut() {
+        group.sort_by(|one, other| identity(one).cmp(&identity(other)));
+        group.dedup_by(|one, other| identity(one) == identity(other));
     }
+    let own = slices.iter().filter(|slice| is_managed_by(slice, MIRRORED)).collect();
+    reconcile(service, &Source::of_endpoints(endpoints), wanted, own)
+}
+
+/// The `managed-by` label does not matter: it remains when a user takes over the Endpoints of a former selector.
+fn is_mirrored(endpoints: &Endpoints) -> bool {
+    let meta = endpoints.meta();
+    meta.labels.get(label::SKIP_MIRROR).is_none_or(|skip| skip != "true") && !meta.annotations.contains_key(LEADER)
 }
 
 fn is_managed_by(slice: &EndpointSlice, manager: &str) -> bool {
     slice.meta().labels.get(label::ENDPOINT_SLICE_MANAGED_BY).is_some_and(|by| by == manager)
-}
-
-/// Slices take an IPv6 address in one form only.
-fn canonical(ip: &str) -> String {
-    ip.parse::<Ipv6Addr>().map_or_else(|_| ip.to_owned(), |address| address.to_string())
 }
 
 fn endpoint(backend: &Backend) -> Endpoint {
@@ -157,37 +200,48 @@ fn mirrored(address: &EndpointAddress, is_ready: bool) -> Endpoint {
 }
 
 /// Brings the slices of one manager to what is wanted, touching as few as possible.
-fn reconcile(service: &Service, source: &Source, mut wanted: Wanted, slices: &[Arc<EndpointSlice>]) -> Vec<Action> {
-    if wanted.is_empty() {
-        // An empty slice says that there is nothing, which no slice would not.
-        let family = if wants(service, Family::IPv4) { Family::IPv4 } else { Family::IPv6 };
-        wanted.insert((family, Vec::new()), Vec::new());
-    }
+fn reconcile(service: &Service, source: &Source, wanted: Wanted, slices: Vec<&Arc<EndpointSlice>>) -> Vec<Action> {
+    let (mut actions, mut writes) = (Vec::new(), Writes::default());
     let mut present: BTreeMap<(Family, Vec<Port>), Vec<&Arc<EndpointSlice>>> = BTreeMap::new();
-    for slice in slices.iter().filter(|slice| is_managed_by(slice, source.manager)) {
-        present.entry(group_of(slice)).or_default().push(slice);
-    }
-    let mut actions = Vec::new();
-    for (group, slices) in &present {
-        if !wanted.contains_key(group) {
-            actions.extend(slices.iter().map(|slice| Action::delete(slice.as_ref())));
+    for slice in slices {
+        if source.is_terminating && !is_controlled_by(slice.meta(), &source.owner.uid) {
+            actions.extend(delete(slice));
+        } else {
+            present.entry(group_of(slice)).or_default().push(slice);
         }
     }
     for (group, endpoints) in wanted {
         let slices = present.remove(&group).unwrap_or_default();
-        actions.extend(fill(service, source, group, endpoints, slices));
+        fill(service, source, group, endpoints, slices, &mut writes);
     }
+    writes.delete.extend(present.into_values().flatten());
+    for mut slice in writes.create {
+        // Reusing an obsolete slice is atomic, so a change of ports never leaves the Service without endpoints.
+        if let Some(at) = writes.delete.iter().position(|old| old.address_type == slice.address_type) {
+            slice.metadata.clone_from(&writes.delete.swap_remove(at).metadata);
+            writes.update.push(source.applied_to(service, slice));
+        } else if !source.is_terminating {
+            source.trigger.annotate(slice.meta_mut());
+            actions.push(Action::create(&slice).remark(said(&slice)));
+        }
+    }
+    for mut slice in writes.update {
+        source.trigger.annotate(slice.meta_mut());
+        actions.push(Action::update(&slice).remark(said(&slice)));
+    }
+    actions.extend(writes.delete.into_iter().filter_map(|slice| delete(slice)));
     actions
 }
 
 /// Brings the slices of one set of ports to the endpoints wanted for it.
-fn fill(
+fn fill<'a>(
     service: &Service,
     source: &Source,
     group: (Family, Vec<Port>),
     endpoints: Vec<Endpoint>,
-    slices: Vec<&Arc<EndpointSlice>>,
-) -> Vec<Action> {
+    slices: Vec<&'a Arc<EndpointSlice>>,
+    writes: &mut Writes<'a>,
+) {
     let is_placeholder = endpoints.is_empty();
     let places: HashMap<(&str, &str), usize> =
         endpoints.iter().enumerate().map(|(at, endpoint)| (identity(endpoint), at)).collect();
@@ -200,27 +254,29 @@ fn fill(
     let mut kept: Vec<(&Arc<EndpointSlice>, EndpointSlice)> = Vec::new();
     for (slice, staying) in slices.into_iter().zip(staying) {
         let mut endpoints = Vec::with_capacity(staying.len());
-        endpoints.extend(staying.into_iter().filter_map(|at| waiting[at].take()).take(SLICE_MAX));
+        endpoints.extend(staying.into_iter().filter_map(|at| waiting[at].take()).take(source.slice_max));
         let (metadata, address_type, ports) = (slice.metadata.clone(), slice.address_type.clone(), slice.ports.clone());
         let updated = source.applied_to(service, EndpointSlice { metadata, address_type, endpoints, ports });
         kept.push((slice, updated));
     }
     let mut waiting: Vec<Endpoint> = waiting.into_iter().flatten().collect();
-    // Slices that are rewritten anyway take new endpoints first, then the fullest of the others.
+    // Slices that are rewritten anyway take new endpoints first. The others are used only if that saves a new slice.
     kept.sort_by_cached_key(|(before, after)| (***before == *after, std::cmp::Reverse(after.endpoints.len())));
-    for (_, slice) in &mut kept {
-        let room = SLICE_MAX.saturating_sub(slice.endpoints.len()).min(waiting.len());
-        slice.endpoints.extend(waiting.drain(..room));
+    for (before, after) in &mut kept {
+        let room = source.slice_max - after.endpoints.len();
+        let count = if ***before == *after { waiting.len() % source.slice_max } else { waiting.len().min(room) };
+        if count <= room {
+            after.endpoints.extend(waiting.drain(..count));
+        }
     }
-    let mut actions = Vec::new();
     let mut is_left = false;
     for (before, after) in kept {
         if after.endpoints.is_empty() && (!is_placeholder || is_left) {
-            actions.push(Action::delete(before.as_ref()));
+            writes.delete.push(before);
         } else {
             is_left = true;
             if **before != after {
-                actions.push(Action::update(&after).remark(said(&after)));
+                writes.update.push(after);
             }
         }
     }
@@ -232,15 +288,14 @@ fn fill(
         slice.address_type = group.0.name().to_owned();
         slice.ports = group.1.iter().map(port).collect();
         slice.endpoints = endpoints;
-        actions.push(Action::create(&slice).remark(said(&slice)));
+        writes.create.push(slice);
     };
     if is_placeholder && !is_left {
         fresh(Vec::new());
     }
-    for chunk in waiting.chunks(SLICE_MAX) {
+    for chunk in waiting.chunks(source.slice_max) {
         fresh(chunk.to_vec());
     }
-    actions
 }
 
 /// An endpoint stays the same while its address and its pod do.

@@ -310,7 +310,9 @@ fn endpoint_nodes(caches: &Reflector, service: &Service) -> BTreeSet<String> {
 fn ready_nodes(slice: &Packed<EndpointSlice>) -> BTreeSet<String> {
     let slice = slice.unpack();
     let ready = slice.endpoints.iter().filter(|endpoint| endpoint.conditions.unwrap_or_default().ready != Some(false));
-    ready.filter_map(|endpoint| endpoint.node_name.clone()).collect()
+    // A pod without any of the target ports gets no traffic.
+    let reachable = ready.filter(|endpoint| !slice.ports.is_empty() || endpoint.target_ref.is_none());
+    reachable.filter_map(|endpoint| endpoint.node_name.clone()).collect()
 }
 
 /// The ports that a pod holds on its node's external addresses.

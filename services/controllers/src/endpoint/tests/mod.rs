@@ -12,6 +12,8 @@ use proto::k8s::{
 use super::*;
 use crate::testing::{FakeObjects, acting, ago, check, labels, named, pod, ready, running, settles};
 
+mod transitions;
+
 fn service() -> Service {
     let mut service: Service = named("web");
     let spec = service.spec.get_or_insert_default();
@@ -45,6 +47,8 @@ fn snapshot(fake_objects: &FakeObjects) -> Snapshot {
     }
     Snapshot {
         are_endpoints_unreadable: false,
+        had_service: false,
+        trigger: Trigger::default(),
         topology: zones.topology(service.as_deref(), pods.iter().map(|pod| pod.node())),
         pods,
         endpoints: fake_objects.get::<Endpoints>("web").map(pack),
@@ -156,7 +160,7 @@ fn a_named_port_is_what_each_pod_calls_so() {
     let ports: Vec<i32> =
         fake_objects.get::<Endpoints>("web").unwrap().subsets.iter().map(|it| it.ports[0].port).collect();
     assert_eq!(ports, [8080, 9090]);
-    assert_eq!(fake_objects.list::<EndpointSlice>().len(), 2);
+    assert_eq!(fake_objects.list::<EndpointSlice>().len(), 3, "the third pod is listed without ports");
 }
 
 #[test]

@@ -10,7 +10,10 @@ use std::{
 };
 
 use anyhow::Context as _;
-use api_client::Cache;
+use api_client::{
+    Cache,
+    events::{Recorder, WARNING},
+};
 use axum::{
     Router,
     extract::State,
@@ -24,14 +27,18 @@ use axum::{
 use hyper::server::conn::http1;
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use jiff::Timestamp;
+use objects::ip_family::Family;
 use process_runtime::{
     connection_limit::ClientLimiter,
     grpc::PlainHttp,
     shutdown::{Shutdown, Tasks},
 };
-use proto::{Kind, k8s::core::v1::Node};
+use proto::{
+    Kind,
+    k8s::core::v1::{Node, Service},
+};
 use serde_json::{Value, json};
-use tokio::{net::TcpListener, sync::watch};
+use tokio::{net::TcpListener, sync::watch, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info, warn};
 
@@ -45,6 +52,8 @@ const CLIENT_CONNECTIONS_MAX: usize = 128;
 static CONNECTIONS: LazyLock<Arc<ClientLimiter>> = LazyLock::new(|| ClientLimiter::new(1024, CLIENT_CONNECTIONS_MAX));
 /// How long to wait if a port is in use.
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The previous rules keep working after a failed update, so load balancers are not turned away at once.
+const FAILURE_GRACE: Duration = Duration::from_secs(60);
 /// Set by the cluster autoscaler on a node that will be deleted.
 pub const AUTOSCALER_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
 
@@ -65,6 +74,9 @@ pub struct HealthState {
     pub checks: watch::Receiver<HealthChecks>,
     pub sync_status: watch::Receiver<SyncStatus>,
     pub nodes: Cache<Node>,
+    pub services: Cache<Service>,
+    pub families: Vec<Family>,
+    pub recorder: Recorder,
     pub node_name: String,
 }
 
@@ -153,6 +165,7 @@ async fn answer(address: SocketAddr, health: HealthState) {
             Err(error) => {
                 if !std::mem::replace(&mut warned, true) {
                     warn!(%address, %error, "cannot bind a Service's health check port; retrying");
+                    health.report_bind_error(address.port(), &error);
                 }
                 tokio::time::sleep(BIND_RETRY_DELAY).await;
             }
@@ -168,7 +181,7 @@ async fn service_health(port: u16, health: HealthState) -> Response {
     let Some(HealthCheck { service, endpoints }) = health.checks.borrow().get(&port).cloned() else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let is_healthy = health.sync_status.borrow().is_in_force;
+    let is_healthy = is_proxy_healthy(*health.sync_status.borrow(), Instant::now());
     let body = json!({
         "service": {"namespace": service.namespace, "name": service.name},
         "localEndpoints": endpoints,
@@ -181,7 +194,7 @@ async fn service_health(port: u16, health: HealthState) -> Response {
 /// Whether the node should get new external connections.
 async fn node_health(State(health): State<HealthState>) -> Response {
     let node = health.nodes.get("", &health.node_name);
-    let is_leaving = node.is_some_and(|node| {
+    let is_leaving = node.is_none_or(|node| {
         let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
         node.meta().deletion_timestamp.is_some() || taints.iter().any(|taint| taint.key == AUTOSCALER_TAINT)
     });
@@ -193,15 +206,30 @@ async fn proxy_health(State(health): State<HealthState>) -> Response {
     health.answer(true)
 }
 
+fn is_proxy_healthy(status: SyncStatus, now: Instant) -> bool {
+    status.at.is_some() && status.failing_since.is_none_or(|since| now < since + FAILURE_GRACE)
+}
+
 impl HealthState {
     fn answer(&self, is_eligible: bool) -> Response {
         let sync_status = *self.sync_status.borrow();
-        let body = json!({
-            "lastUpdated": sync_status.at.map(|at| at.to_string()),
-            "currentTime": Timestamp::now().to_string(),
-            "nodeEligible": is_eligible,
-        });
-        response(sync_status.is_in_force && is_eligible, &body)
+        let is_healthy = is_proxy_healthy(sync_status, Instant::now());
+        let updated = sync_status.at.map(|at| at.to_string());
+        let of_family = json!({"lastUpdated": updated, "healthy": is_healthy});
+        let mut body = of_family.clone();
+        body["currentTime"] = Timestamp::now().to_string().into();
+        for family in &self.families {
+            body["status"][family.name()] = of_family.clone();
+        }
+        body["nodeEligible"] = is_eligible.into();
+        response(is_healthy && is_eligible, &body)
+    }
+
+    fn report_bind_error(&self, port: u16, error: &std::io::Error) {
+        let key = self.checks.borrow().get(&port).map(|check| check.service.clone());
+        let Some(service) = key.and_then(|key| self.services.get(&key.namespace, &key.name)) else { return };
+        let message = format!("node {} cannot listen on health check port {port}: {error}", self.node_name);
+        self.recorder.event(&*service, WARNING, "FailedToStartServiceHealthcheck", message);
     }
 }
 
@@ -219,6 +247,17 @@ mod tests {
     };
 
     use super::*;
+
+    #[test]
+    fn proxy_is_unhealthy_before_its_first_rules_and_after_a_minute_of_failures() {
+        let now = Instant::now();
+        assert!(!is_proxy_healthy(SyncStatus::default(), now));
+        let failing = SyncStatus { at: Some(Timestamp::MIN), failing_since: Some(now), ..SyncStatus::default() };
+        assert_eq!(
+            [59, 60].map(|seconds| is_proxy_healthy(failing, now + Duration::from_secs(seconds))),
+            [true, false]
+        );
+    }
 
     #[tokio::test]
     async fn one_address_cannot_take_all_connections() {

@@ -91,6 +91,8 @@ pub struct SyncStatus {
     pub at: Option<Timestamp>,
     /// False until the first rules are applied, and after a failure.
     pub is_in_force: bool,
+    /// The first failure since the rules were last applied.
+    pub failing_since: Option<Instant>,
 }
 
 /// The desired rules, with their revision.
@@ -336,7 +338,12 @@ impl Reconciler {
         let mut rule_state = self.rule_state.write();
         count(&mut rule_state.counters);
         let revision = rule_state.revision;
-        self.sync_status.send_replace(SyncStatus { revision, at: Some(Timestamp::now()), is_in_force: true });
+        self.sync_status.send_replace(SyncStatus {
+            revision,
+            at: Some(Timestamp::now()),
+            is_in_force: true,
+            failing_since: None,
+        });
     }
 
     /// A hollow node has no rules in the kernel; the machine's conntrack entries belong to others.
@@ -402,7 +409,10 @@ impl Reconciler {
                 let delay = delay.min(RETRY_MAX);
                 warn!(error = format!("{error:#}"), retry_in = ?delay, "cannot build service rules");
                 self.rule_state.write().counters.failures += 1;
-                self.sync_status.send_modify(|sync_status| sync_status.is_in_force = false);
+                self.sync_status.send_modify(|sync_status| {
+                    sync_status.is_in_force = false;
+                    sync_status.failing_since.get_or_insert_with(Instant::now);
+                });
                 SyncState::OutOfSync { retry_at: Instant::now() + delay, delay }
             }
         }

@@ -85,11 +85,15 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
         sync_status: sync_status.subscribe(),
     };
     grpc::serve(&options, service, &tasks, &shutdown).await?;
+    let recorder = Recorder::start(client.clone(), "kube-proxy", &options.node_name, &tasks, shutdown.clone());
     if let Some(address) = options.health {
         let health = HealthState {
             checks: checks.subscribe(),
             sync_status: sync_status.subscribe(),
             nodes: reflector.cache(),
+            services: reflector.cache(),
+            families: options.service_cidr.families().collect(),
+            recorder: recorder.clone(),
             node_name: options.node_name.clone(),
         };
         health::serve(address, health, &tasks, &shutdown).await?;
@@ -133,7 +137,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             proxies,
             other_nodes: OtherNodes::start(client.clone(), options.node_name.clone(), &tasks, &shutdown),
             budget: Budget::new(|[entries, _]| entries <= ENTRIES_MAX),
-            recorder: Recorder::start(client, "kube-proxy", &options.node_name, &tasks, shutdown.clone()),
+            recorder,
             rebuild_due: rebuild_due.clone(),
             node_name: options.node_name.clone(),
             zone: String::new(),

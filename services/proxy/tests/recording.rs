@@ -177,7 +177,7 @@ async fn load_balancers_are_told_whether_a_node_has_endpoints() {
     node.spec = Some(NodeSpec { taints: vec![taint], ..NodeSpec::default() });
     api.put(&node);
     until_code(health, "/healthz", Some(503)).await;
-    until_code(health, "/livez", Some(200)).await;
+    assert_eq!(until_code(health, "/livez", Some(200)).await.unwrap()["status"]["IPv4"]["healthy"], true);
     shutdown.trigger();
     running.await.unwrap().unwrap();
 }

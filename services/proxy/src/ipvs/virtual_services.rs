@@ -153,8 +153,8 @@ impl VirtualServices {
                 None => steps.push(Step::AddDestination(target, Destination::new(*address))),
             }
         }
-        // UDP has no end of a connection to wait for.
-        let is_udp = matches!(target, Target::Address(IpvsProtocol::Udp, _));
+        // UDP flows and SCTP associations may never end.
+        let is_tcp = matches!(target, Target::Address(IpvsProtocol::Tcp, _));
         let mut drain_check = None;
         entry.backends.retain(|address, state| {
             if wanted.contains(address) {
@@ -169,7 +169,7 @@ impl VirtualServices {
             if before != BackendState::Serving {
                 return true;
             }
-            if is_udp {
+            if !is_tcp {
                 steps.push(Step::DeleteDestination(target, *address));
                 return false;
             }

@@ -140,6 +140,18 @@ fn a_node_port_is_served_at_every_address_of_the_node() {
     );
 }
 
+#[test]
+fn only_tcp_backends_are_drained() {
+    for protocol in Protocol::ALL {
+        let port = Frontend { address: None, protocol, port: 30053 };
+        let rules = RuleSet::from([(port, rule("dns", &[("10.244.0.1", 53)]))]);
+        let (mut services, now) = (VirtualServices::default(), Instant::now());
+        services.change(&diff(&RuleSet::new(), &rules), &node_addresses(), now);
+        services.change(&diff(&rules, &RuleSet::new()), &node_addresses(), now);
+        assert_eq!(services.draining().is_empty(), protocol != Protocol::Tcp);
+    }
+}
+
 /// A model of the kernel's services. It rejects what a kernel rejects.
 #[derive(Default)]
 struct Kernel(BTreeMap<Target, (Service, BTreeMap<SocketAddr, u32>)>);

@@ -50,15 +50,15 @@ pub enum NatTarget {
     Any,
 }
 
-/// UDP flows whose backend was removed by these changes, of the IP family of the Service range. Pure.
+/// UDP flows whose backend stopped serving with these changes, of the IP family of the Service range. Pure.
 pub fn stale(changes: &Changes, services: IpNet) -> BTreeSet<Flow> {
     let mut flows = BTreeSet::new();
     let changes = changes.of_family(Family::of_network(services));
     for (key, change) in changes.0.iter().filter(|(key, _)| key.protocol == Protocol::Udp) {
         let (before, after) = (change.before.as_ref(), change.after.as_ref());
-        let had = before.into_iter().flat_map(|rule| rule.backends.all_backends());
+        let had = before.into_iter().flat_map(|rule| rule.backends.serving());
         let keeps =
-            |was: &Backend| after.is_some_and(|rule| rule.backends.all_backends().any(|is| is.address == was.address));
+            |was: &Backend| after.is_some_and(|rule| rule.backends.serving().any(|is| is.address == was.address));
         let flow = |nat_target| Flow { address: key.address, port: key.port, nat_target };
         flows.extend(had.filter(|was| !keeps(was)).map(|was| flow(NatTarget::Address(was.address.ip()))));
         // Without a backend, packets to a node port reached the node itself, and those to an external address were
@@ -102,7 +102,7 @@ fn stale_flow(line: &str, rules: &RuleSet, services: IpNet) -> Option<Flow> {
     let asked = SocketAddr::new(value("dst=", 0)?.parse().ok()?, value("dport=", 0)?.parse().ok()?);
     let answering = SocketAddr::new(value("src=", 1)?.parse().ok()?, value("sport=", 1)?.parse().ok()?);
     let rule = |address| rules.get(&Frontend { address, protocol: Protocol::Udp, port: asked.port() });
-    let is_current = |rule: &Rule| rule.backends.all_backends().any(|backend| backend.address == answering);
+    let is_current = |rule: &Rule| rule.backends.serving().any(|backend| backend.address == answering);
     let is_stale = match (rule(Some(asked.ip())), rule(None)) {
         (Some(rule), _) => !is_current(rule),
         // The Service was deleted.

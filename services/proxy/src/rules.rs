@@ -92,7 +92,7 @@ pub struct Backend {
 }
 
 /// The backends of a frontend. Derefs to those for all clients, sorted and without duplicates; if it is empty,
-/// connections are rejected.
+/// connections are rejected or [dropped](Backends::drops).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backends {
     list: Vec<Backend>,
@@ -103,6 +103,10 @@ pub struct Backends {
     pub source_ranges: Option<Vec<IpNet>>,
     /// Whether the backend is a Gateway's proxy on this node. Host ports cannot take such a frontend.
     pub is_gateway: bool,
+    /// For UDP: endpoints that get no new flows from this node, but are serving and keep the flows that they have.
+    pub(crate) unselected: Vec<Backend>,
+    /// The IP families in which a `Local` policy excludes all endpoints.
+    pub(crate) only_remote: Vec<Family>,
 }
 
 impl Backends {
@@ -114,12 +118,24 @@ impl Backends {
     pub fn retain_family(&mut self, family: Family) {
         let is_of_family = |backend: &Backend| Family::of(backend.address.ip()) == family;
         self.list.retain(is_of_family);
+        self.unselected.retain(is_of_family);
+        self.only_remote.retain(|it| *it == family);
         if let Some(internal) = &mut self.internal {
             internal.retain(is_of_family);
         }
         if let Some(ranges) = &mut self.source_ranges {
             ranges.retain(|range| Family::of_network(*range) == family);
         }
+    }
+
+    /// Whether new connections are dropped instead of rejected: a retransmission may reach a node that has endpoints.
+    pub fn drops(&self) -> bool {
+        self.list.is_empty() && !self.only_remote.is_empty()
+    }
+
+    /// The backends that may keep their UDP flows.
+    pub(crate) fn serving(&self) -> impl Iterator<Item = &Backend> {
+        self.all_backends().chain(&self.unselected)
     }
 
     /// Backends for clients outside the cluster.
@@ -217,34 +233,35 @@ pub(crate) fn rules_with(
     for service_port in &spec.ports {
         let Some(protocol) = Protocol::parse(&service_port.protocol) else { continue };
         let endpoints = endpoints(slices, service_port, protocol, node, zone);
-        let of_family = |family: Family, local_only: bool| select_backends(&endpoints, family, local_only);
-        let rule = |backends: Vec<Backend>, masquerade: bool| Rule {
+        let select = |families: &[Family], local_only: bool| backends_of(&endpoints, protocol, families, local_only);
+        let rule = |backends: Backends, masquerade: bool| Rule {
             service: name.clone(),
             origin: Origin::Allocated,
             port_name: service_port.name.clone(),
-            backends: backends.into_iter().collect(),
+            backends,
             affinity_seconds: affinity(spec),
             masquerade,
         };
         // No load balancer chooses a node with endpoints for clients inside the cluster, so a local policy does not hold
         // for them. Follows the short circuits of kube-proxy's `syncProxyRules`.
         let external_rule = |families: &[Family]| {
-            let backends = |local_only| families.iter().flat_map(|family| of_family(*family, local_only)).collect();
-            let mut rule = rule(backends(external_is_local), !external_is_local);
-            let all: Option<Vec<Backend>> = external_is_local.then(|| backends(false));
+            let mut rule = rule(select(families, external_is_local), !external_is_local);
+            let all = external_is_local.then(|| select(families, false).list);
             rule.backends.internal = all.filter(|all| *all != rule.backends.list);
             rule
         };
         if let Some(port) = port(service_port.port) {
             for address in cluster_ips.iter().copied() {
-                let backends = of_family(Family::of(address), internal_is_local);
+                let backends = select(&[Family::of(address)], internal_is_local);
                 rules.insert(Frontend { address: Some(address), protocol, port }, rule(backends, false));
             }
             let on_node =
                 on_node.iter().filter(|it| (it.protocol, it.port) == (protocol, port)).filter_map(|it| it.address);
             let on_node =
                 on_node.map(|address| (address, (Origin::LoadBalancer, source_ranges(spec, Family::of(address)))));
-            for (address, (origin, source_ranges)) in external_addresses(service, spec).into_iter().chain(on_node) {
+            let mut external = external_addresses(service, spec);
+            external.retain(|address, _| cluster_ips.iter().any(|own| own.is_ipv4() == address.is_ipv4()));
+            for (address, (origin, source_ranges)) in external.into_iter().chain(on_node) {
                 if !is_served(&address) || cluster_ips.contains(&address) {
                     continue;
                 }
@@ -287,12 +304,17 @@ pub fn local_endpoints(Snapshot { node, service, slices, .. }: &Snapshot) -> Opt
     // A pod with two addresses is one endpoint.
     let family = spec.ip_families.first().map_or("IPv4", String::as_str);
     let slices = slices.iter().filter(|slice| is_proxied(slice) && slice.address_type == family);
-    let endpoints = slices.flat_map(|slice| &slice.endpoints);
+    let endpoints = slices.flat_map(|slice| reachable_endpoints(slice));
     let ready = endpoints.filter(|endpoint| {
         endpoint.node_name.as_deref() == Some(node) && condition(endpoint) == Some(Condition::Ready)
     });
-    let addresses: BTreeSet<&String> = ready.flat_map(|endpoint| &endpoint.addresses).collect();
+    let addresses: BTreeSet<&String> = ready.filter_map(|endpoint| endpoint.addresses.first()).collect();
     Some((port, addresses.len()))
+}
+
+/// Omits pods that have none of the Service's target ports.
+pub(crate) fn reachable_endpoints(slice: &EndpointSlice) -> impl Iterator<Item = &Endpoint> {
+    slice.endpoints.iter().filter(move |endpoint| !slice.ports.is_empty() || endpoint.target_ref.is_none())
 }
 
 /// The cluster IPs of a Service; none for a headless one.
@@ -376,10 +398,10 @@ fn endpoints(
             for endpoint in &slice.endpoints {
                 let Some(condition) = condition(endpoint) else { continue };
                 let is_local = endpoint.node_name.as_deref() == Some(node);
-                let addresses = endpoint.addresses.iter().filter_map(|address| address.parse().ok());
-                let backends = addresses.map(|ip| Backend { address: SocketAddr::new(ip, port), is_local });
-                let hinted = Hinted::new(endpoint.hints.as_ref(), node, zone);
-                found.extend(backends.map(|backend| Candidate { backend, condition, hinted }));
+                // Further addresses of an endpoint have no defined meaning.
+                let Some(ip) = endpoint.addresses.first().and_then(|address| address.parse().ok()) else { continue };
+                let backend = Backend { address: SocketAddr::new(ip, port), is_local };
+                found.push(Candidate { backend, condition, hinted: Hinted::new(endpoint.hints.as_ref(), node, zone) });
             }
         }
     }
@@ -390,11 +412,28 @@ pub fn condition(endpoint: &Endpoint) -> Option<Condition> {
     let conditions = endpoint.conditions.unwrap_or_default();
     if conditions.ready.unwrap_or(true) {
         Some(Condition::Ready)
-    } else if conditions.terminating == Some(true) && conditions.serving == Some(true) {
+    } else if conditions.terminating == Some(true) && conditions.serving != Some(false) {
         Some(Condition::Terminating)
     } else {
         None
     }
+}
+
+fn backends_of(endpoints: &[Candidate], protocol: Protocol, families: &[Family], local_only: bool) -> Backends {
+    let mut backends = Backends::default();
+    for &family in families {
+        let selected = select_backends(endpoints, family, local_only);
+        let serving = endpoints.iter().map(|it| it.backend).filter(|it| Family::of(it.address.ip()) == family);
+        if selected.is_empty() && serving.clone().next().is_some() {
+            backends.only_remote.push(family);
+        }
+        if protocol == Protocol::Udp {
+            backends.unselected.extend(serving.filter(|it| selected.binary_search(it).is_err()));
+        }
+        backends.list.extend(selected);
+    }
+    backends.unselected.sort_unstable();
+    backends
 }
 
 /// Ready endpoints of an IP family; if there are none, terminating ones. Hints count for ready ones under the policy `Cluster`.

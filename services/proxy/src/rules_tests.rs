@@ -493,3 +493,52 @@ fn a_local_policy_ignores_hints() {
     "#]],
     );
 }
+
+fn rules_of(service: &Service, slice: &EndpointSlice) -> RuleSet {
+    rules(&Snapshot { node: "here", zone: "north", families: &Family::ALL, service, slices: &[slice] })
+}
+
+#[test]
+fn local_policy_drops_only_if_other_nodes_have_endpoints() {
+    let local = service(|spec| spec.internal_traffic_policy = Some("Local".to_owned()));
+    for (node, is_serving, drops) in [("here", true, false), ("other", true, true), ("other", false, false)] {
+        let rules = rules_of(&local, &slice(vec![in_condition(endpoint("10.244.0.1", node), false, is_serving, true)]));
+        assert_eq!(rules.values().any(|rule| rule.backends.drops()), drops, "{node} {is_serving}");
+    }
+}
+
+#[test]
+fn udp_flows_stay_until_their_endpoint_stops_serving() {
+    let udp = service(|spec| spec.ports[0].protocol = "UDP".to_owned());
+    let [ready, terminating, stopped] = [(true, true), (false, true), (false, false)].map(|(is_ready, is_serving)| {
+        let old = in_condition(endpoint("10.244.0.1", "here"), is_ready, is_serving, !is_ready);
+        let mut both = slice(vec![old, endpoint("10.244.0.2", "here")]);
+        both.ports[0].protocol = Some("UDP".to_owned());
+        rules_of(&udp, &both)
+    });
+    let stale = |before: &RuleSet, after: &RuleSet| {
+        crate::conntrack::stale(&crate::diff::diff(before, after), "10.96.0.0/16".parse().unwrap()).len()
+    };
+    assert_eq!([stale(&ready, &terminating), stale(&terminating, &stopped)], [0, 1]);
+}
+
+#[test]
+fn endpoint_serves_by_default_and_only_at_its_first_address() {
+    let conditions = Some(EndpointConditions { ready: Some(false), serving: None, terminating: Some(true) });
+    let addresses = vec!["10.244.0.2".to_owned(), "10.244.0.1".to_owned()];
+    let slices = [slice(vec![Endpoint { addresses, conditions, ..Endpoint::default() }])];
+    check(&service(|_| ()), &slices, expect!["10.96.0.10:80 TCP -> [10.244.0.2:8080]\n"]);
+}
+
+#[test]
+fn external_ip_of_a_family_that_the_service_lacks_is_ignored() {
+    assert_eq!(rules_of(&service(|spec| spec.external_ips = vec!["2001:db8::7".to_owned()]), &three()).len(), 1);
+}
+
+#[test]
+fn pod_without_target_ports_is_unreachable() {
+    let mut pods = slice(vec![Endpoint { target_ref: Some(Default::default()), ..endpoint("10.244.0.1", "here") }]);
+    assert_eq!(reachable_endpoints(&pods).count(), 1);
+    pods.ports.clear();
+    assert_eq!(reachable_endpoints(&pods).count(), 0);
+}

@@ -21,7 +21,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     health::AUTOSCALER_TAINT,
-    rules::{Condition, condition as condition_of},
+    rules::{Condition, condition as condition_of, reachable_endpoints},
 };
 
 /// What the election needs to know of a node. Each node watches all of them: whole ones would take much memory.
@@ -121,7 +121,7 @@ fn position(address: IpAddr, node: &str) -> [u8; 32] {
 pub fn endpoint_nodes(service: &Service, slices: &[Arc<EndpointSlice>]) -> Option<BTreeSet<String>> {
     let is_local = service.spec.as_ref().is_some_and(|spec| spec.external_traffic_policy == "Local");
     let in_condition = |wanted: Condition| -> BTreeSet<String> {
-        let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
+        let endpoints = slices.iter().flat_map(|slice| reachable_endpoints(slice));
         let chosen = endpoints.filter(|endpoint| condition_of(endpoint) == Some(wanted));
         chosen.filter_map(|endpoint| endpoint.node_name.clone()).collect()
     };

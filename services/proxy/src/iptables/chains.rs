@@ -112,16 +112,27 @@ fn masquerade(chains: &mut Chains, ranges: &Ranges, rules: &[(&Frontend, &Rule)]
     }
 }
 
-/// Rejects connections to a Service without endpoints, or from a source that it does not allow.
+/// Rejects or drops connections to a Service without endpoints, or from a source that it does not allow.
 fn guard(chains: &mut Chains, ranges: &Ranges, rules: &[(&Frontend, &Rule)]) {
     chains.add("filter", "FORESTAY-REFUSE", "-p tcp -j REJECT --reject-with tcp-reset");
     chains.add("filter", "FORESTAY-REFUSE", "-j REJECT");
-    chains.add("filter", "FORESTAY-GUARD", format!("-d {} -j FORESTAY-REFUSE", ranges.services));
-    let is_outside = |key: &Frontend| key.address.is_some_and(|address| !ranges.services.contains(&address));
-    let refuses = |rule: &Rule| rule.backends.is_empty() || rule.backends.source_ranges.is_some();
-    for (key, _) in rules.iter().filter(|(key, rule)| refuses(rule) && is_outside(key)) {
-        chains.add("filter", "FORESTAY-GUARD", format!("{} -j FORESTAY-REFUSE", matches(key)));
+    let to_node = format!(
+        "! -d {} -m addrtype --dst-type LOCAL -m conntrack --ctstate NEW -m conntrack ! --ctstate DNAT ",
+        loopback(ranges.family())
+    );
+    for (key, Rule { backends, .. }) in rules {
+        let is_restricted = backends.source_ranges.is_some() && !backends.is_empty();
+        let verdict = if backends.drops() || is_restricted {
+            "DROP"
+        } else if backends.is_empty() && key.address.is_none_or(|address| !ranges.services.contains(&address)) {
+            "FORESTAY-REFUSE"
+        } else {
+            continue;
+        };
+        let to = if key.address.is_some() { "" } else { to_node.as_str() };
+        chains.add("filter", "FORESTAY-GUARD", format!("{to}{} -j {verdict}", matches(key)));
     }
+    chains.add("filter", "FORESTAY-GUARD", format!("-d {} -j FORESTAY-REFUSE", ranges.services));
 }
 
 /// The rules of a chain that picks one of these endpoints. `masquerade` matches the clients that are masqueraded.

@@ -37,7 +37,7 @@ impl Kernel {
                 assert_eq!(self.0.remove(&(table.clone(), chain.to_owned())), Some(Vec::new()), "{chain}");
             } else if verb != "COMMIT" {
                 let goal = target(rule);
-                let is_chain = !["RETURN", "MARK", "DNAT", "MASQUERADE", "REJECT"].contains(&goal);
+                let is_chain = !["RETURN", "MARK", "DNAT", "MASQUERADE", "REJECT", "DROP"].contains(&goal);
                 assert!(!is_chain || self.0.contains_key(&(table.clone(), goal.to_owned())), "{line}: no such chain");
                 let rules = self.0.get_mut(&(table.clone(), chain.to_owned())).expect(chain);
                 match verb {

@@ -106,7 +106,7 @@ mod tests {
             table ip forestay_proxy {
              chain only_from_0 {
               ip saddr { 10.0.0.0/8, 192.0.2.7/32 } return
-              goto refuse
+              drop
              }
             }
             add element ip forestay_proxy restricted { 192.0.2.8 . tcp . 80 : goto only_from_0, 192.0.2.9 . tcp . 80 : goto only_from_0 }
@@ -114,7 +114,7 @@ mod tests {
             add element ip forestay_proxy rejected { 192.0.2.9 . tcp . 80 }
             table ip forestay_proxy {
              chain only_from_1 {
-              goto refuse
+              drop
              }
             }
             delete element ip forestay_proxy restricted { 192.0.2.8 . tcp . 80, 192.0.2.9 . tcp . 80 }

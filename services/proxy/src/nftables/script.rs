@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use ipnet::IpNet;
 pub(crate) use netfilter::MASQUERADE_MARK;
-use netfilter::header;
+use netfilter::{header, loopback};
 use objects::ip_family::{Cidrs, Family};
 
 use super::{
@@ -131,17 +131,25 @@ fn base(ranges: &Ranges) -> String {
     )
 }
 
-/// Chains that reject connections to a Service without endpoints, or from a source that it does not allow.
+/// Chains that reject or drop connections to a Service without endpoints, or from a source that it does not allow.
 /// `input_priority` must place them after load balancing for packets to this machine.
 pub fn guard(services: &IpNet, more: &str, input_priority: i32) -> String {
     let family = Family::of_network(*services);
-    let ip = header(family);
+    let (ip, loopback) = (header(family), loopback(family));
+    let to_node = format!("{ip} daddr != {loopback} fib daddr type local");
     format!(
         " chain refuse {{
   meta l4proto tcp reject with tcp reset
   reject
  }}
+ chain unserved {{
+  ct status dnat return
+  {ip} daddr . meta l4proto . th dport @dropped drop
+  meta l4proto . th dport @dropped_ports {to_node} drop
+  meta l4proto . th dport @rejected_ports {to_node} goto refuse
+ }}
  chain guard {{
+  ct state new jump unserved
   {ip} daddr {services} goto refuse
 {more}  {ip} daddr . meta l4proto . th dport @rejected goto refuse
  }}

@@ -24,6 +24,9 @@ pub fn sets(family: Family) -> String {
         " set local_endpoints {{ type {kind}; }}
  set hairpin {{ type {kind} . {kind}; }}
  set rejected {{ type {kind} . inet_proto . inet_service; }}
+ set dropped {{ type {kind} . inet_proto . inet_service; }}
+ set rejected_ports {{ type inet_proto . inet_service; }}
+ set dropped_ports {{ type inet_proto . inet_service; }}
 "
     )
 }
@@ -71,8 +74,10 @@ impl ElementCounts {
 /// The elements that a rule needs in every mode.
 pub fn elements(ranges: &Ranges, key: &Frontend, rule: &Rule) -> Vec<Element> {
     let mut elements = Vec::new();
-    if rule.backends.is_empty() && key.address.is_some_and(|address| !ranges.services.contains(&address)) {
-        elements.push(("rejected", target(key)));
+    if rule.backends.drops() {
+        elements.push((if key.address.is_some() { "dropped" } else { "dropped_ports" }, target(key)));
+    } else if rule.backends.is_empty() && key.address.is_none_or(|address| !ranges.services.contains(&address)) {
+        elements.push((if key.address.is_some() { "rejected" } else { "rejected_ports" }, target(key)));
     }
     if rule.backends.is_gateway {
         elements.push((if key.address.is_some() { "gateway_frontends" } else { "gateway_ports" }, target(key)));

@@ -69,7 +69,7 @@ impl SourceRangeFilter {
         let ip = header(family);
         // nft rejects empty sets.
         let admitted = if ranges.is_empty() { String::new() } else { format!("  {ip} saddr {{ {ranges} }} return\n") };
-        writeln!(script, "table {ip} {TABLE} {{\n chain only_from_{number} {{\n{admitted}  goto refuse\n }}\n}}")
+        writeln!(script, "table {ip} {TABLE} {{\n chain only_from_{number} {{\n{admitted}  drop\n }}\n}}")
             .expect("a String takes everything");
         number
     }

@@ -66,9 +66,11 @@ fn start(testbed: &mut Testbed) {
 
 /// Who answers an external client on the Gateway's port and on its node port.
 fn servers(testbed: &Testbed) -> [String; 2] {
-    testbed
-        .pod(OUTSIDE)
-        .run(|| [80, 30080].map(|port| ask(&format!("{NODE}:{port}")).map(|it| it.pod).unwrap_or_default()))
+    let server = |port: u16| {
+        let address = format!("{NODE}:{port}");
+        if is_open(&address) { ask(&address).map(|it| it.pod).unwrap_or_default() } else { String::new() }
+    };
+    testbed.pod(OUTSIDE).run(move || [80, 30080].map(server))
 }
 
 fn nft(script: &str) {

@@ -1,6 +1,11 @@
 //! Services as clients see them: load balancing, session affinity, rejected connections, connection draining.
 
-use std::{collections::BTreeMap, io::ErrorKind, net::TcpListener, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io::ErrorKind,
+    net::{TcpListener, TcpStream},
+    time::Duration,
+};
 
 use eventually::blocking::eventually;
 use futures::TryStreamExt;
@@ -16,6 +21,11 @@ use crate::{
     sticky,
     testbed::{self, NODE, OUTSIDE, OpenConnection, Testbed, ask, in_namespace},
 };
+
+fn is_dropped(address: &str) -> bool {
+    let connected = TcpStream::connect_timeout(&address.parse().unwrap(), Duration::from_millis(500));
+    connected.is_err_and(|error| error.kind() == ErrorKind::TimedOut)
+}
 
 #[test]
 fn a_cluster_ip_spreads_connections_over_its_pods() {
@@ -50,13 +60,13 @@ fn what_no_service_answers_is_refused_at_once() {
     in_namespace(async |testbed: &mut Testbed| {
         testbed.pods(&["a"]);
         testbed.service("web", VIP, &["a"], |_| ());
-        testbed.service("empty", "10.96.0.11", &[], |_| ());
+        testbed.service("empty", "10.96.0.11", &[], |spec| spec.ports[0].node_port = 9999);
         testbed.start().await;
         eventually("the service answers", || ask("10.96.0.10:80").is_ok());
 
         // The node itself listens here. Service addresses must not lead to it.
         let _host = TcpListener::bind("0.0.0.0:9999").unwrap();
-        for address in ["10.96.0.11:80", "10.96.0.10:81", "10.96.0.10:9999", "10.96.77.77:80"] {
+        for address in ["10.96.0.11:80", "10.96.0.10:81", "10.96.0.10:9999", "10.96.77.77:80", "192.168.77.1:9999"] {
             assert_eq!(ask(address).unwrap_err().kind(), ErrorKind::ConnectionRefused, "{address} from the node");
             let refused = testbed.pod("a").run(move || ask(address).unwrap_err().kind());
             assert_eq!(refused, ErrorKind::ConnectionRefused, "{address} from a pod");
@@ -213,16 +223,14 @@ fn a_load_balancers_address_is_open_to_its_source_ranges_only() {
         testbed.start().await;
         let from_outside = || testbed.pod(OUTSIDE).run(|| ask("192.0.2.8:80").map(|answer| answer.pod));
         eventually("the address answers", || from_outside().is_ok_and(|pod| pod == "a"));
-        let refused =
-            |answer: std::io::Result<_>| answer.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
-        assert!(refused(ask("192.0.2.8:80").map(drop)), "the node is not among them");
-        assert!(refused(testbed.pod("a").run(|| ask("192.0.2.8:80").map(drop))), "nor is a pod");
+        assert!(is_dropped("192.0.2.8:80"), "the node is not among them");
+        assert!(testbed.pod("a").run(|| is_dropped("192.0.2.8:80")), "nor is a pod");
         // The other addresses of the Service are not restricted.
         assert!(ask("192.0.2.7:80").is_ok() && ask("10.96.0.10:80").is_ok());
 
         open_to(testbed, "192.168.77.0/24");
         eventually("the node is let in", || ask("192.0.2.8:80").is_ok());
-        eventually("those outside are refused", || refused(from_outside().map(drop)));
+        eventually("those outside are dropped", || testbed.pod(OUTSIDE).run(|| is_dropped("192.0.2.8:80")));
     });
 }
 
@@ -267,7 +275,7 @@ fn a_local_policy_leads_pods_to_other_nodes_with_their_own_address() {
             eventually("the node gets an answer", || ask(address).is_ok());
             let client = testbed.pod("client");
             assert_eq!(client.run(move || ask(address).unwrap().client), client.address, "{address}");
-            assert!(testbed.pod(OUTSIDE).run(move || ask(address).is_err()), "{address}");
+            assert!(testbed.pod(OUTSIDE).run(move || is_dropped(address)), "{address}");
         }
     });
 }

@@ -24,6 +24,31 @@ fn udp_flows_leave_a_pod_that_goes() {
     });
 }
 
+#[test]
+fn udp_flows_stay_with_a_terminating_pod() {
+    if testbed::is_ipvs() {
+        return skips::skip("other-proxy-mode", "IPVS does not drain UDP backends");
+    }
+    with_conntrack(async |testbed: &mut Testbed| {
+        testbed.pods(&["a", "b"]);
+        testbed.service("dns", VIP, &["a"], |spec| spec.ports[0].protocol = "UDP".to_owned());
+        testbed.start().await;
+        let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+        socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+        let answers = |pod: &str| ask_udp(&socket, "10.96.0.10:80").is_ok_and(|answer| answer.pod == pod);
+        eventually("a answers", || answers("a"));
+        testbed.endpoints_leaving("dns", &["b"], &["a"]);
+        // The second marker is applied after the first change's flows have been deleted.
+        for marker in ["10.96.0.12", "10.96.0.13"] {
+            testbed.service("marker", marker, &["b"], |_| ());
+            eventually("the marker answers", || ask(&format!("{marker}:80")).is_ok());
+        }
+        eventually("a still answers", || answers("a"));
+        testbed.endpoints("dns", &["b"]);
+        eventually("b answers", || answers("b"));
+    });
+}
+
 /// The new proxy has not seen the old pod's removal. The client kept sending to it.
 #[test]
 fn udp_flows_leave_a_pod_that_went_while_the_proxy_was_away() {

@@ -218,7 +218,7 @@ const CONTROLLERS: &[(&str, &[(&str, &str)])] = &[
             ("update", "storageversionmigrations.storagemigration.k8s.io/status"),
         ],
     ),
-    ("tokens-controller", &[("get update delete", "secrets")]),
+    ("tokens-controller", &[("get update delete", "secrets"), ("update", "serviceaccounts")]),
     ("volumeattributesclass-protection-controller", &[("update", "volumeattributesclasses.storage.k8s.io")]),
 ];
 

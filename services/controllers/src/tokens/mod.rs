@@ -23,7 +23,7 @@ use proto::{
 use tracing::warn;
 
 pub(crate) use plan::Expiration;
-use plan::{Snapshot, plan};
+use plan::{Snapshot, plan, remove_reference};
 
 /// The index of Secrets by their account: "default/builder".
 const BY_ACCOUNT: &str = "account";
@@ -34,16 +34,41 @@ pub struct TokenSecrets {
     client: Client,
     /// Those that were read for their next plan; absent where that failed. The caches have only their metadata.
     secrets: Mutex<HashMap<Key, Option<Arc<Secret>>>>,
+    /// The last metadata of the tokens that their accounts list in `secrets`.
+    referenced: Mutex<HashMap<Key, Arc<Partial>>>,
+}
+
+#[derive(Debug)]
+pub enum Observed {
+    Present(Snapshot),
+    /// A deleted token that its account still lists.
+    Deleted {
+        account: Arc<ServiceAccount>,
+        name: String,
+    },
 }
 
 impl TokenSecrets {
     pub fn new(client: Client) -> Self {
-        Self { client, secrets: Mutex::default() }
+        Self { client, secrets: Mutex::default(), referenced: Mutex::default() }
+    }
+
+    /// The account that still lists a deleted token. References to Secrets that never existed are left alone.
+    fn dangling_reference(&self, caches: &Reflector, key: &Key) -> Option<Arc<ServiceAccount>> {
+        let current = caches.metadata("", "secrets")?.get(&key.namespace, &key.name);
+        let mut referenced = self.referenced.lock();
+        let previous = referenced.remove(key);
+        let token = current.clone().or(previous)?;
+        let uid = token.metadata.annotations.get(annotation::SERVICE_ACCOUNT_UID)?;
+        let owner = account(caches, &token.metadata)
+            .filter(|it| it.meta().uid == *uid && it.secrets.iter().any(|secret| secret.name == key.name))?;
+        referenced.insert(key.clone(), token);
+        current.is_none().then_some(owner)
     }
 }
 
 impl Controller for TokenSecrets {
-    type Snapshot = Snapshot;
+    type Snapshot = Observed;
     const NAME: &'static str = "tokens";
 
     fn watches(&self, watches: Watches) -> Watches {
@@ -79,14 +104,20 @@ impl Controller for TokenSecrets {
         self.secrets.lock().insert(key.clone(), secret);
     }
 
-    fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
+    fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Observed> {
+        if let Some(account) = self.dangling_reference(caches, key) {
+            return Some(Observed::Deleted { account, name: key.name.clone() });
+        }
         let secret = self.secrets.lock().get(key).cloned()?;
         let account = secret.as_ref().and_then(|secret| account(caches, secret.meta()));
-        Some(Snapshot { secret, account, now })
+        Some(Observed::Present(Snapshot { secret, account, now }))
     }
 
-    fn plan(snapshot: &Snapshot) -> Vec<Action> {
-        plan(snapshot)
+    fn plan(observed: &Observed) -> Vec<Action> {
+        match observed {
+            Observed::Present(snapshot) => plan(snapshot),
+            Observed::Deleted { account, name } => vec![remove_reference(account, name)],
+        }
     }
 }
 

@@ -40,6 +40,12 @@ pub fn plan(Snapshot { secret, account, now }: &Snapshot) -> Vec<Action> {
     }
 }
 
+pub fn remove_reference(account: &ServiceAccount, token: &str) -> Action {
+    let mut updated = account.clone();
+    updated.secrets.retain(|secret| secret.name != token);
+    Action::update(&updated)
+}
+
 fn plan_account_token(secret: &Secret, account: Option<&ServiceAccount>, now: Timestamp) -> Option<Action> {
     let uid = secret.meta().annotations.get(annotation::SERVICE_ACCOUNT_UID).map(String::as_str).unwrap_or_default();
     if let Some(account) = account.filter(|account| uid.is_empty() || uid == account.meta().uid) {
@@ -141,6 +147,15 @@ mod tests {
         );
         // The annotation alone makes no token.
         check(planned(&secret("Opaque", 60, &[name], &[]), false), expect![""]);
+    }
+
+    #[test]
+    fn account_keeps_its_other_references() {
+        let reference =
+            |name: &&str| proto::k8s::core::v1::ObjectReference { name: (*name).into(), ..Default::default() };
+        let listing =
+            |names: &[&str]| ServiceAccount { secrets: names.iter().map(reference).collect(), ..named("builder") };
+        assert_eq!(remove_reference(&listing(&["old", "new"]), "old"), Action::update(&listing(&["new"])));
     }
 
     #[test]

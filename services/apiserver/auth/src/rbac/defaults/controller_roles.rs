@@ -398,7 +398,7 @@ pub(super) const OWN_CONTROLLER_ROLES: &[DefaultRole] = &[
         ],
     ),
     // It has the Secrets of service accounts filled, and deletes those and bootstrap tokens that have ended.
-    role("tokens-controller", &[on("delete get update", "core", "secrets")]),
+    role("tokens-controller", &[on("delete get update", "core", "secrets"), on("update", "core", "serviceaccounts")]),
 ];
 
 /// Owners and finalizers are changed by updates, where Kubernetes patches.

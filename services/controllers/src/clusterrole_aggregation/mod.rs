@@ -55,7 +55,7 @@ fn selectors(role: &ClusterRole) -> impl Iterator<Item = Labels> {
 }
 
 pub fn plan(Snapshot { role, all }: &Snapshot) -> Vec<Action> {
-    if role.aggregation_rule.is_none() || objects::meta::is_deleting(role.meta()) {
+    if role.aggregation_rule.is_none() {
         return Vec::new();
     }
     match aggregated(role, all.iter().map(AsRef::as_ref)) {
@@ -104,6 +104,13 @@ mod tests {
         let mut fake_objects = fake_objects.without::<ClusterRole>("pods");
         settles(&mut fake_objects, 1, |fake_objects| plan(&snapshot(fake_objects, "view")), &[acting::<ClusterRole>]);
         assert!(fake_objects.get::<ClusterRole>("view").unwrap().rules.is_empty());
+    }
+
+    #[test]
+    fn terminating_role_still_loses_revoked_rules() {
+        let mut view = ClusterRole { rules: vec![PolicyRule::default()], ..whole("view", "to-view") };
+        view.meta_mut().deletion_timestamp = Some(crate::testing::ago(1));
+        check(plan(&snapshot(&FakeObjects::default().with([view]), "view")), expect!["update clusterrole/view\n"]);
     }
 
     #[test]

@@ -157,7 +157,8 @@ fn give(node: &Arc<Node>, nets: &[IpNet]) -> Action {
         spec.pod_cidrs.push(spec.pod_cidr.clone());
     }
     spec.pod_cidrs.extend(texts.iter().cloned());
-    Action::update(&given).remark(texts.join(","))
+    let failed = ("CIDRAssignmentFailed", "Failed to assign a pod CIDR to node {name}: {error}");
+    Action::update(&given).remark(texts.join(",")).with_failure_event(&given, failed)
 }
 
 #[cfg(test)]

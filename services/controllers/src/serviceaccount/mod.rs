@@ -15,6 +15,7 @@ use crate::ownership::all_keys;
 const ACCOUNT: &str = "default";
 const ROOT_CA: &str = "kube-root-ca.crt";
 const CA_KEY: &str = "ca.crt";
+const DESCRIPTION: &str = "kubernetes.io/description";
 
 pub struct ServiceAccounts {
     pub root_ca_pem: Arc<str>,
@@ -82,14 +83,20 @@ pub fn plan(Snapshot { namespace, account, root_ca, root_ca_pem }: &Snapshot) ->
         None => {
             let mut map = ConfigMap { data: wanted, ..Default::default() };
             (map.meta_mut().namespace, map.meta_mut().name) = (namespace.meta().name.clone(), ROOT_CA.to_owned());
-            actions.push(Action::create(&map));
+            actions.push(Action::create(&described(map)));
         }
         Some(present) if present.data != wanted => {
-            actions.push(Action::update(&ConfigMap { data: wanted, ..ConfigMap::clone(present) }));
+            actions.push(Action::update(&described(ConfigMap { data: wanted, ..ConfigMap::clone(present) })));
         }
         Some(_) => {}
     }
     actions
+}
+
+fn described(mut root_ca: ConfigMap) -> ConfigMap {
+    let text = "The CA certificates with which pods verify the API server.";
+    root_ca.meta_mut().annotations.insert(DESCRIPTION.to_owned(), text.to_owned());
+    root_ca
 }
 
 fn namespace_of<K: Kind>(object: &K, name: &str) -> Vec<Key> {
@@ -138,6 +145,13 @@ mod tests {
         let mut leaving: Namespace = named("web");
         leaving.meta_mut().deletion_timestamp = Some(ago(1));
         check(plan(&Snapshot { namespace: Arc::new(leaving), ..snapshot() }), expect![""]);
+    }
+
+    #[test]
+    fn root_ca_has_a_description() {
+        let mut objects = FakeObjects::default();
+        plan(&snapshot()).iter().for_each(|action| acting::<ConfigMap>(&mut objects, action));
+        assert!(objects.list::<ConfigMap>()[0].meta().annotations.contains_key(DESCRIPTION));
     }
 
     proptest! {

@@ -146,10 +146,9 @@ pub fn port_number(pod: &Pod, port: &IntOrString, protocol: &str) -> Option<i32>
     }
     let is_named = |found: &str| found == protocol || (found.is_empty() && protocol == "TCP");
     spec(pod)
-        .init_containers
+        .containers
         .iter()
-        .filter(|container| is_sidecar(container))
-        .chain(&spec(pod).containers)
+        .chain(spec(pod).init_containers.iter().filter(|container| is_sidecar(container)))
         .flat_map(|container| &container.ports)
         .find(|candidate| candidate.name == port.str_val && is_named(&candidate.protocol))
         .map(|found| found.container_port)
@@ -235,6 +234,10 @@ mod tests {
         let pod = pod(vec![Container { ports: vec![port], ..Default::default() }]);
         let named = |name: &str| IntOrString { r#type: 1, str_val: name.into(), ..Default::default() };
         assert_eq!(port_number(&pod, &named("http"), "TCP"), Some(8080));
+        let (mut meshed, mut sidecar) = (pod.clone(), spec(&pod).containers[0].clone());
+        (sidecar.restart_policy, sidecar.ports[0].container_port) = (Some("Always".into()), 15000);
+        meshed.spec.get_or_insert_default().init_containers.push(sidecar);
+        assert_eq!(port_number(&meshed, &named("http"), "TCP"), Some(8080), "main containers come first");
         assert_eq!(port_number(&pod, &named("http"), "UDP"), None);
         assert_eq!(port_number(&pod, &named("dns"), "TCP"), None);
         assert_eq!(port_number(&pod, &IntOrString { int_val: 81, ..Default::default() }, "TCP"), Some(81));

@@ -274,7 +274,7 @@ impl ClusterCache {
     /// Stops counting a pod that has terminated or was deleted. Returns it with its node.
     pub fn remove_pod(&mut self, key: &PodKey) -> Option<(Arc<PodInfo>, Arc<str>)> {
         let AssignedPod { info, node, .. } = self.pods.take(key)?;
-        self.volumes.remove_pod(&info, &node);
+        self.volumes.remove_pod(&info);
         if let Some(&at) = self.index.get(&node) {
             self.nodes[at].allocated.subtract(&info);
             self.index_pod(&info, at, -1);
@@ -295,7 +295,7 @@ impl ClusterCache {
 
     fn add_pod(&mut self, pod: &Arc<PodInfo>, node: &str, is_assumed: bool) {
         let node = self.index.get_key_value(node).map_or_else(|| node.into(), |(name, _)| name.clone());
-        self.volumes.add_pod(pod, &node);
+        self.volumes.add_pod(pod);
         if let Some(&at) = self.index.get(&node) {
             self.nodes[at].allocated.add(pod);
             self.index_pod(pod, at, 1);

@@ -6,7 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use objects::volume::{claim_class, csi, is_bound};
+use objects::{
+    phase,
+    volume::{claim_class, csi, is_bound},
+};
 use proto::{
     Kind,
     k8s::{
@@ -41,13 +44,11 @@ pub struct VolumeCache {
     /// By "namespace/name".
     claims: HashMap<String, Arc<PersistentVolumeClaim>>,
     volumes: HashMap<String, Arc<PersistentVolume>>,
-    /// Volumes without a claim.
+    /// Volumes that are not bound yet, including those reserved for a claim.
     unbound: BTreeMap<String, Arc<PersistentVolume>>,
     classes: HashMap<String, Arc<StorageClass>>,
     /// The uids of the pods on nodes, by claim.
     users: HashMap<String, Vec<String>>,
-    /// The claims of the pods on each node, with the number of pods that use them.
-    claims_on: HashMap<Arc<str>, BTreeMap<String, usize>>,
     /// Bindings that the API does not show yet, by claim.
     assumed: HashMap<String, ClaimBinding>,
     pub csi: CsiCache,
@@ -69,7 +70,8 @@ impl VolumeCache {
     pub fn observe_volume(&mut self, name: &str, volume: Option<Arc<PersistentVolume>>) {
         let is_taken = |volume: &Arc<PersistentVolume>| {
             let claim = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
-            claim.is_some_and(|claim| !claim.uid.is_empty())
+            let is_available = volume.status.as_ref().is_some_and(|status| status.phase == phase::volume::AVAILABLE);
+            !is_available && claim.is_some_and(|claim| !claim.uid.is_empty())
         };
         match volume.clone().filter(|volume| !is_taken(volume)) {
             Some(free) => self.unbound.insert(name.to_owned(), free),
@@ -151,36 +153,27 @@ impl VolumeCache {
         Some(CsiVolume { driver: class.provisioner.clone(), handle: format!("/claim/{claim}") })
     }
 
-    /// The volumes of CSI drivers that a node has, or will have for its pods.
-    pub fn csi_volumes_on(&self, node: &str) -> BTreeSet<CsiVolume> {
-        let claims = self.claims_on.get(node).into_iter().flat_map(BTreeMap::keys);
+    /// The volumes of CSI drivers that a node has, or will have for these pods.
+    pub fn csi_volumes_on(&self, node: &str, pods: &[Arc<PodInfo>]) -> BTreeSet<CsiVolume> {
+        let claims =
+            pods.iter().flat_map(|pod| pod.claims.iter().map(move |used| claim_key(&pod.key.namespace, &used.claim)));
         let attached = self.csi.attachments(node).filter_map(|attachment| {
             let handle = csi::source(self.volume(&attachment.volume)?)?.volume_handle.clone();
             Some(CsiVolume { driver: attachment.driver.clone(), handle })
         });
-        claims.filter_map(|claim| self.csi_volume(claim)).chain(attached).collect()
+        claims.filter_map(|claim| self.csi_volume(&claim)).chain(attached).collect()
     }
 
-    pub(super) fn add_pod(&mut self, pod: &PodInfo, node: &Arc<str>) {
+    pub(super) fn add_pod(&mut self, pod: &PodInfo) {
         for used in &pod.claims {
             let key = claim_key(&pod.key.namespace, &used.claim);
-            *self.claims_on.entry(node.clone()).or_default().entry(key.clone()).or_default() += 1;
             self.users.entry(key).or_default().push(pod.uid.clone());
         }
     }
 
-    pub(super) fn remove_pod(&mut self, pod: &PodInfo, node: &str) {
+    pub(super) fn remove_pod(&mut self, pod: &PodInfo) {
         for used in &pod.claims {
             let key = claim_key(&pod.key.namespace, &used.claim);
-            if let Some(claims) = self.claims_on.get_mut(node) {
-                if let Some(pods) = claims.get_mut(&key) {
-                    *pods -= 1;
-                }
-                claims.retain(|_, pods| *pods > 0);
-                if claims.is_empty() {
-                    self.claims_on.remove(node);
-                }
-            }
             let Some(users) = self.users.get_mut(&key) else { continue };
             if let Some(at) = users.iter().position(|uid| *uid == pod.uid) {
                 users.swap_remove(at);

@@ -7,8 +7,9 @@ use objects::{
     meta::is_deleting,
     phase,
     volume::{
-        NO_PROVISIONER, READ_WRITE_ONCE_POD, SELECTED_NODE, best_match, claim_class, foreign, has_access_mode,
-        is_bound, is_in_topology, is_reachable, requested, volume_class, waits_for_consumer,
+        NO_PROVISIONER, READ_WRITE_ONCE_POD, SELECTED_NODE, best_match, capacity, claim_class, foreign,
+        has_access_mode, is_bound, is_in_topology, is_reachable, is_reserved_for, requested, volume_class,
+        waits_for_consumer,
     },
 };
 use proto::{
@@ -110,7 +111,11 @@ impl<'a> VolumeState<'a> {
         let assumed = cache.volumes.assumed(&key).map(|binding| &*binding.node);
         let selected = claim.meta().annotations.get(SELECTED_NODE).map(String::as_str);
         let of_class = |volume: &&Arc<PersistentVolume>| volume_class(volume) == class.meta().name;
-        let candidates = cache.volumes.free_for(&key).filter(of_class).collect();
+        let candidates = match selected {
+            // Provisioning has started, so an existing volume would be the claim's second one.
+            Some(_) => Vec::new(),
+            None => matching_volumes(claim, cache.volumes.free_for(&key).filter(of_class)),
+        };
         self.unbound.push(UnboundClaim { key, claim, class, node: selected.or(assumed), candidates });
         Ok(())
     }
@@ -162,7 +167,7 @@ impl<'a> VolumeState<'a> {
                 let taken = ClaimVolume::Existing(volume.meta().name.clone());
                 is_reachable(volume, &node.labels) && bindings.iter().all(|binding| binding.volume != taken)
             };
-            let volume = match best_match(claim, candidates.iter().copied().filter(is_open)) {
+            let volume = match candidates.iter().copied().find(is_open) {
                 Some(volume) => ClaimVolume::Existing(volume.meta().name.clone()),
                 None if !can_provision(class, node) => return Err(Reason::NoVolume),
                 None if self.cache.is_some_and(|cache| !cache.csi.has_storage(claim, class, &node.labels)) => {
@@ -174,6 +179,19 @@ impl<'a> VolumeState<'a> {
         }
         Ok(bindings)
     }
+}
+
+/// The volumes that can serve a claim, smallest first. A volume reserved for the claim excludes all others.
+fn matching_volumes<'a>(
+    claim: &PersistentVolumeClaim,
+    volumes: impl Iterator<Item = &'a Arc<PersistentVolume>>,
+) -> Vec<&'a Arc<PersistentVolume>> {
+    let mut matching: Vec<_> = volumes.filter(|volume| best_match(claim, [*volume]).is_some()).collect();
+    if let Some(reserved) = matching.iter().copied().find(|volume| is_reserved_for(volume, claim)) {
+        return vec![reserved];
+    }
+    matching.sort_by_cached_key(|volume| capacity(volume));
+    matching
 }
 
 fn can_provision(class: &StorageClass, node: &NodeInfo) -> bool {

@@ -16,7 +16,7 @@ pub fn check<'a>(state: &CycleState<'a>, node: &'a NodeInfo, reasons: &mut Vec<R
     if wanted.is_empty() {
         return;
     }
-    let present = cache.csi_volumes_on(&node.name);
+    let present = cache.csi_volumes_on(&node.name, &node.allocated.pods);
     // Volumes that the node has already need no further place.
     let mut new: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for volume in wanted.into_iter().filter(|volume| !present.contains(*volume)) {

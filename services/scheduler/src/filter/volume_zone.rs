@@ -27,6 +27,8 @@ fn is_in_zone(volume: &PersistentVolume, node: &NodeInfo) -> bool {
     let labels = &volume.meta().labels;
     LABELS.iter().all(|(name, old)| {
         let wanted = [name, old].into_iter().filter_map(|name| Some((*name, labels.get(*name)?)));
+        // A label with an empty zone is ignored.
+        let wanted = wanted.filter(|(_, zones)| !zones.split(SEPARATOR).any(str::is_empty));
         let mut wanted =
             wanted.map(|(label, zones)| (node.labels.get(label).or_else(|| node.labels.get(*name)), zones));
         wanted.all(|(zone, zones)| zone.is_some_and(|zone| zones.split(SEPARATOR).any(|listed| listed == zone)))

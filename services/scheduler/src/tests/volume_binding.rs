@@ -157,3 +157,38 @@ fn a_claim_for_one_pod_is_free_once_that_has_left() {
     let elsewhere = user("third", &["data"]).node_selector(HOST, "n2").requirements();
     assert_eq!(changes.retry(&cache, &elsewhere), Retry::AfterBackoff);
 }
+
+fn volume_on_n1(cache: &ClusterCache) -> ClaimVolume {
+    VolumeState::of(cache, &user("p", &["data"]).info()).find_volumes(&cache.nodes()[0]).unwrap().remove(0).volume
+}
+
+#[test]
+fn reserved_volume_excludes_free_volumes_on_other_nodes() {
+    for uid in ["", "uid-data"] {
+        let mut reserved = disk("d2", "n2");
+        let reference = reserved.spec.get_or_insert_default().claim_ref.get_or_insert_default();
+        (reference.namespace, reference.name, reference.uid) =
+            ("default".to_owned(), "data".to_owned(), uid.to_owned());
+        let cache =
+            cluster(vec![claim("data", "disks", ""), claim("other", "disks", "")], vec![disk("d1", "n1"), reserved]);
+        assert_eq!(decide(&cache, user("p", &["data"])), "bind n2");
+        assert!(decide(&cache, user("p", &["other"]).node_selector(HOST, "n2")).starts_with("0/2"));
+    }
+}
+
+#[test]
+fn smallest_volume_is_selected_regardless_of_extra_access_modes() {
+    let (mut large, mut small) = (disk("large", "n1"), disk("small", "n1"));
+    large.spec.get_or_insert_default().capacity = quantities(&[("storage", "9Gi")]);
+    small.spec.get_or_insert_default().access_modes.push("ReadOnlyMany".to_owned());
+    let cache = cluster(vec![claim("data", "disks", "")], vec![large, small]);
+    assert_eq!(volume_on_n1(&cache), ClaimVolume::Existing("small".to_owned()));
+}
+
+#[test]
+fn claim_being_provisioned_gets_no_existing_volume() {
+    let (mut data, mut free) = (claim("data", "folders", ""), disk("d1", "n1"));
+    data.meta_mut().annotations.insert(SELECTED_NODE.to_owned(), "n1".to_owned());
+    free.spec.get_or_insert_default().storage_class_name = "folders".to_owned();
+    assert_eq!(volume_on_n1(&cluster(vec![data], vec![free])), ClaimVolume::Provisioned);
+}

@@ -22,6 +22,8 @@ use proto::{
 
 use crate::{
     cache::{ClusterCache, claim_key},
+    preemption::{Preemption, plan},
+    schedule::{Decision, NodeSample, schedule},
     testing::{PodBuilder, ZONE, cache, decide, node, pod, quantities, selector, with_pods},
 };
 
@@ -157,4 +159,30 @@ fn pods_of_one_node_share_a_disk_only_for_reading() {
     let refused = "0/1 nodes are available: 1 node(s) had no available disk.";
     assert_eq!(decisions["the same"], refused);
     assert_eq!((decisions["both read"].as_str(), decisions["another"].as_str()), ("bind n1", "bind n1"));
+}
+
+#[test]
+fn volume_limit_counts_nominated_pods_but_not_victims() {
+    let mut cache = cache([node("n1")]);
+    ["a", "b"].iter().for_each(|name| bind(&mut cache, name, &[]));
+    limit(&mut cache, "n1", 1);
+    cache.nominations.nominate(&user("low", "a").info(), "n1");
+    assert!(decide(&cache, user("peer", "b")).contains("exceed max volume count"));
+
+    let cache = with_pods(cache, [("n1", user("low", "a")), ("n1", pod("other"))]);
+    let high = user("high", "b").priority(9).requirements();
+    let Decision::Unschedulable(error) = schedule(&cache, &high, NodeSample::default()) else {
+        panic!("the node is at its limit")
+    };
+    let expected = Preemption::Evict { node: "n1".into(), victims: vec![user("low", "a").info()] };
+    assert_eq!(plan(&cache, &high, &error, &Arc::default(), 0), expected);
+}
+
+#[test]
+fn malformed_zone_label_is_ignored() {
+    for zones in ["", "b____c"] {
+        let mut cache = cache([node("n1").zone("a")]);
+        bind(&mut cache, "data", &[(ZONE, zones)]);
+        assert_eq!(decide(&cache, user("p", "data")), "bind n1");
+    }
 }

@@ -141,17 +141,38 @@ impl AffinityTerm {
 }
 
 /// The selector with the pod's own values of `matchLabelKeys` or `mismatchLabelKeys`. The API server adds them to new
-/// pods; those of a manifest have none yet, and a value that is there twice changes nothing.
+/// pods; those of a manifest have none yet. A value that was added stays in effect when the pod is relabeled.
 pub fn with_own_values(
     selector: Option<&LabelSelector>,
     keys: &[String],
     operator: &str,
     labels: &BTreeMap<String, String>,
 ) -> Option<LabelSelector> {
-    let mut selector = selector?.clone();
-    selector.match_expressions.extend(keys.iter().filter_map(|key| {
+    let original = selector?;
+    let is_missing = |key: &&String| {
+        !original.match_expressions.iter().any(|it| it.key == **key && it.operator == operator && it.values.len() == 1)
+    };
+    let mut selector = original.clone();
+    selector.match_expressions.extend(keys.iter().filter(is_missing).filter_map(|key| {
         let values = vec![labels.get(key)?.clone()];
         Some(LabelSelectorRequirement { key: key.clone(), operator: operator.to_owned(), values })
     }));
     Some(selector)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::selector;
+
+    #[test]
+    fn relabeling_does_not_change_merged_label_keys() {
+        let keys = ["tenant".to_owned()];
+        for operator in ["In", "NotIn"] {
+            let stored =
+                with_own_values(Some(&selector("app=db")), &keys, operator, &selector("tenant=a").match_labels);
+            assert_eq!(stored.as_ref().unwrap().match_expressions[0].values, ["a"]);
+            assert_eq!(with_own_values(stored.as_ref(), &keys, operator, &selector("tenant=b").match_labels), stored);
+        }
+    }
 }

@@ -100,6 +100,8 @@ pub struct PodTemplate {
     pub spread: Spread,
     /// Images of all containers, with a tag or digest.
     pub images: Vec<String>,
+    /// Images of image volumes, in the same form.
+    pub volume_images: Vec<String>,
 }
 
 impl Eq for PodTemplate {}
@@ -146,6 +148,7 @@ impl PodTemplate {
             tolerations: spec.tolerations.clone(),
             spread: Spread::of(&spec.topology_spread_constraints, &meta.labels),
             images: containers.map(|container| tagged(&container.image)).collect(),
+            volume_images: volume_images_of(spec),
         };
         template.hash = template.hash_of(spec, affinity);
         template
@@ -173,6 +176,7 @@ impl PodTemplate {
             tolerations,
             spread: _,
             images,
+            volume_images,
         } = self;
         let (spec, meta) = (objects::pod::spec(pod), pod.meta());
         let has_requests = || {
@@ -191,6 +195,7 @@ impl PodTemplate {
             && containers
                 .zip(images)
                 .all(|(container, image)| *image == container.image || *image == tagged(&container.image))
+            && *volume_images == volume_images_of(spec)
             && *ports == host_ports(spec)
             && *disks == disks_of(spec)
             && *extended_requests == ExtendedRequest::all_of(spec)
@@ -201,6 +206,7 @@ impl PodTemplate {
         let mut hasher = DefaultHasher::new();
         (&self.namespace, &self.labels, self.priority, &self.requests, &self.replicated_by).hash(&mut hasher);
         (&self.host_ports, &self.disks, &self.node_selector, &self.images, self.may_preempt).hash(&mut hasher);
+        self.volume_images.hash(&mut hasher);
         affinity.iter().for_each(|affinity| affinity.encode_to_vec().hash(&mut hasher));
         spec.tolerations.iter().for_each(|toleration| toleration.encode_to_vec().hash(&mut hasher));
         let constraints = &spec.topology_spread_constraints;
@@ -334,6 +340,11 @@ fn resource_claims(pod: &Pod) -> Vec<ResourceClaimUse> {
 pub fn tagged(image: &str) -> String {
     let name = image.rsplit('/').next().unwrap_or(image);
     if name.contains([':', '@']) { image.to_owned() } else { format!("{image}:latest") }
+}
+
+fn volume_images_of(spec: &PodSpec) -> Vec<String> {
+    let sources = spec.volumes.iter().filter_map(|volume| volume.volume_source.as_ref()?.image.as_ref());
+    sources.map(|source| tagged(&source.reference)).collect()
 }
 
 fn host_ports(spec: &PodSpec) -> Vec<HostPort> {

@@ -1,7 +1,7 @@
 //! Balanced allocation: prefers nodes on which the pod brings the used shares of the resources closer together.
 
 use super::{SCORE_MAX, ScoreState, resources::capacity_and_use};
-use crate::cache::NodeInfo;
+use crate::{cache::NodeInfo, resources::ResourceName};
 
 /// A pod without requests changes no share.
 pub fn applies(state: &ScoreState) -> bool {
@@ -12,9 +12,11 @@ pub fn score(state: &ScoreState, node: &NodeInfo) -> i64 {
     let (mut before, mut after) = (Shares::default(), Shares::default());
     for resource in &state.pod.profile.balanced_resources {
         let (capacity, requested) = capacity_and_use(state, node, resource);
-        if capacity > 0 {
+        let own = state.pod.requests.amount(resource);
+        // An extended resource counts only for pods that request it.
+        if capacity > 0 && (own > 0 || !matches!(resource, ResourceName::Other(_))) {
             before.add(requested, capacity);
-            after.add(requested.saturating_add(state.pod.requests.amount(resource)), capacity);
+            after.add(requested.saturating_add(own), capacity);
         }
     }
     // From 50, where the balance gets worst, to 100.

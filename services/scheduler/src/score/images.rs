@@ -22,7 +22,7 @@ pub struct Image<'a> {
 
 pub fn prepare<'a>(cache: &'a ClusterCache, pod: &PodRequirements) -> Vec<Image<'a>> {
     let image = |nodes| Image { nodes, node_count: cache.nodes().len().max(1) as i64 };
-    pod.images.iter().filter_map(|name| cache.image(name)).map(image).collect()
+    pod.images.iter().chain(&pod.volume_images).filter_map(|name| cache.image(name)).map(image).collect()
 }
 
 pub fn score(state: &ScoreState, node: &NodeInfo) -> i64 {

@@ -33,7 +33,12 @@ pub fn score(state: &ScoreState, node: &NodeInfo) -> i64 {
             weights += weight;
         }
     }
-    if weights == 0 { 0 } else { sum / weights }
+    match scoring.strategy {
+        _ if weights == 0 => 0,
+        // Only this strategy rounds to the nearest score.
+        ScoringStrategy::RequestedToCapacityRatio(_) => (sum + weights / 2) / weights,
+        _ => sum / weights,
+    }
 }
 
 /// How much a node has of a resource, and how much of that is requested. Where a device class stands for it, its devices are

@@ -8,6 +8,7 @@ mod pod_affinity;
 mod profiles;
 mod quality;
 mod reference;
+mod scores;
 mod topology_spread;
 mod volume_binding;
 mod volumes;

@@ -70,7 +70,10 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Caus
     if let Some(cause) = of_claims(snapshot, pod, steps) {
         return Some(cause);
     }
-    if let Some(nominated) = Some(&status(pod).nominated_node_name).filter(|node| !node.is_empty()) {
+    // A pod is also nominated while its volumes and devices are being bound.
+    if let Some(nominated) = Some(&status(pod).nominated_node_name).filter(|node| !node.is_empty())
+        && condition.is_some_and(|condition| condition.reason == reason::UNSCHEDULABLE)
+    {
         steps.problem(object.clone(), format!("is waiting for lower-priority pods to leave {nominated}"));
         return Some(Cause::normal(format!(
             "{object} will run on {nominated} once the preempted pods have terminated."

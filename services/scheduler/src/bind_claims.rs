@@ -25,6 +25,7 @@ use crate::{
     cache::{ClaimBinding, ClaimVolume},
     scheduling_loop::PANICS,
     spans,
+    waiting_pods::WaitingPods,
 };
 
 /// How often to check that the pod still exists.
@@ -40,6 +41,7 @@ pub struct ClaimBinder {
     pub volumes: Cache<PersistentVolume>,
     /// Notified when a claim or volume has changed.
     pub changed: Notify,
+    pub waiting: WaitingPods,
     pub devices: DeviceReserver,
 }
 
@@ -83,14 +85,18 @@ impl ClaimBinder {
         loop {
             // Subscribed before the caches are read, so that no change is missed.
             let changed = self.changed.notified();
-            if self.are_bound(binding, &written)? {
+            let are_bound = self.are_bound(binding, &written)?;
+            if !self.waiting.may_continue(&binding.pod.uid, are_bound) {
+                return Err("the pod was preempted, and will be scheduled again".to_owned());
+            }
+            if are_bound {
                 return Ok(());
             }
             let _ = timeout(CHECK_INTERVAL, changed).await;
         }
     }
 
-    /// Writes the binding of a claim. Returns the claim's resourceVersion after it.
+    /// Writes the binding of a claim. Returns the resourceVersion of the claim or volume that records it.
     async fn write(&self, binding: &ClaimBinding) -> Result<u64, String> {
         let (namespace, name) = binding.claim.split_once('/').unwrap_or_default();
         let mut attempts = 0;
@@ -140,9 +146,9 @@ impl ClaimBinder {
             if !is_reserved {
                 volume.meta_mut().annotations.insert(BOUND_BY_CONTROLLER.to_owned(), "yes".to_owned());
             }
-            self.client.fence_if_unknown(self.client.update(&volume).await).await.map_err(Failure::Api)?;
+            volume = self.client.fence_if_unknown(self.client.update(&volume).await).await.map_err(Failure::Api)?;
         }
-        Ok(revision(claim.meta()))
+        Ok(revision(volume.meta()))
     }
 
     /// Whether the pod can be bound now; an error if it never can be on this node.
@@ -166,6 +172,14 @@ impl ClaimBinder {
                     // The watch has not delivered it yet.
                     None => return Ok(false),
                 }
+            }
+            let is_withdrawn = |volume: Arc<PersistentVolume>| {
+                revision(volume.meta()) >= *written && !is_reserved_for(&volume, &claim)
+            };
+            if let ClaimVolume::Existing(volume) = &binding.volume
+                && self.volumes.get("", volume).is_none_or(is_withdrawn)
+            {
+                return Err(format!("volume {volume:?} is no longer reserved for claim {name:?}"));
             }
             let selected = claim.meta().annotations.get(SELECTED_NODE);
             let is_current = revision(claim.meta()) >= *written;

@@ -41,6 +41,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 pub mod verdicts;
+mod waiting_pods;
 
 pub use config::Configuration;
 pub use run::{LEASE, Options, run};

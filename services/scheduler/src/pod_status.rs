@@ -26,13 +26,17 @@ const WRITES_MAX: usize = 16;
 /// Attempts of one write before it is requeued, when others change the same pod.
 const ATTEMPTS_MAX: usize = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The reason of the PodScheduled condition after a failed binding. Autoscalers add no nodes for it.
+const SCHEDULER_ERROR: &str = "SchedulerError";
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Update {
     /// Of the pod that was scheduled; another one may have its name by now.
     uid: String,
     /// Why it is unschedulable; `None` keeps the condition as it is.
     message: Option<String>,
+    /// Whether the message is that of a failed binding, whose event is already recorded.
+    is_error: bool,
     cause: Option<EventCause>,
     /// The node that the pod waits for; empty for none.
     nominated_node: String,
@@ -58,16 +62,23 @@ impl PendingUpdates {
         cause: Option<EventCause>,
         nominated_node: String,
     ) {
-        let update = Update { uid: uid.to_owned(), message: Some(message), cause, nominated_node };
+        let update = Update { uid: uid.to_owned(), message: Some(message), cause, is_error: false, nominated_node };
         self.0.updates.lock().insert(key.clone(), update);
         self.0.added.notify_one();
     }
 
-    /// The pod no longer waits for a node.
-    pub fn not_nominated(&self, key: &PodKey, uid: &str) {
+    /// Reports a failed binding, and clears the nominated node.
+    pub fn binding_failed(&self, key: &PodKey, uid: &str, message: String) {
+        let update = Update { uid: uid.to_owned(), message: Some(message), is_error: true, ..Update::default() };
+        self.0.updates.lock().insert(key.clone(), update);
+        self.0.added.notify_one();
+    }
+
+    /// Sets the node that the pod waits for; empty for none.
+    pub fn nominate(&self, key: &PodKey, uid: &str, node: &str) {
         let mut updates = self.0.updates.lock();
-        let new = || Update { uid: uid.to_owned(), message: None, cause: None, nominated_node: String::new() };
-        updates.entry(key.clone()).or_insert_with(new).nominated_node.clear();
+        let new = || Update { uid: uid.to_owned(), ..Update::default() };
+        updates.entry(key.clone()).or_insert_with(new).nominated_node = node.to_owned();
         self.0.added.notify_one();
     }
 
@@ -136,7 +147,9 @@ impl StatusWriter {
             let updated = updated_status(&pod, &update, now(&*self.clock))?;
             let error = match self.client.update_status(&updated).await {
                 Ok(_) => {
-                    if let Some(message) = &update.message {
+                    if let Some(message) = &update.message
+                        && !update.is_error
+                    {
                         debug!(message, "unschedulable");
                         self.recorders.warning(&pod, reason::FAILED_SCHEDULING, message, update.cause.clone());
                     }
@@ -175,7 +188,7 @@ fn updated_status(pod: &Pod, update: &Update, now: Time) -> Option<Pod> {
         let condition = PodCondition {
             r#type: condition::POD_SCHEDULED.to_owned(),
             status: condition::FALSE.to_owned(),
-            reason: reason::UNSCHEDULABLE.to_owned(),
+            reason: String::from(if update.is_error { SCHEDULER_ERROR } else { reason::UNSCHEDULABLE }),
             message: message.clone(),
             observed_generation,
             ..PodCondition::default()
@@ -200,7 +213,7 @@ mod tests {
 
     fn update(message: Option<&str>, nominated_node: &str) -> Update {
         let message = message.map(str::to_owned);
-        Update { uid: String::new(), message, cause: None, nominated_node: nominated_node.to_owned() }
+        Update { message, nominated_node: nominated_node.to_owned(), ..Update::default() }
     }
 
     #[test]

@@ -141,6 +141,7 @@ async fn schedule_while_leading(
             claims: reflector.cache(),
             volumes: reflector.cache(),
             changed: Notify::new(),
+            waiting: Default::default(),
             devices: DeviceReserver {
                 client: client.clone(),
                 pods: reflector.cache(),

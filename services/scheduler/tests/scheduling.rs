@@ -409,6 +409,8 @@ async fn a_failed_binding_is_retried() {
     cluster.api.refuse(not_now);
     cluster.client.create(&pod("a", "1")).await.unwrap();
     cluster.api.until("the failure has an event", |_| cluster.has_event("a", "FailedScheduling")).await;
+    let reason = || cluster.scheduled_condition("a").unwrap_or_default().reason;
+    cluster.api.until("the failure has a condition", |_| reason() == "SchedulerError").await;
     cluster.api.refuse_nothing();
     cluster.api.until("it is bound", |_| cluster.node_of("a") == "n1").await;
     cluster.stop().await;
@@ -724,5 +726,55 @@ async fn unreadable_resource_delays_only_the_pods_that_need_it() {
     cluster.api.until("preemption waits", |_| message().contains("poddisruptionbudgets.policy")).await;
     cluster.api.set_unreadable(&[]);
     cluster.api.until("preemption is considered", |_| message() == TOO_LARGE).await;
+    cluster.stop().await;
+}
+
+/// A cluster whose only node is filled by the pod `db`, which waits for the volume `disk` to be bound.
+async fn with_pod_waiting_for_volume() -> Cluster {
+    let cluster = Cluster::start(&[node("n1", "1")]).await;
+    let mut class = StorageClass { volume_binding_mode: Some("WaitForFirstConsumer".to_owned()), ..Default::default() };
+    class.meta_mut().name = "disks".to_owned();
+    cluster.api.put(&class);
+    let mut disk = PersistentVolume::default();
+    disk.meta_mut().name = "disk".to_owned();
+    disk.spec.get_or_insert_default().storage_class_name = "disks".to_owned();
+    disk.status.get_or_insert_default().phase = "Available".to_owned();
+    cluster.api.put(&disk);
+    let mut claim = PersistentVolumeClaim::default();
+    (claim.meta_mut().namespace, claim.meta_mut().name) = ("default".to_owned(), "data".to_owned());
+    claim.spec.get_or_insert_default().storage_class_name = Some("disks".to_owned());
+    cluster.client.create(&claim).await.unwrap();
+    let (mut db, mut volume) = (pod("db", "1"), Volume::default());
+    let source = volume.volume_source.get_or_insert_default();
+    source.persistent_volume_claim.get_or_insert_default().claim_name = "data".to_owned();
+    db.spec.as_mut().unwrap().volumes.push(volume);
+    cluster.client.create(&db).await.unwrap();
+
+    let status = || cluster.api.get::<Pod>("default", "db").unwrap().status.unwrap_or_default();
+    cluster.api.until("the pod is nominated", |_| status().nominated_node_name == "n1").await;
+    let disk = || cluster.api.get::<PersistentVolume>("", "disk").unwrap();
+    cluster.api.until("the volume is reserved", |_| objects::volume::is_claimed(&disk())).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn preemption_requeues_a_pod_that_waits_for_its_volume() {
+    let cluster = with_pod_waiting_for_volume().await;
+    let mut high = pod("high", "1");
+    high.spec.as_mut().unwrap().priority = Some(1000);
+    cluster.client.create(&high).await.unwrap();
+    cluster.api.until("the preemptor is bound", |_| cluster.node_of("high") == "n1").await;
+    let message = || cluster.scheduled_condition("db").unwrap_or_default().message;
+    cluster.api.until("the victim is retried", |_| message().contains("Insufficient cpu")).await;
+    cluster.api.until("there is an event", |_| cluster.has_event("db", "Preempted")).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binding_fails_when_its_volume_is_deleted() {
+    let cluster = with_pod_waiting_for_volume().await;
+    cluster.api.remove::<PersistentVolume>("", "disk");
+    let message = || cluster.scheduled_condition("db").unwrap_or_default().message;
+    cluster.api.until("the pod is retried", |_| message().contains("didn't find available")).await;
     cluster.stop().await;
 }

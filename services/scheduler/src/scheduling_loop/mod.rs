@@ -245,6 +245,13 @@ impl SchedulingLoop {
                     }
                 };
                 let claims = assume_volumes(cache, pod, &node);
+                if !claims.is_empty() {
+                    self.claim_binder.waiting.insert(&pod.uid);
+                }
+                if !(claims.is_empty() && devices.is_empty()) {
+                    // Such a binding can take minutes. Autoscalers and the next leader need to know its node.
+                    self.status_updates.nominate(&pod.key, &pod.uid, &node);
+                }
                 cache.assume(pod, &node);
                 changed.pod_added(pod);
                 batch.bindings.push(Binding { pod: pod.clone(), node, claims, devices });
@@ -301,16 +308,17 @@ impl SchedulingLoop {
         let preemption = preemption::plan(cache, pod, error, &budgets, offset);
         let message = format!("{error}{preemption}");
         let eviction = match preemption {
-            Preemption::Evict { node, victims } => {
+            Preemption::Evict { node, mut victims } => {
                 // Pods of lower priority no longer have a claim to this node: they look for another one.
                 let displaced = cache.nominations.on(&node).iter().filter(|other| other.priority < pod.priority);
                 for other in displaced.cloned().collect::<Vec<_>>() {
                     cache.nominations.clear(&other.key);
-                    self.status_updates.not_nominated(&other.key, &other.uid);
+                    self.status_updates.nominate(&other.key, &other.uid, "");
                     queue.retry_now(&other.key);
                 }
                 cache.nominations.nominate(pod, &node);
                 victims.iter().for_each(|victim| cache.mark_evicting(&victim.uid, true));
+                victims.retain(|victim| !self.cancel_binding(victim, pod, &node));
                 Some(Eviction { preemptor: pod.clone(), node, victims })
             }
             Preemption::NotHelpful(_) | Preemption::Disabled => {
@@ -322,6 +330,19 @@ impl SchedulingLoop {
         let nominated = cache.nominations.node_of(&pod.key).map(ToString::to_string).unwrap_or_default();
         self.status_updates.unschedulable(&pod.key, &pod.uid, message, Some(error.event_cause()), nominated);
         eviction
+    }
+
+    /// Preempts a pod that still waits for its volumes, without deleting it. Returns false for other pods.
+    fn cancel_binding(&self, victim: &PodInfo, preemptor: &PodRequirements, node: &str) -> bool {
+        if !self.claim_binder.waiting.preempt(&victim.uid) {
+            return false;
+        }
+        self.claim_binder.changed.notify_waiters();
+        if let Some(pod) = self.pods.get(&victim.key.namespace, &victim.key.name) {
+            let message = format!("Preempted by pod {} on node {node} before it was bound", preemptor.uid);
+            self.recorders.event_by(&preemptor.profile.scheduler_name, &pod, "Normal", "Preempted", &message);
+        }
+        true
     }
 
     /// Pods that could not be evicted may be victims again.
@@ -356,18 +377,24 @@ impl SchedulingLoop {
                     }
                 }
                 Some(failure) => {
+                    let message = format!("binding rejected: {failure}");
+                    self.claim_binder.waiting.remove(&pod.uid);
                     cache.volumes.forget(&claims);
                     if !devices.is_empty() {
                         changed.devices();
                     }
                     if let Some(node) = cache.forget(&pod.key, &pod.uid) {
+                        cache.mark_evicting(&pod.uid, false);
                         changed.pod_left(pod.info.clone(), node);
                     }
                     if is_same {
+                        // Changes to the pod, such as its deletion, were skipped while it was assumed.
+                        self.observe_pod(cache, queue, &mut changed, pod.key.clone(), regarding.as_deref());
+                        cache.nominations.clear(&pod.key);
+                        self.status_updates.binding_failed(&pod.key, &pod.uid, message.clone());
                         queue.back_off(&pod.key, Instant::now());
                     }
                     if let Some(regarding) = regarding {
-                        let message = format!("binding rejected: {failure}");
                         self.recorders.event(&regarding, "Warning", reason::FAILED_SCHEDULING, &message);
                     }
                 }

@@ -20,7 +20,7 @@ use crate::{
     measured_usage,
     profile::Profile,
     queue::Queue,
-    queueing_hints::ClusterChanges,
+    queueing_hints::{ClusterChanges, Retry},
     requirements::{PodKey, PodRequirements},
 };
 
@@ -28,6 +28,7 @@ impl SchedulingLoop {
     pub(super) fn load_caches(&self, queue: &mut Queue) {
         let mut shared = self.cache.write();
         let cache = shared.insert(ClusterCache::default());
+        self.claim_binder.waiting.clear();
         // Pods last: they are held against everything else.
         let all = [
             every(&self.leases),
@@ -158,7 +159,7 @@ impl SchedulingLoop {
         }
     }
 
-    fn observe_pod(
+    pub(super) fn observe_pod(
         &self,
         cache: &mut ClusterCache,
         queue: &mut Queue,
@@ -200,7 +201,8 @@ impl SchedulingLoop {
         let is_renominated = cache.nominations.observe(&pod_requirements, nominated);
         queue.add_or_update(pod_requirements);
         if is_renominated {
-            queue.retry_now(&key);
+            // A backoff continues: the nomination may come from the binding that has just failed.
+            queue.requeue(&key, Retry::Now, std::time::Instant::now());
         }
     }
 }

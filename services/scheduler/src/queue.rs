@@ -3,6 +3,8 @@
 //! An unschedulable pod is retried after a change that may let it fit, and after five minutes whatever has happened. Each
 //! failed attempt lengthens its backoff. The caller passes in the time.
 
+mod early;
+
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -76,6 +78,7 @@ pub struct Queue {
     backoff: BTreeSet<(Instant, PodKey)>,
     unschedulable: BTreeSet<(Instant, PodKey)>,
     groups: HashMap<Group, BTreeSet<PodKey>>,
+    early: early::EarlyRetries,
     last_sequence: u64,
 }
 
@@ -121,6 +124,17 @@ impl Queue {
         Some(entry.pod.clone())
     }
 
+    /// Takes a pod that may fit now, although its backoff has not ended. Call this when no pod is active.
+    pub fn pop_early(&mut self) -> Option<PodRequirements> {
+        let key = self.early.first()?.clone();
+        self.leave_state(&key);
+        self.get(&key).cloned()
+    }
+
+    pub fn has_early(&self) -> bool {
+        self.early.first().is_some()
+    }
+
     /// Puts back a pod that fits no node.
     pub fn add_unschedulable(&mut self, key: &PodKey, now: Instant) {
         let Some(entry) = self.in_flight(key) else { return };
@@ -129,6 +143,7 @@ impl Queue {
         entry.failures += 1;
         entry.state = State::Unschedulable(now, group.clone());
         self.unschedulable.insert((now, key.clone()));
+        self.early.pause(&group);
         self.groups.entry(group).or_default().insert(key.clone());
     }
 
@@ -165,14 +180,18 @@ impl Queue {
     /// Retries an unschedulable pod.
     pub fn requeue(&mut self, key: &PodKey, retry: Retry, now: Instant) {
         let Some(entry) = self.entries.get(key) else { return };
-        let State::Unschedulable(since, _) = &entry.state else { return };
+        let State::Unschedulable(since, group) = &entry.state else { return };
         let until = *since + self.times.after(entry.failures);
+        let (group, position) = (group.clone(), (Reverse(entry.pod.priority), entry.sequence));
         match retry {
             Retry::No => {}
             Retry::AfterBackoff | Retry::ToPreempt if until > now => {
                 self.leave_state(key);
                 self.backoff.insert((until, key.clone()));
                 self.entries.get_mut(key).expect("a requeued pod has an entry").state = State::Backoff(until);
+                if retry == Retry::AfterBackoff {
+                    self.early.insert(group, position, key);
+                }
             }
             Retry::AfterBackoff | Retry::ToPreempt | Retry::Now => self.activate(key),
         }
@@ -232,6 +251,7 @@ impl Queue {
             }
             State::Backoff(until) => {
                 self.backoff.remove(&(until, key.clone()));
+                self.early.remove(key);
             }
             State::Unschedulable(since, group) => {
                 self.unschedulable.remove(&(since, key.clone()));

@@ -19,6 +19,7 @@ pub enum Retry {
     No,
     /// Evictions may help it: after its backoff, unless pods that were evicted for it are still ending.
     ToPreempt,
+    /// Or sooner, if no other pod is active.
     AfterBackoff,
     Now,
 }

@@ -116,7 +116,8 @@ impl SchedulingLoop {
         self.load_caches(&mut queue);
         info!(nodes = self.nodes.len(), "scheduling");
         loop {
-            let can_schedule = queue.has_active() && calls < CALLS_MAX && evicting < EVICTIONS_MAX;
+            let can_schedule =
+                (queue.has_active() || queue.has_early()) && calls < CALLS_MAX && evicting < EVICTIONS_MAX;
             let next_flush = queue.next_flush().map_or_else(far_future, tokio::time::Instant::from_std);
             tokio::select! {
                 biased;
@@ -205,7 +206,7 @@ impl SchedulingLoop {
         let mut changed = ClusterChanges::default();
         while batch.bindings.len() < BATCH_MAX && batch.evictions.len() < EVICTIONS_MAX && began.elapsed() < BATCH_TIME
         {
-            let Some(pod) = queue.pop() else { break };
+            let Some(pod) = queue.pop().or_else(|| queue.pop_early()) else { break };
             recovery::attempt(cache, queue, &self.status_updates, &pod, |cache, queue| {
                 self.schedule_pod(cache, queue, &pod, start, &mut batch, &mut changed);
             });
@@ -354,7 +355,7 @@ impl SchedulingLoop {
         }
         if !failed.is_empty() {
             // Not at once: the same evictions may fail again.
-            queue.requeue(preemptor, Retry::AfterBackoff, Instant::now());
+            queue.requeue(preemptor, Retry::ToPreempt, Instant::now());
         }
     }
 

@@ -35,6 +35,7 @@ use tokio::sync::OwnedMutexGuard;
 use crate::{
     cache::{AdmissionCache, Quota},
     quota_batch::{Batch, Batches, ChargedQuota, Member},
+    rules::pod_resize::is_resized,
 };
 
 /// Checks objects against the quotas of their namespace.
@@ -280,6 +281,11 @@ impl<'a> Request<'a> {
         self.new.as_kind::<ResourceClaim>().filter(|_| self.old.is_none())
     }
 
+    fn is_resize(&self) -> bool {
+        let old = self.old.and_then(|old| old.as_kind::<Pod>());
+        self.new.as_kind::<Pod>().zip(old).is_some_and(|(new, old)| is_resized(new, old))
+    }
+
     /// The quotas that the request adds to, with the amounts.
     fn matching(&self, quotas: Vec<(String, Quota)>) -> Result<Vec<(String, Quota, Resources)>> {
         let mut matching = Vec::new();
@@ -291,8 +297,11 @@ impl<'a> Request<'a> {
             }
             // An update may bring the object into the quota's scopes.
             let was_counted = self.old.is_some_and(|old| counts(&quota.object, old));
-            let delta = limited_by(&quota.object, self.growth.as_ref().filter(|_| was_counted).unwrap_or(&self.whole));
-            if self.old.is_none() {
+            let mut delta =
+                limited_by(&quota.object, self.growth.as_ref().filter(|_| was_counted).unwrap_or(&self.whole));
+            // An amount of zero is allowed even if the quota is already exceeded.
+            delta.0.retain(|_, amount| !amount.is_zero());
+            if !was_counted || self.is_resize() {
                 check_required_resources(self.info, &name, &quota.object, self.new)?;
             }
             if !delta.0.is_empty() {

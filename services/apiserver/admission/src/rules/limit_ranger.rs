@@ -6,12 +6,9 @@ use std::sync::Arc;
 use apiserver_kinds::AnyObject;
 use apiserver_request::status_error::Result;
 use objects::resources::{Amount, Quantities, Resources, pod_limits, pod_requests};
-use proto::k8s::{
-    core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod},
-    storage::v1::StorageClass,
-};
+use proto::k8s::core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod};
 
-use super::storage;
+use super::pod_resize::is_resized;
 use crate::rule::Attempt;
 
 const CONTAINER: &str = "Container";
@@ -37,15 +34,9 @@ pub(super) async fn validate_pod(attempt: &Attempt<'_>, object: &dyn AnyObject) 
     attempt.forbid_any(pod, &violations_of_pod(&attempt.cluster.cache.list(&pod.meta().namespace), pod))
 }
 
-/// One refusal also names what PersistentVolumeClaimResize forbids.
 pub(super) async fn validate_claim(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
     let Some(claim) = object.as_kind::<PersistentVolumeClaim>() else { return Ok(()) };
-    let cache = &attempt.cluster.cache;
-    let class = cache.get::<StorageClass>("", objects::volume::claim_class(claim));
-    let growth = attempt.old_as().and_then(|old| storage::forbidden_growth(claim, old, class.as_deref()));
-    let mut violations = violations_of_claim(&cache.list(&claim.meta().namespace), claim);
-    violations.extend(growth.map(str::to_owned));
-    attempt.forbid_any(claim, &violations)
+    attempt.forbid_any(claim, &violations_of_claim(&attempt.cluster.cache.list(&claim.meta().namespace), claim))
 }
 
 /// Fills in the requests and limits that a pod's containers do not have.
@@ -194,15 +185,6 @@ impl Violations {
         };
         self.add(format!("{name} max limit to request ratio per {kind} is {ratio}, but {problem}"));
     }
-}
-
-/// Whether the containers of a pod, or the pod itself, have other requests or limits than before.
-fn is_resized(new: &Pod, old: &Pod) -> bool {
-    let resources = |pod: &Pod| {
-        let containers = objects::pod::containers(pod).map(|container| container.resources.clone());
-        containers.chain([objects::pod::spec(pod).resources.clone()]).collect::<Vec<_>>()
-    };
-    resources(new) != resources(old)
 }
 
 #[cfg(test)]

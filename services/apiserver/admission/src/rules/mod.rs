@@ -16,7 +16,7 @@ mod node_network;
 mod node_restriction;
 mod node_taint;
 mod param_access;
-mod pod_resize;
+pub(crate) mod pod_resize;
 mod pod_security;
 mod pod_status;
 mod priority;
@@ -103,6 +103,7 @@ pub const VALIDATING: &[Rule] = &[
     rule!("RuntimeClass", created::<Pod>, Validate(runtime_class::validate)),
     rule!("LimitRanger", not_terminating::<Pod>, Validate(limit_ranger::validate_pod)),
     rule!("LimitRanger", not_terminating::<PersistentVolumeClaim>, Validate(limit_ranger::validate_claim)),
+    rule!("PersistentVolumeClaimResize", updated::<PersistentVolumeClaim>, Validate(storage::validate_resize)),
     rule!("Priority", not_terminating::<PriorityClass>, Validate(priority::validate)),
     rule!("ServiceAccount", updated::<Pod>, Validate(service_account::validate)),
     rule!("PodResizeValidator", updated::<Pod>, Validate(pod_resize::validate)),

@@ -12,7 +12,7 @@ use proto::{
     Resource,
     codec::schema,
     k8s::{
-        core::v1::{Node, Pod},
+        core::v1::{Node, Pod, ResourceRequirements},
         meta::v1::StatusCause,
     },
 };
@@ -22,7 +22,7 @@ use crate::rule::Attempt;
 pub(super) async fn validate(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
     let (Some(pod), Some(old)) = (object.as_kind::<Pod>(), attempt.old_as::<Pod>()) else { return Ok(()) };
     let name = &objects::pod::spec(pod).node_name;
-    if name.is_empty() || pod_requests(pod) == pod_requests(old) {
+    if name.is_empty() || !is_resized(pod, old) {
         return Ok(());
     }
     let nodes = schema().resource(Node::GROUP, Node::PLURAL).ok_or_else(StatusError::unknown_resource)?;
@@ -63,4 +63,17 @@ fn check(pod: &Pod, node: &Node) -> Result<(), Unresizable> {
     }
     let message = format!("node didn't have enough allocatable resources: {}", lacking.join("; "));
     Err(Unresizable { reason: "NodeCapacity", message })
+}
+
+/// Whether the containers of a pod, or the pod itself, have other requests or limits than before.
+pub(crate) fn is_resized(new: &Pod, old: &Pod) -> bool {
+    let mut containers = objects::pod::containers(new).zip(objects::pod::containers(old));
+    containers.any(|(new, old)| differ(new.resources.as_ref(), old.resources.as_ref()))
+        || differ(objects::pod::spec(new).resources.as_ref(), objects::pod::spec(old).resources.as_ref())
+}
+
+/// Compares amounts, not their notation. Absent requirements equal empty ones.
+fn differ(new: Option<&ResourceRequirements>, old: Option<&ResourceRequirements>) -> bool {
+    let amounts = |it: &ResourceRequirements| (Resources::of(&it.requests), Resources::of(&it.limits));
+    new != old && new.map(amounts).unwrap_or_default() != old.map(amounts).unwrap_or_default()
 }

@@ -84,7 +84,7 @@ fn covers(wide: &Toleration, narrow: &Toleration) -> bool {
     let is_any = wide.operator == "Exists";
     (wide.key == narrow.key || (wide.key.is_empty() && is_any))
         && (wide.effect.is_empty() || wide.effect == narrow.effect)
-        && (is_any || (wide.operator == narrow.operator && wide.value == narrow.value))
+        && (is_any || ((wide.operator == narrow.operator || narrow.operator == "Equal") && wide.value == narrow.value))
         && wide.toleration_seconds.is_none_or(|most| narrow.toleration_seconds.is_some_and(|seconds| seconds <= most))
 }
 
@@ -133,5 +133,11 @@ mod tests {
         let elsewhere =
             PodSpec { node_selector: [("runtime".to_owned(), "kata".to_owned())].into(), ..Default::default() };
         assert!(mutate(&mut with(elsewhere), &sandboxed()).unwrap_err().starts_with("conflict: "));
+    }
+
+    #[test]
+    fn toleration_without_operator_covers_an_equal_one() {
+        let with = |operator: &str| Toleration { operator: operator.to_owned(), ..toleration("sandbox", None) };
+        assert_eq!(without_covered(&[with("Equal"), with("")]), [with("")]);
     }
 }

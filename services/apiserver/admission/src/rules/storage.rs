@@ -37,8 +37,15 @@ pub(super) async fn protect_volume(_: &Attempt<'_>, object: &mut dyn AnyObject) 
     Ok(())
 }
 
+pub(super) async fn validate_resize(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
+    let Some(claim) = object.as_kind::<PersistentVolumeClaim>() else { return Ok(()) };
+    let class = attempt.cluster.cache.get::<StorageClass>("", claim_class(claim));
+    let why = attempt.old_as().and_then(|old| forbidden_growth(claim, old, class.as_deref()));
+    why.map_or(Ok(()), |why| Err(attempt.forbid(claim, why)))
+}
+
 /// Why a claim may not grow; `None` if it does not, or may. `class` is that of the claim.
-pub(super) fn forbidden_growth(
+fn forbidden_growth(
     new: &PersistentVolumeClaim,
     old: &PersistentVolumeClaim,
     class: Option<&StorageClass>,

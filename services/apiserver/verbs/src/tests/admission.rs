@@ -5,8 +5,8 @@ use proto::{
     Kind,
     k8s::{
         core::v1::{
-            LimitRange, LimitRangeItem, LimitRangeSpec, LocalObjectReference, Node, Pod, ResourceQuota,
-            ResourceQuotaSpec, ServiceAccount,
+            LimitRange, LimitRangeItem, LimitRangeSpec, LocalObjectReference, Node, PersistentVolumeClaim, Pod,
+            ResourceQuota, ResourceQuotaSpec, ServiceAccount,
         },
         node::v1::{Overhead, RuntimeClass},
         resource::Quantity,
@@ -156,4 +156,22 @@ async fn a_pod_gets_the_zone_and_region_of_its_node() {
     web.meta_mut().name = "placed".into();
     web.spec.as_mut().unwrap().node_name = "n1".into();
     assert_eq!(labels(cluster.create(&web).await.unwrap()), expected);
+}
+
+#[tokio::test]
+async fn terminating_claim_cannot_grow_without_an_expandable_class() {
+    let cluster = cluster().await;
+    let sized = |mut claim: PersistentVolumeClaim, size: &str| {
+        let spec = claim.spec.get_or_insert_default();
+        (spec.access_modes, spec.storage_class_name) = (vec!["ReadWriteOnce".into()], Some("fixed".into()));
+        spec.resources.get_or_insert_default().requests = amounts(&[("storage", size)]);
+        claim
+    };
+    let claim = sized(named("default", "data", PersistentVolumeClaim::default()), "1Gi");
+    let mut claim = cluster.create(&claim).await.unwrap();
+    claim.status.get_or_insert_default().phase = "Bound".into();
+    cluster.update_status(&claim).await.unwrap();
+    cluster.delete::<PersistentVolumeClaim>("default", "data", Default::default()).await.unwrap();
+    let grown = sized(cluster.get("default", "data").await.unwrap(), "2Gi");
+    assert_eq!(cluster.update(&grown).await.unwrap_err().code(), 403);
 }

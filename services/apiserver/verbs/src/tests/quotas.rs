@@ -293,3 +293,29 @@ async fn devices_count_once_as_the_extended_resource_of_their_class() {
     assert_eq!(used(&cluster, "q", LIMIT).await, "6");
     assert_eq!(cluster.create(&claim("plain", None)).await.unwrap_err().code(), 403);
 }
+
+#[tokio::test]
+async fn exceeded_quota_allows_a_request_of_zero() {
+    let with_gpus = |name: &str, amount: &str| {
+        let mut pod = pod(name);
+        let resources = pod.spec.as_mut().unwrap().containers[0].resources.get_or_insert_default();
+        resources.limits.insert("example.com/gpu".to_owned(), Quantity { string: amount.to_owned() });
+        pod
+    };
+    let cluster = cluster().await;
+    cluster.create(&with_gpus("old", "2")).await.unwrap();
+    cluster.create(&quota("q", &[("requests.example.com/gpu", "1"), ("pods", "9")])).await.unwrap();
+    cluster.create(&with_gpus("none", "0")).await.unwrap();
+    assert_eq!(cluster.create(&with_gpus("one", "1")).await.unwrap_err().code(), 403);
+}
+
+#[tokio::test]
+async fn pod_that_enters_a_scope_must_declare_its_resources() {
+    let cluster = cluster().await;
+    let mut scoped = quota("q", &[("requests.cpu", "1")]);
+    scoped.spec.as_mut().unwrap().scopes.push("Terminating".to_owned());
+    cluster.create(&scoped).await.unwrap();
+    let mut created = cluster.create(&pod("p")).await.unwrap();
+    created.spec.as_mut().unwrap().active_deadline_seconds = Some(60);
+    assert!(cluster.update(&created).await.unwrap_err().message().contains("must specify requests.cpu"));
+}

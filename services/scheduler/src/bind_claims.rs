@@ -23,9 +23,10 @@ use crate::{
     bind::{BindResult, Binding, bind},
     bind_devices::DeviceReserver,
     cache::{ClaimBinding, ClaimVolume},
+    recorders::Recorders,
     scheduling_loop::PANICS,
     spans,
-    waiting_pods::WaitingPods,
+    waiting_pods::{PREEMPTED, WaitingPods},
 };
 
 /// How often to check that the pod still exists.
@@ -48,12 +49,13 @@ pub struct ClaimBinder {
 impl ClaimBinder {
     /// Binds the claims, then the pod. If that takes longer than the pod's profile allows, another node is tried. Returns
     /// nothing if `shutdown` is triggered first.
-    pub async fn bind(&self, mut binding: Binding, shutdown: &Shutdown) -> Vec<BindResult> {
+    pub async fn bind(&self, mut binding: Binding, recorders: &Recorders, shutdown: &Shutdown) -> Vec<BindResult> {
         let pod = binding.pod.key.clone();
         let span = spans::bind(&pod, &binding.node);
+        let preparation = self.prepare(&mut binding, recorders).instrument(span.clone());
         let prepared = tokio::select! {
             () = shutdown.triggered() => return Vec::new(),
-            prepared = panics::contain_async(PANICS, &pod, self.prepare(&mut binding).instrument(span.clone())) => prepared,
+            prepared = panics::contain_async(PANICS, &pod, preparation) => prepared,
         };
         let mut results = match prepared.unwrap_or_else(|panic| Err(panic.to_string())) {
             Ok(()) => bind(&self.client, vec![binding]).await,
@@ -69,12 +71,20 @@ impl ClaimBinder {
         results
     }
 
-    async fn prepare(&self, binding: &mut Binding) -> Result<(), String> {
+    async fn prepare(&self, binding: &mut Binding, recorders: &Recorders) -> Result<(), String> {
         let bound = timeout(binding.pod.profile.volume_binding_timeout, self.bind_claims(binding)).await;
         let bound = bound.unwrap_or_else(|_| Err("timed out waiting for the claims to be bound".to_owned()));
         bound.map_err(|why| format!("binding volumes: {why}"))?;
-        let reserved = self.devices.reserve(&binding.pod, &mut binding.devices, &self.changed).await;
-        reserved.map_err(|why| format!("allocating devices: {why}"))
+        let Binding { pod, node, devices, .. } = binding;
+        let failed = |why: String| format!("allocating devices: {why}");
+        if !self.devices.reserve(pod, devices).await.map_err(failed)? {
+            if let Some(regarding) = self.pods.get(&pod.key.namespace, &pod.key.name) {
+                let message = format!("waiting for the devices on node {node} to become ready");
+                recorders.event(&regarding, "Normal", "BindingConditionsPending", &message);
+            }
+            self.devices.until_ready(pod, devices, &self.changed, &self.waiting).await.map_err(failed)?;
+        }
+        if self.waiting.finish(&pod.uid) { Ok(()) } else { Err(PREEMPTED.to_owned()) }
     }
 
     async fn bind_claims(&self, binding: &Binding) -> Result<(), String> {
@@ -85,11 +95,10 @@ impl ClaimBinder {
         loop {
             // Subscribed before the caches are read, so that no change is missed.
             let changed = self.changed.notified();
-            let are_bound = self.are_bound(binding, &written)?;
-            if !self.waiting.may_continue(&binding.pod.uid, are_bound) {
-                return Err("the pod was preempted, and will be scheduled again".to_owned());
+            if self.waiting.is_preempted(&binding.pod.uid) {
+                return Err(PREEMPTED.to_owned());
             }
-            if are_bound {
+            if self.are_bound(binding, &written)? {
                 return Ok(());
             }
             let _ = timeout(CHECK_INTERVAL, changed).await;

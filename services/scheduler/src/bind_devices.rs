@@ -25,14 +25,15 @@ use crate::{
     devices::readiness::Readiness,
     filter::devices::is_unused,
     requirements::PodInfo,
+    waiting_pods::{PREEMPTED, WaitingPods},
 };
 
 /// Attempts to write a claim, which others may change at the same time.
 const ATTEMPTS_MAX: usize = 5;
 /// Pods that can use a claim at the same time.
 const CONSUMERS_MAX: usize = 256;
-/// How long drivers may take to make devices ready.
-const READY_TIMEOUT: Duration = Duration::from_mins(10);
+/// How long drivers may take to make devices ready after their allocation.
+const READY_SECONDS_MAX: i64 = 600;
 /// How often to check that the pod still exists.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -53,13 +54,8 @@ enum Write {
 }
 
 impl DeviceReserver {
-    /// Reserves all claims, and waits until their devices are ready.
-    pub(crate) async fn reserve(
-        &self,
-        pod: &PodInfo,
-        bindings: &mut [DeviceBinding],
-        changed: &Notify,
-    ) -> Result<(), String> {
+    /// Reserves all claims. Returns whether their devices are ready.
+    pub(crate) async fn reserve(&self, pod: &PodInfo, bindings: &mut [DeviceBinding]) -> Result<bool, String> {
         let mut is_ready = true;
         for binding in bindings.iter_mut() {
             if let Some(extended) = binding.extended.clone() {
@@ -83,11 +79,7 @@ impl DeviceReserver {
                 }
             }
         }
-        if is_ready {
-            return Ok(());
-        }
-        let ready = timeout(READY_TIMEOUT, self.until_ready(pod, bindings, changed)).await;
-        ready.unwrap_or_else(|_| Err("timed out waiting for the devices to become ready".to_owned()))
+        Ok(is_ready)
     }
 
     /// Makes the steps for a claim until there is nothing left to do. Returns it as it is then.
@@ -120,10 +112,21 @@ impl DeviceReserver {
         }
     }
 
-    async fn until_ready(&self, pod: &PodInfo, bindings: &[DeviceBinding], changed: &Notify) -> Result<(), String> {
+    pub(crate) async fn until_ready(
+        &self,
+        pod: &PodInfo,
+        bindings: &[DeviceBinding],
+        changed: &Notify,
+        waiting: &WaitingPods,
+    ) -> Result<(), String> {
+        let began = self.now();
         loop {
             // Subscribed before the caches are read, so that no change is missed.
             let changed = changed.notified();
+            if waiting.is_preempted(&pod.uid) {
+                return Err(PREEMPTED.to_owned());
+            }
+            let mut since = began.seconds;
             let mut is_ready = true;
             let found = self.pods.get(&pod.key.namespace, &pod.key.name);
             for DeviceBinding { claim: key, extended, written, .. } in bindings {
@@ -140,7 +143,11 @@ impl DeviceReserver {
                 match Readiness::of(&claim) {
                     Readiness::Failed(why) if is_current => return Err(why),
                     Readiness::Ready if is_current => {}
-                    _ => is_ready = false,
+                    _ => {
+                        let allocated = allocation_of(&claim).and_then(|allocation| allocation.allocation_timestamp);
+                        since = since.min(allocated.filter(|_| is_current).unwrap_or(began).seconds);
+                        is_ready = false;
+                    }
                 }
             }
             if is_ready {
@@ -148,6 +155,9 @@ impl DeviceReserver {
             }
             if found.is_none_or(|found| found.meta().uid != pod.uid || is_deleting(found.meta())) {
                 return Err("the pod is being deleted".to_owned());
+            }
+            if self.now().seconds.saturating_sub(since) > READY_SECONDS_MAX {
+                return Err("timed out waiting for the devices to become ready".to_owned());
             }
             let _ = timeout(CHECK_INTERVAL, changed).await;
         }

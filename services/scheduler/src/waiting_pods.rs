@@ -1,10 +1,12 @@
-//! Pods that are assumed on a node and wait for their volumes. Preemption requeues them instead of deleting them.
+//! Pods that are assumed on a node and wait for volumes or devices. Preemption requeues them instead of deleting them.
 //!
 //! See <https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/scheduler/framework/preemption/executor.go>.
 
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
+
+pub const PREEMPTED: &str = "the pod was preempted, and will be scheduled again";
 
 /// Whether each waiting pod was preempted, by uid.
 #[derive(Debug, Default)]
@@ -31,11 +33,15 @@ impl WaitingPods {
         true
     }
 
-    /// Whether a pod's binding may continue. Once its volumes are bound, it can no longer be canceled.
-    pub fn may_continue(&self, uid: &str, has_volumes: bool) -> bool {
+    pub fn is_preempted(&self, uid: &str) -> bool {
+        self.0.lock().get(uid) == Some(&true)
+    }
+
+    /// Ends a pod's wait, after which its binding cannot be canceled. Returns false if it was preempted first.
+    pub fn finish(&self, uid: &str) -> bool {
         let mut pods = self.0.lock();
         let is_preempted = pods.get(uid) == Some(&true);
-        if has_volumes && !is_preempted {
+        if !is_preempted {
             pods.remove(uid);
         }
         !is_preempted

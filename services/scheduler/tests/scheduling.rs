@@ -778,3 +778,23 @@ async fn binding_fails_when_its_volume_is_deleted() {
     cluster.api.until("the pod is retried", |_| message().contains("didn't find available")).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_for_binding_conditions_has_an_event_and_is_timed_from_the_allocation() {
+    let cluster = Cluster::start(&[node("n1", "4")]).await;
+    let mut claim = device_claim("slow");
+    let allocation = claim.status.get_or_insert_default().allocation.get_or_insert_default();
+    allocation.allocation_timestamp.get_or_insert_default().seconds = 1;
+    let results = &mut allocation.devices.get_or_insert_default().results;
+    results.push(Default::default());
+    results[0].binding_conditions.push("Attached".to_owned());
+    cluster.api.put(&claim);
+    let mut user = pod("user", "1");
+    let entry = PodResourceClaim { resource_claim_name: Some("slow".to_owned()), ..Default::default() };
+    user.spec.as_mut().unwrap().resource_claims.push(entry);
+    cluster.client.create(&user).await.unwrap();
+    cluster.api.until("the wait has an event", |_| cluster.has_event("user", "BindingConditionsPending")).await;
+    let is_timeout = |event: &Event| event.message.contains("timed out");
+    cluster.api.until("the wait times out", |api| api.list::<Event>().iter().any(is_timeout)).await;
+    cluster.stop().await;
+}

@@ -152,8 +152,9 @@ impl SchedulingLoop {
                         bindings.into_iter().partition(|binding| !(binding.claims.is_empty() && binding.devices.is_empty()));
                     for binding in with_claims {
                         let (binder, sender, shutdown) = (self.claim_binder.clone(), sender.clone(), shutdown.clone());
+                        let recorders = self.recorders.clone();
                         self.tasks.spawn("bind with claims", async move {
-                            let results = binder.bind(binding, &shutdown).await;
+                            let results = binder.bind(binding, &recorders, &shutdown).await;
                             let _ = sender.send(Finished::BindingWithClaims(results)).await;
                         });
                     }
@@ -246,10 +247,8 @@ impl SchedulingLoop {
                     }
                 };
                 let claims = assume_volumes(cache, pod, &node);
-                if !claims.is_empty() {
-                    self.claim_binder.waiting.insert(&pod.uid);
-                }
                 if !(claims.is_empty() && devices.is_empty()) {
+                    self.claim_binder.waiting.insert(&pod.uid);
                     // Such a binding can take minutes. Autoscalers and the next leader need to know its node.
                     self.status_updates.nominate(&pod.key, &pod.uid, &node);
                 }
@@ -333,7 +332,7 @@ impl SchedulingLoop {
         eviction
     }
 
-    /// Preempts a pod that still waits for its volumes, without deleting it. Returns false for other pods.
+    /// Preempts a pod that still waits for volumes or devices, without deleting it. Returns false for other pods.
     fn cancel_binding(&self, victim: &PodInfo, preemptor: &PodRequirements, node: &str) -> bool {
         if !self.claim_binder.waiting.preempt(&victim.uid) {
             return false;

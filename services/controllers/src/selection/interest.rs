@@ -89,6 +89,12 @@ fn addresses(pod: &Pod) -> Option<u64> {
 fn usage(pod: &Pod, uid: u64) -> u64 {
     let (spec, mut hasher) = (spec(pod), HASHER.build_hasher());
     (uid, is_terminal(pod), overdue_at(pod), spec.active_deadline_seconds, extended_claim_name(pod)).hash(&mut hasher);
+    for status in resizing_containers(pod) {
+        let actual = status.resources.iter().flat_map(|it| it.requests.iter().chain(&it.limits));
+        for (name, quantity) in actual.chain(&status.allocated_resources) {
+            (&status.name, name, &quantity.string).hash(&mut hasher);
+        }
+    }
     let containers = spec.containers.iter().chain(&spec.init_containers);
     for (name, quantity) in resizing_containers(pod).flat_map(|it| &it.allocated_resources) {
         (name, &quantity.string).hash(&mut hasher);

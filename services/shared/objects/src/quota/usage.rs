@@ -10,7 +10,7 @@ use proto::k8s::{
 use crate::{
     annotation,
     meta::is_deleting,
-    pod::{is_sidecar, is_terminal, spec, status},
+    pod::{container_status, is_sidecar, is_terminal, spec},
     resource_claim::CLASS_RESOURCE_PREFIX,
     resources::{Amount, Resources, pod_limits, pod_requests},
 };
@@ -109,29 +109,30 @@ pub fn of_pod(pod: &Pod, now_seconds: i64) -> Resources {
     used
 }
 
-/// The statuses of the containers and sidecars whose actual resources differ from their spec.
+/// The statuses of containers and sidecars whose resources differ from their spec, because a resize is not complete.
 pub fn resizing_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    let statuses = status(pod).container_statuses.iter().chain(&status(pod).init_container_statuses);
-    statuses.filter(move |actual| {
-        let sidecars = spec(pod).init_containers.iter().filter(|it| is_sidecar(it));
-        let mut containers = spec(pod).containers.iter().chain(sidecars);
-        actual.resources.is_some() && containers.any(|it| it.name == actual.name && it.resources != actual.resources)
+    let sidecars = spec(pod).init_containers.iter().filter(|container| is_sidecar(container));
+    sidecars.chain(&spec(pod).containers).filter_map(move |container| {
+        let status = container_status(pod, &container.name)?;
+        let (desired, actual) = (container.resources.as_ref()?, status.resources.as_ref()?);
+        let is_allocated = status.allocated_resources.is_empty() || status.allocated_resources == desired.requests;
+        (!is_allocated || actual.requests != desired.requests || actual.limits != desired.limits).then_some(status)
     })
 }
 
-/// A container that is being resized counts with the larger of its desired and its actual resources.
+/// During a resize, the largest of the desired, allocated and actual amounts counts.
 fn with_held_resources(pod: &Pod) -> Cow<'_, Pod> {
     let mut held = Cow::Borrowed(pod);
-    for resizing in resizing_containers(pod) {
+    for status in resizing_containers(pod) {
         let spec = held.to_mut().spec.get_or_insert_default();
-        let container = spec.containers.iter_mut().chain(&mut spec.init_containers).find(|it| it.name == resizing.name);
-        let (Some(container), Some(actual)) = (container, &resizing.resources) else { continue };
-        let wanted = container.resources.get_or_insert_default();
-        let (mut requests, mut limits) = (Resources::of(&wanted.requests), Resources::of(&wanted.limits));
+        let container = spec.init_containers.iter_mut().chain(&mut spec.containers).find(|it| it.name == status.name);
+        let Some(own) = container.and_then(|container| container.resources.as_mut()) else { continue };
+        let Some(actual) = &status.resources else { continue };
+        let (mut requests, mut limits) = (Resources::of(&own.requests), Resources::of(&own.limits));
         requests.raise_to(&Resources::of(&actual.requests));
-        requests.raise_to(&Resources::of(&resizing.allocated_resources));
+        requests.raise_to(&Resources::of(&status.allocated_resources));
         limits.raise_to(&Resources::of(&actual.limits));
-        (wanted.requests, wanted.limits) = (requests.quantities(), limits.quantities());
+        (own.requests, own.limits) = (requests.quantities(), limits.quantities());
     }
     held
 }
@@ -334,6 +335,19 @@ mod tests {
             ("services.nodeports", Some(("", "services"))),
         ] {
             assert_eq!(counted_resource(limit), resource, "{limit}");
+        }
+    }
+
+    #[test]
+    fn resizing_pod_is_charged_the_larger_amount() {
+        for (actual, expected) in [("3", 3), ("500m", 1)] {
+            let amounts = quantities(&[("cpu", actual)]);
+            let resources = ResourceRequirements { requests: amounts.clone(), limits: amounts, ..Default::default() };
+            let status = ContainerStatus { resources: Some(resources), ..Default::default() };
+            let mut pod = pod();
+            pod.status.get_or_insert_default().container_statuses.push(status);
+            let used = of_pod(&pod, 0);
+            assert_eq!([used.get("requests.cpu"), used.get("limits.cpu")], [Amount::count(expected); 2]);
         }
     }
 }

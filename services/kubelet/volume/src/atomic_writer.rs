@@ -5,9 +5,9 @@
 
 use std::{
     cell::Cell,
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs, io,
-    os::unix::fs::{PermissionsExt, chown, symlink},
+    os::unix::fs::{PermissionsExt, chown, lchown, symlink},
     path::Path,
     sync::Arc,
 };
@@ -41,8 +41,11 @@ pub fn write(dir: &Path, files: &BTreeMap<String, File>, group: Option<i64>) -> 
         return link_names(dir, files).map(|()| false);
     }
     let group = group.and_then(|group| u32::try_from(group).ok());
-    let stamp = jiff::Timestamp::now().as_nanosecond();
-    let next = format!("..{stamp}");
+    if group.is_some() {
+        set_directory_group(dir, group)?;
+    }
+    let stamp = jiff::Timestamp::now();
+    let next = format!("..{}.{:09}", stamp.strftime("%Y_%m_%d_%H_%M_%S"), stamp.subsec_nanosecond());
     let new_dir = dir.join(&next);
     fs::create_dir(&new_dir)?;
     if let Err(error) = fill(&new_dir, files, group).and_then(|()| swap(dir, &next)) {
@@ -73,10 +76,18 @@ fn fill(new_dir: &Path, files: &BTreeMap<String, File>, group: Option<u32>) -> i
         if group.is_some() || file.owner.is_some() {
             chown(&path, file.owner, group)?;
         }
-        let shared = if group.is_some() { 0o040 } else { 0 };
+        let shared = if group.is_some() { 0o440 } else { 0 };
         fs::set_permissions(&path, fs::Permissions::from_mode(file.mode | shared))?;
     }
-    Ok(())
+    if group.is_none() {
+        return Ok(());
+    }
+    file_tree::visit(new_dir, |path, found| if found.is_dir() { set_directory_group(path, group) } else { Ok(()) })
+}
+
+fn set_directory_group(dir: &Path, group: Option<u32>) -> io::Result<()> {
+    chown(dir, None, group)?;
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o2755))
 }
 
 fn has_files(new_dir: &Path, files: &BTreeMap<String, File>) -> bool {
@@ -104,17 +115,21 @@ fn swap(dir: &Path, next: &str) -> io::Result<()> {
 
 /// Creates the visible links through `..data`, and removes those of deleted files.
 fn link_names(dir: &Path, files: &BTreeMap<String, File>) -> io::Result<()> {
-    let tops: BTreeSet<&str> = files.keys().filter_map(|name| name.split('/').next()).collect();
-    for top in &tops {
+    let tops: BTreeMap<&str, Option<u32>> =
+        files.iter().filter_map(|(name, file)| Some((name.split('/').next()?, file.owner))).collect();
+    for (top, owner) in &tops {
         if fs::symlink_metadata(dir.join(top)).is_err() {
             symlink(Path::new(DATA).join(top), dir.join(top))?;
+            if owner.is_some() {
+                lchown(dir.join(top), *owner, None)?;
+            }
         }
     }
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        if entry.file_type()?.is_symlink() && !name.starts_with("..") && !tops.contains(name.as_ref()) {
+        if entry.file_type()?.is_symlink() && !name.starts_with("..") && !tops.contains_key(&*name) {
             fs::remove_file(entry.path())?;
         }
     }
@@ -163,5 +178,30 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         assert!(write(dir.path(), &files(&[("a", "1"), ("a/b", "2")]), None).is_err());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn missing_links_are_restored_without_a_change() {
+        let (dir, files) = (tempfile::tempdir().unwrap(), files(&[("a", "1")]));
+        write(dir.path(), &files, None).unwrap();
+        fs::remove_file(dir.path().join("a")).unwrap();
+        assert!(!write(dir.path(), &files, None).unwrap() && dir.path().join("a").exists());
+    }
+
+    #[test]
+    fn data_directory_is_named_by_date() {
+        let dir = tempfile::tempdir().unwrap();
+        write(dir.path(), &files(&[]), None).unwrap();
+        let name = fs::read_link(dir.path().join(DATA)).unwrap().display().to_string();
+        assert_eq!(name.replace(|letter: char| letter.is_ascii_digit(), "0"), "..0000_00_00_00_00_00.000000000");
+    }
+
+    #[test]
+    fn fs_group_adds_read_access_and_applies_to_directories() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = BTreeMap::from([("deep/a".to_owned(), File::default())]);
+        write(dir.path(), &files, Some(nix::unistd::getegid().as_raw().into())).unwrap();
+        let mode = |path: &str| fs::metadata(dir.path().join(path)).unwrap().permissions().mode() & 0o7777;
+        assert_eq!([".", DATA, "deep", "deep/a"].map(mode), [0o2755, 0o2755, 0o2755, 0o440]);
     }
 }

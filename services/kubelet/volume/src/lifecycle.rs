@@ -55,12 +55,19 @@ impl Volumes {
                 if payload.is_secret {
                     mount_tmpfs(&path, None, 0o755).map_err(|error| refuse(error.to_string()))?;
                 }
-                atomic_writer::write(&path, &payload.files, fs_group).map_err(|error| refuse(error.to_string()))?;
-                points.inside(&volume.name).iter().try_for_each(|point| {
-                    payload::count(allowance, point, 0).map_err(&refuse)?;
-                    let failed = |error| refuse(format!("cannot create the mount point {}: {error}", point.display()));
-                    mount_points::create(&path, point).map_err(failed)
-                })
+                // Mount points come first and hide items of the same name. A mount on an item's link would be lost at the
+                // next update.
+                for point in points.inside(&volume.name) {
+                    payload::count(allowance, &point.path, 0).map_err(&refuse)?;
+                    let name = point.path.to_string_lossy();
+                    if !point.may_be_file || !payload.files.contains_key(&*name) {
+                        mount_points::create(&path, &point.path)
+                            .map_err(|error| refuse(format!("cannot create the mount point {name}: {error}")))?;
+                    }
+                }
+                atomic_writer::write(&path, &payload.files, fs_group)
+                    .map(drop)
+                    .map_err(|error| refuse(error.to_string()))
             };
             let payloads = self.payloads.lock().entry(pod.meta().uid.clone()).or_default().clone();
             payloads.lock().write(&volume.name, write)?;

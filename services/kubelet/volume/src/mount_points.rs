@@ -1,35 +1,47 @@
 //! Mount points inside the volumes that containers get read-only: the runtime cannot create them there.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Component, Path, PathBuf},
 };
 
 use proto::k8s::core::v1::{Pod, VolumeMount};
 
+/// A mount point, relative to the volume that contains it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct MountPoint {
+    pub path: PathBuf,
+    /// A `subPath` or a hostPath may be a single file.
+    pub may_be_file: bool,
+}
+
 /// The mount points inside each volume of a pod.
-pub struct MountPoints(BTreeMap<String, Vec<PathBuf>>);
+pub struct MountPoints(BTreeMap<String, Vec<MountPoint>>);
 
 impl MountPoints {
     pub fn of(pod: &Pod) -> Self {
         Self(nested(pod).into_iter().map(|(volume, points)| (volume.to_owned(), points)).collect())
     }
 
-    pub(crate) fn inside(&self, volume: &str) -> &[PathBuf] {
+    pub(crate) fn inside(&self, volume: &str) -> &[MountPoint] {
         self.0.get(volume).map_or(&[], Vec::as_slice)
     }
 }
 
 /// Where the pod's containers mount something directly inside a volume, relative to it, by volume. Pure.
-pub fn nested(pod: &Pod) -> BTreeMap<&str, Vec<PathBuf>> {
+fn nested(pod: &Pod) -> BTreeMap<&str, Vec<MountPoint>> {
+    let volumes = objects::pod::spec(pod).volumes.iter();
+    let host_paths = volumes.filter(|volume| volume.volume_source.as_ref().is_some_and(|it| it.host_path.is_some()));
+    let host_paths: BTreeSet<&str> = host_paths.map(|volume| volume.name.as_str()).collect();
+    let has_sub_path = |mount: &VolumeMount| !mount.sub_path.is_empty() || !mount.sub_path_expr.is_empty();
     let ephemeral = objects::pod::spec(pod).ephemeral_containers.iter();
     let ephemeral = ephemeral.flat_map(|container| &container.ephemeral_container_common);
     let mounts = objects::pod::containers(pod).map(|container| &container.volume_mounts);
-    let mut points: BTreeMap<&str, Vec<PathBuf>> = BTreeMap::new();
+    let mut points: BTreeMap<&str, Vec<MountPoint>> = BTreeMap::new();
     for mounts in mounts.chain(ephemeral.map(|container| &container.volume_mounts)) {
         let mut targets: Vec<(PathBuf, &VolumeMount)> =
-            mounts.iter().map(|mount| (Path::new("/").join(&mount.mount_path), mount)).collect();
+            mounts.iter().map(|mount| (normalized(&mount.mount_path), mount)).collect();
         // Each comes right before those inside it.
         targets.sort_by(|(one, _), (other, _)| one.cmp(other));
         let mut around: Vec<(PathBuf, &VolumeMount)> = Vec::new();
@@ -38,17 +50,32 @@ pub fn nested(pod: &Pod) -> BTreeMap<&str, Vec<PathBuf>> {
                 around.pop();
             }
             if let Some(&(ref outer, volume)) = around.last()
-                && volume.sub_path.is_empty()
-                && volume.sub_path_expr.is_empty()
+                && !has_sub_path(volume)
                 && let Ok(point) = target.strip_prefix(outer)
                 && is_plain(point)
             {
-                points.entry(volume.name.as_str()).or_default().push(point.to_owned());
+                let may_be_file = has_sub_path(mount) || host_paths.contains(mount.name.as_str());
+                points
+                    .entry(volume.name.as_str())
+                    .or_default()
+                    .push(MountPoint { path: point.to_owned(), may_be_file });
             }
             around.push((target, mount));
         }
     }
     points
+}
+
+fn normalized(mount_path: &str) -> PathBuf {
+    let mut path = PathBuf::from("/");
+    for part in Path::new(mount_path).components() {
+        if part == Component::ParentDir {
+            path.pop();
+        } else if let Component::Normal(name) = part {
+            path.push(name);
+        }
+    }
+    path
 }
 
 /// Not the volume itself, not outside of it, and none of the atomic writer's names.
@@ -88,10 +115,10 @@ mod tests {
             ..Default::default()
         };
         let mounts =
-            [("a", "/etc/a/"), ("b", "etc/a/b/c"), ("c", "/etc/ab"), ("d", "/etc/a/../x"), ("e", "/etc/a/..data")];
+            [("a", "/etc/a/"), ("b", "etc/a/x/../b/c"), ("c", "/etc/ab"), ("d", "/etc/a/../x"), ("e", "/etc/a/..data")];
         let containers = vec![Container { volume_mounts: mounts.map(mount).to_vec(), ..Default::default() }];
         let pod = Pod { spec: Some(PodSpec { containers, ..Default::default() }), ..Default::default() };
-        assert_eq!(nested(&pod), BTreeMap::from([("a", vec![PathBuf::from("b/c")])]));
+        assert_eq!(nested(&pod), BTreeMap::from([("a", vec![MountPoint { path: "b/c".into(), may_be_file: false }])]));
     }
 
     #[test]

@@ -140,10 +140,15 @@ pub(crate) fn of_volume(
                 files.insert(checked(&part.path)?, token(sources, part, mode)?)?;
             }
             payload.is_secret |= part.pod_certificate.is_some();
-        }
-        let certificates = sources.certificates.range((volume_name.to_owned(), String::new())..);
-        for ((_, path), content) in certificates.take_while(|((name, _), _)| name == volume_name) {
-            files.insert(checked(path)?, private_file(sources.values.pod, content.clone(), mode))?;
+            let of_certificate = part
+                .pod_certificate
+                .iter()
+                .flat_map(|it| [&it.credential_bundle_path, &it.key_path, &it.certificate_chain_path]);
+            for path in part.cluster_trust_bundle.iter().map(|bundle| &bundle.path).chain(of_certificate) {
+                if let Some(content) = sources.certificates.get(&(volume_name.to_owned(), path.clone())) {
+                    files.insert(checked(path)?, private_file(sources.values.pod, content.clone(), mode))?;
+                }
+            }
         }
     }
     Ok(payload)
@@ -251,7 +256,8 @@ fn common_user(pod: &Pod) -> Option<u32> {
     let spec = spec(pod);
     let of_pod = spec.security_context.as_ref().and_then(|context| context.run_as_user);
     let user = |container: &Container| container.security_context.as_ref().and_then(|own| own.run_as_user).or(of_pod);
-    let mut users = spec.init_containers.iter().chain(&spec.containers).map(user);
+    let ephemeral: Vec<Container> = ephemeral_containers(spec).collect();
+    let mut users = spec.init_containers.iter().chain(&spec.containers).chain(&ephemeral).map(user);
     let first = users.next()??;
     users.all(|user| user == Some(first)).then(|| u32::try_from(first).ok())?
 }
@@ -260,12 +266,15 @@ fn permissions(mode: i32) -> u32 {
     u32::try_from(mode).unwrap_or(0o644) & 0o777
 }
 
+/// Normalizes the path of a file in a volume.
 fn checked(path: &str) -> Result<String, String> {
+    RelativePath::parse("path", path)?;
+    let normalized = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect::<Vec<_>>().join("/");
     // Names that begin with ".." belong to the atomic writer.
-    if RelativePath::parse("path", path).is_ok() && !path.starts_with("..") && !Path::new(path).starts_with(".") {
-        return Ok(path.to_owned());
+    if normalized.is_empty() || normalized.starts_with("..") {
+        return Err(format!("path {path:?} must name a file and must not start with \"..\""));
     }
-    Err(format!("path \"{path}\" must be relative and must not contain \"..\""))
+    Ok(normalized)
 }
 
 /// Names of the ConfigMaps and Secrets that a pod refers to, in its own namespace.
@@ -420,5 +429,27 @@ pub(super) mod tests {
             [".env", "/etc/a", "../a", "a/../../b", "..data"].map(is_accepted),
             [true, false, false, false, false]
         );
+    }
+
+    #[test]
+    fn item_paths_are_normalized() {
+        for (path, expected) in [("./a.conf", "a.conf"), ("a//b/./c/", "a/b/c"), ("a/..b", "a/..b")] {
+            assert_eq!(checked(path).unwrap(), expected);
+        }
+        for path in [".", "./", "./..data", "./../a"] {
+            assert!(checked(path).is_err(), "{path}");
+        }
+    }
+
+    #[test]
+    fn ephemeral_containers_count_for_the_token_owner() {
+        let security_context = Some(SecurityContext { run_as_user: Some(7), ..Default::default() });
+        let mut pod = Pod::default();
+        pod.spec.get_or_insert_default().containers.push(Container { security_context, ..Default::default() });
+        assert_eq!(common_user(&pod), Some(7));
+        let debuggers = &mut pod.spec.get_or_insert_default().ephemeral_containers;
+        debuggers.push(Default::default());
+        debuggers[0].ephemeral_container_common.get_or_insert_default().name = "debug".into();
+        assert_eq!(common_user(&pod), None);
     }
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl PodExecutor {
-    /// Pulls and mounts the images that a container has as volumes. They stay until the pod is removed.
+    /// Pulls and mounts the images that a container has as volumes. They stay until the pod has finished.
     pub(super) async fn mount_images(&self, pod: &Pod, container: &ContainerSpec) -> Result<(), ActionError> {
         let Some(volumes) = &self.volumes else { return Ok(()) };
         for volume in &spec(pod).volumes {

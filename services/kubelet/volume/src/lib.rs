@@ -51,7 +51,7 @@ use kubelet_pod::{
     resources::{huge_pages, pod_limits},
 };
 use nix::mount::{MsFlags, mount};
-use objects::pod::spec;
+use objects::{pod::spec, resources::Amount};
 use parking_lot::Mutex;
 use proto::{
     Kind,
@@ -321,6 +321,17 @@ fn write_if_changed(path: &Path, text: &str) -> Result<(), Error> {
     written.map_err(|source| Error::File { what: "write", path: path.to_owned(), source })
 }
 
+/// The API server accepts any medium, but a misspelled "Memory" must not put the files on disk.
+fn check_medium(medium: &str, pod: &Pod) -> Result<(), String> {
+    let bytes = |size: &str| Amount::parse(size).map(|amount| amount.value());
+    match medium.strip_prefix("HugePages-") {
+        Some(size) if huge_pages(pod).keys().any(|requested| bytes(requested) == bytes(size)) => Ok(()),
+        Some(size) => Err(format!("medium {medium} requires the pod to request hugepages-{size}")),
+        None if matches!(medium, "" | "Memory" | "HugePages") => Ok(()),
+        None => Err(format!("unknown storage medium {medium:?}: use Memory or HugePages, or omit the field")),
+    }
+}
+
 /// The size of the pages for a medium: "HugePages-2Mi" names it, "HugePages" means the only one that the pod requests.
 /// None for another medium.
 fn huge_page_size(medium: &str, pod: &Pod) -> Result<Option<String>, String> {
@@ -564,6 +575,9 @@ mod tests {
         assert_eq!(huge_page_size("HugePages", &limits(&["2Mi"])), Ok(Some("2Mi".to_owned())));
         assert_eq!(huge_page_size("HugePages-1Gi", &limits(&["2Mi", "1Gi"])), Ok(Some("1Gi".to_owned())));
         assert!(huge_page_size("HugePages", &limits(&["2Mi", "1Gi"])).is_err());
+        let is_accepted = |medium: &str| check_medium(medium, &limits(&["2Mi"])).is_ok();
+        assert_eq!(["", "Memory", "HugePages", "HugePages-2048Ki"].map(is_accepted), [true; 4]);
+        assert_eq!(["memory", "HugePagesX", "HugePages-1Gi"].map(is_accepted), [false; 3]);
     }
 
     #[test]
@@ -588,5 +602,17 @@ mod tests {
             assert!(volumes.remove(name).await.is_err() && volumes.discard(name).await.is_err(), "{name}");
         }
         assert!(other.exists());
+    }
+
+    #[tokio::test]
+    async fn finished_pod_keeps_no_secrets_or_config_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = Volumes::new(dir.path().into(), ClusterDns::default(), dir.path().join("none"));
+        let root = volumes.pod_dir("1").unwrap().join("volumes");
+        for kind in ["secret", "projected", "configmap", "downward-api"] {
+            fs::create_dir_all(root.join(kind).join("a")).unwrap();
+        }
+        volumes.remove_written_files("1").await.unwrap();
+        assert_eq!(fs::read_dir(root).unwrap().count(), 0);
     }
 }

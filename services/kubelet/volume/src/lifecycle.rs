@@ -13,8 +13,8 @@ use proto::{Kind, k8s::core::v1::Volume};
 
 use super::{
     CONTAINERS, EMPTY_DIR, Error, HOSTNAME, HOSTS, IMAGE, LOCAL, MountPoints, PodVolume, RESOLV_CONF,
-    TERMINATION_MESSAGE_BYTES_MAX, Volumes, atomic_writer, blocking, claims, create_dir, empty_dir, host_path,
-    huge_page_size, memory_size, mount_points, mount_tmpfs, nfs,
+    TERMINATION_MESSAGE_BYTES_MAX, Volumes, atomic_writer, blocking, check_medium, claims, create_dir, empty_dir,
+    host_path, huge_page_size, memory_size, mount_points, mount_tmpfs, nfs,
     payload::{self, FileSources},
     published, remove_mount_points, unmount_below, volume_dir,
 };
@@ -78,6 +78,10 @@ impl Volumes {
         }
         if let Some(empty_dir) = &source.empty_dir {
             let path = volume_dir(EMPTY_DIR);
+            // A running pod keeps a volume that an earlier version accepted.
+            if !path.exists() {
+                check_medium(&empty_dir.medium, pod).map_err(&refuse)?;
+            }
             let page_size = huge_page_size(&empty_dir.medium, pod).map_err(&refuse)?;
             let size = memory_size(empty_dir, pod, sources.values.allocatable.get("memory").map(|all| all.value()));
             self::empty_dir(&path, empty_dir, size, page_size.as_deref(), fs_group)
@@ -101,8 +105,8 @@ impl Volumes {
         .await
     }
 
-    /// Frees the disk of what the containers of a pod have written, once they have ended for good: removes volumes of type
-    /// emptyDir and the files for /etc, cuts termination logs to their messages, and unmounts local volumes.
+    /// Tears down the volumes of a pod whose containers have ended for good, except CSI volumes. Also removes the files
+    /// for /etc, and cuts termination logs to their messages.
     ///
     /// # Errors
     /// A mount is in use, or a file cannot be removed.
@@ -115,10 +119,13 @@ impl Volumes {
                 unmount_below(&local)?;
                 remove_mount_points(&local)?;
             }
-            let empty_dirs = dir.join("volumes").join(EMPTY_DIR);
-            if empty_dirs.exists() {
-                unmount_below(&empty_dirs)?;
-                file_tree::remove(&empty_dirs)?;
+            let existing = |kind: &str| Some(dir.join("volumes").join(kind)).filter(|path| path.exists());
+            for owned in payload::DIRECTORIES.into_iter().chain([EMPTY_DIR]).filter_map(existing) {
+                unmount_below(&owned)?;
+                file_tree::remove(&owned)?;
+            }
+            for mounted in [nfs::folder(&dir), dir.join("volumes").join(IMAGE)].iter().filter(|path| path.exists()) {
+                unmount_below(mounted)?;
             }
             [HOSTS, HOSTNAME, RESOLV_CONF].iter().try_for_each(|name| file_tree::remove(&dir.join(name)))?;
             let logs = dir.join(CONTAINERS);

@@ -29,6 +29,11 @@ pub type CertificateFiles = BTreeMap<(String, String), Vec<u8>>;
 
 /// The folder of projected volumes.
 pub const PROJECTED: &str = "projected";
+const CONFIG_MAP: &str = "configmap";
+const SECRET: &str = "secret";
+const DOWNWARD_API: &str = "downward-api";
+/// All values of [`directory`].
+pub(crate) const DIRECTORIES: [&str; 4] = [SECRET, PROJECTED, CONFIG_MAP, DOWNWARD_API];
 const DEFAULT_MODE: i32 = 0o644;
 /// What each file, and each folder in its path, counts as besides its content: a block of the disk.
 const ENTRY_BYTES: usize = 4096;
@@ -84,9 +89,9 @@ pub struct Payload {
 /// The directory below `volumes` for a configMap, secret, downwardAPI or projected volume; None for other types.
 pub fn directory(volume: &Volume) -> Option<&'static str> {
     match volume.volume_source.as_ref()? {
-        VolumeSource { config_map: Some(_), .. } => Some("configmap"),
-        VolumeSource { secret: Some(_), .. } => Some("secret"),
-        VolumeSource { downward_api: Some(_), .. } => Some("downward-api"),
+        VolumeSource { config_map: Some(_), .. } => Some(CONFIG_MAP),
+        VolumeSource { secret: Some(_), .. } => Some(SECRET),
+        VolumeSource { downward_api: Some(_), .. } => Some(DOWNWARD_API),
         VolumeSource { projected: Some(_), .. } => Some(PROJECTED),
         _ => None,
     }

@@ -339,8 +339,10 @@ impl ClaimedVolumes {
         let prepared = self.prepared.lock();
         let Some(pod) = prepared.get(uid) else { return HashMap::new() };
         let mounted = pod.volumes.iter().filter(|(_, known)| !known.volume.is_block);
-        let mounted =
-            mounted.filter(|(_, known)| !pod.is_released || known.csi_volume.is_none() && known.device.is_none());
+        let is_share = |known: &Prepared| matches!(known.place, Some((published::NFS, _)));
+        let mounted = mounted.filter(|(_, known)| {
+            !pod.is_released || known.csi_volume.is_none() && known.device.is_none() && !is_share(known)
+        });
         mounted.map(|(name, known)| (name.clone(), known.volume.path.clone())).collect()
     }
 

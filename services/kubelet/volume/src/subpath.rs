@@ -17,12 +17,16 @@ use files::file_tree;
 use kubelet_host::path_name::RelativePath;
 use nix::{
     errno::Errno,
-    fcntl::{OFlag, open, openat},
+    fcntl::{OFlag, open, openat, readlinkat},
     mount::{MntFlags, MsFlags, mount, umount2},
     sys::stat::{Mode, fchmod, mkdirat},
 };
 
 use crate::Error;
+
+/// Limits for [`resolve_links`], because containers control the links.
+const COMPONENTS_MAX: usize = 1024;
+const PATH_BYTES_MAX: usize = 4096;
 
 /// Unmounts on drop. A running container keeps its own mount.
 #[derive(Debug)]
@@ -98,14 +102,55 @@ fn find(volume: &Path, sub_path: &str) -> Result<OwnedFd, Error> {
     let path = RelativePath::parse("subPath", sub_path)?;
     let path = path.as_ref();
     let root = open(volume, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty());
-    let found = root.and_then(|root| match open_beneath(&root, path) {
-        Err(Errno::ENOENT) => create_missing(&root, path),
+    let found = root.and_then(|root| match open_or_create(&root, path) {
+        Err(Errno::EXDEV) => open_or_create(&root, &resolve_links(&root, volume, path)?),
         found => found,
     });
     found.map_err(|error| match error {
         Errno::EXDEV => Error::SubPathOutside(sub_path.to_owned()),
         error => Error::OpenSubPath(sub_path.to_owned(), error),
     })
+}
+
+fn open_or_create(root: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
+    match open_beneath(root, path) {
+        Err(Errno::ENOENT) => create_missing(root, path),
+        found => found,
+    }
+}
+
+/// Resolves links that lead back into the volume, such as absolute links in a hostPath. The kernel rejects those. Nothing
+/// outside the volume is accessed, and the result must still be opened beneath `root`.
+fn resolve_links(root: &OwnedFd, volume: &Path, path: &Path) -> nix::Result<PathBuf> {
+    let real = volume.canonicalize().map_err(|_| Errno::ENOENT)?;
+    let relative = |path: &Path| path.strip_prefix(&real).ok().map(|inside| Path::new(".").join(inside));
+    let link_target = |path: &Path| {
+        let parent = open_beneath(root, &relative(path.parent()?)?).ok()?;
+        readlinkat(parent.as_fd(), path.file_name()?).ok()
+    };
+    let (mut current, mut rest) = (real.clone(), path.to_owned());
+    for _ in 0..COMPONENTS_MAX {
+        let mut parts = rest.components();
+        match parts.next() {
+            None => return relative(&current).ok_or(Errno::EXDEV),
+            Some(Component::CurDir) => {}
+            Some(Component::ParentDir) => {
+                current.pop();
+            }
+            Some(part) => current.push(part),
+        }
+        rest = parts.as_path().to_owned();
+        if current == volume {
+            current.clone_from(&real);
+        } else if let Some(target) = link_target(&current) {
+            current.pop();
+            rest = Path::new(&target).join(rest);
+        }
+        if current.as_os_str().len() + rest.as_os_str().len() > PATH_BYTES_MAX {
+            return Err(Errno::ENAMETOOLONG);
+        }
+    }
+    Err(Errno::ELOOP)
 }
 
 fn open_beneath(root: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
@@ -123,7 +168,11 @@ fn create_missing(root: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
             Err(Errno::ENOENT) => {
                 let parent = parent.as_ref().unwrap_or(root).as_fd();
                 let name = Path::new(part.as_os_str());
-                mkdirat(parent, name, Mode::S_IRWXU)?;
+                // Pods that share the volume may start at the same time.
+                match mkdirat(parent, name, Mode::S_IRWXU) {
+                    Ok(()) | Err(Errno::EEXIST) => {}
+                    Err(error) => return Err(error),
+                }
                 let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
                 let made = openat(parent, name, flags, Mode::empty())?;
                 fchmod(&made, mode)?;
@@ -205,5 +254,24 @@ mod tests {
         assert_eq!(fs::read_to_string(mounted.path()).unwrap(), "own");
         drop(mounted);
         assert_eq!(fs::read_to_string(volume.join("moved/file")).unwrap(), "own");
+    }
+
+    #[test]
+    fn links_that_lead_back_into_the_volume_are_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        let top = dir.path().canonicalize().unwrap();
+        let (real, volume) = (top.join("real"), top.join("alias"));
+        fs::create_dir_all(real.join("v2")).unwrap();
+        symlink(&real, &volume).unwrap();
+        for (name, target) in [("a", real.join("v2")), ("b", volume.join("a")), ("c", PathBuf::from("../real/v2"))] {
+            symlink(target, real.join(name)).unwrap();
+            assert_eq!(inode(&find(&volume, name).unwrap()), fs::metadata(real.join("v2")).unwrap().ino(), "{name}");
+        }
+        find(&volume, "b/new").unwrap();
+        assert!(real.join("v2/new").is_dir());
+        symlink(real.join("../other"), real.join("out")).unwrap();
+        assert!(matches!(find(&volume, "out"), Err(Error::SubPathOutside(_))) && !top.join("other").exists());
+        symlink(real.join("cycle"), real.join("cycle")).unwrap();
+        assert!(matches!(find(&volume, "cycle"), Err(Error::OpenSubPath(_, Errno::ELOOP))));
     }
 }

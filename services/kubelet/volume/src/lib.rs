@@ -18,6 +18,7 @@ mod nfs;
 mod ownership;
 pub mod payload;
 mod payload_sizes;
+mod pod_events;
 pub mod published;
 pub mod subpath;
 #[cfg(test)]

@@ -192,3 +192,35 @@ async fn a_local_folder_has_its_options_and_grows_with_its_claim() {
     testbed.files().remove("one").await.unwrap();
     assert!(folder.join("file").exists());
 }
+
+#[tokio::test]
+async fn read_write_once_pod_volume_waits_for_the_first_pod_to_finish() {
+    let Some(testbed) = testbed().await else { return };
+    testbed.put_claim(&testbed.device, None, &[]);
+    testbed.api.edit("", "disk", |volume: &mut PersistentVolume| {
+        volume.spec.as_mut().unwrap().access_modes = vec!["ReadWriteOncePod".into()];
+    });
+    let kubelet = testbed.kubelet();
+    let mount = async |uid: &str| kubelet.prepare(&pod(uid, false), &testbed.files().pod_dir(uid).unwrap()).await;
+    mount("one").await.unwrap();
+    assert!(mount("two").await.unwrap_err().to_string().contains("ReadWriteOncePod"));
+    kubelet.release("one").await.unwrap();
+    mount("two").await.unwrap();
+}
+
+#[tokio::test]
+async fn fs_group_is_not_applied_while_another_pod_uses_the_volume() {
+    let Some(testbed) = testbed().await else { return };
+    testbed.put_claim(&testbed.device, None, &[]);
+    let kubelet = testbed.kubelet();
+    let group_after = async |uid: &str, group: i64| {
+        let mut pod = pod(uid, false);
+        pod.spec.get_or_insert_default().security_context.get_or_insert_default().fs_group = Some(group);
+        let volumes = kubelet.prepare(&pod, &testbed.files().pod_dir(uid).unwrap()).await.unwrap();
+        fs::metadata(&volumes["files"].path).unwrap().gid()
+    };
+    assert_eq!((group_after("one", 11).await, group_after("two", 22).await), (11, 11));
+    kubelet.release("one").await.unwrap();
+    kubelet.forget("two");
+    assert_eq!(group_after("three", 33).await, 33);
+}

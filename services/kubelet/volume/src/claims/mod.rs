@@ -7,15 +7,19 @@ mod device;
 #[cfg(test)]
 mod device_tests;
 mod growth;
+mod sharing;
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
-use api_client::Client;
+use api_client::{
+    Client,
+    events::{NORMAL, Recorder, WARNING},
+};
 use kubelet_host::{path_name::FileName, tasks};
 use kubelet_pod::lookup::key;
 use objects::{
@@ -41,7 +45,7 @@ use super::{
     host_path, local_folder, nfs, ownership,
     published::{self, Place},
 };
-use crate::PodVolume;
+use crate::{PodVolume, pod_events::PodEvents};
 use device::DeviceMount;
 use growth::FollowedClaim;
 
@@ -58,6 +62,7 @@ pub struct ClaimedVolumes {
     folders: PathBuf,
     /// None: the node has no CSI drivers.
     csi: Option<Arc<CsiVolumes>>,
+    recorder: Option<Recorder>,
     prepared: Mutex<HashMap<String, PreparedPod>>,
     /// Pods that are gone and whose volumes are being unmounted, with the last error.
     releasing: Mutex<HashMap<String, Option<String>>>,
@@ -67,6 +72,8 @@ pub struct ClaimedVolumes {
 #[derive(Clone, Default)]
 struct PreparedPod {
     volumes: BTreeMap<String, Prepared>,
+    /// The ReadWriteOncePod PersistentVolumes without a CSI driver that the pod has reserved.
+    exclusive: BTreeSet<String>,
     /// The drivers have taken theirs back.
     is_released: bool,
 }
@@ -106,13 +113,30 @@ pub struct AttachLimitExceeded {
 
 impl ClaimedVolumes {
     pub fn new(client: Client, node: String, folders: PathBuf) -> Self {
-        Self { client, node, folders, csi: None, prepared: Mutex::default(), releasing: Mutex::default() }
+        Self {
+            client,
+            node,
+            folders,
+            csi: None,
+            recorder: None,
+            prepared: Mutex::default(),
+            releasing: Mutex::default(),
+        }
     }
 
     #[must_use]
     pub fn with_drivers(mut self, csi: Option<Arc<CsiVolumes>>) -> Self {
         self.csi = csi;
         self
+    }
+
+    #[must_use]
+    pub fn with_recorder(self, recorder: Recorder) -> Self {
+        Self { recorder: Some(recorder), ..self }
+    }
+
+    fn events(&self, pod: &Pod) -> PodEvents {
+        PodEvents::new(self.recorder.as_ref(), pod)
     }
 
     /// Waits until all claims of a pod are bound, and their volumes attached to the node. Calls `report` with what it
@@ -223,7 +247,15 @@ impl ClaimedVolumes {
             let (claim, volume) = self.volume(pod, &used).await.map_err(failed)?;
             let name = volume.meta().name.clone();
             let group = volume.meta().annotations.get(annotation::VOLUME_GROUP).and_then(|id| id.parse().ok());
+            let is_block = volume.spec.as_ref().is_some_and(|spec| spec.volume_mode.as_deref() == Some(BLOCK));
             let mounted = Box::pin(self.mount(pod, &used, claim, volume, pod_dir)).await;
+            if is_block {
+                let (r#type, reason, message) = match &mounted {
+                    Ok(_) => (NORMAL, "SuccessfulMountVolume", format!("Mapped block volume {name:?}")),
+                    Err(why) => (WARNING, "FailedMapVolume", format!("Cannot map block volume {name:?}: {why}")),
+                };
+                self.events(pod).record(r#type, reason, message);
+            }
             let mut mounted = mounted.map_err(|why| Error::Volume { volume: name, why })?;
             mounted.volume.group = group;
             mounted
@@ -289,8 +321,9 @@ impl ClaimedVolumes {
         check_mode(pod, &used.volume, mode)?;
         if let Some(csi_volume) = CsiVolume::persistent(&volume, used.read_only) {
             let prepared = self.mount_csi(pod, csi_volume, pod_dir).await?;
-            return Ok(self.follow(&pod.meta().uid, prepared, &claim).await);
+            return Ok(self.follow(pod, prepared, &claim).await);
         }
+        self.reserve(&pod.meta().uid, &volume)?;
         let source = volume_spec.persistent_volume_source.unwrap_or_default();
         let (read_only, options) = (used.read_only, mount_options(&volume));
         if mode == BLOCK {
@@ -302,16 +335,17 @@ impl ClaimedVolumes {
             };
             let path = raw_device(Path::new(&local.path))?;
             let prepared = Prepared::new(PodVolume { path, read_only, is_block: true, ..Default::default() });
-            return Ok(self.follow(&pod.meta().uid, prepared, &claim).await);
+            return Ok(self.follow(pod, prepared, &claim).await);
         }
         let name = volume.meta().name.clone();
-        let mut prepared = if local::is_local(&volume) {
+        let is_built_in = local::is_local(&volume);
+        let mut prepared = if is_built_in {
             let directory = local_folder::ensure(&self.client, volume, &self.folders).await;
             Prepared::files(directory.map_err(|error| error.to_string())?, read_only)
         } else if let Some(local) = &source.local {
             let target = pod_dir.join("volumes").join(LOCAL).join(dir_name);
             let prepared = mount_local(local, options, read_only, target).await?;
-            self.follow(&pod.meta().uid, prepared, &claim).await
+            self.follow(pod, prepared, &claim).await
         } else if let Some(source) = &source.host_path {
             return Ok(Prepared::files(host_path(source)?, read_only));
         } else if let Some(share) = &source.nfs {
@@ -327,8 +361,11 @@ impl ClaimedVolumes {
             let context = spec(pod).security_context.clone().unwrap_or_default();
             let (path, policy) = (prepared.volume.path.clone(), context.fs_group_change_policy.unwrap_or_default());
             let done = pod_dir.join("fs-group").join(dir_name);
-            let given = tasks::blocking(move || ownership::give_once(&path, group, &policy, &done)).await;
-            let given = given.map_err(std::io::Error::other).and_then(|given| given);
+            let given = if !is_built_in && !done.exists() && self.is_shared(&pod.meta().uid, &prepared) {
+                sharing::keep_group(path, group, done, &used.volume, &self.events(pod)).await
+            } else {
+                ownership::apply(path, group, policy, Some(done), &used.volume, &self.events(pod)).await
+            };
             given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", used.volume))?;
         }
         Ok(prepared)

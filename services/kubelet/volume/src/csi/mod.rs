@@ -20,16 +20,12 @@ use std::{
     time::Duration,
 };
 
-use api_client::{
-    Client, Reflector,
-    events::{NORMAL, Recorder},
-};
+use api_client::{Client, Reflector, events::Recorder};
 use kubelet_host::{
     machine_info::DiskSpace,
     plugin_api::csi::v1::{
         CapacityRange, NodeExpandVolumeRequest, NodePublishVolumeRequest, NodeStageVolumeRequest, VolumeCapability,
     },
-    tasks,
     turns::Turns,
 };
 use objects::{
@@ -55,7 +51,7 @@ use proto::{
 use tokio::sync::OwnedMutexGuard;
 use tonic::Code;
 
-use super::{is_mounted, ownership, tokens::PodTokens};
+use super::{is_mounted, ownership, pod_events::PodEvents, tokens::PodTokens};
 pub use driver::not_registered;
 use driver::{Driver, Drivers, explain, is_final};
 use expansion::{Outcome, size_due};
@@ -253,6 +249,7 @@ impl CsiVolumes {
             return Err("volume uses the ReadWriteOncePod access mode and is already in use by another pod".to_owned());
         }
         let target = self.folders.target(uid, &volume.record);
+        let done = pod_dir.join("fs-group").join(format!("csi-{}", volume.record.name));
         let is_published = known.as_ref().is_some_and(|known| known.published == Progress::Done);
         if !is_published
             || !is_mounted(&target)
@@ -260,9 +257,11 @@ impl CsiVolumes {
         {
             // Its folder tells a later kubelet that the pod is one of this node.
             fs::create_dir_all(pod_dir).map_err(|error| format!("cannot create {}: {error}", pod_dir.display()))?;
+            // After a reboot, the driver may create the volume's files again.
+            files::file_tree::remove(&done).map_err(|error| format!("cannot remove {}: {error}", done.display()))?;
             self.mount(pod, volume, group, known.unwrap_or_default()).await?;
         }
-        self.give_to_group(pod, volume, group, &target, pod_dir).await?;
+        self.give_to_group(pod, volume, group, &target, Some(done)).await?;
         Ok(target)
     }
 
@@ -409,24 +408,24 @@ impl CsiVolumes {
         volume: &CsiVolume,
         group: Option<u32>,
         target: &Path,
-        pod_dir: &Path,
+        done: Option<PathBuf>,
     ) -> Result<(), String> {
         let object = self.object(&volume.record.driver_name);
         let driver = object.as_ref().and_then(|object| object.spec.as_ref());
         let Some(group) = group.filter(|_| volume.takes_group(driver)) else { return Ok(()) };
-        let done = pod_dir.join("fs-group").join(format!("csi-{}", volume.record.name));
-        if done.exists() {
+        if done.as_deref().is_some_and(Path::exists) {
             return Ok(());
         }
         let capabilities = self.drivers.get(&volume.record.driver_name)?.capabilities().await;
         if capabilities.map_err(|status| explain(&status))?.sets_group {
+            let Some(done) = done else { return Ok(()) };
             // So that containers can restart under the next kubelet while the driver is down.
             return ownership::remember(&done).map_err(|error| format!("cannot write {}: {error}", done.display()));
         }
         let policy = spec(pod).security_context.as_ref().and_then(|context| context.fs_group_change_policy.clone());
         let (target, policy) = (target.to_owned(), policy.unwrap_or_default());
-        let given = tasks::blocking(move || ownership::give_once(&target, group, &policy, &done)).await;
-        let given = given.map_err(io::Error::other).and_then(|given| given);
+        let events = PodEvents::new(Some(&self.recorder), pod);
+        let given = ownership::apply(target, group, policy, done, &volume.record.name, &events).await;
         given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", volume.record.volume_handle))
     }
 
@@ -451,7 +450,9 @@ impl CsiVolumes {
         let attachment = self.attachment(uid, volume).await?;
         let capability = volume.capability(capabilities, group);
         let request = self.publish_request(pod, volume, &record, capability, attachment).await?;
-        driver.publish(request).await.map_err(|status| explain(&status))
+        driver.publish(request).await.map_err(|status| explain(&status))?;
+        // The driver may have replaced files.
+        self.give_to_group(pod, volume, group, &self.folders.target(uid, &record), None).await
     }
 
     /// Grows a volume on this node if its claim's status says so. `known` is its present size; returns the new one.
@@ -497,8 +498,6 @@ impl CsiVolumes {
                 }
                 return Err(explain(&status));
             }
-            let message = format!("MountVolume.NodeExpandVolume succeeded for volume {:?} {}", record.name, self.node);
-            self.recorder.event(claim, NORMAL, "FileSystemResizeSuccessful", message);
         }
         expansion::report(&self.client, claim, Outcome::Done(size)).await?;
         Ok(size)

@@ -60,7 +60,11 @@ fn a_container_has_the_files_and_devices_of_a_driver() {
         testbed.api.put(&object);
         let (root, storage, shutdown) = (testbed.dir().join("plugins"), testbed.dir().join("storage"), Shutdown::new());
         let driver = csi_driver::FolderDriver::start(DRIVER, &root, &storage, &shutdown);
-        testbed.until_api("the driver is registered", |api| api.get::<CsiNode>("", "n1").is_some()).await;
+        testbed
+            .until_api("the driver is registered", |api| {
+                api.get::<CsiNode>("", "n1").and_then(|node| node.spec).is_some_and(|spec| !spec.drivers.is_empty())
+            })
+            .await;
 
         let mut web = pod("web", &[("a", "sleep 1000")]);
         share(&mut web, "files", put_claim(testbed, "files", FILESYSTEM), "/data");

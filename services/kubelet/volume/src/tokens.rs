@@ -110,10 +110,11 @@ impl PodTokens {
         for TokenRequest { audience, expiration_seconds } in requests {
             let wanted = TokenUse { audience: audience.clone(), seconds: expiration_seconds.unwrap_or(SECONDS) };
             let key = (pod.meta().uid.clone(), wanted.clone());
-            let known = self.of_drivers.lock().get(&key).filter(|known| self.clock.now() < known.renew_at()).cloned();
+            let (known, now) = (self.of_drivers.lock().get(&key).cloned(), self.clock.now());
             let token = match known {
-                Some(known) => known,
-                None => self.request(pod, &wanted).await.map_err(|error| format!("failed to fetch token: {error}"))?,
+                Some(known) if now < known.renew_at() => known,
+                Some(known) if now < known.expires_at => self.request(pod, &wanted).await.unwrap_or(known),
+                _ => self.request(pod, &wanted).await.map_err(|error| format!("failed to fetch token: {error}"))?,
             };
             self.of_drivers.lock().insert(key, token.clone());
             let expires_at = Timestamp::from_second(token.expires_at.as_second()).unwrap_or_default().to_string();
@@ -378,5 +379,17 @@ mod tests {
         tokens.forget("u1");
         clock.advance(60 * MINUTE);
         assert_eq!(tokens.due(), Vec::<String>::new());
+    }
+
+    #[tokio::test]
+    async fn driver_keeps_its_token_until_expiry_if_renewal_fails() {
+        let Fixture { tokens, clock, is_down } = fixture();
+        let (pod, requests) = (pod(), [TokenRequest::default()]);
+        let first = tokens.for_driver(&pod, &requests).await.unwrap();
+        is_down.store(true, Ordering::Relaxed);
+        clock.advance(59 * MINUTE);
+        assert_eq!(tokens.for_driver(&pod, &requests).await, Ok(first));
+        clock.advance(MINUTE);
+        assert!(tokens.for_driver(&pod, &requests).await.is_err());
     }
 }

@@ -58,6 +58,9 @@ impl VolumesInUse {
         let attachment = attachment_name(&volume.driver_name, &volume.volume_handle, &self.node);
         let found = self.client.get::<VolumeAttachment>("", &attachment).await;
         let found = found.map_err(|error| format!("cannot get VolumeAttachment {attachment}: {error}"))?;
+        if found.metadata.as_ref().is_some_and(|meta| meta.deletion_timestamp.is_some()) {
+            return Err(format!("VolumeAttachment {attachment} is being deleted"));
+        }
         let status = found.status.unwrap_or_default();
         if status.attached {
             return Ok(status.attachment_metadata);

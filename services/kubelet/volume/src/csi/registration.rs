@@ -116,6 +116,10 @@ impl Registration {
     /// Repeats what drivers say about this node until shutdown: the number of volumes may change, and a Node that was
     /// deleted comes back without labels.
     pub async fn run(self: Arc<Self>, shutdown: Shutdown) {
+        tokio::select! {
+            () = shutdown.triggered() => return,
+            () = self.create_csi_node() => {}
+        }
         let mut asked: HashMap<String, Instant> = HashMap::new();
         let mut retry = Retry::new(INTERVAL, INTERVAL);
         loop {
@@ -142,6 +146,18 @@ impl Registration {
                     warn!(driver = name, error, "cannot update a CSI driver's node information, retrying");
                 }
             }
+        }
+    }
+
+    /// A node has a CSINode even if it has no drivers.
+    async fn create_csi_node(&self) {
+        let mut retry = Retry::new(INTERVAL / 100, INTERVAL);
+        loop {
+            if let Some(node) = self.nodes.get("", &self.node) {
+                let Err(error) = self.change_csi_node(&node, |_| {}).await else { return };
+                tracing::debug!(error, "cannot create the node's CSINode, retrying");
+            }
+            tokio::time::sleep(retry.wait()).await;
         }
     }
 

@@ -19,7 +19,7 @@ use api_client::{Error, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::{
-    pod::{is_scheduled, is_terminal, spec},
+    pod::{is_scheduled, spec},
     volume::{claims_of, csi},
 };
 use parking_lot::Mutex;
@@ -34,7 +34,7 @@ use proto::{
 use crate::{
     node::{self, ready_status},
     podgc::is_out_of_service,
-    volumes::{BY_USAGE, Usage, claim_ref, first_pods, map_pods},
+    volumes::{BY_USAGE, Usage, claim_ref, first_pods, map_pods, needs_volumes},
 };
 use pending::PendingNodes;
 pub use plan::{Snapshot, plan};
@@ -49,7 +49,7 @@ const BY_HANDLE: &str = "handle";
 const BY_ATTACHED: &str = "attached";
 /// The index of pods that use claims, by their node.
 const CONSUMERS_BY_NODE: &str = "node of consumer";
-/// The index of VolumeAttachments by "volume/node", and of scheduled, non-terminal pods by "namespace/claim/node".
+/// The index of VolumeAttachments by "volume/node", and of scheduled pods that need volumes by "namespace/claim/node".
 const BY_SITE: &str = "volume on node";
 
 type TimesByNode = Arc<BTreeMap<String, Timestamp>>;
@@ -108,7 +108,7 @@ impl Controller for Attachments {
             .index::<Node>(BY_ATTACHED, |node| listed_volumes(node).cloned().collect())
             .index::<Pod>(BY_SITE, |pod| {
                 let (namespace, node) = (&pod.meta().namespace, &spec(pod).node_name);
-                let claims = claims_of(pod).into_iter().filter(|_| is_scheduled(pod) && !is_terminal(pod));
+                let claims = claims_of(pod).into_iter().filter(|_| is_scheduled(pod) && needs_volumes(pod));
                 claims.map(|used| format!("{namespace}/{}/{node}", used.claim)).collect()
             })
             .index::<Pod>(CONSUMERS_BY_NODE, |pod| {

@@ -160,13 +160,22 @@ fn attach(volume: &PersistentVolume, source: &CsiPersistentVolumeSource, site: &
 /// Another node has the volume: says who uses it there.
 fn refuse(snapshot: &Snapshot, volume: &PersistentVolume, site: &Site) -> Vec<Action> {
     let others = snapshot.pods.iter().filter(|pod| spec(pod).node_name != site.name);
-    let others: Vec<&str> = others.map(|pod| pod.meta().name.as_str()).collect();
-    let why = match others.as_slice() {
-        [] => "Volume is already exclusively attached to one node and can't be attached to another".to_owned(),
-        others => format!("Volume is already used by pod(s) {}", others.join(", ")),
+    let event = |pod: &Pod| {
+        // Pod names are not disclosed to other namespaces.
+        let visible = others.clone().filter(|other| other.meta().namespace == pod.meta().namespace);
+        let names: Vec<&str> = visible.map(|other| other.meta().name.as_str()).collect();
+        let hidden = others.clone().count() - names.len();
+        let mut users: Vec<String> = Vec::new();
+        users.extend((!names.is_empty()).then(|| format!("pod(s) {}", names.join(", "))));
+        users.extend((hidden > 0).then(|| format!("{hidden} pod(s) in different namespaces")));
+        let why = match users.is_empty() {
+            true => "Volume is already exclusively attached to one node and can't be attached to another".to_owned(),
+            false => format!("Volume is already used by {}", users.join(" and ")),
+        };
+        let message = format!("Multi-Attach error for volume {:?} {why}", volume.meta().name);
+        Action::event(pod, WARNING, reason::FAILED_ATTACH_VOLUME, message)
     };
-    let message = format!("Multi-Attach error for volume {:?} {why}", volume.meta().name);
-    site.pods.iter().map(|pod| Action::event(&***pod, WARNING, reason::FAILED_ATTACH_VOLUME, message.clone())).collect()
+    site.pods.iter().map(|pod| event(pod)).collect()
 }
 
 fn answer_deadline(attachment: &VolumeAttachment, now: Timestamp) -> Timestamp {

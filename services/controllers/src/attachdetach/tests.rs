@@ -215,3 +215,11 @@ fn a_lost_node_loses_its_volumes_after_a_time_or_on_request() {
         "#]],
     );
 }
+
+#[test]
+fn multi_attach_event_hides_pods_of_other_namespaces() {
+    let nodes = vec![node("n1", "True", true, true), node("n2", "True", false, true)];
+    let mut snapshot = snapshot(disk("ReadWriteOnce"), &["a@n1", "b@n2"], vec![attachment("n1", true)], nodes);
+    Arc::make_mut(&mut snapshot.pods[0]).meta_mut().namespace = "other".into();
+    assert!(plan(&snapshot)[0].to_string().ends_with("used by 1 pod(s) in different namespaces"));
+}

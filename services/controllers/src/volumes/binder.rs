@@ -48,17 +48,21 @@ pub struct Snapshot {
 /// The next step towards a bound claim; empty once it is bound.
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let Snapshot { claim, volume, pods, .. } = snapshot;
+    let is_complete = claim.meta().annotations.contains_key(BIND_COMPLETED);
     if is_deleting(claim.meta()) {
-        return unprotect(claim, pods).into_iter().collect();
-    }
-    if !has_finalizer(claim.meta(), CLAIM_PROTECTION) {
+        let released = unprotect(claim, pods);
+        // A terminating claim follows its volume, but gets no new one: that volume would be reclaimed unused.
+        if released.is_some() || !is_complete {
+            return released.into_iter().collect();
+        }
+    } else if !has_finalizer(claim.meta(), CLAIM_PROTECTION) {
         let mut protected = PersistentVolumeClaim::clone(claim);
         protected.meta_mut().finalizers.push(CLAIM_PROTECTION.to_owned());
         return vec![Action::update(&protected).remark("protected")];
     }
     let names_volume = claim.spec.as_ref().is_some_and(|spec| !spec.volume_name.is_empty());
     match volume {
-        _ if claim.meta().annotations.contains_key(BIND_COMPLETED) => keep(claim, names_volume, volume.as_deref()),
+        _ if is_complete => keep(claim, names_volume, volume.as_deref()),
         None if names_volume => report(claim, phase::claim::PENDING, None, ""),
         None => find_volume(snapshot),
         Some(volume) if is_reserved_for(volume, claim) => bind(claim, volume),
@@ -123,6 +127,12 @@ fn find_volume(snapshot: &Snapshot) -> Vec<Action> {
     let is_delayed = class.as_deref().is_some_and(waits_for_consumer);
     // Where volumes are on nodes, the scheduler chooses among them, together with the node.
     let candidates = candidates.iter().filter(|volume| !is_delayed || is_reserved_for(volume, claim));
+    // A reservation overrides the class and the selector, but not the access modes:
+    // https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/controller/volume/persistentvolume/index.go
+    let candidates = candidates.filter(|volume| {
+        let mut modes = claim.spec.iter().flat_map(|spec| &spec.access_modes);
+        modes.all(|mode| volume.spec.as_ref().is_some_and(|spec| spec.access_modes.contains(mode)))
+    });
     if let Some(volume) = best_match(claim, candidates) {
         return bind(claim, volume);
     }
@@ -192,7 +202,9 @@ fn bind(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action>
 /// changes.
 fn grow(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action> {
     let wanted = requested(claim);
-    if wanted <= capacity(volume) {
+    let reported = claim.status.as_ref().and_then(|status| status.capacity.get(STORAGE)).and_then(Amount::of);
+    // Other volumes are still expanding until the claim's status has the new size.
+    if wanted <= reported.filter(|_| !local::is_local(volume)).unwrap_or_else(|| capacity(volume)) {
         return Vec::new();
     }
     if !local::is_local(volume) {

@@ -59,7 +59,11 @@ impl Controller for Claims {
                 (!is_claimed(volume)).then(|| volume_class(volume).to_owned()).into_iter().collect()
             })
             .map::<PersistentVolume>(|caches, volume| match claim_ref(volume) {
-                Some(claim) => vec![Key::new(&claim.namespace, &claim.name)],
+                Some(claim) => {
+                    let mut keys = claims(caches, NAMED, &volume.meta().name);
+                    keys.push(Key::new(&claim.namespace, &claim.name));
+                    keys
+                }
                 None => contenders(caches, volume),
             })
             .map::<StorageClass>(|caches, class| {

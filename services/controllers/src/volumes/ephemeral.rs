@@ -85,9 +85,7 @@ fn create(pod: &Pod, volume: &str) -> Action {
     meta.namespace.clone_from(&pod.meta().namespace);
     meta.name = format!("{}-{volume}", pod.meta().name);
     meta.owner_references = vec![controlled_by(pod)];
-    Action::create(&claim).remark(volume).with_event(
-        pod,
-        ("SuccessfulCreate", "created claim {name} for ephemeral volume {remark}"),
-        ("FailedBinding", "ephemeral volume {remark}: create PVC {name}: {error}"),
-    )
+    Action::create(&claim)
+        .remark(volume)
+        .with_failure_event(pod, ("FailedBinding", "ephemeral volume {remark}: create PVC {name}: {error}"))
 }

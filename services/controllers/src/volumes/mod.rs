@@ -39,9 +39,9 @@ const BY_NODE: &str = "node";
 /// How a pod uses a claim. Several may apply.
 #[derive(Clone, Copy, Debug)]
 pub enum Usage {
-    /// The pod is neither scheduled nor terminal.
+    /// The pod is not scheduled and [`needs_volumes`].
     Waiting,
-    /// The pod is scheduled and not terminal.
+    /// The pod is scheduled and [`needs_volumes`].
     Active,
     /// The pod is scheduled and names the claim, which protects the claim from deletion.
     Protecting,
@@ -55,11 +55,22 @@ impl Usage {
     }
 }
 
+/// False for a finished pod, and for a deleted one without running containers, which never finishes if its node is down:
+/// `IsPodTerminated` in <https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/volume/util/util.go>.
+pub fn needs_volumes(pod: &Pod) -> bool {
+    let status = objects::pod::status(pod);
+    let lists = [&status.init_container_statuses, &status.container_statuses, &status.ephemeral_container_statuses];
+    let mut states = lists.into_iter().flatten().map(|container| container.state.as_ref());
+    let may_run = pod.meta().deletion_timestamp.is_none()
+        || states.any(|state| state.is_none_or(|state| state.waiting.is_none() && state.terminated.is_none()));
+    may_run && !is_terminal(pod)
+}
+
 fn usages(pod: &Pod) -> Vec<String> {
     let mut values = Vec::new();
     for used in claims_of(pod) {
         let usages = [
-            (!is_terminal(pod)).then_some(if is_scheduled(pod) { Usage::Active } else { Usage::Waiting }),
+            needs_volumes(pod).then_some(if is_scheduled(pod) { Usage::Active } else { Usage::Waiting }),
             if used.is_ephemeral { Some(Usage::Ephemeral) } else { is_scheduled(pod).then_some(Usage::Protecting) },
         ];
         values.extend(usages.into_iter().flatten().map(|usage| usage.of(&pod.meta().namespace, &used.claim)));
@@ -83,7 +94,7 @@ fn is_same_use(before: &Pod, after: &Pod) -> bool {
     old.uid == new.uid
         && old.deletion_grace_period_seconds == new.deletion_grace_period_seconds
         && objects::pod::spec(before).node_name == objects::pod::spec(after).node_name
-        && is_terminal(before) == is_terminal(after)
+        && needs_volumes(before) == needs_volumes(after)
 }
 
 /// Keeps [`BY_CLAIM`] and [`BY_NODE`] of volumes.

@@ -494,6 +494,63 @@ fn a_pod_gets_the_claims_of_its_ephemeral_volumes() {
     check(with(Some(own)), expect![""]);
 }
 
+#[test]
+fn terminating_claim_in_use_follows_its_volume() {
+    let (mut claim, _) = bound(claim("data", "manual", "1Gi"), disk("disk-a", "manual", "1Gi"));
+    claim.meta_mut().deletion_timestamp = Some(ago(1));
+    let pods = vec![Arc::new(running(consumer("web", "data"), "n1", "10.0.0.1"))];
+    let actions = binder::plan(&binder::Snapshot { pods, ..snapshot(claim) });
+    assert_eq!(actions[0].to_string(), "status persistentvolumeclaim/data Lost");
+}
+
+#[test]
+fn reserved_volume_needs_the_access_modes_and_volume_mode_of_its_claim() {
+    let (wanted, mut reserved) = (claim("data", "", "1Gi"), disk("disk-a", "", "1Gi"));
+    let spec = reserved.spec.as_mut().unwrap();
+    spec.claim_ref = Some(api_client::events::reference(&wanted));
+    spec.access_modes = vec!["ReadOnlyMany".into()];
+    let candidates = vec![Arc::new(reserved.clone())];
+    let actions = binder::plan(&binder::Snapshot { candidates, ..snapshot(wanted.clone()) });
+    assert!(actions[0].to_string().contains("FailedBinding"), "{actions:?}");
+    reserved.spec.as_mut().unwrap().volume_mode = Some("Block".into());
+    let (volume, claim) = (Arc::new(reserved), Some(Arc::new(wanted)));
+    let actions = volume::plan(&volume::Snapshot { volume, claim, has_lost_node: false, now: now() });
+    assert_eq!(actions.iter().filter(|action| action.to_string().contains("VolumeMismatch")).count(), 2);
+}
+
+#[test]
+fn failed_volume_stays_failed_unless_it_can_be_deleted() {
+    let (elsewhere, _) = bound(claim("data", "manual", "1Gi"), disk("disk-b", "manual", "1Gi"));
+    for claim in [None, Some(Arc::new(elsewhere))] {
+        for (provisioner, expected) in
+            [("kubernetes.io/old", ""), (local::PROVISIONER, "delete persistentvolume/disk-a")]
+        {
+            let mut failed = volume::Snapshot { claim: claim.clone(), ..released("Delete", Some(provisioner)) };
+            Arc::make_mut(&mut failed.volume).status.get_or_insert_default().phase = "Failed".into();
+            assert_eq!(volume::plan(&failed).iter().map(Action::to_string).collect::<String>(), expected);
+        }
+    }
+}
+
+#[test]
+fn migrated_volume_is_left_to_its_driver() {
+    let mut migrated = released("Delete", Some("kubernetes.io/old"));
+    let annotations = &mut Arc::make_mut(&mut migrated.volume).meta_mut().annotations;
+    annotations.insert("pv.kubernetes.io/migrated-to".into(), "disks.example.org".into());
+    assert!(volume::plan(&migrated).is_empty());
+}
+
+#[test]
+fn deleted_pod_needs_volumes_only_while_a_container_may_run() {
+    let mut web = running(consumer("web", "data"), "n1", "10.0.0.1");
+    web.meta_mut().deletion_timestamp = Some(ago(1));
+    web.status.get_or_insert_default().container_statuses = vec![Default::default()];
+    assert!(super::needs_volumes(&web));
+    web.status.get_or_insert_default().container_statuses[0].state.get_or_insert_default().waiting =
+        Some(Default::default());
+    assert_eq!(super::usages(&web), ["Protecting/default/data"]);
+}
+
 /// Claims and volumes as an API keeps them: a write of an outdated state is refused.
 #[derive(Clone)]
 struct Store {

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use objects::{
     meta::{has_finalizer, is_deleting, remove_finalizer},
     phase, reason,
-    volume::{BOUND_BY_CONTROLLER, PROVISIONED_BY, VOLUME_PROTECTION, local},
+    volume::{BOUND_BY_CONTROLLER, FILESYSTEM, PROVISIONED_BY, VOLUME_PROTECTION, local},
 };
 use proto::{
     Kind,
@@ -21,6 +21,8 @@ use super::{BY_CLAIM, BY_NODE, claim_ref, index_volumes};
 use crate::time::api_time;
 
 const DELETE: &str = "Delete";
+/// Names the CSI driver that has taken over an in-tree volume, and reclaims it.
+const MIGRATED_TO: &str = "pv.kubernetes.io/migrated-to";
 
 pub struct Volumes;
 
@@ -99,10 +101,9 @@ pub fn plan(Snapshot { volume, claim, has_lost_node, now }: &Snapshot) -> Vec<Ac
     let wanted = match usage {
         Use::Free => phase::volume::AVAILABLE,
         Use::Bound => phase::volume::BOUND,
-        Use::Released if phase != phase::volume::FAILED => phase::volume::RELEASED,
-        Use::Unneeded if is_made_for_claim(volume) => phase::volume::RELEASED,
-        Use::Unneeded => return vec![unbind(volume)],
-        Use::Binding | Use::Released => phase,
+        Use::Unneeded if !is_made_for_claim(volume) => return vec![unbind(volume)],
+        Use::Released | Use::Unneeded if phase != phase::volume::FAILED => phase::volume::RELEASED,
+        Use::Binding | Use::Released | Use::Unneeded => phase,
     };
     if wanted != phase {
         return vec![enter(volume, wanted, "", *now)];
@@ -110,10 +111,31 @@ pub fn plan(Snapshot { volume, claim, has_lost_node, now }: &Snapshot) -> Vec<Ac
     if let Some(action) = protect(volume, *has_lost_node) {
         return vec![action];
     }
+    if let (Use::Binding, Some(claim)) = (usage, claim) {
+        return mode_mismatch(volume, claim);
+    }
     // The claim of an unneeded volume still exists, so files in that volume must stay.
     let is_surplus = usage == Use::Unneeded && !has_finalizer(volume.meta(), local::FOLDER);
-    let is_released = (usage == Use::Released || is_surplus) && phase == phase::volume::RELEASED;
+    let is_released = usage == Use::Released || is_surplus;
     if is_released && !is_deleting(volume.meta()) { reclaim(volume, *now) } else { Vec::new() }
+}
+
+/// Warns about a reservation that can never become a binding.
+fn mode_mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Vec<Action> {
+    let offered = volume.spec.as_ref().and_then(|spec| spec.volume_mode.as_deref()).unwrap_or(FILESYSTEM);
+    let wanted = claim.spec.as_ref().and_then(|spec| spec.volume_mode.as_deref()).unwrap_or(FILESYSTEM);
+    if offered == wanted {
+        return Vec::new();
+    }
+    let message = format!(
+        "Volume {:?} has volumeMode {offered}, but claim {:?} requests {wanted}",
+        volume.meta().name,
+        claim.meta().name
+    );
+    vec![
+        Action::event(volume, WARNING, "VolumeMismatch", message.clone()),
+        Action::event(claim, WARNING, "VolumeMismatch", message),
+    ]
 }
 
 fn enter(volume: &PersistentVolume, phase: &str, message: &str, now: Timestamp) -> Action {
@@ -175,11 +197,14 @@ fn unbind(volume: &PersistentVolume) -> Action {
 /// What the reclaim policy says about a released volume.
 fn reclaim(volume: &PersistentVolume, now: Timestamp) -> Vec<Action> {
     let source = volume.spec.as_ref().and_then(|spec| spec.persistent_volume_source.clone()).unwrap_or_default();
-    let provisioner = volume.meta().annotations.get(PROVISIONED_BY);
+    let provisioner = volume.meta().annotations.get(PROVISIONED_BY).filter(|name| !name.is_empty());
+    let is_migrated = volume.meta().annotations.get(MIGRATED_TO).is_some_and(|driver| !driver.is_empty());
+    let has_failed = volume.status.as_ref().is_some_and(|status| status.phase == phase::volume::FAILED);
     let is_external =
         source.csi.is_some() || provisioner.is_some_and(|provisioner| !provisioner.starts_with("kubernetes.io/"));
     let (reason, message) = match policy(volume) {
         DELETE if local::is_local(volume) => return vec![Action::delete(volume)],
+        _ if is_migrated || has_failed => return Vec::new(),
         // Who made it deletes it.
         DELETE if is_external => return Vec::new(),
         DELETE => {

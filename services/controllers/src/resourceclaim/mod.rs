@@ -25,9 +25,13 @@ use proto::{
     },
 };
 
+use crate::volumes::first_pods;
+
 /// The index of pods by their claims, and by the templates of these: "namespace/name".
 const BY_CLAIM: &str = "resourceclaim";
 const BY_TEMPLATE: &str = "resourceclaimtemplate";
+/// Like [`BY_CLAIM`], without the pods that are done.
+const BY_WANTED_CLAIM: &str = "wanted resourceclaim";
 
 /// Makes the claims of pods from their templates.
 pub struct PodResourceClaims;
@@ -53,7 +57,7 @@ pub struct PodSnapshot {
     pub entries: Vec<Entry>,
 }
 
-/// A claim, with the pods that it names.
+/// A claim, with the pods that it names and, if it is not allocated, one pod that wants it.
 #[derive(Clone, Debug)]
 pub struct ClaimSnapshot {
     pub claim: Arc<ResourceClaim>,
@@ -141,6 +145,10 @@ impl Controller for ResourceClaims {
     const NAME: &'static str = "resourceclaim";
 
     fn watches(&self, watches: Watches) -> Watches {
+        let watches = watches.index::<Pod>(BY_WANTED_CLAIM, |pod| {
+            let names = if plan::is_done(pod) { Vec::new() } else { claim_names(pod) };
+            names.iter().map(|name| key_text(&pod.meta().namespace, name)).collect()
+        });
         index_pods(watches).each::<ResourceClaim>().map_changes::<Pod>(is_same_use, |_, pod| {
             claim_names(pod).iter().map(|name| Key::new(&pod.meta().namespace, name)).collect()
         })
@@ -151,7 +159,11 @@ impl Controller for ResourceClaims {
         let consumers = claim.status.iter().flat_map(|status| &status.reserved_for).map(|consumer| &consumer.name);
         let owners = claim.meta().owner_references.iter().filter(|owner| owner.kind == Pod::KIND);
         let names = consumers.chain(owners.map(|owner| &owner.name));
-        let pods = names.filter_map(|name| caches.cache::<Pod>().get(&key.namespace, name)).collect();
+        let cache = caches.cache::<Pod>();
+        let mut pods: Vec<Arc<Pod>> = names.filter_map(|name| cache.get(&key.namespace, name)).collect();
+        if claim.status.as_ref().is_none_or(|status| status.allocation.is_none()) {
+            pods.extend(first_pods(&cache, BY_WANTED_CLAIM, &key_text(&key.namespace, &key.name), 1));
+        }
         Some(ClaimSnapshot { claim, pods })
     }
 

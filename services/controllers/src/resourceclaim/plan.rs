@@ -11,6 +11,7 @@ use proto::{
     Kind,
     k8s::{
         core::v1::{Pod, PodResourceClaim, PodResourceClaimStatus},
+        meta::v1::OwnerReference,
         resource::v1::{ResourceClaim, ResourceClaimConsumerReference},
     },
 };
@@ -72,9 +73,9 @@ fn of_entry(pod: &Pod, entry: &Entry) -> Option<Action> {
         meta.annotations.insert(ENTRY_ANNOTATION.to_owned(), entry.name.clone());
         meta.namespace.clone_from(&pod.meta().namespace);
         meta.name.clone_from(name);
-        meta.owner_references = vec![controlled_by(pod)];
-        let events = (("SuccessfulCreate", "created claim {name}"), (FAILED, "PodResourceClaim {remark}: {error}"));
-        return Some(Action::create(&claim).remark(&entry.name).with_event(pod, events.0, events.1));
+        meta.owner_references = vec![OwnerReference { block_owner_deletion: None, ..controlled_by(pod) }];
+        let failed = (FAILED, "PodResourceClaim {remark}: {error}");
+        return Some(Action::create(&claim).remark(&entry.name).with_failure_event(pod, failed));
     };
     if entry.template_name.is_some() && !is_made_for(claim, pod) {
         return Some(warn(format!("ResourceClaim {} was not created for this pod", claim.meta().name)));
@@ -96,10 +97,15 @@ fn of_entry(pod: &Pod, entry: &Entry) -> Option<Action> {
     })
 }
 
+/// Whether the pod has finished, or was deleted before it was scheduled.
+pub fn is_done(pod: &Pod) -> bool {
+    is_terminal(pod) || is_deleting(pod.meta()) && spec(pod).node_name.is_empty()
+}
+
 /// Frees the devices of a claim after its last pod, and deletes one that was made for a pod that has ended.
 pub fn of_claim(ClaimSnapshot { claim, pods }: &ClaimSnapshot) -> Vec<Action> {
     let status = claim.status.clone().unwrap_or_default();
-    let may_run = |uid: &str| pods.iter().any(|pod| pod.meta().uid == uid && !is_terminal(pod));
+    let may_run = |uid: &str| pods.iter().any(|pod| pod.meta().uid == uid && !is_done(pod));
     let mut rest = status.reserved_for.clone();
     rest.retain(|consumer| !is_pod(consumer) || may_run(&consumer.uid));
     let (is_unused, is_protected) = (rest.is_empty(), claim.meta().finalizers.iter().any(|name| name == FINALIZER));
@@ -117,15 +123,20 @@ pub fn of_claim(ClaimSnapshot { claim, pods }: &ClaimSnapshot) -> Vec<Action> {
     if !is_unused {
         return Vec::new();
     }
-    if is_deleted {
-        let mut free = ResourceClaim::clone(claim);
-        let is_changed = remove_finalizer(free.meta_mut(), FINALIZER);
-        return is_changed.then(|| Action::update(&free)).into_iter().collect();
-    }
-    let owner = controller_of(claim.meta()).filter(|owner| owner.kind == Pod::KIND);
+    let owner = controller_of(claim.meta()).filter(|owner| owner.kind == Pod::KIND && owner.api_version == "v1");
     // The garbage collector takes those whose pod is gone.
     let has_ended = owner.is_some_and(|owner| {
-        pods.iter().any(|pod| pod.meta().name == owner.name && (pod.meta().uid != owner.uid || is_terminal(pod)))
+        pods.iter().any(|pod| pod.meta().name == owner.name && (pod.meta().uid != owner.uid || is_done(pod)))
     });
-    has_ended.then(|| Action::delete(&**claim)).into_iter().collect()
+    if has_ended && !is_deleted {
+        return vec![Action::delete(&**claim)];
+    }
+    // The scheduler adds the finalizer before the allocation, so it stays while a pod wants the claim.
+    let is_idle = status.allocation.is_none() && pods.iter().all(|pod| is_done(pod));
+    if is_protected && (is_deleted || is_idle) {
+        let mut free = ResourceClaim::clone(claim);
+        remove_finalizer(free.meta_mut(), FINALIZER);
+        return vec![Action::update(&free)];
+    }
+    Vec::new()
 }

@@ -130,3 +130,19 @@ fn the_end_of_a_pod_concerns_the_claim_for_its_extended_resources() {
     status.resource_claim_name = "web-extended-resources-x".into();
     assert_eq!(super::claim_names(&pod), ["web-extended-resources-x"]);
 }
+
+#[test]
+fn pod_deleted_before_scheduling_gives_up_its_claims() {
+    let mut pod = gpu_pod();
+    let (own, mut shared): (_, ResourceClaim) = (own_claim(&pod), named("uplink"));
+    shared.meta_mut().finalizers = vec![objects::resource_claim::FINALIZER.into()];
+    let planned = |pod: &Pod| {
+        [&own, &shared].map(|claim| {
+            let snapshot = ClaimSnapshot { claim: Arc::new(claim.clone()), pods: vec![Arc::new(pod.clone())] };
+            plan::of_claim(&snapshot).iter().map(ToString::to_string).collect::<String>()
+        })
+    };
+    assert_eq!(planned(&pod), ["", ""]);
+    pod.meta_mut().deletion_timestamp = Some(ago(1));
+    assert_eq!(planned(&pod), ["delete resourceclaim/web-gpu-7b6c8b5ccf", "update resourceclaim/uplink"]);
+}

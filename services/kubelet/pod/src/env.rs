@@ -21,6 +21,7 @@ use super::{
     env_file::{self, EnvFiles},
     expansion::{Allowance, PROGRAM_BYTES_MAX, TooLarge, expand},
     lookup::{NodeIdentity, container as container_named},
+    quoting::quote,
 };
 
 /// The objects that values can refer to.
@@ -47,8 +48,6 @@ pub enum Error {
     NoObject { kind: &'static str, name: String },
     #[error("couldn't find key {key} in {kind} {namespace}/{name}")]
     NoKey { kind: &'static str, namespace: String, name: String, key: String },
-    #[error("{kind} {name}, key {key}: the value is not UTF-8 text; mount it as a volume instead")]
-    NotText { kind: &'static str, name: String, key: String },
     #[error(
         "fieldPath \"{0}\" is not supported: use metadata.name, metadata.namespace, metadata.uid, metadata.labels['key'], metadata.annotations['key'], spec.nodeName, spec.serviceAccountName, status.hostIP(s) or status.podIP(s)"
     )]
@@ -138,7 +137,7 @@ fn add_env_from(sources: &ValueSources, container: &Container, variables: &mut V
             match (sources.secrets.get(name), reference.optional()) {
                 (Some(secret), _) => {
                     for (key, value) in &secret.data {
-                        variables.add(&(from.prefix.clone() + key), text("secret", name, key, value)?)?;
+                        variables.add(&(from.prefix.clone() + key), text(value))?;
                     }
                 }
                 (None, true) => {}
@@ -153,9 +152,14 @@ fn local_name(reference: Option<&proto::k8s::core::v1::LocalObjectReference>) ->
     reference.map_or("", |reference| reference.name.as_str())
 }
 
-fn text(kind: &'static str, name: &str, key: &str, value: &[u8]) -> Result<String, Error> {
-    let not_text = |_| Error::NotText { kind, name: name.to_owned(), key: key.to_owned() };
-    String::from_utf8(value.to_vec()).map_err(not_text)
+/// Replaces each invalid byte, as runtimes do when they write the OCI configuration, which is JSON.
+fn text(value: &[u8]) -> String {
+    let mut text = String::with_capacity(value.len());
+    for chunk in value.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(std::iter::repeat_n(char::REPLACEMENT_CHARACTER, chunk.invalid().len()));
+    }
+    text
 }
 
 fn variable_value(
@@ -178,11 +182,7 @@ fn variable_value(
         }
         EnvVarSource { secret_key_ref: Some(key), .. } => {
             let name = local_name(key.local_object_reference.as_ref());
-            let value = match sources.secrets.get(name).map(|secret| secret.data.get(&key.key)) {
-                Some(Some(value)) => Some(Some(text("secret", name, &key.key, value)?)),
-                Some(None) => Some(None),
-                None => None,
-            };
+            let value = sources.secrets.get(name).map(|secret| secret.data.get(&key.key).map(Vec::as_slice).map(text));
             resolve(sources, "secret", name, &key.key, key.optional(), value)
         }
         EnvVarSource { file_key_ref: Some(key), .. } => {
@@ -197,7 +197,7 @@ fn file_value(files: &EnvFiles, selector: &FileKeySelector) -> Result<Option<Str
     let text = files.get(&(volume.clone(), path.clone())).map_or("", String::as_str);
     match env_file::value(text, &key) {
         Ok(None) if !selector.optional() => Err(Error::NoKeyInFile { key, path, volume }),
-        Ok(value) => Ok(value.map(str::to_owned)),
+        Ok(value) => Ok(value.map(|value| value.replace("\r\n", "\n"))),
         Err(why) => Err(Error::File { path, volume, why }),
     }
 }
@@ -240,7 +240,7 @@ pub fn field_value(sources: &ValueSources, path: &str) -> Result<String, Error> 
         "metadata.uid" => meta.uid.clone(),
         "metadata.labels" => format_map(&meta.labels),
         "metadata.annotations" => format_map(&meta.annotations),
-        "spec.nodeName" => spec.node_name.clone(),
+        "spec.nodeName" | "spec.host" => spec.node_name.clone(),
         "spec.serviceAccountName" => spec.service_account_name.clone(),
         "status.hostIP" => node_ips.first().cloned().unwrap_or_default(),
         "status.hostIPs" => node_ips.join(","),
@@ -262,7 +262,7 @@ pub fn field_value(sources: &ValueSources, path: &str) -> Result<String, Error> 
 
 /// `key="value"` lines, the format of the downward API.
 fn format_map(map: &BTreeMap<String, String>) -> String {
-    map.iter().map(|(key, value)| format!("{key}={value:?}")).collect::<Vec<_>>().join("\n")
+    map.iter().map(|(key, value)| format!("{key}={}", quote(value))).collect::<Vec<_>>().join("\n")
 }
 
 /// The value of a `resourceFieldRef`: a limit or request in units of the divisor, rounded up.
@@ -280,15 +280,17 @@ pub fn resource_value(sources: &ValueSources, own: &Container, field: &ResourceF
         return Err(unknown());
     }
     let resources = container.resources.as_ref();
+    let amount = |quantity: &Quantity| i128::from(if resource == "cpu" { quantity.milli() } else { quantity.value() });
     let quantity = match list {
+        "limits" if resource.starts_with("hugepages-") => resources.and_then(|r| r.limits.get(resource)),
         "limits" => {
-            let mut limits = resources.into_iter().chain(&spec(sources.pod).resources);
-            limits.find_map(|r| r.limits.get(resource)).or_else(|| sources.allocatable.get(resource))
+            let mut limits =
+                resources.into_iter().chain(&spec(sources.pod).resources).filter_map(|r| r.limits.get(resource));
+            limits.find(|limit| amount(limit) > 0).or_else(|| sources.allocatable.get(resource))
         }
         "requests" => resources.and_then(|r| r.requests.get(resource).or_else(|| r.limits.get(resource))),
         _ => return Err(unknown()),
     };
-    let amount = |quantity: &Quantity| i128::from(if resource == "cpu" { quantity.milli() } else { quantity.value() });
     let divisor = match field.divisor.as_ref().map(amount) {
         Some(divisor) if divisor > 0 => divisor,
         _ if resource == "cpu" => 1000,
@@ -302,13 +304,20 @@ pub fn resource_value(sources: &ValueSources, own: &Container, field: &ResourceF
 fn service_variables(sources: &ValueSources) -> Vec<(String, String)> {
     let namespace = &sources.pod.meta().namespace;
     let links = spec(sources.pod).enable_service_links.unwrap_or(true);
-    let is_api = |service: &Service| service.meta().namespace == "default" && service.meta().name == "kubernetes";
-    let mut variables = Vec::new();
+    let (mut of_api, mut variables) = (Vec::new(), Vec::new());
+    let mut is_api_replaced = false;
     for service in sources.services {
-        let is_own = links && service.meta().namespace == *namespace;
-        if is_own || is_api(service) {
-            variables.extend(variables_of_service(service));
+        let has_api_name = service.meta().name == "kubernetes";
+        if links && service.meta().namespace == *namespace {
+            let own = variables_of_service(service);
+            is_api_replaced |= has_api_name && !own.is_empty();
+            variables.extend(own);
+        } else if has_api_name && service.meta().namespace == "default" {
+            of_api = variables_of_service(service);
         }
+    }
+    if !is_api_replaced {
+        variables.extend(of_api);
     }
     variables
 }
@@ -393,7 +402,7 @@ mod tests {
             config_maps: &fixture.config_maps,
             secrets: &HashMap::new(),
             services: &fixture.services,
-            allocatable: &BTreeMap::new(),
+            allocatable: &quantities(&[("cpu", "6"), ("hugepages-2Mi", "1Gi")]),
             env_files: None,
         };
         environment(&sources, &Container { env, ..Default::default() })
@@ -454,5 +463,73 @@ mod tests {
             "env \"V22\": the container's environment variables total more than 8388608 bytes after $(NAME) expansion: mount large values \
              as a volume"
         );
+    }
+
+    fn quantities(entries: &[(&str, &str)]) -> BTreeMap<String, Quantity> {
+        entries.iter().map(|(name, text)| ((*name).to_owned(), Quantity { string: (*text).to_owned() })).collect()
+    }
+
+    fn value_from(fixture: &Fixture, source: EnvVarSource) -> String {
+        let variable = EnvVar { name: "V".into(), value_from: Some(source), ..Default::default() };
+        environment_of(fixture, vec![variable]).unwrap().pop().unwrap().1
+    }
+
+    #[test]
+    fn zero_limits_default_to_the_pod_and_the_node_except_for_huge_pages() {
+        for (resource, own, of_pod, expected) in [
+            ("cpu", "1500m", "4", "2"),
+            ("cpu", "0", "4", "4"),
+            ("cpu", "0", "0", "6"),
+            ("hugepages-2Mi", "1", "1", "0"),
+        ] {
+            let mut fixture = fixture();
+            let spec = fixture.pod.spec.get_or_insert_default();
+            spec.resources.get_or_insert_default().limits = quantities(&[("cpu", of_pod)]);
+            spec.containers.push(Container { name: "a".into(), ..Default::default() });
+            spec.containers[0].resources.get_or_insert_default().limits = quantities(&[("cpu", own)]);
+            let field = ResourceFieldSelector {
+                container_name: "a".into(),
+                resource: format!("limits.{resource}"),
+                ..Default::default()
+            };
+            let source = EnvVarSource { resource_field_ref: Some(field), ..Default::default() };
+            assert_eq!(value_from(&fixture, source), expected, "{resource} {own} {of_pod}");
+        }
+    }
+
+    #[test]
+    fn spec_host_is_the_node_name() {
+        let mut fixture = fixture();
+        fixture.pod.spec.get_or_insert_default().node_name = "n1".into();
+        let field = ObjectFieldSelector { field_path: "spec.host".into(), ..Default::default() };
+        assert_eq!(value_from(&fixture, EnvVarSource { field_ref: Some(field), ..Default::default() }), "n1");
+    }
+
+    #[test]
+    fn each_invalid_byte_of_a_secret_is_replaced() {
+        assert_eq!(text(b"a\xe2\x82b\xc3\xbc"), "a\u{fffd}\u{fffd}bü");
+    }
+
+    #[test]
+    fn multiline_file_values_lose_carriage_returns() {
+        let files = EnvFiles::from([((String::new(), String::new()), "K='a\r\nb'\r\n".to_owned())]);
+        let selector = FileKeySelector { key: "K".into(), ..Default::default() };
+        assert_eq!(file_value(&files, &selector), Ok(Some("a\nb".to_owned())));
+    }
+
+    #[test]
+    fn local_service_named_kubernetes_replaces_the_api_unless_it_is_headless() {
+        let service = |namespace: &str, ip: &str, port| {
+            let mut service = Service::default();
+            (service.meta_mut().namespace, service.meta_mut().name) = (namespace.into(), "kubernetes".into());
+            let spec = service.spec.get_or_insert_default();
+            (spec.cluster_ip, spec.ports) = (ip.into(), vec![ServicePort { port, ..Default::default() }]);
+            std::sync::Arc::new(service)
+        };
+        for (local, expected) in [("fd00::7", "tcp://[fd00::7]:80"), ("None", "tcp://10.96.0.1:443")] {
+            let services = vec![service("shop", local, 80), service("default", "10.96.0.1", 443)];
+            let env = BTreeMap::from_iter(environment_of(&Fixture { services, ..fixture() }, Vec::new()).unwrap());
+            assert_eq!((env["KUBERNETES_PORT"].as_str(), env.len()), (expected, 7));
+        }
     }
 }

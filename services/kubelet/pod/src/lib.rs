@@ -6,5 +6,6 @@ pub mod env;
 pub mod env_file;
 pub mod expansion;
 pub mod lookup;
+mod quoting;
 pub mod resources;
 pub mod spans;

@@ -1,6 +1,6 @@
 //! Pod DNS: the contents of `/etc/hosts` and `/etc/resolv.conf`. Pure.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use objects::pod::spec;
 use proto::{Kind, k8s::core::v1::Pod};
@@ -25,13 +25,13 @@ fn names(pod: &Pod, cluster_domain: &str) -> (String, String) {
     (cut.trim_end_matches(['-', '.']).to_owned(), domain)
 }
 
-/// The host name that the pod's processes see.
+/// The host name that the pod's processes see, unless they use the host network.
 ///
 /// # Errors
 /// With `setHostnameAsFQDN` it is longer than the kernel allows.
 pub fn hostname(pod: &Pod, cluster_domain: &str) -> Result<String, FqdnTooLong> {
     let (name, domain) = names(pod, cluster_domain);
-    if domain.is_empty() || !spec(pod).set_hostname_as_fqdn() {
+    if domain.is_empty() || spec(pod).host_network || !spec(pod).set_hostname_as_fqdn() {
         return Ok(name);
     }
     let full = format!("{name}.{domain}");
@@ -106,6 +106,44 @@ pub struct ClusterDns {
 
 /// The pod's `/etc/resolv.conf`, from its `dnsPolicy`, its `dnsConfig` and the node's file.
 pub fn resolv_conf(pod: &Pod, dns: &ClusterDns, node_conf: &str) -> String {
+    resolve(pod, dns, node_conf).0.text()
+}
+
+/// Why a pod does not get the resolver configuration that it asks for.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Warning {
+    #[error(
+        "The node has no cluster DNS address, so dnsPolicy ClusterFirst uses the node's name servers: set --cluster-dns"
+    )]
+    MissingClusterDns,
+    #[error("resolv.conf allows {SERVERS_MAX} name servers, so only these are used: {0}")]
+    Servers(String),
+    #[error("The search domains exceed the limits of resolv.conf, so only these are used: {0}")]
+    Searches(String),
+}
+
+impl Warning {
+    pub fn event_reason(&self) -> &'static str {
+        match self {
+            Self::MissingClusterDns => "MissingClusterDNS",
+            Self::Servers(_) | Self::Searches(_) => "DNSConfigForming",
+        }
+    }
+}
+
+/// What [`resolv_conf`] omits.
+pub fn warnings(pod: &Pod, dns: &ClusterDns, node_conf: &str) -> Vec<Warning> {
+    resolve(pod, dns, node_conf).1
+}
+
+/// Whether the node's search domains fit into a pod's file after the cluster's three.
+pub fn node_searches_fit(dns: &ClusterDns, node_conf: &str) -> bool {
+    let searches = Resolver::parse(node_conf).searches;
+    let of_cluster = if dns.domain.is_empty() { 0 } else { 3 };
+    searches.len() + of_cluster <= SEARCHES_MAX && limited_searches(&searches) == searches
+}
+
+fn resolve(pod: &Pod, dns: &ClusterDns, node_conf: &str) -> (Resolver, Vec<Warning>) {
     let spec = spec(pod);
     let node = Resolver::parse(node_conf);
     let uses_cluster_dns = match spec.dns_policy.as_str() {
@@ -119,6 +157,9 @@ pub fn resolv_conf(pod: &Pod, dns: &ClusterDns, node_conf: &str) -> String {
             let domain = &dns.domain;
             let mut searches =
                 vec![format!("{}.svc.{domain}", pod.meta().namespace), format!("svc.{domain}"), domain.clone()];
+            if domain.is_empty() {
+                searches.clear();
+            }
             searches.extend(node.searches);
             Resolver {
                 servers: dns.servers.iter().map(ToString::to_string).collect(),
@@ -132,26 +173,35 @@ pub fn resolv_conf(pod: &Pod, dns: &ClusterDns, node_conf: &str) -> String {
         resolver.servers.extend(config.nameservers.iter().cloned());
         resolver.searches.extend(config.searches.iter().cloned());
         resolver.options.extend(config.options.iter().map(|option| match &option.value {
-            Some(value) => format!("{}:{value}", option.name),
-            None => option.name.clone(),
+            Some(value) if !value.is_empty() => format!("{}:{value}", option.name),
+            _ => option.name.clone(),
         }));
-        // The last one of a name counts.
-        let mut seen = std::collections::BTreeSet::new();
-        resolver.options.reverse();
-        resolver.options.retain(|option| seen.insert(option.split(':').next().unwrap_or_default().to_owned()));
-        resolver.options.reverse();
     }
-    resolver.text()
+    let mut warnings = resolver.normalize();
+    warnings.extend((uses_cluster_dns && dns.servers.is_empty()).then_some(Warning::MissingClusterDns));
+    (resolver, warnings)
 }
 
 /// Removes duplicates and keeps the order.
-fn distinct(words: &[String]) -> Vec<&str> {
-    let mut seen = std::collections::BTreeSet::new();
-    words.iter().map(String::as_str).filter(|word| seen.insert(*word)).collect()
+fn distinct(words: &[String]) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    words.iter().filter(|word| seen.insert(*word)).cloned().collect()
 }
 
 /// C libraries ignore further name servers.
 const SERVERS_MAX: usize = 3;
+const SEARCHES_MAX: usize = 32;
+const SEARCH_LINE_BYTES_MAX: usize = 2048;
+const DOMAIN_BYTES_MAX: usize = 253;
+
+fn limited_searches(searches: &[String]) -> Vec<String> {
+    let valid = searches.iter().take(SEARCHES_MAX).filter(|domain| domain.len() <= DOMAIN_BYTES_MAX);
+    let mut kept: Vec<String> = valid.cloned().collect();
+    while kept.join(" ").len() > SEARCH_LINE_BYTES_MAX {
+        kept.pop();
+    }
+    kept
+}
 
 #[derive(Default)]
 struct Resolver {
@@ -179,11 +229,31 @@ impl Resolver {
         resolver
     }
 
+    /// Removes duplicates and applies the limits.
+    fn normalize(&mut self) -> Vec<Warning> {
+        // The last option of a name counts.
+        let mut seen = BTreeSet::new();
+        self.options.reverse();
+        self.options.retain(|option| seen.insert(option.split(':').next().unwrap_or_default().to_owned()));
+        self.options.reverse();
+        let mut warnings = Vec::new();
+        self.servers = distinct(&self.servers);
+        if self.servers.len() > SERVERS_MAX {
+            self.servers.truncate(SERVERS_MAX);
+            warnings.push(Warning::Servers(self.servers.join(" ")));
+        }
+        let searches = distinct(&self.searches);
+        self.searches = limited_searches(&searches);
+        if self.searches != searches {
+            warnings.push(Warning::Searches(self.searches.join(" ")));
+        }
+        warnings
+    }
+
     fn text(&self) -> String {
-        let servers = distinct(&self.servers).into_iter().take(SERVERS_MAX);
-        let mut text: String = servers.map(|server| format!("nameserver {server}\n")).collect();
+        let mut text: String = self.servers.iter().map(|server| format!("nameserver {server}\n")).collect();
         if !self.searches.is_empty() {
-            text += &format!("search {}\n", distinct(&self.searches).join(" "));
+            text += &format!("search {}\n", self.searches.join(" "));
         }
         if !self.options.is_empty() {
             text += &format!("options {}\n", self.options.join(" "));
@@ -311,5 +381,50 @@ mod tests {
         assert_eq!(checked("a.b", "2"), Ok(()));
         assert_eq!(checked("a.b\nnameserver 192.0.2.9", "2"), Err("dnsConfig.searches"));
         assert_eq!(checked("a.b", "2\r"), Err("dnsConfig.options"));
+    }
+
+    #[test]
+    fn omitted_search_domains_are_reported() {
+        for (count, length, kept) in [(29, 5, 32), (30, 5, 32), (9, 250, 10), (1, 254, 3)] {
+            let domains: Vec<String> = (0..count).map(|index| format!("{index:x>length$}")).collect();
+            let node = format!("search {}", domains.join(" "));
+            let (resolver, warnings) = resolve(&pod(""), &dns(), &node);
+            let fits = kept == count + 3;
+            assert_eq!(
+                (resolver.searches.len(), warnings.is_empty(), node_searches_fit(&dns(), &node)),
+                (kept, fits, fits)
+            );
+        }
+    }
+
+    #[test]
+    fn omitted_name_servers_and_missing_cluster_dns_are_reported() {
+        let node = "nameserver ::2\nnameserver ::3\nnameserver ::4\nnameserver ::5\n";
+        let expected = [Warning::Servers("::2 ::3 ::4".into()), Warning::MissingClusterDns];
+        assert_eq!(warnings(&pod(""), &ClusterDns::default(), node), expected);
+        assert!(warnings(&pod("Default"), &ClusterDns::default(), NODE).is_empty());
+    }
+
+    #[test]
+    fn options_are_unique_and_empty_values_have_no_colon() {
+        let mut pod = pod("Default");
+        assert_eq!(resolv_conf(&pod, &dns(), "options ndots:1\noptions ndots:3"), "options ndots:3\n");
+        let option = PodDnsConfigOption { name: "rotate".into(), value: Some(String::new()) };
+        pod.spec.as_mut().unwrap().dns_config.get_or_insert_default().options.push(option);
+        assert_eq!(resolv_conf(&pod, &dns(), ""), "options rotate\n");
+    }
+
+    #[test]
+    fn empty_cluster_domain_adds_no_search_domains() {
+        let dns = ClusterDns { domain: String::new(), ..dns() };
+        assert_eq!(resolve(&pod(""), &dns, NODE).0.searches, ["example.org"]);
+    }
+
+    #[test]
+    fn long_fqdn_does_not_block_a_host_network_pod() {
+        let mut pod = pod("");
+        let spec = pod.spec.as_mut().unwrap();
+        (spec.host_network, spec.set_hostname_as_fqdn, spec.subdomain) = (true, Some(true), "x".repeat(60));
+        assert!(hostname(&pod, "cluster.local").is_ok());
     }
 }

@@ -87,8 +87,21 @@ impl PodExecutor {
         Ok(SandboxConfig { runtime_handler, first_host_id, ..sandbox_config(pod, &self.node_config, attempt, ips)? })
     }
 
+    fn report_dns_warnings(&self, pod: &Pod) {
+        for warning in self.volumes.iter().flat_map(|volumes| volumes.dns_warnings(pod)) {
+            let (reason, message) = (warning.event_reason(), warning.to_string());
+            self.events.warning(pod, reason, &message);
+            if warning == kubelet_pod::dns::Warning::MissingClusterDns
+                && let Some(node) = self.nodes.get("", &self.node_name)
+            {
+                self.events.node_warning(&node, reason, &message);
+            }
+        }
+    }
+
     /// Returns the id of the sandbox.
     async fn run_sandbox(&self, pod: &Pod, config: &SandboxConfig) -> Result<String, String> {
+        self.report_dns_warnings(pod);
         // A host-network pod may be the agent for which the CNI plugins of the queued sandboxes wait.
         let mut slot =
             self.start_slots.acquire(if config.host_network { Start::Container } else { Start::Sandbox }).await;

@@ -181,8 +181,7 @@ impl Volumes {
         };
         self.write_hosts(pod, ips, &files)?;
         if is_new_sandbox || !files.resolv_conf.exists() {
-            // trusted: installed by the administrator
-            let node_conf = fs::read_to_string(&self.resolv_conf).unwrap_or_default();
+            let node_conf = self.node_resolv_conf().unwrap_or_default();
             write_if_changed(&files.resolv_conf, &dns::resolv_conf(pod, &self.dns, &node_conf))?;
         }
         let hostname = match spec(pod).host_network {
@@ -191,6 +190,26 @@ impl Volumes {
         };
         write_if_changed(&files.hostname, &format!("{hostname}\n"))?;
         Ok(files)
+    }
+
+    /// What the pod's resolv.conf omits.
+    pub fn dns_warnings(&self, pod: &Pod) -> Vec<dns::Warning> {
+        dns::warnings(pod, &self.dns, &self.node_resolv_conf().unwrap_or_default())
+    }
+
+    /// Why pods cannot inherit all of the node's resolv.conf.
+    pub fn node_dns_warning(&self) -> Option<String> {
+        let problem = match self.node_resolv_conf() {
+            Ok(text) if dns::node_searches_fit(&self.dns, &text) => return None,
+            Ok(_) => "the search line is too long for pods".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Some(format!("{}: {problem}: fix the file, or set --resolv-conf", self.resolv_conf.display()))
+    }
+
+    fn node_resolv_conf(&self) -> std::io::Result<String> {
+        // trusted: installed by the administrator
+        fs::read(&self.resolv_conf).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
     }
 
     fn write_hosts(&self, pod: &Pod, ips: &[IpAddr], pod_files: &PodFiles) -> Result<(), Error> {

@@ -58,18 +58,28 @@ pub async fn set_counts(cgroup: &str, pids_max: Option<u32>, huge_pages: &BTreeM
     if systemd::is_slice(cgroup) && pids_file.is_some() {
         systemd::set_tasks_max(cgroup, pids_max).await;
     }
-    let mut files = Vec::from_iter(pids_file.map(|path| (path, pids)));
-    let entries = HIERARCHIES.of_file("hugetlb").and_then(|root| fs::read_dir(root.join(relative_path(cgroup))).ok());
-    for entry in entries.into_iter().flatten().flatten() {
-        let size = huge_page_size(&entry.file_name().to_string_lossy());
-        files.extend(size.map(|size| (entry.path(), huge_pages.get(&size).unwrap_or(&0).to_string())));
+    if let Some(path) = pids_file {
+        write_limit(&path, &pids);
     }
-    for (path, value) in files {
-        if differs(&path, &value)
-            && let Err(error) = fs::write(&path, &value)
-        {
-            debug!(path = %path.display(), value, %error, "cannot set a cgroup limit");
+    if let Some(root) = HIERARCHIES.of_file("hugetlb") {
+        limit_huge_pages(&root.join(relative_path(cgroup)), huge_pages);
+    }
+}
+
+/// Limits the huge pages of the cgroup in this directory, as [`set_counts`] does.
+pub fn limit_huge_pages(directory: &Path, huge_pages: &BTreeMap<String, i64>) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        if let Some(size) = huge_page_size(&entry.file_name().to_string_lossy()) {
+            write_limit(&entry.path(), &huge_pages.get(&size).unwrap_or(&0).to_string());
         }
+    }
+}
+
+fn write_limit(path: &Path, value: &str) {
+    if differs(path, value)
+        && let Err(error) = fs::write(path, value)
+    {
+        debug!(path = %path.display(), value, %error, "cannot set a cgroup limit");
     }
 }
 

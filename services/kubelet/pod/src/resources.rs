@@ -66,8 +66,9 @@ pub fn pod_limits(pod: &Pod) -> Limits {
         let binds = |resources| quantity(limits(resources), resource).is_some();
         binds(spec(pod).resources.as_ref()) || objects::pod::containers(pod).all(|c| binds(c.resources.as_ref()))
     };
+    let has_only_overhead = !spec(pod).overhead.is_empty() && qos(spec(pod)) == Qos::BestEffort;
     Limits {
-        cpu_shares: shares(requests.get("cpu").milli_value()),
+        cpu_shares: if has_only_overhead { SHARES_MIN } else { shares(requests.get("cpu").milli_value()) },
         cpu_quota_us: if is_bounded("cpu") { quota(whole.get("cpu").milli_value()) } else { 0 },
         memory_bytes: if is_bounded("memory") { whole.get("memory").value() } else { 0 },
     }
@@ -76,6 +77,12 @@ pub fn pod_limits(pod: &Pod) -> Limits {
 /// Bytes of huge pages that the pod may use, by the size of a page, such as "2Mi".
 pub fn huge_pages(pod: &Pod) -> BTreeMap<String, i64> {
     let limits = objects::resources::pod_limits(pod).0.into_iter();
+    limits.filter_map(|(name, amount)| Some((name.strip_prefix("hugepages-")?.to_owned(), amount.value()))).collect()
+}
+
+/// As [`huge_pages`], for one container. Its limits override the pod-level ones.
+pub fn container_huge_pages(spec: &PodSpec, container: &Container) -> BTreeMap<String, i64> {
+    let limits = spec.resources.iter().chain(&container.resources).flat_map(|resources| &resources.limits);
     limits.filter_map(|(name, amount)| Some((name.strip_prefix("hugepages-")?.to_owned(), amount.value()))).collect()
 }
 
@@ -121,13 +128,35 @@ pub fn container_resources(spec: &PodSpec, container: &Container, node_memory: i
     // A container without a limit gets that of the pod, where programs that size themselves by their cgroup see it.
     let pod_limits = limits(spec.resources.as_ref());
     let (limits, requests) = (limits(resources), resources.map(|resources| &resources.requests));
-    let cpu_limit = quantity(limits, "cpu");
-    let cpu = quantity(requests, "cpu").or(cpu_limit);
+    let cpu_limit = quantity(limits, "cpu").or(quantity(pod_limits, "cpu"));
+    // Only an absent request defaults to the limit, even to that of the pod:
+    // https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/kubelet/kuberuntime/kuberuntime_container_linux.go
+    let cpu = requests.and_then(|requests| requests.get("cpu")).map(Quantity::milli).or(cpu_limit);
     Resources {
         cpu_shares: cpu.map_or(SHARES_MIN, shares),
-        cpu_quota_us: cpu_limit.or(quantity(pod_limits, "cpu")).map_or(0, quota),
+        cpu_quota_us: cpu_limit.map_or(0, quota),
         memory_bytes: quantity(limits, "memory").or(quantity(pod_limits, "memory")).unwrap_or(0),
         oom_score_adj: oom_score_adj(spec, container, node_memory),
+    }
+}
+
+/// The CPU shares with which versions up to 0.4 started a container.
+pub fn legacy_cpu_shares(container: &Container) -> i64 {
+    let resources = container.resources.as_ref();
+    let request = quantity(resources.map(|resources| &resources.requests), "cpu");
+    request.or(quantity(limits(resources), "cpu")).map_or(SHARES_MIN, shares)
+}
+
+/// Such a pod is Burstable even if [`qos`] places it in the cgroup of Guaranteed pods.
+fn has_zero_request(spec: &PodSpec) -> bool {
+    let has_zero = |own: &ResourceRequirements| {
+        ["cpu", "memory"]
+            .into_iter()
+            .any(|name| own.requests.contains_key(name) && quantity(Some(&own.requests), name).is_none())
+    };
+    match &spec.resources {
+        Some(whole) if !whole.limits.is_empty() => has_zero(whole),
+        _ => spec.init_containers.iter().chain(&spec.containers).filter_map(|c| c.resources.as_ref()).any(has_zero),
     }
 }
 
@@ -135,9 +164,9 @@ pub fn container_resources(spec: &PodSpec, container: &Container, node_memory: i
 fn oom_score_adj(spec: &PodSpec, container: &Container, node_memory: i64) -> i32 {
     let is_node_critical = spec.priority_class_name == "system-node-critical";
     match if is_node_critical { Qos::Guaranteed } else { qos(spec) } {
-        Qos::Guaranteed => -997,
+        Qos::Guaranteed if is_node_critical || !has_zero_request(spec) => -997,
         Qos::BestEffort => 1000,
-        Qos::Burstable => {
+        Qos::Guaranteed | Qos::Burstable => {
             let share = 1000 * protected_memory(spec, container) / i128::from(node_memory.max(1));
             i32::try_from(1000 - share).unwrap_or(0).clamp(3, 999)
         }
@@ -257,5 +286,30 @@ mod tests {
         let resources = container_resources(&spec, &spec.containers[0], 4 << 30);
         let expected = Resources { cpu_shares: 256, cpu_quota_us: 50_000, memory_bytes: 2 << 30, oom_score_adj: 750 };
         assert_eq!(resources, expected);
+    }
+
+    #[test]
+    fn zero_cpu_request_gets_minimal_shares_and_a_burstable_oom_score() {
+        let spec = pod(&[("cpu", "0"), ("memory", "1Gi")], &[("cpu", "1"), ("memory", "1Gi")]);
+        let resources = container_resources(&spec, &spec.containers[0], 4 << 30);
+        assert_eq!((resources.cpu_shares, resources.oom_score_adj), (2, 750));
+    }
+
+    #[test]
+    fn pod_level_limits_are_the_defaults_of_containers() {
+        let mut spec = pod(&[], &[("hugepages-2Mi", "2Mi")]);
+        spec.resources = pod(&[], &[("cpu", "2"), ("hugepages-2Mi", "8Mi"), ("hugepages-1Gi", "1Gi")])
+            .containers
+            .remove(0)
+            .resources;
+        assert_eq!(container_resources(&spec, &spec.containers[0], 1).cpu_shares, 2048);
+        let pages = container_huge_pages(&spec, &spec.containers[0]);
+        assert_eq!((pages["2Mi"], pages["1Gi"]), (2 << 20, 1 << 30));
+    }
+
+    #[test]
+    fn overhead_gives_a_best_effort_pod_no_shares() {
+        let spec = PodSpec { overhead: list(&[("cpu", "1")]), ..pod(&[], &[]) };
+        assert_eq!(pod_limits(&Pod { spec: Some(spec), ..Default::default() }), BEST_EFFORT);
     }
 }

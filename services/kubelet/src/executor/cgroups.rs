@@ -6,7 +6,10 @@ use api_client::{Aggregate, ObjectName, panics::contain_async};
 use kubelet_host::cgroup::{self, Limits};
 use kubelet_pod::spans::uid_span;
 use objects::pod::Qos;
-use proto::{Kind, k8s::core::v1::Pod};
+use proto::{
+    Kind,
+    k8s::core::v1::{Container, Pod},
+};
 use tracing::{Instrument, info, warn};
 
 use super::{ActionError, PodExecutor, action_error};
@@ -59,6 +62,17 @@ impl PodExecutor {
         cgroup::set_limits(&cgroup, &limits).await;
         cgroup::set_counts(&cgroup, self.node_config.pod_pids_max, &resources::huge_pages(pod)).await;
         true
+    }
+
+    /// Keeps a started container from using the huge pages of the pod's other containers.
+    pub(super) fn limit_huge_pages(&self, pod: &Pod, container: &Container, parent: &str, id: &str) {
+        if self.volumes.is_none() || resources::huge_pages(pod).is_empty() {
+            return;
+        }
+        let limits = resources::container_huge_pages(spec(pod), container);
+        for directory in cgroup::container_paths(parent, id) {
+            cgroup::limit_huge_pages(&directory, &limits);
+        }
     }
 
     /// Has the kernel kill each running container as a whole, also after a reload of systemd.

@@ -364,6 +364,7 @@ impl PodExecutor {
         events.add("Started", "Container started");
         events.flush();
         drop((slot, sub_paths));
+        self.limit_huge_pages(pod, container, &config.cgroup_parent, &id);
         self.cpus.iter().for_each(|cpus| cpus.started());
         if self.volumes.is_some() && !self.node_config.single_process_oom_kill {
             cgroup::kill_as_a_whole(&config.cgroup_parent, &id);

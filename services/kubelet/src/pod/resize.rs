@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::{
     admission,
-    resources::container_resources,
+    resources::{container_resources, legacy_cpu_shares},
     snapshot::{Snapshot, spec, status},
     status_resources,
 };
@@ -162,6 +162,14 @@ pub fn change(snapshot: &Snapshot, running: &Container, spec: &ContainerSpec) ->
             *wanted = actual;
         }
     }
+    // An upgrade is not a resize.
+    if actual.cpu_shares != wanted.cpu_shares && actual.cpu_shares == legacy_cpu_shares(spec) {
+        let requested = |resources: &ResourceRequirements| resources.requests.get("cpu").map(Quantity::milli);
+        let request = spec.resources.as_ref().and_then(requested);
+        if reported_resources(snapshot, running).is_none_or(|reported| requested(reported) == request) {
+            wanted.cpu_shares = actual.cpu_shares;
+        }
+    }
     // A container that was started on exclusive CPUs has no quota.
     if (actual.cpu_quota_us, actual.cpu_shares) == (0, wanted.cpu_shares)
         && crate::cpu_manager::exclusive_counts(snapshot.pod).iter().any(|(container, _)| container.name == spec.name)
@@ -283,6 +291,17 @@ mod tests {
         let restarts = || running(&[("memory", "RestartContainer"), ("cpu", "NotRequired")]);
         assert_eq!(resized(restarts(), "200m", "64Mi").plan(), "resize a to 204 20000 67108864");
         assert_eq!(resized(restarts(), "200m", "32Mi").plan(), "stop a in 30s Resized");
+    }
+
+    #[test]
+    fn legacy_shares_for_a_zero_request_are_kept_unless_the_request_has_changed() {
+        let mut fixture = running(&[("cpu", "RestartContainer")]);
+        let own = fixture.spec().containers[0].resources.as_mut().unwrap();
+        own.requests.insert("cpu".into(), Quantity { string: "0".into() });
+        let reported = own.clone();
+        assert_eq!(fixture.plan(), "stop a in 30s Resized");
+        fixture.pod.status.as_mut().unwrap().container_statuses[0].resources = Some(reported);
+        assert_eq!(fixture.plan(), "");
     }
 
     /// Versions up to 0.3 started such containers with a quota.

@@ -204,7 +204,8 @@ impl PodExecutor {
                 let Some(container) = container(spec(pod), name) else { return Ok(()) };
                 let target = target_container(spec(pod), name);
                 let running = state.newest(target).filter(|target| target.is_running()).map(|target| target.id.clone());
-                if !target.is_empty() && running.is_none() {
+                let shares_pids = spec(pod).host_pid || spec(pod).share_process_namespace();
+                if !target.is_empty() && running.is_none() && !shares_pids {
                     let message = format!("unable to find target container {target}: it is not running");
                     self.events.container_error(pod, &container, &message);
                     return Err(ActionError { reason: FailureReason::Config, message });
@@ -294,6 +295,8 @@ impl PodExecutor {
         let env_files = self.volumes.as_ref().map(|_| env_files::read(pod, container, &files.volumes));
         let env_files = env_files.transpose().map_err(|error| fail(FailureReason::Config, error.to_string()))?;
         let services = self.services.as_ref().map(|cache| service_links::of(pod, cache)).unwrap_or_default();
+        let prepared = self.devices.prepare(pod, container).await;
+        let prepared = prepared.map_err(|message| fail(FailureReason::Config, message))?;
         let mut config = container_config(
             &ValueSources {
                 env_files: env_files.as_ref(),
@@ -304,7 +307,7 @@ impl PodExecutor {
             &image,
             &self.node_config,
             attempt,
-            vec![],
+            &prepared.env,
         )
         .map_err(|error| {
             events.flush();
@@ -333,8 +336,6 @@ impl PodExecutor {
             let devices = volume_devices(container, &files.volumes);
             config.devices.extend(devices.map_err(|error| fail(FailureReason::Config, error.to_string()))?);
         }
-        let prepared = self.devices.prepare(pod, container).await;
-        let prepared = prepared.map_err(|message| fail(FailureReason::Config, message))?;
         if self.volumes.is_some() {
             mounts::make_missing_sources(&prepared.mounts).map_err(|message| fail(FailureReason::Config, message))?;
         }

@@ -6,7 +6,7 @@ use files::file_tree::UntrustedFile;
 use proto::k8s::core::v1::Container as ContainerSpec;
 
 use crate::{
-    pod::runtime_config::volume_mounts,
+    pod::runtime_config::{absolute, volume_mounts},
     runtime::Mount,
     volume::{PodFiles, subpath::SubPathMount},
 };
@@ -32,11 +32,13 @@ pub fn mounts(
             mount.host_path = mounted.path().to_owned();
             sub_path_mounts.push(mounted);
         }
+        // Validation allows both "/data" and "/data/". The last mount wins, and Docker would reject a duplicate.
+        mounts.retain(|earlier: &Mount| Path::new(&earlier.container_path) != Path::new(&mount.container_path));
         mounts.push(mount);
     }
     let path = match container.termination_message_path.as_str() {
-        "" => "/dev/termination-log",
-        path => path,
+        "" => "/dev/termination-log".to_owned(),
+        path => absolute(path),
     };
     let write = |path: &Path| {
         let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
@@ -48,7 +50,7 @@ pub fn mounts(
         (files.hosts.as_path(), "/etc/hosts"),
         (files.hostname.as_path(), "/etc/hostname"),
         (files.resolv_conf.as_path(), "/etc/resolv.conf"),
-        (termination_log, path),
+        (termination_log, path.as_str()),
     ];
     for (host_path, container_path) in own {
         if mounts.iter().all(|mount: &Mount| Path::new(&mount.container_path) != Path::new(container_path)) {
@@ -88,5 +90,20 @@ mod tests {
         let mounts = [&missing, &file].map(|path| Mount { host_path: path.clone(), ..Default::default() });
         make_missing_sources(&mounts).unwrap();
         assert!(missing.is_dir() && file.is_file());
+    }
+
+    #[test]
+    fn container_paths_are_absolute_and_unique() {
+        let mount = |path: &str| proto::k8s::core::v1::VolumeMount { mount_path: path.into(), ..Default::default() };
+        let container = ContainerSpec {
+            volume_mounts: ["/data/", "data", "etc/hosts"].map(mount).to_vec(),
+            termination_message_path: "result".into(),
+            ..Default::default()
+        };
+        let files = PodFiles { volumes: [(String::new(), Default::default())].into(), ..Default::default() };
+        let node = tempfile::tempdir().unwrap();
+        let (made, _) = mounts(&container, &[], &files, &node.path().join("log"), node.path()).unwrap();
+        let paths: Vec<String> = made.into_iter().map(|mount| mount.container_path).collect();
+        assert_eq!(paths, ["/data", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf", "/result"]);
     }
 }

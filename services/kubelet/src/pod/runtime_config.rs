@@ -205,10 +205,12 @@ pub fn container_config(
     image: &Image,
     node: &NodeConfig,
     attempt: Attempt,
-    mounts: Vec<Mount>,
+    device_env: &[(String, String)],
 ) -> Result<ContainerConfig, ConfigError> {
     let (spec, key) = (spec(sources.pod), key(sources.pod));
-    let env = env::environment(sources, container)?;
+    let mut env = env::environment(sources, container)?;
+    let added: Vec<_> = device_env.iter().filter(|(name, _)| env.iter().all(|(own, _)| own != name)).cloned().collect();
+    env.extend(added);
     let known: HashMap<String, String> = env.iter().cloned().collect();
     let mut allowance = Allowance::new(PROGRAM_BYTES_MAX);
     let mut expand_all = |words: &[String]| {
@@ -234,7 +236,6 @@ pub fn container_config(
         args: expand_all(&container.args)?,
         env,
         working_dir: container.working_dir.clone(),
-        mounts,
         resources: resources::container_resources(spec, container, node.memory_bytes),
         cgroup_parent: cgroup_parent(spec, node, &key.uid),
         security,
@@ -246,6 +247,11 @@ pub fn container_config(
         pod: key,
         ..Default::default()
     })
+}
+
+/// Paths in a container may be relative to its root.
+pub fn absolute(path: &str) -> String {
+    format!("/{}", path.trim_start_matches('/'))
 }
 
 /// The container's volume mounts, each with its `subPath`.
@@ -277,10 +283,7 @@ pub fn volume_mounts(
         };
         let made = Mount {
             host_path: volume.path.clone(),
-            container_path: match mount.mount_path.starts_with('/') {
-                true => mount.mount_path.clone(),
-                false => format!("/{}", mount.mount_path),
-            },
+            container_path: absolute(&mount.mount_path),
             read_only: mount.read_only || volume.read_only,
             relabel: volume.may_relabel,
             is_image: volume.is_image,
@@ -454,15 +457,8 @@ mod tests {
                 allocatable: &BTreeMap::new(),
                 env_files: None,
             };
-            container_config(
-                &sources,
-                &container,
-                &Image::default(),
-                &NodeConfig::default(),
-                Attempt::default(),
-                vec![],
-            )
-            .map(drop)
+            container_config(&sources, &container, &Image::default(), &NodeConfig::default(), Attempt::default(), &[])
+                .map(drop)
         };
         assert_eq!(config(4, 4), Ok(()));
         assert_eq!(config(4, 5), Err(ConfigError::Command(TooLarge { bytes_max: PROGRAM_BYTES_MAX })));
@@ -475,5 +471,25 @@ mod tests {
         assert_eq!(policy("host:5000/web"), PullPolicy::Always);
         assert_eq!(policy("web:latest"), PullPolicy::Always);
         assert_eq!(policy("host:5000/web:1.0"), PullPolicy::IfNotPresent);
+    }
+
+    #[test]
+    fn device_variables_are_expanded_unless_the_container_overrides_them() {
+        let own = proto::k8s::core::v1::EnvVar { name: "MODE".into(), value: "own".into(), ..Default::default() };
+        let container = Container { env: vec![own], args: vec!["$(GPU) $(MODE)".into()], ..Default::default() };
+        let sources = env::ValueSources {
+            pod: &Pod::default(),
+            node: &Default::default(),
+            pod_ips: &[],
+            config_maps: &Default::default(),
+            secrets: &Default::default(),
+            services: &[],
+            allocatable: &BTreeMap::new(),
+            env_files: None,
+        };
+        let given = ["GPU", "MODE"].map(|name| (name.to_owned(), "plugin".to_owned()));
+        let (image, node) = (Image::default(), NodeConfig::default());
+        let config = container_config(&sources, &container, &image, &node, Attempt::default(), &given).unwrap();
+        assert_eq!(config.args, ["plugin own"]);
     }
 }

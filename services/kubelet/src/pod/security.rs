@@ -3,7 +3,10 @@
 use std::path::Path;
 
 use kubelet_host::path_name::RelativePath;
-use proto::k8s::core::v1::{Container, Pod, PodSecurityContext, SeLinuxOptions, SecurityContext};
+use proto::{
+    Kind,
+    k8s::core::v1::{Container, Pod, PodSecurityContext, SeLinuxOptions, SecurityContext},
+};
 
 use super::{
     image_user::{Account, ID_MAX, ImageUser},
@@ -43,7 +46,7 @@ pub fn security(pod: &Pod, container: &Container, image: &Image, profiles: &Path
         no_new_privileges: own.allow_privilege_escalation == Some(false),
         has_unmasked_proc: own.proc_mount() == "Unmasked" && spec(pod).host_users == Some(false),
         seccomp: seccomp((of_pod, own), profiles)?,
-        app_armor: app_armor((of_pod, own))?,
+        app_armor: app_armor((of_pod, own), annotated_profile(pod, container))?,
         se_linux: own.se_linux_options.as_ref().or(of_pod.se_linux_options.as_ref()).map(label).unwrap_or_default(),
     })
 }
@@ -88,9 +91,22 @@ fn seccomp((of_pod, own): Contexts<'_>, profiles: &Path) -> Result<Seccomp, Conf
     })
 }
 
-fn app_armor((of_pod, own): Contexts<'_>) -> Result<Option<String>, ConfigError> {
-    let profile = own.app_armor_profile.as_ref().or(of_pod.app_armor_profile.as_ref());
-    match profile.map(|profile| (profile.r#type.as_str(), profile.localhost_profile())) {
+/// The type and name in a deprecated AppArmor annotation. No API server copies it into the field of a static pod.
+fn annotated_profile<'a>(pod: &'a Pod, container: &Container) -> Option<(&'a str, &'a str)> {
+    let is_own = |key: &str| {
+        key.strip_prefix("container.apparmor.security.beta.kubernetes.io/") == Some(container.name.as_str())
+    };
+    match pod.meta().annotations.iter().find(|(key, _)| is_own(key))?.1.as_str() {
+        "runtime/default" => Some(("RuntimeDefault", "")),
+        UNCONFINED => Some(("Unconfined", "")),
+        value => Some((LOCALHOST, value.strip_prefix("localhost/")?)),
+    }
+}
+
+fn app_armor((of_pod, own): Contexts<'_>, annotated: Option<(&str, &str)>) -> Result<Option<String>, ConfigError> {
+    let [of_pod, own] = [&of_pod.app_armor_profile, &own.app_armor_profile]
+        .map(|profile| profile.as_ref().map(|profile| (profile.r#type.as_str(), profile.localhost_profile())));
+    match own.or(annotated).or(of_pod) {
         Some((LOCALHOST, name)) if is_confining(name) => Ok(Some(name.to_owned())),
         Some((LOCALHOST, name)) => Err(ConfigError::AppArmorProfile(name.to_owned())),
         Some(("Unconfined", _)) => Ok(Some(UNCONFINED.to_owned())),
@@ -253,5 +269,19 @@ mod tests {
         let mut pod = pod;
         pod.spec.as_mut().unwrap().containers = vec![Container::default()];
         assert!(needs_app_armor(&pod));
+    }
+
+    #[test]
+    fn app_armor_annotation_ranks_between_the_container_and_the_pod() {
+        let profile =
+            |name: &str| Some(AppArmorProfile { r#type: LOCALHOST.into(), localhost_profile: Some(name.into()) });
+        let mut pod = pod(PodSecurityContext { app_armor_profile: profile("pod"), ..Default::default() });
+        pod.meta_mut()
+            .annotations
+            .insert("container.apparmor.security.beta.kubernetes.io/c".into(), "localhost/old".into());
+        for (app_armor_profile, expected) in [(None, "old"), (profile("own"), "own")] {
+            let container = with(SecurityContext { app_armor_profile, ..Default::default() });
+            assert_eq!(made(&pod, &container, "").unwrap().app_armor.as_deref(), Some(expected));
+        }
     }
 }

@@ -5,9 +5,11 @@ use std::{path::PathBuf, sync::Arc, time::Instant};
 use kubelet_host::duration::go_duration;
 use objects::reason;
 use proto::k8s::core::v1::{Container as ContainerSpec, Pod};
+use tracing::warn;
 
-use super::{ActionError, PodExecutor, action_error};
+use super::{ActionError, PodExecutor};
 use crate::{
+    config_watcher::ConfigObjects,
     events,
     image::{
         Verification,
@@ -19,10 +21,10 @@ use crate::{
     },
     pod::{
         runtime_config::{PullPolicy, pull_policy},
-        snapshot::{FailureReason, key, spec},
+        snapshot::{FailureReason, key},
     },
     runtime::{Image, PullProgress},
-    volume::payload::References,
+    volume::payload::{References, pull_secrets},
 };
 
 /// What all pulls of a node share.
@@ -57,8 +59,17 @@ impl PodExecutor {
         })?;
         let policy = pull_policy(container);
         if policy != PullPolicy::Always {
-            let usable = self.usable_image(pod, name, &reference).await;
-            if let Some(image) = usable.map_err(action_error(FailureReason::ImagePull))? {
+            let present = self.runtime.image(name).await.map_err(|error| {
+                fail(
+                    "InspectFailed",
+                    FailureReason::ImageInspect,
+                    format!("Failed to inspect image \"{name}\": {error}"),
+                )
+            })?;
+            let invalid = |message| fail(events::FAILED, FailureReason::ImagePull, message);
+            if let Some(image) = present
+                && self.may_use(pod, &image, &reference).await.map_err(invalid)?
+            {
                 let message =
                     format!("Container image \"{name}\" already present on machine and can be accessed by the pod");
                 start.add("Pulled", message);
@@ -101,15 +112,13 @@ impl PodExecutor {
         Ok(image)
     }
 
-    /// The image if it is present, and the pod may use it without asking the registry.
-    async fn usable_image(&self, pod: &Pod, name: &str, reference: &Reference) -> Result<Option<Image>, String> {
-        let Some(image) = self.runtime.image(name).await.map_err(|error| error.to_string())? else { return Ok(None) };
+    /// Whether the pod may use a present image without asking the registry.
+    async fn may_use(&self, pod: &Pod, image: &Image, reference: &Reference) -> Result<bool, String> {
         let ImagePulls { records, verification, .. } = &self.image_pulls;
-        let may_use = |credentials: &[PullCredentials]| records.may_use(verification, &image, reference, credentials);
+        let may_use = |credentials: &[PullCredentials]| records.may_use(verification, image, reference, credentials);
         // Most images need no credentials, and reading them takes a request. Plugins are not asked: what their
         // logins have pulled is open to all.
-        let is_usable = may_use(&[]) || may_use(&self.pull_credentials(pod, reference).await?);
-        Ok(is_usable.then_some(image))
+        Ok(may_use(&[]) || may_use(&self.pull_credentials(pod, reference).await?))
     }
 
     /// Pulls an image with each of the pod's credentials for it, until one is accepted; without any, anonymously.
@@ -146,17 +155,36 @@ impl PodExecutor {
         if self.volumes.is_none() {
             return Ok(Vec::new());
         }
+        let objects = self.read_pull_secrets(pod).await;
+        self.report_missing_pull_secrets(pod, &objects);
+        let secrets = pull_secrets(pod).filter_map(|name| objects.secrets.get(name));
+        let mut found = credentials(&reference.repository, secrets, None)?;
         // trusted: installed by the administrator
         let node = std::fs::read(&self.image_pulls.credentials_file).ok();
-        let names = || spec(pod).image_pull_secrets.iter().map(|secret| secret.name.as_str());
-        if names().next().is_none() {
-            return credentials(&reference.repository, std::iter::empty(), node.as_deref());
+        match credentials(&reference.repository, std::iter::empty(), node.as_deref()) {
+            Ok(of_node) => found.extend(of_node),
+            Err(error) => warn!(%error, "ignoring the node's invalid registry credentials"),
         }
+        Ok(found)
+    }
+
+    /// Omits unreadable Secrets, since the pull may not need them.
+    async fn read_pull_secrets(&self, pod: &Pod) -> ConfigObjects {
         self.watch_objects(pod);
-        let references = References { secrets: names().map(str::to_owned).collect(), ..Default::default() };
-        let objects = self.config_watcher.read_for_start(pod, references, tokio::time::Instant::now()).await;
-        let objects = objects.map_err(|error| error.message)?;
-        let missing: Vec<&str> = names().filter(|name| !objects.secrets.contains_key(*name)).collect();
+        let (mut objects, began) = (ConfigObjects::default(), tokio::time::Instant::now());
+        let names: Vec<String> = pull_secrets(pod).map(str::to_owned).collect();
+        for name in names {
+            let references = References { secrets: [name].into(), ..Default::default() };
+            match self.config_watcher.read_for_start(pod, references, began).await {
+                Ok(read) => objects.secrets.extend(read.secrets),
+                Err(error) => warn!(%error, "ignoring an unreadable pull secret"),
+            }
+        }
+        objects
+    }
+
+    pub fn report_missing_pull_secrets(&self, pod: &Pod, objects: &ConfigObjects) {
+        let missing: Vec<&str> = pull_secrets(pod).filter(|name| !objects.secrets.contains_key(*name)).collect();
         if !missing.is_empty() {
             let message = format!(
                 "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not succeed.",
@@ -164,7 +192,5 @@ impl PodExecutor {
             );
             self.events.warning(pod, "FailedToRetrieveImagePullSecret", &message);
         }
-        let secrets = names().filter_map(|name| objects.secrets.get(name));
-        credentials(&reference.repository, secrets, node.as_deref())
     }
 }

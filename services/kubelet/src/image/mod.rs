@@ -2,6 +2,7 @@
 
 pub mod collector;
 pub mod credential_provider;
+mod docker_config;
 pub mod gc_policy;
 pub mod pull_credentials;
 pub mod pull_records;

@@ -2,12 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use proto::{Kind, k8s::core::v1::Secret};
-use serde::Deserialize;
 use serde_json::error::Category;
 use sha2::{Digest, Sha256};
 
+use super::docker_config::{ConfigJson, Entries, Entry};
 use crate::runtime::RegistryCredentials;
 
 /// Type of a Secret, and the key that it has.
@@ -35,36 +34,6 @@ impl PullCredentials {
 
 /// What a credential provider plugin gives, by keys as in Docker's configuration.
 pub(super) type Logins = BTreeMap<String, RegistryCredentials>;
-
-type Entries = BTreeMap<String, Entry>;
-
-#[derive(Debug, Deserialize)]
-struct ConfigJson {
-    #[serde(default)]
-    auths: Option<Entries>,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-struct Entry {
-    username: String,
-    password: String,
-    /// `username:password` in base64. Overrides both.
-    auth: String,
-}
-
-impl Entry {
-    fn login(&self) -> Result<RegistryCredentials, String> {
-        if self.auth.is_empty() {
-            return Ok(RegistryCredentials { username: self.username.clone(), password: self.password.clone() });
-        }
-        let decoded = STANDARD_NO_PAD.decode(self.auth.trim().trim_end_matches('=')).ok();
-        let text = decoded.and_then(|decoded| String::from_utf8(decoded).ok());
-        let login = text.as_ref().and_then(|text| text.split_once(':'));
-        let (username, password) = login.ok_or("auth must be a base64-encoded username:password pair")?;
-        Ok(RegistryCredentials { username: username.to_owned(), password: password.to_owned() })
-    }
-}
 
 /// Those for a repository, such as `docker.io/library/nginx`: those of Secrets before the node's, each with the most
 /// specific first. `node` is the content of the node's file, in the format of Docker's `config.json`.
@@ -130,7 +99,8 @@ fn entries(secret: &Secret) -> Result<Entries, String> {
     if let Some(data) = data(CONFIG_JSON) {
         return config_json(data);
     }
-    data(CONFIG).map_or(Ok(Entries::new()), |data| serde_json::from_slice(data).map_err(|error| problem(&error)))
+    let entries = data(CONFIG).map_or(Ok(None), serde_json::from_slice::<Option<Entries>>);
+    entries.map(Option::unwrap_or_default).map_err(|error| problem(&error))
 }
 
 fn config_json(data: &[u8]) -> Result<Entries, String> {

@@ -59,6 +59,14 @@ struct Access {
     secrets: BTreeMap<String, String>,
 }
 
+impl Access {
+    /// The Secret may have a new password, or another Secret may have the same one.
+    fn is_known(&self, own: &PullCredentials) -> bool {
+        own.secret.as_ref().is_some_and(|secret| self.secrets.contains_key(secret))
+            || self.secrets.values().any(|hash| *hash == own.hash())
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Records {
@@ -84,12 +92,16 @@ impl Records {
             return true;
         }
         let Some(access) = record.and_then(|names| names.get(repository)) else { return false };
-        // The Secret may have got a new password since, or another Secret may have the same.
-        let is_known = |own: &PullCredentials| {
-            own.secret.as_ref().is_some_and(|secret| access.secrets.contains_key(secret))
-                || access.secrets.values().any(|hash| *hash == own.hash())
-        };
-        access.anyone || credentials.iter().any(is_known)
+        access.anyone || credentials.iter().any(|own| access.is_known(own))
+    }
+
+    /// Records a copied or rotated Secret, so that it is still recognized after its next change. Returns whether it was new.
+    fn follow_secret(&mut self, id: &str, repository: &str, credentials: &[PullCredentials]) -> bool {
+        const SECRETS_MAX: usize = 100;
+        let Some(access) = self.images.get_mut(id).and_then(|names| names.get_mut(repository)) else { return false };
+        let known = credentials.iter().find(|own| access.is_known(own));
+        let Some((secret, hash)) = known.and_then(|own| Some((own.secret.clone()?, own.hash()))) else { return false };
+        access.secrets.len() < SECRETS_MAX && access.secrets.insert(secret, hash.clone()) != Some(hash)
     }
 
     fn add(&mut self, id: &str, repository: &str, used: Option<&PullCredentials>) {
@@ -145,7 +157,11 @@ impl PullRecords {
         name: &Reference,
         credentials: &[PullCredentials],
     ) -> bool {
-        self.records.lock().may_use(policy, image, name, credentials)
+        let mut records = self.records.lock();
+        if records.follow_secret(&image.id, &name.repository, credentials) {
+            self.write(&records);
+        }
+        records.may_use(policy, image, name, credentials)
     }
 
     /// Whether the kubelet has pulled this image.
@@ -310,6 +326,8 @@ mod tests {
             (vec![login("shop/b/2", "other")], false),
             (vec![login("shop/b/2", "other"), login("shop/b/3", "old")], true),
             (vec![login("shop/a/1", "new")], true),
+            (vec![login("shop/b/3", "rotated")], true),
+            (vec![login("shop/copy/4", "new")], true),
         ] {
             assert_eq!(
                 records.may_use(&policy, &image("id", WEB), &name(WEB), &credentials),

@@ -105,6 +105,7 @@ pub struct Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureReason {
     ImagePull,
+    ImageInspect,
     ImageNeverPull,
     InvalidImageName,
     Config,
@@ -133,6 +134,7 @@ impl FailureReason {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::ImagePull => reason::ERR_IMAGE_PULL,
+            Self::ImageInspect => "ImageInspectError",
             Self::ImageNeverPull => reason::ERR_IMAGE_NEVER_PULL,
             Self::InvalidImageName => reason::INVALID_IMAGE_NAME,
             Self::Config => reason::CREATE_CONTAINER_CONFIG_ERROR,

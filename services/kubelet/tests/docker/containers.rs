@@ -338,7 +338,8 @@ fn an_image_is_pulled_with_the_credentials_of_the_pod() {
         let registry = registry::serve_to_ann(&address, testbed::busybox(testbed.dir())).await;
         let mut web = pod("web", &[("a", "sleep 1000")]);
         (first(&mut web).image, first(&mut web).image_pull_policy) = (format!("{address}/web:1"), "Always".into());
-        web.spec.as_mut().unwrap().image_pull_secrets = vec![LocalObjectReference { name: "registry".into() }];
+        web.spec.as_mut().unwrap().image_pull_secrets =
+            ["", "registry"].map(|name| LocalObjectReference { name: name.into() }).to_vec();
         testbed.client.create(&web).await.unwrap();
         testbed.until_pod("web", "the pull error is reported", |pod| waits_for(pod) == "ErrImagePull").await;
         testbed

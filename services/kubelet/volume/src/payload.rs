@@ -306,8 +306,13 @@ pub fn references(pod: &Pod) -> References {
 /// Those in the pod's environment variables and `imagePullSecrets`.
 pub fn references_of_start(pod: &Pod) -> References {
     let mut found = references_of_environment(pod);
-    found.secrets.extend(spec(pod).image_pull_secrets.iter().map(|secret| secret.name.clone()));
+    found.secrets.extend(pull_secrets(pod).map(str::to_owned));
     found
+}
+
+/// The names in `imagePullSecrets`, without the empty ones that validation allows.
+pub fn pull_secrets(pod: &Pod) -> impl Iterator<Item = &str> {
+    spec(pod).image_pull_secrets.iter().map(|secret| secret.name.as_str()).filter(|name| !name.is_empty())
 }
 
 pub fn references_of_volume(volume: &Volume) -> References {

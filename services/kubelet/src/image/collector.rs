@@ -65,9 +65,16 @@ impl ImageCollector {
     /// Collects every five minutes until shutdown.
     pub async fn run(self: Arc<Self>, shutdown: Shutdown) {
         let mut retry = Retry::new(INTERVAL, INTERVAL);
+        let mut has_failed = false;
         loop {
-            match self.collect().await {
-                Ok(()) => {
+            let outcome = self.collect().await;
+            let failure = outcome.as_ref().map_or_else(|error| Some(error.to_string()), Clone::clone);
+            if has_failed && let Some(message) = &failure {
+                self.events.node_warning(&self.node, "ImageGCFailed", message);
+            }
+            has_failed = failure.is_some();
+            match outcome {
+                Ok(_) => {
                     retry.reset();
                 }
                 Err(error) if retry.should_log(&error) => warn!(%error, "cannot check for unused images, retrying"),
@@ -80,16 +87,20 @@ impl ImageCollector {
         }
     }
 
-    async fn collect(&self) -> Result<(), Error> {
+    /// Returns a message if too little space was freed.
+    async fn collect(&self) -> Result<Option<String>, Error> {
         let now = Timestamp::now();
         let (images, unused) = self.unused(now).await?;
         let disk = DiskSpace::of(&self.folder).unwrap_or_default();
         let plan = gc_policy::plan(unused, &disk, &self.policy, self.started, now);
-        let freed = self.remove(&images, &plan.images).await;
-        if freed < plan.wanted_bytes {
-            self.events.node_warning(&self.node, "FreeDiskSpaceFailed", &insufficient(&disk, freed));
+        let mut freed = self.remove(&images, &plan.images).await;
+        for spare in &plan.spare {
+            if freed < plan.wanted_bytes {
+                freed += self.remove(&images, std::slice::from_ref(spare)).await;
+            }
         }
-        Ok(())
+        let shortage = (freed < plan.wanted_bytes).then(|| insufficient(&disk, freed));
+        Ok(shortage.inspect(|message| self.events.node_warning(&self.node, "FreeDiskSpaceFailed", message)))
     }
 
     /// Removes all unused images but the newest, which may be for a pod that is about to start.

@@ -38,7 +38,9 @@ pub struct UnusedImage {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RemovalPlan {
     pub images: Vec<UnusedImage>,
-    /// Bytes to free, besides images that are too old; 0 if the disk has room.
+    /// The next candidates, in case some images cannot be removed.
+    pub spare: Vec<UnusedImage>,
+    /// Bytes to free; 0 if the disk has room.
     pub wanted_bytes: u64,
 }
 
@@ -58,22 +60,31 @@ pub fn plan(
         policy.max_age.is_some_and(|max_age| age(since) > max_age)
     };
     let (mut removed, others): (Vec<_>, Vec<_>) = images.into_iter().partition(is_too_old);
-    let wanted_bytes = wanted_bytes(disk, policy);
-    let mut freed = 0_u64;
+    let mut freed = removed.iter().fold(0_u64, |sum, image| sum.saturating_add(image.size_bytes));
+    let wanted_bytes = match wanted_bytes(disk, freed, policy) {
+        0 => 0,
+        more => more.saturating_add(freed),
+    };
+    let mut spare = Vec::new();
     for image in others.into_iter().filter(|image| age(image.first_seen) >= policy.min_age) {
         if freed >= wanted_bytes {
-            break;
+            spare.push(image);
+        } else {
+            freed = freed.saturating_add(image.size_bytes);
+            removed.push(image);
         }
-        freed = freed.saturating_add(image.size_bytes);
-        removed.push(image);
     }
-    RemovalPlan { images: removed, wanted_bytes }
+    RemovalPlan { images: removed, spare, wanted_bytes }
 }
 
 /// Bytes between the use of the disk and the lower threshold; 0 while the use is below the upper one.
-fn wanted_bytes(disk: &DiskSpace, policy: &CollectionPolicy) -> u64 {
+fn wanted_bytes(disk: &DiskSpace, freed: u64, policy: &CollectionPolicy) -> u64 {
+    // This disables collection: https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/kubelet/kubelet.go
+    if policy.high_percent == 100 && policy.max_age.is_none() {
+        return 0;
+    }
     let capacity = u128::from(disk.capacity_bytes);
-    let available = u128::from(disk.available_bytes.min(disk.capacity_bytes));
+    let available = u128::from(disk.available_bytes.saturating_add(freed).min(disk.capacity_bytes));
     if capacity == 0 || 100 - available * 100 / capacity < u128::from(policy.high_percent) {
         return 0;
     }
@@ -125,5 +136,16 @@ mod tests {
         let policy = |seconds| CollectionPolicy { max_age: Some(Duration::from_secs(seconds)), ..Default::default() };
         assert_eq!(removed(50, &policy(500)), "never old for 0");
         assert_eq!(removed(50, &policy(2000)), " for 0", "the kubelet has not run for so long");
+    }
+
+    #[test]
+    fn expired_images_count_as_freed_space() {
+        let policy = CollectionPolicy { max_age: Some(Duration::from_secs(500)), ..Default::default() };
+        assert_eq!(removed(5, &policy), "never old for 0");
+    }
+
+    #[test]
+    fn high_threshold_of_100_disables_collection() {
+        assert_eq!(removed(0, &CollectionPolicy { high_percent: 100, ..Default::default() }), " for 0");
     }
 }

@@ -190,6 +190,9 @@ impl Host for RealHost {
 
     fn start_eviction(&self, context: &Context, executor: &PodExecutor, node: Node, evictions: mpsc::Sender<Eviction>) {
         let Context { options, runtime, profile, pods, events, tasks, shutdown, .. } = context;
+        if let Some(message) = options.volumes().node_dns_warning() {
+            events.node_warning(&node, "CheckLimitsForResolvConf", &message);
+        }
         let images = Arc::new(ImageCollector::new(
             runtime.clone(),
             executor.image_pulls.records.clone(),

@@ -153,7 +153,7 @@ fn local_name(reference: Option<&proto::k8s::core::v1::LocalObjectReference>) ->
 }
 
 /// Replaces each invalid byte, as runtimes do when they write the OCI configuration, which is JSON.
-fn text(value: &[u8]) -> String {
+pub fn text(value: &[u8]) -> String {
     let mut text = String::with_capacity(value.len());
     for chunk in value.utf8_chunks() {
         text.push_str(chunk.valid());

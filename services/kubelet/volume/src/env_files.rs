@@ -46,10 +46,10 @@ pub fn read(pod: &Pod, container: &Container, volumes: &BTreeMap<String, PodVolu
 
 /// A container has made the file: it may be a link to the node's own, a pipe that never ends, or huge.
 fn read_file(volume: &Path, path: &Path) -> Result<Option<String>, String> {
-    match UntrustedFile::beneath(volume, path).and_then(|file| file.read_text(FILE_BYTES_MAX)) {
+    match UntrustedFile::beneath(volume, path).and_then(|file| file.read(FILE_BYTES_MAX)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) if error.kind() == ErrorKind::CrossesDevices => Err("the path points outside its volume".to_owned()),
-        text => text.map(Some).map_err(|error| error.to_string()),
+        read => read.map(|bytes| Some(kubelet_pod::env::text(&bytes))).map_err(|error| error.to_string()),
     }
 }
 
@@ -71,7 +71,9 @@ mod tests {
         std::os::unix::fs::symlink("../secret", volume.join("link")).unwrap();
         nix::unistd::mkfifo(&volume.join("pipe"), Mode::S_IRWXU).unwrap();
         fs::File::create(volume.join("huge")).unwrap().set_len(FILE_BYTES_MAX + 1).unwrap();
+        fs::write(volume.join("latin1"), b"# caf\xe9").unwrap();
         let read = |name: &str| read_file(&volume, Path::new(name));
+        assert_eq!(read("latin1"), Ok(Some("# caf\u{fffd}".to_owned())));
         assert_eq!((read("file"), read("missing")), (Ok(Some("B='b'".to_owned())), Ok(None)));
         assert_eq!(read("link").unwrap_err(), "the path points outside its volume");
         assert!(["pipe", "huge"].into_iter().all(|name| read(name).unwrap_err().contains("regular file")));

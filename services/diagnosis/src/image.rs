@@ -78,9 +78,14 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
     }
 }
 
+/// The kubelet skips empty names.
+fn pull_secrets(pod: &Pod) -> impl Iterator<Item = &proto::k8s::core::v1::LocalObjectReference> {
+    objects::pod::spec(pod).image_pull_secrets.iter().filter(|secret| !secret.name.is_empty())
+}
+
 /// Also names an image pull Secret that does not exist, since the kubelet silently pulls without it.
 pub fn with_missing_secret(snapshot: &Snapshot, pod: &Pod, cause: Cause, steps: &mut Steps) -> Cause {
-    let (namespace, mut secrets) = (&pod.meta().namespace, objects::pod::spec(pod).image_pull_secrets.iter());
+    let (namespace, mut secrets) = (&pod.meta().namespace, pull_secrets(pod));
     let Some(missing) = secrets.find(|secret| snapshot.get::<Secret>(namespace, &secret.name).is_absent()) else {
         return cause;
     };
@@ -97,7 +102,7 @@ fn refused(snapshot: &Snapshot, pod: &Pod, container: &Container, registry: &str
         container.name,
         ObjectRef::of(pod)
     );
-    let secrets = &objects::pod::spec(pod).image_pull_secrets;
+    let secrets = Vec::from_iter(pull_secrets(pod));
     if secrets.is_empty() {
         return Cause::new(format!(
             "{start}. The image is private or does not exist, and the pod has no imagePullSecrets."

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use api_client::events::EventCause;
 use kubelet_host::path_name::FileName;
 use objects::{
+    label,
     node::{is_selected, is_tolerated, untolerated},
     pod::{Qos, host_ports, is_terminal, qos, spec, status},
     reason::EVICTED,
@@ -20,7 +21,7 @@ use proto::{
     },
 };
 
-use super::{runtime_config::with_dots, security::needs_app_armor};
+use super::{preemption, runtime_config::with_dots, security::needs_app_armor};
 use crate::pressure::{Pressure, Pressures};
 
 /// From this priority on a pod is critical: it is never evicted.
@@ -62,6 +63,15 @@ impl Rejection {
     }
 }
 
+/// Rejects a pod that has not started.
+pub(super) fn refuse<T>(reason: &str, message: &str) -> Result<T, Rejection> {
+    Err(Rejection {
+        reason: reason.to_owned(),
+        message: format!("Pod was rejected: {message}"),
+        ..Rejection::default()
+    })
+}
+
 pub fn is_critical(pod: &Pod) -> bool {
     spec(pod).priority.unwrap_or(0) >= CRITICAL_PRIORITY
 }
@@ -98,20 +108,27 @@ pub fn check_pressures(pod: &Pod, pressures: &Pressures) -> Result<(), Rejection
     Err(Rejection { reason: EVICTED.to_owned(), message, cause, ..Rejection::default() })
 }
 
+/// # Errors
+/// The pod is for another operating system. Its own `kubernetes.io/os` label counts, too:
+/// <https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/kubelet/lifecycle/predicate.go>
+pub fn check_os(pod: &Pod) -> Result<(), Rejection> {
+    if pod.meta().labels.get(label::OS).is_some_and(|os| os != "linux") {
+        let message = format!("the pod's label {} must be \"linux\" on this node", label::OS);
+        return refuse("PodOSSelectorNodeLabelDoesNotMatch", &message);
+    }
+    if spec(pod).os.as_ref().is_some_and(|os| os.name != "linux") {
+        return refuse("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS");
+    }
+    Ok(())
+}
+
 /// Refuses pods that are for other nodes: those that name their node themselves have not been checked by the scheduler.
 ///
 /// # Errors
 /// The pod has to fail with this reason.
 pub fn check_placement(pod: &Pod, node: &Node) -> Result<(), Rejection> {
-    let refuse = |reason: &str, message: &str| {
-        let message = format!("Pod was rejected: {message}");
-        Err(Rejection { reason: reason.to_owned(), message, ..Rejection::default() })
-    };
     let (spec, meta) = (spec(pod), node.meta());
     let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
-    if spec.os.as_ref().is_some_and(|os| os.name != "linux") {
-        return refuse("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS");
-    }
     if !is_selected(spec, &meta.name, &meta.labels) {
         let message = "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector";
         return refuse("NodeAffinity", message);
@@ -178,8 +195,8 @@ pub fn check<'a>(
     allocatable: &BTreeMap<String, Quantity>,
 ) -> Result<(), Rejection> {
     let others = Vec::from_iter(others.filter(|other| !is_terminal(other)));
-    check_ports(pod, others.iter().copied())?;
-    check_requests(pod, &total_requests(others.into_iter()), allocatable)
+    check_requests(pod, &total_requests(others.iter().copied()), allocatable)?;
+    check_ports(pod, others.into_iter())
 }
 
 /// The pods that a node has accepted, with running totals. [`Admitted::check`] gives the result of [`check`].
@@ -219,15 +236,48 @@ impl Admitted {
     /// # Errors
     /// Returns the reason why a pod does not fit in place of its earlier version.
     pub fn check_resize(&self, pod: &Pod, allocatable: &BTreeMap<String, Quantity>) -> Result<(), Rejection> {
-        check_ports(pod, other_than(&self.with_host_ports, &pod.meta().uid))?;
-        check_requests(pod, &self.requests_without(&pod.meta().uid), allocatable)
+        check_requests(pod, &self.requests_without(&pod.meta().uid), allocatable)?;
+        check_ports(pod, other_than(&self.with_host_ports, &pod.meta().uid))
     }
 
     /// # Errors
     /// Returns the reason why a new pod does not fit beside these.
     pub fn check(&self, pod: &Pod, allocatable: &BTreeMap<String, Quantity>) -> Result<(), Rejection> {
-        check_ports(pod, self.with_host_ports.values().map(|other| &**other))?;
-        check_requests(pod, &self.requests, allocatable)
+        self.check_on(pod, None, allocatable)
+    }
+
+    fn check_on(
+        &self,
+        pod: &Pod,
+        node: Option<&Node>,
+        allocatable: &BTreeMap<String, Quantity>,
+    ) -> Result<(), Rejection> {
+        check_requests(pod, &self.requests, allocatable)?;
+        self.check_conflicts(pod, node)
+    }
+
+    /// The checks that preemption cannot satisfy.
+    fn check_conflicts(&self, pod: &Pod, node: Option<&Node>) -> Result<(), Rejection> {
+        node.map_or(Ok(()), |node| check_placement(pod, node))?;
+        check_ports(pod, self.with_host_ports.values().map(|other| &**other))
+    }
+
+    /// Returns the pods that must end before a new pod fits. Only critical pods preempt others.
+    ///
+    /// # Errors
+    /// Returns the reason why the pod cannot run on this node.
+    pub fn make_room(
+        &self,
+        pod: &Pod,
+        node: Option<&Node>,
+        allocatable: &BTreeMap<String, Quantity>,
+    ) -> Result<Vec<Arc<Pod>>, Rejection> {
+        if !is_critical(pod) {
+            return self.check_on(pod, node, allocatable).map(|()| Vec::new());
+        }
+        self.check_conflicts(pod, node)?;
+        let missing = shortage(&requests_to_node(pod), &self.requests, &Resources::of(allocatable));
+        preemption::victims(pod, self.pods.values(), &missing)
     }
 }
 
@@ -262,14 +312,26 @@ fn check_ports<'a>(pod: &Pod, others: impl Iterator<Item = &'a Pod>) -> Result<(
 fn check_requests(pod: &Pod, used: &Resources, allocatable: &BTreeMap<String, Quantity>) -> Result<(), Rejection> {
     let requested = requests_to_node(pod);
     let allocatable = Resources::of(allocatable);
-    let mut needed = used.clone();
-    needed.add(&requested);
-    let lacking = needed.above(&allocatable).find(|name| !requested.get(name).is_zero());
-    lacking.map_or(Ok(()), |name| Err(out_of(name, &requested, used, &allocatable)))
+    let missing = shortage(&requested, used, &allocatable);
+    let mut names =
+        ["pods", "cpu", "memory", "ephemeral-storage"].into_iter().chain(missing.0.keys().map(String::as_str));
+    let first = names.find(|name| missing.0.contains_key(*name));
+    first.map_or(Ok(()), |name| Err(out_of(name, &requested, used, &allocatable)))
+}
+
+/// How much of each requested resource is missing. Extended resources that the node does not list may be cluster-wide.
+fn shortage(requested: &Resources, used: &Resources, allocatable: &Resources) -> Resources {
+    let mut missing = used.clone();
+    missing.add(requested);
+    missing.0.retain(|name, needed| {
+        let is_limited = allocatable.0.contains_key(name) || name.starts_with("hugepages-");
+        is_limited && !requested.get(name).is_zero() && *needed > allocatable.get(name)
+    });
+    preemption::remaining(&missing, [allocatable])
 }
 
 /// What a pod requests, but for the extended resources that it has a ResourceClaim for. Follows `removeMissingExtendedResources`.
-fn requests_to_node(pod: &Pod) -> Resources {
+pub(super) fn requests_to_node(pod: &Pod) -> Resources {
     let mut requests = pod_requests(pod);
     for mapping in status(pod).extended_resource_claim_status.iter().flat_map(|claim| &claim.request_mappings) {
         requests.0.remove(&mapping.resource_name);
@@ -384,7 +446,8 @@ mod tests {
         let refused = |change: fn(&mut PodSpec), node: &Node| {
             let mut spec = PodSpec::default();
             change(&mut spec);
-            let refused = check_placement(&Pod { spec: Some(spec), ..Default::default() }, node).err();
+            let pod = Pod { spec: Some(spec), ..Default::default() };
+            let refused = check_os(&pod).and_then(|()| check_placement(&pod, node)).err();
             refused.map(|rejection| rejection.reason).unwrap_or_default()
         };
         assert_eq!(refused(|spec| _ = spec.node_selector.insert("disk".into(), "fast".into()), &node), "");
@@ -461,5 +524,32 @@ mod tests {
             check_se_linux(&pod, has_se_linux).is_err()
         };
         assert!(is_refused("MountOption", true) && !is_refused("MountOption", false) && !is_refused("Recursive", true));
+    }
+
+    #[test]
+    fn os_label_of_a_pod_must_match_the_node() {
+        for (os, is_admitted) in [("linux", true), ("windows", false), ("", false)] {
+            let mut pod = Pod::default();
+            pod.meta_mut().labels.insert(label::OS.into(), os.into());
+            assert_eq!(check_os(&pod).is_ok(), is_admitted, "{os}");
+        }
+    }
+
+    #[test]
+    fn first_missing_resource_is_the_reason() {
+        let cases: [(&[&str], &str, &str); 5] = [
+            (&["cpu"], "1", "OutOfpods"),
+            (&["memory", "cpu"], "9", "OutOfcpu"),
+            (&["memory", "ephemeral-storage"], "9", "OutOfmemory"),
+            (&["hugepages-16Mi"], "9", "OutOfhugepages-16Mi"),
+            (&["example.com/license"], "9", "NodePorts"),
+        ];
+        for (names, pods, expected) in cases {
+            let mut new = pod(8080, "", "0");
+            let requests = quantities(&Vec::from_iter(names.iter().map(|name| (*name, "2"))));
+            new.spec.as_mut().unwrap().containers[0].resources.as_mut().unwrap().requests = requests;
+            let node = [("pods", pods), ("cpu", "1"), ("memory", "1"), ("ephemeral-storage", "1")];
+            assert_eq!(reason(&new, &[pod(8080, "", "0")], &node), expected);
+        }
     }
 }

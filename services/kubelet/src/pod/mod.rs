@@ -7,6 +7,7 @@ pub mod history;
 pub mod image_user;
 pub mod phase;
 pub mod plan;
+pub mod preemption;
 pub mod resize;
 pub mod runtime_config;
 pub mod security;

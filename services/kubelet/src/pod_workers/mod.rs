@@ -1,6 +1,7 @@
 //! Pod workers: starts a worker for each pod of this node, and wakes it when the API, the runtime or a ConfigMap
 //! changes.
 
+mod new_pods;
 mod refresh;
 mod triggers;
 mod worker;
@@ -14,11 +15,11 @@ use std::{
 use api_client::{Reflector, panics::contain};
 use kubelet_host::{path_name::FileName, retry::Retry, tasks};
 use kubelet_pod::spans::pod_span;
-use objects::{meta::is_deleting, pod::is_terminal};
+use objects::pod::is_terminal;
 use process_runtime::{shutdown::Shutdown, tick};
 use proto::{
     Kind,
-    k8s::core::v1::{Pod, PodSpec},
+    k8s::core::v1::{Node, Pod, PodSpec},
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -31,7 +32,7 @@ use crate::{
     executor::PodExecutor,
     panics,
     pod::{
-        admission::{self, Admitted, Rejection},
+        admission::{Admitted, Rejection},
         backoff::BackoffPolicy,
         resize::{self, PendingResize},
         snapshot,
@@ -43,6 +44,7 @@ use crate::{
     },
     static_pods::{Change, name_of},
 };
+use new_pods::Preemptor;
 use triggers::Trigger;
 use worker::{Desired, Handle, WorkerExit};
 
@@ -86,6 +88,10 @@ pub struct PodWorkers {
     timings: RuntimeTimings,
     workers: HashMap<String, Handle>,
     admitted: Admitted,
+    /// By uid.
+    preemptors: BTreeMap<String, Preemptor>,
+    /// Overrides the cached Node during the admission of one pod.
+    fetched_node: Option<Arc<Node>>,
     /// The uids of the workers whose resize waits for room.
     resizing: BTreeSet<String>,
     /// Static pods, by namespace and name, that wait for the end of an earlier one of their name.
@@ -116,6 +122,8 @@ impl PodWorkers {
             timings,
             workers: HashMap::new(),
             admitted: Admitted::default(),
+            preemptors: BTreeMap::new(),
+            fetched_node: None,
             resizing: BTreeSet::new(),
             waiting: BTreeMap::new(),
             postponed: HashMap::new(),
@@ -143,18 +151,19 @@ impl PodWorkers {
         relist.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut resync_at = tick::deadline(RESYNC_INTERVAL);
         loop {
+            self.start_preemptors();
             tokio::select! {
                 () = shutdown.triggered() => break,
                 () = sources.reflector.synced(), if !is_synced => {
                     is_synced = true;
                     let first: Vec<Change> = std::iter::from_fn(|| sources.changes.try_recv().ok()).collect();
                     for (before, after) in started_first(first) {
-                        self.handle_pod_change(before, after);
+                        self.handle_pod_change(before, after).await;
                     }
                     self.relist(is_synced).await;
                 }
                 Some((before, after)) = sources.changes.recv(), if is_synced => {
-                    self.handle_pod_change(before, after);
+                    self.handle_pod_change(before, after).await;
                     self.retry_resizes();
                 }
                 Some((before, after)) = sources.static_changes.recv() => self.handle_static_change(before, after),
@@ -165,11 +174,7 @@ impl PodWorkers {
                 // It is in the status of each pod.
                 () = node_ips.changed() => self.wake_all(),
                 Some(uid) = sources.config_changes.recv() => self.wake(&uid, Trigger::ConfigChanged),
-                Some((uid, why)) = sources.evictions.recv() => {
-                    if let Some(worker) = self.workers.get(&uid) {
-                        worker.desired.send_modify(|desired| desired.eviction = Some(why));
-                    }
-                }
+                Some((uid, why)) = sources.evictions.recv() => self.evict(&uid, why),
                 Some(exit) = exits.recv() => {
                     self.handle_worker_exit(exit);
                     self.start_waiting();
@@ -200,7 +205,16 @@ impl PodWorkers {
         }
     }
 
-    fn handle_pod_change(&mut self, before: Option<Arc<Pod>>, after: Option<Arc<Pod>>) {
+    /// A pod that has finished in the meantime keeps its result.
+    fn evict(&mut self, uid: &str, why: Rejection) {
+        if let Some(preemptor) = self.preemptors.get_mut(uid) {
+            preemptor.desired.eviction = Some(why);
+        } else if let Some(worker) = self.workers.get(uid).filter(|worker| !is_terminal(&worker.desired.borrow().pod)) {
+            worker.desired.send_modify(|desired| desired.eviction = Some(why));
+        }
+    }
+
+    async fn handle_pod_change(&mut self, before: Option<Arc<Pod>>, after: Option<Arc<Pod>>) {
         let uid = |pod: &Arc<Pod>| pod.meta().uid.clone();
         if let Some(pod) = &after
             && let Some(worker) = self.workers.get(&uid(pod))
@@ -222,7 +236,9 @@ impl PodWorkers {
             self.update_worker(Desired::orphan(before));
         }
         if let Some(pod) = after {
+            self.fetch_node_for(&pod).await;
             self.admit(pod);
+            self.fetched_node = None;
         }
     }
 
@@ -257,7 +273,7 @@ impl PodWorkers {
             // It may have waited in vain.
             self.waiting.retain(|_, waiting| waiting.meta().uid != *uid);
             self.postponed.remove(uid);
-            if self.workers.contains_key(uid) {
+            if self.workers.contains_key(uid) || self.preemptors.contains_key(uid) {
                 self.update_worker(Desired::orphan(before));
             } else {
                 self.executor.pods.static_pods().forget_removed(uid);
@@ -346,7 +362,10 @@ impl PodWorkers {
             let desired = worker.desired.borrow();
             pod = (worker.rejection.is_none() && !desired.orphaned).then(|| desired.pod.clone());
             is_resizing = desired.pending_resize.is_some();
+        } else if let Some(Preemptor { desired, .. }) = self.preemptors.get(uid) {
+            pod = (!desired.orphaned).then(|| desired.pod.clone());
         }
+        let pod = pod.filter(|_| self.preemptors.values().flat_map(|it| &it.victims).all(|victim| victim != uid));
         self.resizing.remove(uid);
         self.resizing.extend(is_resizing.then(|| uid.to_owned()));
         let _ = contain(panics::ADMISSION, uid, || self.admitted.set(uid, pod));
@@ -355,6 +374,10 @@ impl PodWorkers {
     /// Sends a pod to its worker, or starts one.
     fn update_worker(&mut self, desired: Desired) {
         let uid = desired.pod.meta().uid.clone();
+        if let Some(preemptor) = self.preemptors.get_mut(&uid) {
+            preemptor.desired = Desired { eviction: preemptor.desired.eviction.take(), ..desired };
+            return self.index(&uid);
+        }
         match self.workers.get_mut(&uid) {
             Some(worker) => {
                 let since = worker.deferred_at;
@@ -381,37 +404,6 @@ impl PodWorkers {
         }
     }
 
-    /// Checks a pod that this node has not seen before against those that are here.
-    fn rejection(&self, desired: &Desired) -> Option<Rejection> {
-        // Also for pods that an older kubelet has started.
-        if !desired.orphaned
-            && let Err(rejection) = admission::check_names(&desired.pod)
-        {
-            self.executor.events.rejected(&desired.pod, &rejection);
-            return Some(rejection);
-        }
-        let status = objects::pod::status(&desired.pod);
-        let has_started = status.start_time.is_some() || self.last_seen.contains_key(&desired.pod.meta().uid);
-        if desired.orphaned || has_started || is_deleting(desired.pod.meta()) {
-            return None;
-        }
-        let pressures = self.executor.pressures.borrow().clone();
-        let node = self.executor.nodes.get("", &self.executor.node_name);
-        let checked = node
-            .map_or(Ok(()), |node| admission::check_placement(&desired.pod, &node))
-            .and_then(|()| {
-                if *self.executor.is_shutting_down.borrow() { Err(crate::node_shutdown::rejection()) } else { Ok(()) }
-            })
-            .and_then(|()| admission::check_pressures(&desired.pod, &pressures))
-            .and_then(|()| admission::check_app_armor(&desired.pod, self.executor.node_config.has_app_armor))
-            .and_then(|()| admission::check_se_linux(&desired.pod, self.executor.node_config.has_se_linux))
-            .and_then(|()| admission::check_sysctls(&desired.pod, &self.executor.node_config.allowed_unsafe_sysctls))
-            .and_then(|()| self.admitted.check(&desired.pod, &self.executor.allocatable));
-        let rejection = checked.err()?;
-        self.executor.events.rejected(&desired.pod, &rejection);
-        Some(rejection)
-    }
-
     fn start_worker(&mut self, uid: String, desired: Desired) {
         // Even the worker of a rejected pod would remove directories and cgroups by this uid.
         if let Err(error) = FileName::pod_uid(&uid) {
@@ -419,8 +411,7 @@ impl PodWorkers {
         }
         // The pod may still be counted for a worker that has just ended.
         self.admitted.set(&uid, None);
-        let rejection = self.rejection(&desired);
-        self.spawn_worker(uid, desired, rejection, 0);
+        self.admit_new(uid, desired);
     }
 
     fn spawn_worker(&mut self, uid: String, desired: Desired, rejection: Option<Rejection>, panics: u32) {
@@ -498,8 +489,8 @@ impl PodWorkers {
     }
 }
 
-/// Changes of pods that ran before this kubelet did, then the others: new pods are checked against those.
-fn started_first(changes: Vec<Change>) -> Vec<Change> {
+/// Changes of pods that ran before this kubelet did, then the others by age: new pods are checked against those.
+fn started_first(mut changes: Vec<Change>) -> Vec<Change> {
     // By name: the changes of one pod keep their order.
     let name = |(before, after): &Change| {
         let meta = after.as_ref().or(before.as_ref()).map(|pod| pod.meta());
@@ -508,10 +499,13 @@ fn started_first(changes: Vec<Change>) -> Vec<Change> {
     let has_started =
         |(_, after): &&Change| after.as_ref().is_some_and(|pod| objects::pod::status(pod).start_time.is_some());
     let started: HashSet<_> = changes.iter().filter(has_started).map(name).collect();
-    let (mut sorted, new): (Vec<Change>, Vec<Change>) =
-        changes.into_iter().partition(|change| started.contains(&name(change)));
-    sorted.extend(new);
-    sorted
+    let mut created = HashMap::new();
+    for change in &changes {
+        let at = change.1.as_ref().and_then(|pod| pod.meta().creation_timestamp.as_ref()).map(|time| time.seconds);
+        created.entry(name(change)).or_insert(at);
+    }
+    changes.sort_by_cached_key(|change| (!started.contains(&name(change)), created.get(&name(change)).copied()));
+    changes
 }
 
 /// A pod object for containers whose pod was deleted from the API.
@@ -554,5 +548,16 @@ mod tests {
             version(before) + &version(after)
         });
         assert_eq!(versions.collect::<Vec<_>>(), ["-2", "-3", "34", "-1", "1-"]);
+    }
+
+    #[test]
+    fn older_pods_are_admitted_first() {
+        let added = |name: &str, seconds: i64| -> Change {
+            let mut pod = Pod::default();
+            pod.meta_mut().name = name.to_owned();
+            pod.meta_mut().creation_timestamp = Some(Time { seconds, nanos: 0 });
+            (None, Some(Arc::new(pod)))
+        };
+        assert_eq!(started_first(vec![added("a", 9), added("b", 4)]), [added("b", 4), added("a", 9)]);
     }
 }

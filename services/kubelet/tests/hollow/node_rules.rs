@@ -1,0 +1,37 @@
+//! Admission of pods, and what the kubelet maintains in its Node.
+
+use objects::pod::{is_terminal, status};
+
+use super::*;
+
+#[tokio::test]
+async fn critical_pod_starts_after_its_victim_has_ended() {
+    let hollow = start_with(|options| options.pods_max = 1).await;
+    hollow.client.create(&pod("web", &["a"])).await.unwrap();
+    hollow.until_ready("web").await;
+    let mut agent = pod("agent", &["a"]);
+    agent.spec.as_mut().unwrap().priority = Some(2_000_000_000);
+    hollow.client.create(&agent).await.unwrap();
+    hollow.until_ready("agent").await;
+    let web = hollow.api.get::<Pod>("default", "web").unwrap();
+    assert!(is_terminal(&web));
+    assert_eq!(condition(&web, "DisruptionTarget"), "True");
+    hollow.stop().await;
+}
+
+#[tokio::test]
+async fn extended_resources_of_the_node_limit_admission() {
+    let hollow = start().await;
+    let dongles = |count: &str| [("example.com/dongle".to_owned(), Quantity { string: count.into() })];
+    hollow.api.edit::<Node>("", "n1", |node| {
+        let status = node.status.get_or_insert_default();
+        status.capacity.extend(dongles("1"));
+        status.allocatable.extend(dongles("1"));
+    });
+    let mut web = pod("web", &["a"]);
+    web.spec.as_mut().unwrap().containers[0].resources.get_or_insert_default().requests.extend(dongles("2"));
+    hollow.client.create(&web).await.unwrap();
+    let web = hollow.until_pod("web", "it is rejected", is_terminal).await;
+    assert_eq!(status(&web).reason, "OutOfexample.com/dongle");
+    hollow.stop().await;
+}

@@ -13,6 +13,7 @@ use objects::ip_family::Family;
 pub struct MachineInfo {
     pub cpus: usize,
     pub memory_bytes: u64,
+    pub swap_bytes: u64,
     pub disk_bytes: u64,
     /// Bytes of huge pages, by the size of a page, such as "2Mi".
     pub huge_pages: BTreeMap<String, u64>,
@@ -33,6 +34,7 @@ impl MachineInfo {
         Self {
             cpus: std::thread::available_parallelism().map_or(1, usize::from),
             memory_bytes: meminfo("MemTotal"),
+            swap_bytes: meminfo("SwapTotal"),
             disk_bytes: DiskSpace::of(disk).map_or(0, |space| space.capacity_bytes),
             huge_pages: huge_pages(Path::new("/sys/kernel/mm/hugepages")),
             ips: node_ips(ips, families),

@@ -5,6 +5,7 @@ pub mod lease;
 pub mod missing_features;
 pub mod remembered;
 pub mod status;
+pub mod system_oom;
 pub mod usage;
 
 use std::{collections::BTreeMap, path::PathBuf};
@@ -13,13 +14,13 @@ use api_client::{Client, Selection};
 use jiff::Timestamp;
 use kubelet_host::{cgroup::Limits, machine_info::MachineInfo};
 use kubelet_network::node_ips::NodeIps;
-use objects::{annotation, ip_family::Cidrs, label, volume::local};
+use objects::{annotation, ip_family::Cidrs, label, resources::Amount, volume::local};
 use proto::{
     Kind, codec,
     k8s::{
         core::v1::{
             ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeDaemonEndpoints, NodeFeatures, NodeRuntimeHandler,
-            NodeRuntimeHandlerFeatures, NodeSpec, NodeStatus, NodeSystemInfo,
+            NodeRuntimeHandlerFeatures, NodeSpec, NodeStatus, NodeSwapStatus, NodeSystemInfo,
         },
         resource::Quantity,
     },
@@ -29,6 +30,7 @@ use tracing::warn;
 use crate::{
     Options,
     devices::ledger::{DeviceCount, DeviceCounts},
+    events::Events,
     eviction::threshold::{Signal, Threshold},
     node_registration::Registration,
     pod::resources::node_limits,
@@ -46,6 +48,9 @@ const DECLARED_FEATURES: [&str; 3] = [
     "InPlacePodVerticalScalingInitContainers",
     "RestartAllContainersOnContainerExits",
 ];
+
+/// Tells storage tools that a controller attaches this node's volumes.
+const CONTROLLER_ATTACHES: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
 
 /// Static properties of the node, from which its Node object is built.
 #[derive(Clone, Debug)]
@@ -80,7 +85,8 @@ impl Profile {
             ("pods".to_owned(), quantity(options.pods_max.to_string())),
         ]
         .into();
-        let huge_pages = |(size, bytes): (&String, &u64)| (format!("hugepages-{size}"), quantity(bytes.to_string()));
+        let huge_pages =
+            |(size, bytes): (&String, &u64)| (format!("hugepages-{size}"), Amount::bytes(*bytes).quantity());
         capacity.extend(machine.huge_pages.iter().map(huge_pages));
         capacity.extend(options.capacity.iter().map(|(name, value)| (name.clone(), quantity(value.clone()))));
         let mut allocatable = capacity.clone();
@@ -88,6 +94,7 @@ impl Profile {
             if let Some(whole) = allocatable.get_mut(name) {
                 *whole = match name {
                     "cpu" => quantity(format!("{}m", (whole.milli() - reserved.milli()).max(0))),
+                    "memory" => Amount::bytes((whole.value() - reserved.value()).max(0).unsigned_abs()).quantity(),
                     _ => quantity(format!("{}", (whole.value() - reserved.value()).max(0))),
                 };
             }
@@ -161,7 +168,21 @@ impl Profile {
     }
 
     fn annotations(&self) -> BTreeMap<String, String> {
-        [(local::FOLDERS.to_owned(), self.volume_folders.display().to_string())].into()
+        [
+            (local::FOLDERS.to_owned(), self.volume_folders.display().to_string()),
+            (CONTROLLER_ATTACHES.to_owned(), "true".to_owned()),
+        ]
+        .into()
+    }
+
+    /// The OS and architecture labels that were removed from the Node or changed. Flags may override them.
+    fn lost_labels(&self, node: &Node) -> Vec<(String, String)> {
+        let is_lost = |(key, value): &(&str, &str)| {
+            !self.registration.labels.contains_key(*key)
+                && node.meta().labels.get(*key).map(String::as_str) != Some(*value)
+        };
+        let own = [(label::OS, "linux"), (label::ARCH, self.machine.architecture)];
+        own.into_iter().filter(is_lost).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
     }
 
     /// The complete status, based on the one in the API.
@@ -210,10 +231,11 @@ impl Profile {
             os_image: self.machine.os_image.clone(),
             container_runtime_version: format!("{}://{}", self.version.name, self.version.version),
             kubelet_version: KUBELET_VERSION.to_owned(),
-            kube_proxy_version: KUBELET_VERSION.to_owned(),
+            kube_proxy_version: String::new(),
             operating_system: "linux".to_owned(),
             architecture: self.machine.architecture.to_owned(),
-            swap: None,
+            swap: (self.machine.swap_bytes > 0)
+                .then(|| NodeSwapStatus { capacity: i64::try_from(self.machine.swap_bytes).ok() }),
         }
     }
 
@@ -221,7 +243,13 @@ impl Profile {
     ///
     /// # Errors
     /// The API refuses.
-    pub async fn register(&self, client: &Client, health: &Health, spec: NodeSpec) -> Result<Node, api_client::Error> {
+    pub async fn register(
+        &self,
+        client: &Client,
+        events: &Events,
+        health: &Health,
+        spec: NodeSpec,
+    ) -> Result<Node, api_client::Error> {
         let mut node = self.node(health, Timestamp::now());
         let NodeSpec { taints, provider_id, .. } = node.spec.take().unwrap_or_default();
         node.spec = Some(NodeSpec { taints, provider_id, ..spec });
@@ -233,7 +261,7 @@ impl Profile {
             Err(error) if error.is_already_exists() => self.update_metadata(client).await?,
             Err(error) => return Err(error),
         }
-        self.update_status(client, health, &[], &DeviceCounts::new(), StatusWrite::Always).await
+        self.update_status(client, events, health, &[], &DeviceCounts::new(), StatusWrite::Always).await
     }
 
     /// Registers the node again after its Node object was deleted. It keeps its pod CIDR for the pods that still run,
@@ -241,6 +269,7 @@ impl Profile {
     async fn register_again(
         &self,
         client: &Client,
+        events: &Events,
         health: &Health,
         pod_cidrs: &[String],
     ) -> Result<Node, api_client::Error> {
@@ -252,7 +281,7 @@ impl Profile {
             spec.pod_cidr = pod_cidrs.first().cloned().unwrap_or_default();
             spec.pod_cidrs = pod_cidrs.to_vec();
         }
-        self.register(client, health, spec).await
+        self.register(client, events, health, spec).await
     }
 
     /// Adds the node's own labels and annotations to those in the API, and removes those of flags that it no longer has.
@@ -291,6 +320,7 @@ impl Profile {
     pub async fn update_status(
         &self,
         client: &Client,
+        events: &Events,
         health: &Health,
         images: &[Image],
         devices: &DeviceCounts,
@@ -300,9 +330,21 @@ impl Profile {
         let before = known.status.take().unwrap_or_default();
         let now = self.status(&before, health, images, devices, Timestamp::now());
         let has_moved = self.annotate_ips(&mut known);
-        let is_unchanged = write == StatusWrite::IfChanged && !has_moved && is_equivalent(&before, &now);
+        let lost = self.lost_labels(&known);
+        let is_unchanged =
+            write == StatusWrite::IfChanged && !has_moved && lost.is_empty() && is_equivalent(&before, &now);
+        known.meta_mut().labels.extend(lost);
         known.status = Some(now);
-        if is_unchanged { Ok(known) } else { client.update_status(&known).await }
+        let node = if is_unchanged { known } else { client.update_status(&known).await? };
+        let boot_id = &self.machine.boot_id;
+        if before.node_info.is_some_and(|info| !info.boot_id.is_empty() && info.boot_id != *boot_id) {
+            events.node_warning(
+                &node,
+                "Rebooted",
+                &format!("Node {} has been rebooted, boot id: {boot_id}", self.name),
+            );
+        }
+        Ok(node)
     }
 }
 
@@ -370,7 +412,7 @@ fn reported_images(images: &[Image]) -> Vec<ContainerImage> {
     const IMAGES_MAX: usize = 50;
     const NAMES_MAX: usize = 5;
     let reported = |image: &Image| ContainerImage {
-        names: image.names.iter().chain(&image.digests).take(NAMES_MAX).cloned().collect(),
+        names: image.digests.iter().chain(&image.names).take(NAMES_MAX).cloned().collect(),
         size_bytes: image.size_bytes,
     };
     let mut reported: Vec<ContainerImage> =
@@ -449,5 +491,25 @@ mod tests {
         let own = quantities(&[("cpu", "4"), ("example.com/own", "3")]);
         let expected = quantities(&[("cpu", "4"), ("example.com/dongle", "5"), ("example.com/own", "3")]);
         assert_eq!(with_extended(&known, &own), expected);
+    }
+
+    #[test]
+    fn node_describes_its_machine() {
+        let huge_pages = [("2Mi".to_owned(), 1 << 30)].into();
+        let machine = MachineInfo { memory_bytes: 4 << 30, swap_bytes: 4096, huge_pages, ..Default::default() };
+        let profile = Profile::new(&Options::default(), &[], machine, Version::default(), 0);
+        assert_eq!(["memory", "hugepages-2Mi"].map(|name| profile.allocatable[name].string.as_str()), ["3Gi", "1Gi"]);
+        assert_eq!(profile.node_info().swap.unwrap().capacity, Some(4096));
+        assert_eq!(profile.node_info().kube_proxy_version, "");
+        let mut node = profile.node(&Health::default(), Timestamp::UNIX_EPOCH);
+        assert_eq!(node.meta().annotations[CONTROLLER_ATTACHES], "true");
+        node.meta_mut().labels.remove(label::OS);
+        assert_eq!(profile.lost_labels(&node), [(label::OS.to_owned(), "linux".to_owned())]);
+    }
+
+    #[test]
+    fn image_digests_precede_tags() {
+        let image = Image { names: vec!["web:1".into()], digests: vec!["web@sha256:1".into()], ..Default::default() };
+        assert_eq!(reported_images(&[image])[0].names, ["web@sha256:1", "web:1"]);
     }
 }

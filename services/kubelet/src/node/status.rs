@@ -5,6 +5,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use api_client::{Cache, Client};
 use kubelet_host::retry::Retry;
 use kubelet_network::node_ips::NodeIps;
+use objects::condition;
 use process_runtime::{shutdown::Shutdown, tick};
 use proto::k8s::core::v1::{Node, NodeStatus};
 use tokio::sync::watch;
@@ -42,7 +43,7 @@ pub struct HealthSources {
 
 impl HealthSources {
     fn health(&self, options: &Options) -> Health {
-        let not_ready = self.is_shutting_down.borrow().then(|| objects::condition::NODE_IS_SHUTTING_DOWN.to_owned());
+        let not_ready = self.is_shutting_down.borrow().then(|| condition::NODE_IS_SHUTTING_DOWN.to_owned());
         let not_ready =
             not_ready.or_else(|| self.runtime_error.borrow().clone()).or_else(|| self.network_problem.borrow().clone());
         Health::of(options, self.kernel_check, not_ready, self.pressures.borrow().clone())
@@ -80,6 +81,12 @@ impl Reported {
     }
 }
 
+/// Whether the node controller has overwritten the conditions, so that the next update changes all of them.
+fn is_marked_unreachable(node: &Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|one| one.r#type == condition::READY && one.status == condition::UNKNOWN)
+}
+
 /// Keeps the node's status up to date until shutdown.
 pub async fn run(
     profile: Arc<Profile>,
@@ -98,6 +105,7 @@ pub async fn run(
         options.pod_cidr.iter().flat_map(|cidrs| cidrs.iter()).map(|net| net.to_string()).collect();
     // An update that failed may have been written all the same.
     let mut has_failed = false;
+    let mut was_cordoned = false;
     loop {
         let health = sources.health(&options);
         let known = reported.as_ref().map(|last| last.images.clone()).unwrap_or_default();
@@ -119,16 +127,23 @@ pub async fn run(
         let ips = sources.ips.get();
         let last = reported.as_ref().filter(|last| !is_due && !has_failed && last.ips == ips);
         let is_current = |node: &Arc<Node>| last.is_some_and(|last| last.is_current(&health, &images, &devices, node));
-        let cached = sources.nodes.get("", &profile.name).filter(is_current);
-        let updated = match cached {
+        let cached = sources.nodes.get("", &profile.name);
+        let was_unreachable = cached.as_deref().is_some_and(is_marked_unreachable);
+        let updated = match cached.filter(is_current).filter(|node| profile.lost_labels(node).is_empty()) {
             Some(node) => Ok(Node::clone(&node)),
-            None => Box::pin(profile.update_status(&client, &health, &images, &devices, write)).await,
+            None => Box::pin(profile.update_status(&client, &events, &health, &images, &devices, write)).await,
         };
         has_failed = updated.is_err();
         match updated {
             Ok(node) => {
                 retry.reset();
-                for reason in event_reasons(reported.as_ref().map(|last| &last.health), &health) {
+                let before = reported.as_ref().filter(|_| !was_unreachable).map(|last| &last.health);
+                let mut reasons = event_reasons(before, &health);
+                let is_cordoned = node.spec.as_ref().is_some_and(|spec| spec.unschedulable);
+                if std::mem::replace(&mut was_cordoned, is_cordoned) != is_cordoned {
+                    reasons.push(if is_cordoned { "NodeNotSchedulable" } else { "NodeSchedulable" });
+                }
+                for reason in reasons {
                     let message = format!("Node {} status is now: {reason}", profile.name);
                     events.node(&node, reason, &message);
                 }
@@ -143,7 +158,7 @@ pub async fn run(
             Err(error) => {
                 retry_at = Some(tokio::time::Instant::now() + retry.wait());
                 if error.is_not_found() {
-                    let registered = Box::pin(profile.register_again(&client, &health, &pod_cidrs)).await;
+                    let registered = Box::pin(profile.register_again(&client, &events, &health, &pod_cidrs)).await;
                     match registered {
                         Ok(_) => {
                             warn!(node = profile.name, "the Node object was deleted; registered the node again")

@@ -8,11 +8,12 @@ use anyhow::bail;
 use kubelet_host::retry::Retry;
 use objects::pod::is_terminal;
 use process_runtime::shutdown::Shutdown;
-use proto::Kind;
+use proto::{Kind, k8s::core::v1::Node};
 use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
 use crate::{
+    events::Events,
     eviction::Eviction,
     pod::admission::{Rejection, is_critical},
     runtime::Runtime,
@@ -40,6 +41,8 @@ pub fn rejection() -> Rejection {
 
 pub struct ShutdownManager {
     pub grace: ShutdownGrace,
+    pub node: Node,
+    pub events: Events,
     pub pods: NodePods,
     pub runtime: Arc<dyn Runtime>,
     pub evictions: mpsc::Sender<Eviction>,
@@ -72,6 +75,11 @@ impl ShutdownManager {
             // Anybody can send a signal, so logind is asked.
             let is_shutting_down = logind::is_shutting_down().await?;
             let was_shutting_down = self.is_shutting_down.send_replace(is_shutting_down);
+            if is_shutting_down != was_shutting_down {
+                let message =
+                    if is_shutting_down { "The machine is shutting down" } else { "The shutdown was canceled" };
+                self.events.node(&self.node, "Shutdown", message);
+            }
             if is_shutting_down && !was_shutting_down {
                 info!("the machine is shutting down; terminating pods");
                 self.end_pods(false, self.grace.total.saturating_sub(self.grace.critical_pods)).await;

@@ -95,7 +95,7 @@ async fn start(
     let (runtime_error_sender, runtime_error) = watch::channel(None);
     let executor = pods::start_executor(host, &context, network, network_problem, pressures, config_sender).await?;
     node::start_status(host, &context, &executor, registered.pod_cidr, runtime_error);
-    pods::start_shutdown_manager(&context, &executor, eviction_sender.clone());
+    pods::start_shutdown_manager(&context, &executor, &registered.node, eviction_sender.clone());
     host.start_eviction(&context, &executor, registered.node, eviction_sender);
     if let Some(listener) = listener {
         server::start(&context, &executor, listener, registered.pod_cidr);

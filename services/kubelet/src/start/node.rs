@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use super::{Context, Host};
 use crate::{
     LeaseClient, Options,
+    events::Events,
     executor::PodExecutor,
     network,
     node::{
@@ -62,12 +63,12 @@ pub async fn start(
     pressures: &watch::Sender<Pressures>,
     network_problem: &NetworkProblem,
 ) -> RegisteredNode {
-    let Context { options, client, profile, reflector, events, tasks, shutdown, .. } = context;
+    let Context { options, client, reflector, events, tasks, shutdown, .. } = context;
     let mut health =
         Health::of(options, host.kernel_check(), network_problem.borrow().clone(), pressures.borrow().clone());
     // IP forwarding is enabled later, with the pod network.
     health.missing_features.retain(|missing| missing.feature != FORWARDING);
-    let (node, has_api) = register_or_recall(options, profile, client, &health).await;
+    let (node, has_api) = register_or_recall(context, &health).await;
     events.node(&node, "Starting", "Starting kubelet.");
     let config = LeaseConfig {
         node: options.node_name.clone(),
@@ -118,9 +119,10 @@ pub fn start_status(
 
 /// Registers the node. One with static pods does not wait long if it was registered before: then the result is what it
 /// remembers, and false.
-async fn register_or_recall(options: &Options, profile: &Profile, client: &Client, health: &Health) -> (Node, bool) {
+async fn register_or_recall(context: &Context<'_>, health: &Health) -> (Node, bool) {
+    let Context { options, profile, client, events, .. } = context;
     let known = options.manifests.as_ref().and_then(|_| remembered::recall(&options.root_dir, &options.node_name));
-    let registered = register(profile, client, health);
+    let registered = register(profile, client, events, health);
     let Some(known) = known else { return (registered.await, true) };
     tokio::select! {
         node = registered => (node, true),
@@ -132,10 +134,10 @@ async fn register_or_recall(options: &Options, profile: &Profile, client: &Clien
 }
 
 /// Registers the node; retries until the API is available.
-async fn register(profile: &Profile, client: &Client, health: &Health) -> Node {
+async fn register(profile: &Profile, client: &Client, events: &Events, health: &Health) -> Node {
     let mut retry = Retry::new(REGISTER_RETRY, REGISTER_RETRY_MAX);
     loop {
-        match profile.register(client, health, NodeSpec::default()).await {
+        match profile.register(client, events, health, NodeSpec::default()).await {
             Ok(node) => return node,
             Err(error) if retry.should_log(&error) => {
                 warn!(node = profile.name, %error, "cannot register the node, retrying")

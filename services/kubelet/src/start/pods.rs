@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kubelet_history::deleted_pods::DeletedPods;
 use process_runtime::clock;
+use proto::k8s::core::v1::Node;
 use tokio::sync::{mpsc, watch};
 
 use super::{Context, Host};
@@ -126,12 +127,24 @@ fn start_cpu_manager(
     Ok(Some(cpus))
 }
 
-pub fn start_shutdown_manager(context: &Context, executor: &PodExecutor, evictions: mpsc::Sender<Eviction>) {
+pub fn start_shutdown_manager(
+    context: &Context,
+    executor: &PodExecutor,
+    node: &Node,
+    evictions: mpsc::Sender<Eviction>,
+) {
     let Context { options, pods, runtime, tasks, shutdown, .. } = context;
     if !options.shutdown_grace.total.is_zero() {
         let (grace, is_shutting_down) = (options.shutdown_grace, executor.is_shutting_down.clone());
-        let manager =
-            ShutdownManager { grace, pods: pods.clone(), runtime: runtime.clone(), evictions, is_shutting_down };
+        let manager = ShutdownManager {
+            grace,
+            node: node.clone(),
+            events: context.events.clone(),
+            pods: pods.clone(),
+            runtime: runtime.clone(),
+            evictions,
+            is_shutting_down,
+        };
         tasks.spawn("node shutdown", manager.run(shutdown.clone()));
     }
 }

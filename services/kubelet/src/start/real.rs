@@ -28,6 +28,7 @@ use crate::{
     network::{Network, cni_plugin, wireguard},
     node::{
         missing_features::{KernelCheck, log_findings, missing_features},
+        system_oom,
         usage::Meter,
     },
     pod::resources::root_cgroup,
@@ -202,6 +203,7 @@ impl Host for RealHost {
             node.clone(),
         ));
         tasks.spawn("image garbage collection", images.clone().run(shutdown.clone()));
+        tasks.spawn("system OOM events", system_oom::run(node.clone(), events.clone(), shutdown.clone()));
         let manager = EvictionManager {
             options: options.eviction.clone(),
             machine: machine(context),

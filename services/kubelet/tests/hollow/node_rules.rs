@@ -35,3 +35,22 @@ async fn extended_resources_of_the_node_limit_admission() {
     assert_eq!(status(&web).reason, "OutOfexample.com/dongle");
     hollow.stop().await;
 }
+
+#[tokio::test]
+async fn cordons_and_reboots_have_events() {
+    let hollow = start().await;
+    for (unschedulable, reason) in [(true, "NodeNotSchedulable"), (false, "NodeSchedulable")] {
+        hollow.api.edit::<Node>("", "n1", |node| node.spec.get_or_insert_default().unschedulable = unschedulable);
+        hollow.api.until(reason, |api| api.list::<Event>().iter().any(|event| event.reason == reason)).await;
+    }
+    let (client, api, fake) = hollow.stop().await;
+    api.edit::<Node>("", "n1", |node| {
+        node.status.get_or_insert_default().node_info.get_or_insert_default().boot_id = "earlier".into();
+    });
+    let hollow = run(client, api, fake, |_| ());
+    hollow
+        .api
+        .until("the reboot is reported", |api| api.list::<Event>().iter().any(|it| it.reason == "Rebooted"))
+        .await;
+    hollow.stop().await;
+}

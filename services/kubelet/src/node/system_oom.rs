@@ -33,7 +33,10 @@ async fn follow(node: &Node, events: &Events) -> io::Result<Infallible> {
     // trusted: provided by the kernel
     let mut log = File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open("/dev/kmsg")?;
     log.seek(SeekFrom::End(0))?;
-    let log = AsyncFd::with_interest(log, Interest::READABLE)?;
+    // SAFETY: the `AsyncFd` owns the file, whose descriptor stays open and unchanged until both are dropped.
+    #[allow(unsafe_code)]
+    let registered = unsafe { AsyncFd::register_with_interest(log, Interest::READABLE) };
+    let log = registered?;
     let mut record = vec![0; RECORD_BYTES_MAX];
     loop {
         let read = log.async_io(Interest::READABLE, |mut file: &File| file.read(&mut record)).await;

@@ -549,6 +549,19 @@ pub struct Stats {
     pub disks: Vec<DiskStats>,
 }
 
+/// What a container has written. The two parts may be on different disks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ContainerDiskUse {
+    pub layer: FileUse,
+    pub log: FileUse,
+}
+
+impl ContainerDiskUse {
+    pub fn total(&self) -> FileUse {
+        self.layer + self.log
+    }
+}
+
 /// How often and how long a container was stopped by its CPU limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Throttling {
@@ -740,7 +753,7 @@ pub trait Runtime: Send + Sync + 'static {
     async fn stats(&self, id: &str) -> Result<Stats, Error>;
 
     /// What a container has written to its own files and its log. May take long.
-    async fn disk_use(&self, id: &str) -> Result<FileUse, Error>;
+    async fn disk_use(&self, id: &str) -> Result<ContainerDiskUse, Error>;
 }
 
 #[cfg(test)]

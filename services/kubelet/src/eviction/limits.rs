@@ -10,6 +10,9 @@ use objects::{
 };
 use proto::k8s::core::v1::{EmptyDirVolumeSource, Pod};
 
+use super::threshold::Signal;
+use crate::runtime::ContainerDiskUse;
+
 const STORAGE: &str = "ephemeral-storage";
 
 const EMPTY_DIR_SIGNAL: &str = "emptydirfs.limit";
@@ -27,20 +30,48 @@ pub struct Exceeded {
     pub cause: Option<EventCause>,
 }
 
+/// What is on another file system than the pods' files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ImageDisk {
+    #[default]
+    Shared,
+    Layers,
+    /// Docker keeps logs with its containers.
+    LayersAndLogs,
+}
+
 /// What a pod has written to the node's disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodDiskUse {
     /// Bytes of volumes of type emptyDir, by name.
     pub empty_dirs: BTreeMap<String, FileUse>,
     /// Files and logs of running containers, by name.
-    pub containers: BTreeMap<String, FileUse>,
+    pub containers: BTreeMap<String, ContainerDiskUse>,
     /// /etc/hosts, /etc/hostname, /etc/resolv.conf and termination logs.
     pub files: FileUse,
+    pub image_disk: ImageDisk,
 }
 
 impl PodDiskUse {
     pub fn total(&self) -> FileUse {
-        self.empty_dirs.values().chain(self.containers.values()).chain([&self.files]).copied().sum()
+        self.outside_containers() + self.containers.values().map(ContainerDiskUse::total).sum::<FileUse>()
+    }
+
+    fn outside_containers(&self) -> FileUse {
+        self.empty_dirs.values().chain([&self.files]).copied().sum()
+    }
+
+    /// What evicting the pod frees on the disk that `signal` measures.
+    pub fn on_disk_of(&self, signal: Signal) -> FileUse {
+        let layers: FileUse = self.containers.values().map(|used| used.layer).sum();
+        let logs: FileUse = self.containers.values().map(|used| used.log).sum();
+        match (self.image_disk, signal.is_image_fs()) {
+            (ImageDisk::Shared, _) => self.total(),
+            (ImageDisk::Layers, true) => layers,
+            (ImageDisk::Layers, false) => self.outside_containers() + logs,
+            (ImageDisk::LayersAndLogs, true) => layers + logs,
+            (ImageDisk::LayersAndLogs, false) => self.outside_containers(),
+        }
     }
 }
 
@@ -76,7 +107,10 @@ pub fn exceeded(pod: &Pod, used: &PodDiskUse) -> Option<Exceeded> {
     for container in &spec(pod).containers {
         let limits = container.resources.as_ref().map(|resources| &resources.limits);
         let limit = limits.and_then(|limits| Amount::of(limits.get(STORAGE)?)).unwrap_or_default();
-        let used = used.containers.get(&container.name).map_or(0, |used| used.bytes);
+        // A layer on a separate disk counts only toward the pod's limit:
+        // https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/kubelet/eviction/eviction_manager.go
+        let own = used.containers.get(&container.name).copied().unwrap_or_default();
+        let used = if used.image_disk == ImageDisk::Shared { own.total().bytes } else { own.log.bytes };
         if !limit.is_zero() && Amount::bytes(used) > limit {
             let name = &container.name;
             let message = format!("Container {name} exceeded its local ephemeral storage limit \"{limit}\". ");
@@ -114,8 +148,8 @@ mod tests {
         let use_of = |bytes| FileUse { bytes, inodes: 1 };
         let used = PodDiskUse {
             empty_dirs: [("v".to_owned(), use_of(3 << 20))].into(),
-            containers: [("a".to_owned(), use_of(2 << 20)), ("b".to_owned(), use_of(0))].into(),
-            files: use_of(0),
+            containers: [("a".to_owned(), ContainerDiskUse { layer: use_of(2 << 20), log: use_of(0) })].into(),
+            ..Default::default()
         };
         for (pod, has_limit, expected) in [
             (pod("", Some("2Mi"), vec![]), true, Some("Usage of EmptyDir volume \"v\" exceeds the limit \"2Mi\". ")),
@@ -142,5 +176,21 @@ mod tests {
     fn etc_hosts_counts_towards_the_limit_of_the_pod() {
         let used = PodDiskUse { files: FileUse { bytes: 20_000_000, inodes: 1 }, ..Default::default() };
         assert!(exceeded(&pod("", None, vec![container("a", "5Mi")]), &used).is_some());
+    }
+
+    #[test]
+    fn files_count_for_the_disk_that_holds_them() {
+        let [files, log, layer] = [1, 20, 300].map(|bytes| FileUse { bytes, inodes: 1 });
+        let pod = pod("", None, vec![container("a", "100"), container("b", "1Gi")]);
+        for (image_disk, expected, is_evicted) in [
+            (ImageDisk::Shared, [321, 321], true),
+            (ImageDisk::Layers, [21, 300], false),
+            (ImageDisk::LayersAndLogs, [1, 320], false),
+        ] {
+            let containers = [("a".to_owned(), ContainerDiskUse { layer, log })].into();
+            let used = PodDiskUse { containers, files, image_disk, ..Default::default() };
+            let freed = [Signal::NodeFsAvailable, Signal::ImageFsAvailable].map(|signal| used.on_disk_of(signal).bytes);
+            assert_eq!((freed, exceeded(&pod, &used).is_some()), (expected, is_evicted), "{image_disk:?}");
+        }
     }
 }

@@ -48,7 +48,7 @@ use crate::{
     volume::Volumes,
 };
 use decision::{Decision, History, Reclaim, decide, is_crossed};
-use limits::{Exceeded, PodDiskUse};
+use limits::{Exceeded, ImageDisk, PodDiskUse};
 pub use machine::Machine;
 use ranking::{Candidate, rank};
 use threshold::Signal;
@@ -186,7 +186,7 @@ impl EvictionManager {
         self.events.node_warning(&self.node, "EvictionThresholdMet", &format!("Attempting to reclaim {resource}"));
         // Listed first: a pod that ends meanwhile keeps its files, and the next one must not be evicted for them.
         let pods = self.active_pods();
-        if threshold.signal.pressure() == Pressure::Disk && self.reclaim_disk().await {
+        if threshold.signal.pressure() == Pressure::Disk && self.reclaim_disk(threshold.signal).await {
             return Vec::new();
         }
         self.evict_first(pods, threshold).await.into_iter().collect()
@@ -214,12 +214,12 @@ impl EvictionManager {
     }
 
     /// Removes the logs of deleted pods, then what finished pods left, and unused images. True if that is enough.
-    async fn reclaim_disk(&self) -> bool {
+    async fn reclaim_disk(&self, signal: Signal) -> bool {
         if let Some(store) = self.deleted_pods.clone()
             && let Ok(pods @ 1..) = tasks::blocking(move || store.clear()).await
         {
             info!(pods, "removed the logs of deleted pods to free disk space");
-            if self.has_enough_disk() {
+            if self.has_enough_disk(signal) {
                 return true;
             }
         }
@@ -229,17 +229,21 @@ impl EvictionManager {
                 self.reclaim_disk_of(pod, &containers).instrument(pod_span(&key(pod))).await;
             }
         }
-        if let Err(error) = self.images.remove_unused().await {
+        let has_images = signal.is_image_fs() || self.machine.image_disk() == ImageDisk::Shared;
+        if has_images && let Err(error) = self.images.remove_unused().await {
             warn!(%error, "cannot remove unused images to free their disk space");
         }
-        self.has_enough_disk()
+        self.has_enough_disk(signal)
     }
 
-    fn has_enough_disk(&self) -> bool {
+    /// Checks only the disk that `signal` measures. The other one is reclaimed in the next round.
+    fn has_enough_disk(&self, signal: Signal) -> bool {
         let observed = self.machine.observe();
         let mut disks =
             self.options.thresholds.iter().filter(|threshold| threshold.signal.pressure() == Pressure::Disk);
-        !disks.any(|threshold| is_crossed(threshold, &observed, Reclaim::Needed))
+        !disks.any(|threshold| {
+            threshold.signal.is_image_fs() == signal.is_image_fs() && is_crossed(threshold, &observed, Reclaim::Needed)
+        })
     }
 
     /// Removes the dead containers of a pod that has ended, and what they have written.
@@ -265,7 +269,8 @@ impl EvictionManager {
         for pod in pods {
             let cgroup = cgroup_parent(spec(&pod), &self.node_config, &pod.meta().uid);
             let is_disk = threshold.signal.pressure() == Pressure::Disk;
-            let disk = if is_disk { self.disk_use(&pod).await.total() } else { FileUse::default() };
+            let disk =
+                if is_disk { self.disk_use(&pod).await.on_disk_of(threshold.signal) } else { FileUse::default() };
             candidates.push(Candidate {
                 memory_bytes: cgroup::working_set(&cgroup).unwrap_or(0),
                 processes: cgroup::processes(&cgroup).unwrap_or(0),
@@ -304,7 +309,7 @@ impl EvictionManager {
             }
             "ephemeral-storage" => {
                 let used = self.disk_use(pod).await.containers;
-                used.into_iter().map(|(name, used)| (name, used.bytes)).collect()
+                used.into_iter().map(|(name, used)| (name, used.total().bytes)).collect()
             }
             _ => Vec::new(),
         }
@@ -313,7 +318,11 @@ impl EvictionManager {
     /// What the pod's running containers, volumes and files take of the disk. What cannot be measured counts as nothing.
     async fn disk_use(&self, pod: &Pod) -> PodDiskUse {
         let uid = &pod.meta().uid;
-        let mut used = PodDiskUse { files: self.volumes.disk_use_of_files(uid).await, ..PodDiskUse::default() };
+        let mut used = PodDiskUse {
+            files: self.volumes.disk_use_of_files(uid).await,
+            image_disk: self.machine.image_disk(),
+            ..PodDiskUse::default()
+        };
         let state = self.runtime.pod(uid).await.unwrap_or_default();
         for container in state.containers.iter().filter(|container| container.is_running()) {
             let files = self.runtime.disk_use(&container.id).await.unwrap_or_default();

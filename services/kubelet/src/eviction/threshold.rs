@@ -42,6 +42,10 @@ impl Signal {
         Self::NAMES.iter().find(|(_, signal)| *signal == self).map_or("allocatableMemory.available", |(name, _)| name)
     }
 
+    pub fn is_image_fs(self) -> bool {
+        matches!(self, Self::ImageFsAvailable | Self::ImageFsInodesFree)
+    }
+
     pub fn pressure(self) -> Pressure {
         match self {
             Self::MemoryAvailable | Self::AllocatableMemoryAvailable => Pressure::Memory,

@@ -17,7 +17,7 @@ use tracing::warn;
 
 use super::{Context, Host};
 use crate::{
-    Options, PodNetwork,
+    Options, PodNetwork, RuntimeChoice,
     events::{ContainerEvents, Events},
     eviction::{Eviction, EvictionManager, Machine, Threshold},
     executor::{BurstableCpu, PodExecutor},
@@ -293,6 +293,7 @@ fn machine(Context { options, profile, .. }: &Context) -> Machine {
     Machine {
         node_fs: options.root_dir.clone(),
         image_fs: profile.version.image_dir.clone(),
+        has_logs_on_image_fs: matches!(options.runtime, RuntimeChoice::Docker { .. }),
         pods_cgroup: root_cgroup(profile.version.cgroup_driver, &options.cgroup_root),
         pods_memory_bytes: match u64::try_from(profile.pod_limits.memory_bytes) {
             Ok(limit @ 1..) => limit,

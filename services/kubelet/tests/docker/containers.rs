@@ -595,8 +595,8 @@ fn the_files_of_images_and_containers_are_found_in_either_store() {
         assert!(is_in("overlay2") || is_in("snapshots"), "{store:?} in {mounts}");
 
         let id = status.container_statuses[0].container_id.trim_start_matches("docker://");
-        let before = docker.disk_use(id).await.unwrap().inodes;
+        let before = docker.disk_use(id).await.unwrap().layer.inodes;
         testbed.docker(&["exec", "--user=0", id, "touch", "/one", "/two", "/three"]);
-        assert_eq!(docker.disk_use(id).await.unwrap().inodes, before + 3);
+        assert_eq!(docker.disk_use(id).await.unwrap().layer.inodes, before + 3);
     });
 }

@@ -31,10 +31,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use files::{
-    disk_use::{FileUse, disk_use},
-    file_tree::UntrustedFile,
-};
+use files::{disk_use::disk_use, file_tree::UntrustedFile};
 use futures::{StreamExt, stream::BoxStream};
 use image_store::Store;
 use kubelet_host::{tasks, turns::Turns};
@@ -351,16 +348,14 @@ impl Runtime for Builtin {
         Ok(cgroup_stats::read(&self.0.container(id)?.get().cgroup_parent, id))
     }
 
-    async fn disk_use(&self, id: &str) -> Result<FileUse, Error> {
+    async fn disk_use(&self, id: &str) -> Result<crate::ContainerDiskUse, Error> {
         let sandbox_dir = self.0.sandbox_dir(&self.0.container(id)?.get().sandbox_id);
         let (dir, log) = (self.0.container_dir(id), self.0.log_folders.path(id));
         blocking(move || {
             let written =
                 [rootfs::WRITTEN, rootfs::VOLUMES].into_iter().filter_map(|name| disk_use(&dir.join(name)).ok());
-            Ok(written
-                .chain(sandbox::hostname_disk_use(&sandbox_dir))
-                .chain(log.map(|path| logs::disk_use(&path)))
-                .sum())
+            let layer = written.chain(sandbox::hostname_disk_use(&sandbox_dir)).sum();
+            Ok(crate::ContainerDiskUse { layer, log: log.map(|path| logs::disk_use(&path)).unwrap_or_default() })
         })
         .await
     }

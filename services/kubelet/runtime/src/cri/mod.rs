@@ -513,11 +513,11 @@ impl Runtime for Cri {
     }
 
     /// The runtime measures the files every few seconds.
-    async fn disk_use(&self, id: &str) -> Result<FileUse, Error> {
+    async fn disk_use(&self, id: &str) -> Result<crate::ContainerDiskUse, Error> {
         let layer = self.container_stats(id).await?.writable_layer.unwrap_or_default();
         let [bytes, inodes] = [layer.used_bytes, layer.inodes_used].map(|count| count.map_or(0, |count| count.value));
         let log = self.log_folders.path(id);
         let log = tasks::blocking(move || log.map(|path| logs::disk_use(&path)).unwrap_or_default()).await;
-        Ok(log.unwrap_or_default() + FileUse { bytes, inodes })
+        Ok(crate::ContainerDiskUse { layer: FileUse { bytes, inodes }, log: log.unwrap_or_default() })
     }
 }

@@ -743,7 +743,7 @@ impl Runtime for Docker {
         }
     }
 
-    async fn disk_use(&self, id: &str) -> Result<FileUse, Error> {
+    async fn disk_use(&self, id: &str) -> Result<crate::ContainerDiskUse, Error> {
         let found = self.inspect(id).await?;
         let log = self.log_file(&found).await;
         let layer = image_store::upper_dir(&found);
@@ -753,12 +753,12 @@ impl Runtime for Docker {
         });
         let (layer, log) = measured.await.unwrap_or_default();
         if let Some(layer) = layer {
-            return Ok(layer + log);
+            return Ok(crate::ContainerDiskUse { layer, log });
         }
         // Docker may run in another mount namespace, or have another storage driver.
         let options = Some(InspectContainerOptions { size: true });
         let found = self.engine().inspect_container(id, options).await.map_err(runtime_error)?;
         let bytes = found.size_rw.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or(0);
-        Ok(log + FileUse { bytes, inodes: 0 })
+        Ok(crate::ContainerDiskUse { layer: FileUse { bytes, inodes: 0 }, log })
     }
 }

@@ -15,7 +15,6 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use files::disk_use::FileUse;
 use futures::{StreamExt, stream::BoxStream};
 use parking_lot::Mutex;
 use process_runtime::clock;
@@ -614,8 +613,8 @@ impl Runtime for Fake {
         Ok(fake.usage.get(&name).map(Usage::stats).unwrap_or_default())
     }
 
-    async fn disk_use(&self, _id: &str) -> Result<FileUse, Error> {
-        Ok(FileUse::default())
+    async fn disk_use(&self, _id: &str) -> Result<crate::ContainerDiskUse, Error> {
+        Ok(crate::ContainerDiskUse::default())
     }
 }
 

@@ -160,6 +160,7 @@ pub fn spawn(
         released_sandbox: None,
         network_retry: Retry::new(RETRY, RETRY_MAX),
         probes: HashMap::new(),
+        pod_changed: Arc::default(),
         probe_tasks: HashMap::new(),
         failures: HashMap::new(),
         devices: BTreeMap::new(),
@@ -246,6 +247,7 @@ struct Worker {
     released_sandbox: Option<String>,
     network_retry: Retry,
     probes: HashMap<String, ProbeResults>,
+    pod_changed: Arc<tokio::sync::Notify>,
     /// Running probes by container id and kind.
     probe_tasks: HashMap<(String, ProbeKind), AbortHandle>,
     failures: HashMap<String, Failure>,
@@ -633,6 +635,9 @@ impl Worker {
         let Desired { pod, orphaned, eviction, pending_resize, .. } = self.desired.borrow_and_update().clone();
         let has_new_fields =
             pod.meta().labels != self.pod.meta().labels || pod.meta().annotations != self.pod.meta().annotations;
+        if has_new_fields {
+            self.pod_changed.notify_waiters();
+        }
         if orphaned || is_current(&pod, &self.pod) {
             // A corrected image does not wait for the back-off of the previous one.
             for (new, old) in objects::pod::containers(&pod).zip(objects::pod::containers(&self.pod)) {
@@ -858,7 +863,13 @@ impl Worker {
             let is_enabled = |kind: &ProbeKind| kind.of(spec).is_some() && (may_stop || *kind == ProbeKind::Readiness);
             for kind in wanted.iter().copied().filter(|kind| !is_in_post_start && is_enabled(kind)) {
                 self.probe_tasks.entry((id.to_owned(), kind)).or_insert_with(|| {
-                    let subject = ProbeTarget { container: spec.clone(), id: id.to_owned(), ip };
+                    let subject = ProbeTarget {
+                        container: spec.clone(),
+                        id: id.to_owned(),
+                        ip,
+                        started_at: container.started_at,
+                        pod_changed: self.pod_changed.clone(),
+                    };
                     let (pod, prober) = (snapshot::key(&self.pod), self.executor.prober.clone());
                     tasks::spawn(prober.keep_running(pod, kind, subject, self.probe_sender.clone())).abort_handle()
                 });

@@ -13,12 +13,16 @@ use api_client::{
     events::{ProbeFailure, ProbeType},
     panics::contain_async,
 };
-use process_runtime::tls::authority;
+use jiff::Timestamp;
+use process_runtime::{clock, tls::authority};
 use proto::k8s::{
     core::v1::{Container, ExecAction, GrpcAction, HttpGetAction, LifecycleHandler, Probe, TcpSocketAction},
     intstr::IntOrString,
 };
-use tokio::sync::mpsc;
+use tokio::{
+    sync::{Notify, mpsc},
+    time::Instant,
+};
 use tracing::debug;
 
 pub use counts::{ProbeCounts, ProbeOutcome};
@@ -35,6 +39,11 @@ use crate::{
     runtime::{Error, PodKey, Runtime, fake::Fake},
 };
 use error::ProbeError;
+
+/// Attempts per period for a probe that cannot run.
+const ATTEMPTS: usize = 3;
+/// What an Event shows of a command's output.
+const OUTPUT_BYTES_MAX: usize = 10 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProbeKind {
@@ -96,11 +105,15 @@ pub enum Prober {
 }
 
 /// The container to probe.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ProbeTarget {
     pub container: Container,
     pub id: String,
     pub ip: Option<IpAddr>,
+    /// The origin of `initialDelaySeconds`.
+    pub started_at: Option<Timestamp>,
+    /// Repeats a failing readiness probe immediately.
+    pub pod_changed: Arc<Notify>,
 }
 
 impl Prober {
@@ -129,15 +142,29 @@ impl Prober {
         let seconds = |value: i32, least: u64| Duration::from_secs(u64::try_from(value).unwrap_or(0).max(least));
         let (period, timeout) = (seconds(probe.period_seconds, 0), seconds(probe.timeout_seconds, 1));
         let period = if period.is_zero() { Duration::from_secs(10) } else { period };
-        tokio::time::sleep(seconds(probe.initial_delay_seconds, 0)).await;
+        let age = target.started_at.and_then(|at| Duration::try_from(clock::now().duration_since(at)).ok());
+        tokio::time::sleep(seconds(probe.initial_delay_seconds, 0).saturating_sub(age.unwrap_or_default())).await;
         // The first probe runs at once. The random second interval spreads the node's probes over time.
         let mut pause = Duration::ZERO;
+        let mut probed_at = Instant::now();
         loop {
-            tokio::time::sleep(pause).await;
+            // The period includes the time that the last probe took.
+            tokio::select! {
+                () = tokio::time::sleep_until(probed_at + pause) => {}
+                () = target.pod_changed.notified(), if kind == ProbeKind::Readiness && !counter.has_succeeded() => {}
+            }
+            probed_at = Instant::now();
             // A container that has had no time yet is not stopped: in Kubernetes the first probe waits for the next period.
             let may_fail = kind == ProbeKind::Readiness || !pause.is_zero();
             pause = if pause.is_zero() { period.mul_f64(rand::random_range(0.5..1.0)) } else { period };
-            let answer = self.probe_once(&probe, &target, timeout).await;
+            let mut attempts = 0;
+            let answer = loop {
+                let answer = self.probe_once(&probe, &target, timeout).await;
+                attempts += 1;
+                if attempts == ATTEMPTS || !matches!(answer, Err(ProbeError::Unknown(_))) {
+                    break answer;
+                }
+            };
             if answer.is_err() && !may_fail {
                 continue;
             }
@@ -237,7 +264,7 @@ impl Prober {
         ip: Option<IpAddr>,
         limit: Duration,
     ) -> Result<(), ProbeError> {
-        let target = ProbeTarget { container: container.clone(), id: id.to_owned(), ip };
+        let target = ProbeTarget { container: container.clone(), id: id.to_owned(), ip, ..Default::default() };
         if let Some(exec) = &hook.exec {
             self.exec(exec, id, limit).await
         } else if let Some(get) = &hook.http_get {
@@ -260,9 +287,10 @@ impl Prober {
             Err(error @ Error::Timeout { .. }) => return Err(ProbeError::Timeout(message(error))),
             Err(error) => return Err(ProbeError::Unknown(message(error))),
         };
+        let output = &result.output[..result.output.len().min(OUTPUT_BYTES_MAX)];
         match result.exit_code {
             0 => Ok(()),
-            code => Err(ProbeError::Failed(match String::from_utf8_lossy(&result.output) {
+            code => Err(ProbeError::Failed(match String::from_utf8_lossy(output) {
                 output if output.trim().is_empty() => format!("command {:?} exited with {code}", action.command),
                 output => output.into_owned(),
             })),
@@ -380,7 +408,7 @@ mod tests {
 
     fn target(liveness_probe: Probe) -> ProbeTarget {
         let container = Container { name: "a".into(), liveness_probe: Some(liveness_probe), ..Default::default() };
-        ProbeTarget { container, id: "c".into(), ip: None }
+        ProbeTarget { container, id: "c".into(), ..Default::default() }
     }
 
     /// When Docker hung for a while, all containers with exec probes were restarted.
@@ -430,5 +458,45 @@ mod tests {
         assert!(matches!(outcome, Err(ProbeError::Failed(_))));
         let script = ExecAction { command: vec!["$PROGRAM $(echo a) $$(PROGRAM)".into()] };
         assert_eq!(expanded(&script, &target.container).unwrap().command, ["$PROGRAM $(echo a) $(PROGRAM)"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn initial_delay_counts_from_the_start_of_the_container() {
+        for (age_hours, expected_minutes) in [(1, 50..=60), (3, 0..=0), (-1, 120..=120)] {
+            let ((updates, mut received), began) = (mpsc::channel(8), Instant::now());
+            let mut target = target(Probe { initial_delay_seconds: 7200, ..probe("true") });
+            target.started_at = Some(clock::now() - jiff::SignedDuration::from_hours(age_hours));
+            tokio::spawn(prober(&Fake::new()).run(PodKey::default(), ProbeKind::Liveness, target, updates));
+            received.recv().await.unwrap();
+            assert!(expected_minutes.contains(&(began.elapsed().as_secs() / 60)), "{age_hours}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pod_change_repeats_a_failing_readiness_probe() {
+        let ((updates, mut received), began) = (mpsc::channel(8), Instant::now());
+        let mut target = ProbeTarget::default();
+        target.container.readiness_probe = Some(probe("false"));
+        tokio::spawn(prober(&Fake::new()).run(PodKey::default(), ProbeKind::Readiness, target.clone(), updates));
+        received.recv().await.unwrap();
+        target.pod_changed.notify_one();
+        received.recv().await.unwrap();
+        assert_eq!(began.elapsed().as_secs(), 0);
+    }
+
+    /// Failure thresholds took twice as long when probes timed out.
+    #[tokio::test(start_paused = true)]
+    async fn slow_probes_keep_their_period() {
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = Some(IntOrString { int_val: silent.local_addr().unwrap().port().into(), ..Default::default() });
+        let http_get = Some(HttpGetAction { host: "127.0.0.1".into(), port, ..Default::default() });
+        let handler = Some(ProbeHandler { http_get, ..Default::default() });
+        let target = target(Probe { handler, period_seconds: 10, timeout_seconds: 8, ..Default::default() });
+        let (updates, mut received) = mpsc::channel(8);
+        tokio::spawn(prober(&Fake::new()).run(PodKey::default(), ProbeKind::Liveness, target, updates));
+        received.recv().await.unwrap();
+        let began = Instant::now();
+        received.recv().await.unwrap();
+        assert_eq!(began.elapsed().as_secs(), 10);
     }
 }

@@ -29,6 +29,10 @@ impl Counter {
         }
     }
 
+    pub fn has_succeeded(&self) -> bool {
+        self.result == ProbeResult::Success
+    }
+
     /// Counts one outcome. Returns the result if it changes.
     pub fn count(&mut self, is_success: bool) -> Option<ProbeResult> {
         self.in_a_row = if self.last == Some(is_success) { self.in_a_row.saturating_add(1) } else { 1 };

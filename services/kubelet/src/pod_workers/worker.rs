@@ -647,6 +647,8 @@ impl Worker {
             }
             let is_resized = !resize::has_same_resources(&pod, &self.pod);
             self.is_cgroup_outdated |= is_resized;
+            // A new memory request changes no container, so it completes without ever being in progress.
+            self.is_resizing |= is_resized && !orphaned && !objects::pod::is_terminal(&pod);
             (self.pod, self.pending_resize) = (pod, pending_resize);
             self.needs_refresh |= (has_new_fields || is_resized) && uses_pod_fields(&self.pod);
         }

@@ -54,3 +54,19 @@ async fn cordons_and_reboots_have_events() {
         .await;
     hollow.stop().await;
 }
+
+#[tokio::test]
+async fn resize_of_a_memory_request_completes() {
+    let hollow = start().await;
+    let request = |pod: &mut Pod, amount: &str| {
+        let resources = pod.spec.as_mut().unwrap().containers[0].resources.get_or_insert_default();
+        resources.requests.insert("memory".into(), Quantity { string: amount.into() });
+    };
+    let mut web = pod("web", &["a"]);
+    request(&mut web, "8Mi");
+    hollow.client.create(&web).await.unwrap();
+    hollow.until_ready("web").await;
+    hollow.api.edit::<Pod>("default", "web", |pod| request(pod, "9Mi"));
+    hollow.api.until("it completes", |api| api.list::<Event>().iter().any(|it| it.reason == "ResizeCompleted")).await;
+    hollow.stop().await;
+}

@@ -8,7 +8,7 @@ use kubelet_host::path_name::FileName;
 use objects::{
     label,
     node::{is_selected, is_tolerated, untolerated},
-    pod::{Qos, host_ports, is_terminal, qos, spec, status},
+    pod::{Qos, is_sidecar, is_terminal, qos, spec, status},
     reason::EVICTED,
     resources::{Amount, Resources, pod_requests},
     taint,
@@ -138,6 +138,18 @@ pub fn check_placement(pod: &Pod, node: &Node) -> Result<(), Rejection> {
         return refuse("TaintToleration", message);
     }
     Ok(())
+}
+
+/// # Errors
+/// The pod needs `supplementalGroupsPolicy: Strict`, which the node's runtime does not support.
+pub fn check_groups_policy(pod: &Pod, node: &Node) -> Result<(), Rejection> {
+    let policy = spec(pod).security_context.as_ref().and_then(|context| context.supplemental_groups_policy.as_deref());
+    let is_supported = node.status.as_ref().and_then(|status| status.features.as_ref()?.supplemental_groups_policy);
+    if policy != Some("Strict") || is_supported == Some(true) {
+        return Ok(());
+    }
+    let message = "the container runtime does not support supplementalGroupsPolicy Strict: upgrade it, or use Merge";
+    refuse("SupplementalGroupsPolicyNotSupported", message)
 }
 
 /// Refuses pods whose AppArmor profiles the node cannot enforce.
@@ -289,6 +301,17 @@ fn total_requests<'a>(pods: impl Iterator<Item = &'a Pod>) -> Resources {
     let mut total = Resources::default();
     pods.for_each(|pod| total.add(&requests_to_node(pod)));
     total
+}
+
+/// The host ports that a pod reserves, as (address, protocol, port). Of the init containers, only sidecars count.
+fn host_ports(pod: &Pod) -> impl Iterator<Item = (&str, &str, i32)> {
+    let spec = spec(pod);
+    let lasting = spec.init_containers.iter().filter(|container| is_sidecar(container)).chain(&spec.containers);
+    lasting.flat_map(|container| &container.ports).filter_map(move |port| {
+        let number = if port.host_port == 0 && spec.host_network { port.container_port } else { port.host_port };
+        let protocol = if port.protocol.is_empty() { "TCP" } else { port.protocol.as_str() };
+        (number > 0).then_some((port.host_ip.as_str(), protocol, number))
+    })
 }
 
 fn check_ports<'a>(pod: &Pod, others: impl Iterator<Item = &'a Pod>) -> Result<(), Rejection> {
@@ -550,6 +573,30 @@ mod tests {
             new.spec.as_mut().unwrap().containers[0].resources.as_mut().unwrap().requests = requests;
             let node = [("pods", pods), ("cpu", "1"), ("memory", "1"), ("ephemeral-storage", "1")];
             assert_eq!(reason(&new, &[pod(8080, "", "0")], &node), expected);
+        }
+    }
+
+    #[test]
+    fn strict_groups_need_support_by_the_runtime() {
+        for (policy, support, is_admitted) in
+            [("Strict", Some(true), true), ("Strict", None, false), ("Merge", None, true)]
+        {
+            let (mut pod, mut node) = (Pod::default(), Node::default());
+            let context = pod.spec.get_or_insert_default().security_context.get_or_insert_default();
+            context.supplemental_groups_policy = Some(policy.to_owned());
+            node.status.get_or_insert_default().features.get_or_insert_default().supplemental_groups_policy = support;
+            assert_eq!(check_groups_policy(&pod, &node).is_ok(), is_admitted);
+        }
+    }
+
+    #[test]
+    fn init_containers_reserve_host_ports_only_as_sidecars() {
+        for (policy, expected) in [(None, ""), (Some("Always"), "NodePorts")] {
+            let mut new = pod(8080, "", "1");
+            let spec = new.spec.as_mut().unwrap();
+            spec.init_containers = std::mem::take(&mut spec.containers);
+            spec.init_containers[0].restart_policy = policy.map(str::to_owned);
+            assert_eq!(reason(&new, &[pod(8080, "", "1")], &[]), expected);
         }
     }
 }

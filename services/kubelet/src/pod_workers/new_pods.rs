@@ -84,6 +84,7 @@ impl PodWorkers {
         admission::check_pressures(pod, &executor.pressures.borrow())?;
         admission::check_sysctls(pod, &config.allowed_unsafe_sysctls)?;
         admission::check_os(pod)?;
+        node.as_deref().map_or(Ok(()), |node| admission::check_groups_policy(pod, node))?;
         let victims = self.admitted.make_room(pod, node.as_deref(), &self.allocatable(node.as_deref()))?;
         admission::check_app_armor(pod, config.has_app_armor)?;
         admission::check_se_linux(pod, config.has_se_linux)?;

@@ -96,7 +96,7 @@ fn what_needs_containerd_2_takes_effect_or_is_refused() {
         testbed.client.create(&groups).await.unwrap();
         if testbed.runtime().await.version().await.unwrap().version.starts_with("1.") {
             testbed.until_event("FailedCreatePodSandBox", "hostUsers: false: containerd 1.").await;
-            return testbed.until_event("Failed", "supplementalGroupsPolicy: Strict: containerd 1.").await;
+            return testbed.until_event("SupplementalGroupsPolicyNotSupported", "Strict").await;
         }
         testbed.until_ready("users").await;
         let script = "busybox awk '{ print $1, ($2 >= 65536), $3 }' /proc/self/uid_map; touch /data/a; busybox stat -c %u /data/a /etc/hosts";

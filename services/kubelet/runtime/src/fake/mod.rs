@@ -282,7 +282,7 @@ impl FakeState {
 #[async_trait]
 impl Runtime for Fake {
     async fn version(&self) -> Result<Version, Error> {
-        Ok(Version { name: "fake".into(), version: "1.0".into(), ..Default::default() })
+        Ok(Version { name: "fake".into(), version: "1.0".into(), has_strict_groups: Some(true), ..Default::default() })
     }
 
     async fn ping(&self) -> Result<(), Error> {

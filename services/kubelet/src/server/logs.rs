@@ -47,7 +47,7 @@ pub(super) fn messages(log: ResponseStream<Bytes>) -> ResponseStream<LogsRespons
     log.map_ok(split).try_flatten().boxed()
 }
 
-/// Selects the attempt of a container whose log was requested: the newest that ran, or the one before it.
+/// Selects the attempt of a container whose log was requested: the newest that ran or failed to start, or the one before it.
 ///
 /// # Errors
 /// There is none. The messages are those of Kubernetes.
@@ -59,8 +59,9 @@ pub fn attempt<'a>(pod: &Pod, state: &'a PodState, name: &str, is_previous: bool
         .find(|status| status.name == name)
         .and_then(|status| status.state.as_ref());
     let waiting = known.and_then(|state| state.waiting.as_ref()).map(|waiting| waiting.reason.as_str());
-    let mut ran = state.attempts(name).filter(|container| container.started_at.is_some());
+    let mut ran = state.attempts(name).filter(|container| container.started_at.is_some() || container.is_dead());
     let newest = ran.next();
+    let has_ended = known.map_or(objects::pod::is_terminal(pod), |state| state.terminated.is_some());
     let pod = &pod.meta().name;
     if is_previous {
         // While the next attempt has not started, the newest container is the previous one.
@@ -69,6 +70,10 @@ pub fn attempt<'a>(pod: &Pod, state: &'a PodState, name: &str, is_previous: bool
         return found.ok_or_else(|| format!("previous terminated container \"{name}\" in pod \"{pod}\" not found"));
     }
     newest.ok_or_else(|| {
+        if has_ended {
+            let state = if known.is_some() { "terminated" } else { "not available" };
+            return format!("container \"{name}\" in pod \"{pod}\" is {state}");
+        }
         let reason = match waiting {
             Some(reason::ERR_IMAGE_PULL) => "image can't be pulled",
             Some(reason::IMAGE_PULL_BACK_OFF) => "trying and failing to pull image",
@@ -165,5 +170,18 @@ mod tests {
         assert_eq!(text(Some(4)).await, b"abcd");
         assert_eq!(text(None).await, b"abcdef");
         assert_eq!(text(Some(0)).await, b"");
+    }
+
+    #[test]
+    fn container_that_has_ended_is_not_reported_as_waiting() {
+        let status = Some(PodStatus { phase: "Failed".into(), ..Default::default() });
+        let mut pod = Pod { status, ..Default::default() };
+        let failed = Container { name: "c".into(), state: runtime::ContainerState::Exited, ..Default::default() };
+        assert!(attempt(&pod, &PodState { containers: vec![failed], ..Default::default() }, "c", false).is_ok());
+        assert!(attempt(&pod, &PodState::default(), "c", false).unwrap_err().ends_with("is not available"));
+        let state = Some(ContainerState { terminated: Some(Default::default()), ..Default::default() });
+        pod.status.as_mut().unwrap().container_statuses =
+            vec![ContainerStatus { name: "c".into(), state, ..Default::default() }];
+        assert!(attempt(&pod, &PodState::default(), "c", false).unwrap_err().ends_with("is terminated"));
     }
 }

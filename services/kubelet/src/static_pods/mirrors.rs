@@ -141,7 +141,13 @@ impl MirrorPods {
         sent.retain(|uid, _| api.iter().any(|pod| pod.meta().uid == *uid));
         let mut first = Ok(());
         for action in plan(&own, &api, &owner, sent) {
-            let done = self.perform(action, sent).await;
+            let done = match action {
+                // The garbage collector would delete it again.
+                Action::Create(_) if objects::meta::is_deleting(node.meta()) => {
+                    Err("the Node is being deleted".to_owned())
+                }
+                action => self.perform(action, sent).await,
+            };
             first = first.and(done);
         }
         first

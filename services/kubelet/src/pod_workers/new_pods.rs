@@ -57,10 +57,7 @@ impl PodWorkers {
 
     /// Starts the pod's worker, unless the pod first has to wait for those that it preempts.
     pub(super) fn admit_new(&mut self, uid: String, desired: Desired) {
-        // No watch reports that a static pod has finished.
-        for finished in self.executor.pods.static_pods().list().iter().filter(|pod| is_terminal(pod)) {
-            self.admitted.set(&finished.meta().uid, None);
-        }
+        self.release_ended(&desired.pod);
         let checked = if desired.orphaned { Ok(Vec::new()) } else { self.check(&desired.pod) };
         match checked {
             Ok(victims) if victims.is_empty() => self.spawn_worker(uid, desired, None, 0),
@@ -68,6 +65,22 @@ impl PodWorkers {
             Err(rejection) => {
                 self.executor.events.rejected(&desired.pod, &rejection);
                 self.spawn_worker(uid, desired, Some(rejection), 0);
+            }
+        }
+    }
+
+    /// Frees what the scheduler already considers free. The workers of ended pods may still be cleaning up.
+    fn release_ended(&mut self, new: &Pod) {
+        // No watch reports that a static pod has finished.
+        for finished in self.executor.pods.static_pods().list().iter().filter(|pod| is_terminal(pod)) {
+            self.admitted.set(&finished.meta().uid, None);
+        }
+        if self.executor.devices.has_requests(new) {
+            for (uid, worker) in &self.workers {
+                let desired = worker.desired.borrow();
+                if desired.orphaned || is_terminal(&desired.pod) {
+                    self.executor.devices.release(uid);
+                }
             }
         }
     }

@@ -100,13 +100,24 @@ impl PodExecutor {
         resources: &Resources,
     ) -> Result<(), ActionError> {
         let failed = action_error(FailureReason::Resize);
-        let stats = self.runtime.stats(id).await.map_err(|error| failed(error.to_string()))?;
-        let (limit, used) = (u64::try_from(resources.memory_bytes).unwrap_or(0), stats.memory.usage);
-        if limit > 0 && used >= limit {
-            return Err(failed(format!(
-                "cannot decrease memory limits: attempting to set container \"{name}\" memory limit ({limit}) below current usage \
-                 ({used})"
-            )));
+        let before = self.runtime.pod(&key(pod).uid).await.map_err(|error| failed(error.to_string()))?;
+        if let Some(limit) =
+            crate::pod::resize::lowered_memory_limit(before.newest(name).and_then(|it| it.resources), resources)
+        {
+            let used = self.runtime.stats(id).await.map_err(|error| failed(error.to_string()))?.memory.usage;
+            let pod_limit = u64::try_from(resources::pod_limits(pod).memory_bytes).unwrap_or(0);
+            let pod_used =
+                cgroup::working_set(&cgroup_parent(spec(pod), &self.node_config, &key(pod).uid)).unwrap_or(0);
+            for (subject, limit, used) in
+                [(format!("container \"{name}\""), limit, used), ("pod".to_owned(), pod_limit, pod_used)]
+            {
+                if limit > 0 && used >= limit {
+                    return Err(failed(format!(
+                        "cannot decrease memory limits: attempting to set {subject} memory limit ({limit}) below \
+                         current usage ({used})"
+                    )));
+                }
+            }
         }
         // Until all containers have their new limits, the pod as a whole has none: the kernel wants the outer limit to
         // be the larger one.

@@ -195,6 +195,12 @@ pub fn change(snapshot: &Snapshot, running: &Container, spec: &ContainerSpec) ->
     (!has_cpu || !has_memory).then_some(Change::Update(updated))
 }
 
+/// The new memory limit, if it is stricter. Only then does usage matter: page cache can fill any limit.
+pub fn lowered_memory_limit(actual: Option<Resources>, wanted: &Resources) -> Option<u64> {
+    let before = actual.map(|actual| actual.memory_bytes).filter(|limit| *limit > 0).unwrap_or(i64::MAX);
+    (1..before).contains(&wanted.memory_bytes).then_some(wanted.memory_bytes.unsigned_abs())
+}
+
 /// The resources in the API's status of this container.
 pub fn reported_resources<'a>(snapshot: &Snapshot<'a>, running: &Container) -> Option<&'a ResourceRequirements> {
     let known = status(snapshot.pod);
@@ -447,5 +453,13 @@ mod tests {
         let expected =
             format!(r#"Pod resize started: {{"containers":[{{"name":"a","resources":{resources}}}],"generation":0}}"#);
         assert_eq!(message, expected);
+    }
+
+    #[test]
+    fn only_a_stricter_memory_limit_is_compared_with_usage() {
+        let limited = |memory_bytes| Resources { memory_bytes, ..Default::default() };
+        for (before, after, expected) in [(8, 4, Some(4)), (0, 4, Some(4)), (4, 4, None), (4, 8, None), (4, 0, None)] {
+            assert_eq!(lowered_memory_limit(Some(limited(before)), &limited(after)), expected);
+        }
     }
 }

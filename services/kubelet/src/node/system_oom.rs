@@ -33,8 +33,7 @@ async fn follow(node: &Node, events: &Events) -> io::Result<Infallible> {
     // trusted: provided by the kernel
     let mut log = File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open("/dev/kmsg")?;
     log.seek(SeekFrom::End(0))?;
-    // SAFETY: the `AsyncFd` owns the file, whose descriptor stays open and unchanged until both are dropped.
-    #[allow(unsafe_code)]
+    #[allow(unsafe_code, reason = "the file keeps its descriptor until it is dropped")]
     let registered = unsafe { AsyncFd::register_with_interest(log, Interest::READABLE) };
     let log = registered?;
     let mut record = vec![0; RECORD_BYTES_MAX];

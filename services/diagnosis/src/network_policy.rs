@@ -71,8 +71,6 @@ pub fn explain(
 
 const INGRESS: &str = "Ingress";
 const EGRESS: &str = "Egress";
-/// Policies see the gateway's proxies as a pod with this label.
-const GATEWAY_LABEL: (&str, &str) = ("app.kubernetes.io/name", "forestay-gateway");
 /// Deleted policies that are tested for having allowed a connection.
 const DELETED_MAX: usize = 5;
 
@@ -254,7 +252,8 @@ fn matches_somebody(snapshot: &Snapshot, own: &str, peer: &NetworkPolicyPeer) ->
         }
     };
     let wanted = selector(peer.pod_selector.as_ref());
-    let is_gateway = wanted.matches(&[(GATEWAY_LABEL.0.to_owned(), GATEWAY_LABEL.1.to_owned())].into());
+    let (key, value) = objects::gateway::POD_LABEL;
+    let is_gateway = wanted.matches(&[(key.to_owned(), value.to_owned())].into());
     namespaces.iter().any(|namespace| match snapshot.list::<Pod>(namespace) {
         _ if is_gateway && namespace == SHARED_NAMESPACE => true,
         Some(pods) => pods.iter().any(|pod| wanted.matches(&pod.meta().labels)),

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use objects::{
-    gateway::{CONTROLLER, REPORT_ANNOTATION, Report},
+    gateway::{CONTROLLER, POLICIES_ANNOTATION, REPORT_ANNOTATION, Report},
     load_balancer::GATEWAY_LABEL,
 };
 use proto::{
@@ -24,7 +24,6 @@ use crate::{
 
 /// On a Gateway's Service: the keys of the labels and annotations that this controller has set.
 const MANAGED_KEYS: &str = "forestay.dev/gateway-managed-keys";
-const POLICIES_ANNOTATION: &str = "forestay.dev/enforce-network-policies";
 /// Leaves room for the object's own annotations.
 const REPORT_BYTES_MAX: usize = 64 << 10;
 

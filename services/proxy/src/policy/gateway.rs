@@ -11,7 +11,7 @@ use std::{
 
 use netfilter::header;
 use objects::{
-    gateway::SHARED_NAMESPACE,
+    gateway::{POD_LABEL, POLICIES_ANNOTATION, SHARED_NAMESPACE},
     ip_family::Family,
     load_balancer::{GATEWAY_LABEL, gateway_nodes},
 };
@@ -30,9 +30,6 @@ use crate::{
     nodes::NodeSummary,
 };
 
-const POLICIES_ANNOTATION: &str = "forestay.dev/enforce-network-policies";
-/// Selectors see the gateway as a pod with this label in [`SHARED_NAMESPACE`].
-const LABEL: (&str, &str) = ("app.kubernetes.io/name", "forestay-gateway");
 /// From the pool for local use in RFC 2474.
 const DSCP: u8 = 3;
 /// A bit of the connection mark.
@@ -71,7 +68,7 @@ impl Gateway {
     pub(super) fn is_peer(&self, rule: &Rule, namespace: &str, system_labels: &BTreeMap<String, String>) -> bool {
         let mut pod = Pod::default();
         SHARED_NAMESPACE.clone_into(&mut pod.meta_mut().namespace);
-        pod.meta_mut().labels.insert(LABEL.0.to_owned(), LABEL.1.to_owned());
+        pod.meta_mut().labels.insert(POD_LABEL.0.to_owned(), POD_LABEL.1.to_owned());
         let has_address = |peer: &Peer| {
             let Peer::Block { range, except } = peer else { return false };
             self.addresses

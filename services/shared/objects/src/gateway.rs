@@ -26,6 +26,10 @@ pub const REPORT_ANNOTATION: &str = "forestay.dev/gateway-status";
 pub const TLS_SECRET_ANNOTATION: &str = "forestay.dev/tls-secret";
 /// On a route of the shared Gateway: "true" redirects HTTP to HTTPS once all its host names have certificates.
 pub const HTTPS_REDIRECT_ANNOTATION: &str = "forestay.dev/https-redirect";
+/// On a Gateway's Service: "true" applies NetworkPolicies to its connections to backends.
+pub const POLICIES_ANNOTATION: &str = "forestay.dev/enforce-network-policies";
+/// NetworkPolicies see the gateway as a pod with this label in [`SHARED_NAMESPACE`].
+pub const POD_LABEL: (&str, &str) = ("app.kubernetes.io/name", "forestay-gateway");
 /// On a Namespace: comma-separated host names that are reserved for it on the shared Gateway.
 pub const HOSTS_ANNOTATION: &str = "forestay.dev/gateway-hosts";
 

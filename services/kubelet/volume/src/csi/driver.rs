@@ -126,7 +126,7 @@ impl Driver {
             volume_path: target.display().to_string(),
             staging_target_path: String::new(),
         };
-        self.call("NodeGetVolumeStats", request).await.ok().map(|stats| space(&stats))
+        self.call("NodeGetVolumeStats", request).await.ok().and_then(|stats| space(&stats))
     }
 
     async fn call<A: Message + Default>(&self, method: &str, request: impl Message) -> Result<A, Status> {
@@ -136,21 +136,24 @@ impl Driver {
     }
 }
 
-fn space(stats: &NodeGetVolumeStatsResponse) -> DiskSpace {
+fn space(stats: &NodeGetVolumeStatsResponse) -> Option<DiskSpace> {
     let count = |number: i64| u64::try_from(number).unwrap_or(0);
     let mut space = DiskSpace::default();
     for usage in &stats.usage {
-        let (total, free) = (count(usage.total), count(usage.total).saturating_sub(count(usage.used)));
+        let [total, used, available] = [usage.total, usage.used, usage.available].map(count);
         match usage.unit() {
             Unit::Bytes => {
-                (space.capacity_bytes, space.used_bytes, space.available_bytes) =
-                    (total, total - free, count(usage.available));
+                (space.capacity_bytes, space.used_bytes, space.available_bytes) = (total, used, available);
             }
-            Unit::Inodes => (space.inodes, space.inodes_free) = (total, free),
+            Unit::Inodes => {
+                space.inodes = total;
+                // Drivers may omit either count.
+                space.inodes_free = if available > 0 { available.min(total) } else { total.saturating_sub(used) };
+            }
             Unit::Unknown => {}
         }
     }
-    space
+    (!stats.usage.is_empty()).then_some(space)
 }
 
 /// A driver's answer in the words of Kubernetes' events.
@@ -221,5 +224,21 @@ impl Drivers {
             drivers.remove(name);
         }
         is_same
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kubelet_host::plugin_api::csi::v1::VolumeUsage;
+
+    use super::*;
+
+    #[test]
+    fn usage_is_reported_as_the_driver_measures_it() {
+        let bytes = VolumeUsage { total: 0, used: 70, available: 0, unit: Unit::Bytes.into() };
+        let inodes = VolumeUsage { total: 9, used: 0, available: 4, unit: Unit::Inodes.into() };
+        let found = space(&NodeGetVolumeStatsResponse { usage: vec![bytes, inodes], volume_condition: None }).unwrap();
+        assert_eq!((found.used_bytes, found.inodes_free), (70, 4));
+        assert!(space(&NodeGetVolumeStatsResponse::default()).is_none());
     }
 }

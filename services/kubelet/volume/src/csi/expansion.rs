@@ -59,7 +59,7 @@ pub enum Outcome<'a> {
     Failed(&'a Status),
     /// It has failed again, and the claim asks for another size by now.
     Abandoned(&'a Status),
-    /// The file system of a local volume did not grow.
+    /// It has failed without a call to a driver.
     FailedLocally(&'a str),
 }
 

@@ -95,7 +95,7 @@ pub struct CsiVolumes {
     recorder: Recorder,
     /// Volumes that are staged, as far as this process knows.
     staged: Mutex<HashSet<VolumeId>>,
-    /// Volumes that their drivers do not grow while they are in use.
+    /// Volumes that their drivers do not grow while they are in use. Each new mount tries again.
     grown_later: Mutex<HashSet<VolumeId>>,
     locks: Turns<VolumeId>,
 }
@@ -260,6 +260,7 @@ impl CsiVolumes {
             // After a reboot, the driver may create the volume's files again.
             files::file_tree::remove(&done).map_err(|error| format!("cannot remove {}: {error}", done.display()))?;
             self.mount(pod, volume, group, known.unwrap_or_default()).await?;
+            self.grown_later.lock().remove(&id(&volume.record));
         }
         self.give_to_group(pod, volume, group, &target, Some(done)).await?;
         Ok(target)
@@ -475,29 +476,36 @@ impl CsiVolumes {
         let Some(record) = self.record(uid, &volume.record.name)? else { return Ok(known) };
         let driver = self.drivers.get(&record.driver_name)?;
         let capabilities = driver.capabilities().await.map_err(|status| explain(&status))?;
-        if capabilities.expands {
-            let secrets = self.secrets(volume.expand_secret.as_ref()).await?;
-            expansion::report(&self.client, claim, Outcome::Started).await?;
-            let request = NodeExpandVolumeRequest {
-                volume_id: record.volume_handle.clone(),
-                volume_path: self.folders.target(uid, &record).display().to_string(),
-                capacity_range: Some(CapacityRange { required_bytes: size.value(), limit_bytes: 0 }),
-                staging_target_path: match record.staged {
-                    Progress::None => String::new(),
-                    _ => self.folders.staging(&record).display().to_string(),
-                },
-                volume_capability: Some(volume.capability(capabilities, None)),
-                secrets,
-            };
-            if let Err(status) = driver.expand(request).await {
-                if status.code() == Code::FailedPrecondition {
-                    self.grown_later.lock().insert(id);
-                }
-                if is_final(&status) {
-                    expansion::report(&self.client, claim, expansion::failure(claim, size, &status)).await?;
-                }
-                return Err(explain(&status));
+        if !capabilities.expands {
+            // A shared volume whose claim already has the size needs nothing more.
+            if size_due(claim, size).is_none() {
+                return Ok(known);
             }
+            let why = format!("CSI driver {} does not support expansion on nodes", record.driver_name);
+            expansion::report(&self.client, claim, Outcome::FailedLocally(&why)).await?;
+            return Err(why);
+        }
+        let secrets = self.secrets(volume.expand_secret.as_ref()).await?;
+        expansion::report(&self.client, claim, Outcome::Started).await?;
+        let request = NodeExpandVolumeRequest {
+            volume_id: record.volume_handle.clone(),
+            volume_path: self.folders.target(uid, &record).display().to_string(),
+            capacity_range: Some(CapacityRange { required_bytes: size.value(), limit_bytes: 0 }),
+            staging_target_path: match record.staged {
+                Progress::None => String::new(),
+                _ => self.folders.staging(&record).display().to_string(),
+            },
+            volume_capability: Some(volume.capability(capabilities, None)),
+            secrets,
+        };
+        if let Err(status) = driver.expand(request).await {
+            if status.code() == Code::FailedPrecondition {
+                self.grown_later.lock().insert(id);
+            }
+            if is_final(&status) {
+                expansion::report(&self.client, claim, expansion::failure(claim, size, &status)).await?;
+            }
+            return Err(explain(&status));
         }
         expansion::report(&self.client, claim, Outcome::Done(size)).await?;
         Ok(size)

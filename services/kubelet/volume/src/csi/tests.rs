@@ -414,3 +414,54 @@ async fn a_waiting_pod_learns_at_once_that_its_volume_is_attached_or_need_not_be
     tokio::time::timeout(wait_max, changed).await.unwrap();
     testbed.stop().await;
 }
+
+#[tokio::test]
+async fn expansion_rejected_while_in_use_is_retried_at_the_next_mount() {
+    let Some(testbed) = testbed().await else { return };
+    testbed.put_driver(CsiDriverSpec { attach_required: Some(false), ..Default::default() });
+    testbed.put_claim();
+    let kubelet = testbed.kubelet(&[]).await;
+    kubelet.prepare(&user("one"), &testbed.files("one")).await.unwrap();
+    testbed.driver.take_calls();
+    testbed.api.edit::<PersistentVolumeClaim>("default", "data", |claim| {
+        let status = claim.status.as_mut().unwrap();
+        status.allocated_resources.insert("storage".into(), Quantity { string: "2Gi".into() });
+        status.allocated_resource_statuses.insert("storage".into(), "NodeResizePending".into());
+    });
+    testbed.driver.refuse_next(Status::failed_precondition("in use"));
+    kubelet.grow_all().await;
+    kubelet.grow_all().await;
+    kubelet.prepare(&user("two"), &testbed.files("two")).await.unwrap();
+    assert_eq!(testbed.driver.take_calls(), "expand v to 2 GiB\npublish v for two\nexpand v to 2 GiB\n");
+    testbed.stop().await;
+}
+
+#[tokio::test]
+async fn fs_group_is_applied_again_after_a_republish() {
+    let Some(testbed) = testbed().await else { return };
+    let fs_group_policy = Some("File".to_owned());
+    testbed.put_driver(CsiDriverSpec { attach_required: Some(false), fs_group_policy, ..Default::default() });
+    testbed.put_claim();
+    let ((_, csi), one) = (testbed.parts(&[]).await, user("one"));
+    let volume = CsiVolume::persistent(&testbed.api.get("", "disk").unwrap(), false).unwrap();
+    let path = csi.publish(&one, &volume, Some(7), &testbed.files("one")).await.unwrap();
+    std::os::unix::fs::chown(&path, None, Some(0)).unwrap();
+    csi.republish(&one, &volume, Some(7)).await.unwrap();
+    assert_eq!(std::os::unix::fs::MetadataExt::gid(&fs::metadata(path).unwrap()), 7);
+    testbed.stop().await;
+}
+
+#[tokio::test]
+async fn terminating_attachment_is_not_mounted() {
+    let Some(testbed) = testbed().await else { return };
+    testbed.put_claim();
+    let (kubelet, one) = (testbed.kubelet(&[]).await, user("one"));
+    tokio::join!(kubelet.available(&one, |why| panic!("{why}")), testbed.attach()).0.unwrap();
+    testbed.api.edit::<VolumeAttachment>("", &attachment_name(DRIVER, "v", "n1"), |attachment| {
+        attachment.meta_mut().finalizers = vec!["example.org/attacher".into()];
+        attachment.meta_mut().deletion_timestamp.get_or_insert_default().seconds = 1;
+    });
+    let error = kubelet.prepare(&one, &testbed.files("one")).await.unwrap_err().to_string();
+    assert!(error.ends_with("is being deleted"), "{error}");
+    testbed.stop().await;
+}

@@ -206,6 +206,8 @@ async fn read_write_once_pod_volume_waits_for_the_first_pod_to_finish() {
     assert!(mount("two").await.unwrap_err().to_string().contains("ReadWriteOncePod"));
     kubelet.release("one").await.unwrap();
     mount("two").await.unwrap();
+    fs::write(testbed.files().create_pod_dir("running").unwrap().join(crate::HOSTS), "").unwrap();
+    mount("running").await.unwrap();
 }
 
 #[tokio::test]

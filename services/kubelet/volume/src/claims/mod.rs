@@ -72,7 +72,7 @@ pub struct ClaimedVolumes {
 #[derive(Clone, Default)]
 struct PreparedPod {
     volumes: BTreeMap<String, Prepared>,
-    /// The ReadWriteOncePod PersistentVolumes without a CSI driver that the pod has reserved.
+    /// The local ReadWriteOncePod PersistentVolumes that the pod has reserved.
     exclusive: BTreeSet<String>,
     /// The drivers have taken theirs back.
     is_released: bool,
@@ -323,8 +323,11 @@ impl ClaimedVolumes {
             let prepared = self.mount_csi(pod, csi_volume, pod_dir).await?;
             return Ok(self.follow(pod, prepared, &claim).await);
         }
-        self.reserve(&pod.meta().uid, &volume)?;
         let source = volume_spec.persistent_volume_source.unwrap_or_default();
+        // Kubernetes treats each pod's hostPath or NFS mount as a separate volume.
+        if source.local.is_some() {
+            self.reserve(&pod.meta().uid, &volume, pod_dir)?;
+        }
         let (read_only, options) = (used.read_only, mount_options(&volume));
         if mode == BLOCK {
             let Some(local) = &source.local else {

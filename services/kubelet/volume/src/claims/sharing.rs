@@ -1,22 +1,30 @@
-//! Rules for pods of one node that use the same PersistentVolume without a CSI driver.
+//! Rules for pods of one node that use the same `local` PersistentVolume.
 
-use std::{fs, io, os::unix::fs::MetadataExt, path::PathBuf};
+use std::{
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
 
 use api_client::events::WARNING;
 use objects::volume::READ_WRITE_ONCE_POD;
 use proto::{Kind, k8s::core::v1::PersistentVolume};
 
 use super::{ClaimedVolumes, Prepared};
-use crate::{blocking, ownership, pod_events::PodEvents};
+use crate::{HOSTS, blocking, ownership, pod_events::PodEvents};
 
 impl ClaimedVolumes {
     /// Reserves a ReadWriteOncePod volume until the pod finishes. A pod that names its node bypasses the scheduler's check.
-    pub(super) fn reserve(&self, uid: &str, volume: &PersistentVolume) -> Result<(), String> {
+    pub(super) fn reserve(&self, uid: &str, volume: &PersistentVolume, pod_dir: &Path) -> Result<(), String> {
         if volume.spec.as_ref().is_none_or(|spec| spec.access_modes != [READ_WRITE_ONCE_POD]) {
             return Ok(());
         }
+        // A pod that started under an earlier kubelet keeps its volume.
+        let has_started = pod_dir.join(HOSTS).exists();
         let (name, mut pods) = (&volume.meta().name, self.prepared.lock());
-        if pods.iter().any(|(other, pod)| other != uid && !pod.is_released && pod.exclusive.contains(name)) {
+        if !has_started
+            && pods.iter().any(|(other, pod)| other != uid && !pod.is_released && pod.exclusive.contains(name))
+        {
             return Err("volume uses the ReadWriteOncePod access mode and is already in use by another pod".to_owned());
         }
         pods.entry(uid.to_owned()).or_default().exclusive.insert(name.clone());

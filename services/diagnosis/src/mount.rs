@@ -29,8 +29,10 @@ const START_SECONDS: i64 = 60;
 /// `message` is that of the container's waiting state: why its volumes cannot be mounted.
 pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps) -> Cause {
     let (object, node) = (ObjectRef::of(pod), &spec(pod).node_name);
-    let warning =
-        snapshot.warning(pod, &[reason::FAILED_MOUNT, reason::FAILED_ATTACH_VOLUME, FAILED_CREATE_POD_SANDBOX]);
+    let warning = snapshot.warning(
+        pod,
+        &[reason::FAILED_MOUNT, "FailedMapVolume", reason::FAILED_ATTACH_VOLUME, FAILED_CREATE_POD_SANDBOX],
+    );
     let said = if message.is_empty() { warning.map_or("", |event| &event.message) } else { message };
     if said.is_empty() {
         return starting(snapshot, pod, steps);

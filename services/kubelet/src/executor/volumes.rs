@@ -7,7 +7,6 @@ use std::{
 };
 
 use futures::future::join_all;
-use objects::reason;
 use proto::{
     Kind,
     k8s::core::v1::{Container as ContainerSpec, Pod, Volume},
@@ -86,16 +85,18 @@ impl PodExecutor {
         let (inputs, began) = (self.volume_inputs(Arc::new(pod.clone()), ips), Instant::now());
         let failed = |error: volume::Error| {
             let message = error.to_string();
-            self.events.warning(pod, reason::FAILED_MOUNT, &message);
+            self.events.warning(pod, error.event_reason(), &message);
             ActionError { reason: FailureReason::Mount, message }
         };
         let needed = needed(pod, container);
         let updates = needed.iter().map(|volume| self.update_or_keep(&inputs, volume, began, container.is_some()));
         let environment = self.config_watcher.read_for_start(pod, payload::references_of_environment(pod), began);
         let (updated, objects) = tokio::join!(join_all(updates), environment);
+        // Every failed volume gets an event.
+        let updated: Vec<_> = updated.into_iter().map(|updated| updated.map_err(failed)).collect();
         let mut mounted = BTreeMap::new();
         for (volume, updated) in needed.into_iter().zip(updated) {
-            mounted.insert(volume.name.clone(), updated.map_err(failed)?);
+            mounted.insert(volume.name.clone(), updated?);
         }
         let objects = objects.map_err(|error| {
             self.events.warning(pod, crate::events::FAILED, &format!("Error: {}", error.message));

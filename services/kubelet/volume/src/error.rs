@@ -10,6 +10,8 @@ use kubelet_pod::dns;
 pub enum Error {
     #[error("MountVolume.SetUp failed for volume \"{volume}\" : {why}")]
     Volume { volume: String, why: String },
+    #[error("cannot map block volume \"{volume}\": {why}")]
+    BlockVolume { volume: String, why: String },
     #[error("{what} {path}: {source}")]
     File { what: &'static str, path: PathBuf, source: io::Error },
     #[error(transparent)]
@@ -33,4 +35,11 @@ pub enum Error {
     /// The Node's `volumesInUse` cannot be updated.
     #[error("{0}")]
     ReportInUse(String),
+}
+
+impl Error {
+    /// The reason of the pod's event about a volume that cannot be prepared.
+    pub fn event_reason(&self) -> &'static str {
+        if matches!(self, Self::BlockVolume { .. }) { "FailedMapVolume" } else { objects::reason::FAILED_MOUNT }
+    }
 }

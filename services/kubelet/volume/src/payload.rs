@@ -462,4 +462,28 @@ pub(super) mod tests {
         debuggers[0].ephemeral_container_common.get_or_insert_default().name = "debug".into();
         assert_eq!(common_user(&pod), None);
     }
+
+    #[test]
+    fn nested_mount_hides_an_item_unless_it_may_be_a_file() {
+        use proto::k8s::core::v1::VolumeMount;
+        for (sub_path, is_directory) in [("", true), ("one.conf", false)] {
+            let mut volume = Volume { name: "outer".into(), volume_source: None };
+            let items = &mut volume.volume_source.get_or_insert_default().downward_api.get_or_insert_default().items;
+            items.push(DownwardApiVolumeFile { path: "./item".into(), ..Default::default() });
+            let mount = |name: &str, path: &str| VolumeMount {
+                name: name.into(),
+                mount_path: path.into(),
+                ..Default::default()
+            };
+            let volume_mounts =
+                vec![mount("outer", "/a"), VolumeMount { sub_path: sub_path.into(), ..mount("inner", "/a/item") }];
+            let mut pod = Pod::default();
+            pod.meta_mut().uid = "1".into();
+            pod.spec.get_or_insert_default().containers.push(Container { volume_mounts, ..Default::default() });
+            let (dir, points) = (tempfile::tempdir().unwrap(), crate::MountPoints::of(&pod));
+            let volumes = crate::Volumes::new(dir.path().into(), Default::default(), dir.path().join("none"));
+            let prepared = with_sources(&pod, &Tokens::new(), |sources| volumes.prepare(sources, &volume, &points));
+            assert_eq!(prepared.unwrap().path.join("item").metadata().unwrap().is_dir(), is_directory);
+        }
+    }
 }

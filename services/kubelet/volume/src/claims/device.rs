@@ -182,7 +182,7 @@ fn mounted(device: &File) -> Result<Option<Mounted>, Error> {
 }
 
 /// The type of what is on a device; None if `blkid` knows none. Follows `getDiskFormat`.
-fn file_system(device: &Path) -> Result<Option<String>, Error> {
+pub fn file_system(device: &Path) -> Result<Option<String>, Error> {
     let mut command = Command::new("blkid");
     let found = output(command.args(["-p", "-s", "TYPE", "-s", "PTTYPE", "-o", "export"]).arg(device))?;
     match found.status.code() {

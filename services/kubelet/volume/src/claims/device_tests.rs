@@ -226,3 +226,19 @@ async fn fs_group_is_not_applied_while_another_pod_uses_the_volume() {
     kubelet.forget("two");
     assert_eq!(group_after("three", 33).await, 33);
 }
+
+#[tokio::test]
+async fn missing_block_device_is_a_failed_mapping() {
+    let Some(testbed) = testbed().await else { return };
+    testbed.put_claim(&testbed.dir.path().join("missing"), None, &[]);
+    testbed.api.edit::<PersistentVolume>("", "disk", |volume| {
+        volume.spec.as_mut().unwrap().volume_mode = Some(BLOCK.into());
+    });
+    let (kubelet, mut pod) = (testbed.kubelet(), pod("one", false));
+    // At first, a container mounts it as a file system.
+    for expected in ["FailedMount", "FailedMapVolume"] {
+        let error = kubelet.prepare_volume(&pod, &spec(&pod).volumes[0], testbed.dir.path()).await.unwrap_err();
+        assert_eq!(error.event_reason(), expected);
+        pod.spec.as_mut().unwrap().containers[0].volume_mounts.clear();
+    }
+}

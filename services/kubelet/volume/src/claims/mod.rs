@@ -249,14 +249,16 @@ impl ClaimedVolumes {
             let group = volume.meta().annotations.get(annotation::VOLUME_GROUP).and_then(|id| id.parse().ok());
             let is_block = volume.spec.as_ref().is_some_and(|spec| spec.volume_mode.as_deref() == Some(BLOCK));
             let mounted = Box::pin(self.mount(pod, &used, claim, volume, pod_dir)).await;
+            let mut mounted = match mounted {
+                Ok(mounted) => mounted,
+                Err(why) if is_block && check_mode(pod, &used.volume, BLOCK).is_ok() => {
+                    return Err(Error::BlockVolume { volume: name, why });
+                }
+                Err(why) => return Err(Error::Volume { volume: name, why }),
+            };
             if is_block {
-                let (r#type, reason, message) = match &mounted {
-                    Ok(_) => (NORMAL, "SuccessfulMountVolume", format!("Mapped block volume {name:?}")),
-                    Err(why) => (WARNING, "FailedMapVolume", format!("Cannot map block volume {name:?}: {why}")),
-                };
-                self.events(pod).record(r#type, reason, message);
+                self.events(pod).record(NORMAL, "SuccessfulMountVolume", format!("Mapped block volume {name:?}"));
             }
-            let mut mounted = mounted.map_err(|why| Error::Volume { volume: name, why })?;
             mounted.volume.group = group;
             mounted
         } else if let Some(share) = volume.volume_source.as_ref().and_then(|source| source.nfs.as_ref()) {
@@ -347,8 +349,11 @@ impl ClaimedVolumes {
             Prepared::files(directory.map_err(|error| error.to_string())?, read_only)
         } else if let Some(local) = &source.local {
             let target = pod_dir.join("volumes").join(LOCAL).join(dir_name);
-            let prepared = mount_local(local, options, read_only, target).await?;
-            self.follow(pod, prepared, &claim).await
+            let prepared = mount_local(local, options, read_only, target).await;
+            if prepared.is_err() {
+                self.report_type_mismatch(&volume, local).await;
+            }
+            self.follow(pod, prepared?, &claim).await
         } else if let Some(source) = &source.host_path {
             return Ok(Prepared::files(host_path(source)?, read_only));
         } else if let Some(share) = &source.nfs {
@@ -372,6 +377,20 @@ impl ClaimedVolumes {
             given.map_err(|error| format!("applyFSGroup failed for vol {}: {error}", used.volume))?;
         }
         Ok(prepared)
+    }
+
+    /// Warns if the device of a volume has a file system other than its `fsType`.
+    async fn report_type_mismatch(&self, volume: &PersistentVolume, local: &LocalVolumeSource) {
+        let (path, wanted) = (PathBuf::from(&local.path), local.fs_type());
+        let Some(recorder) = &self.recorder else { return };
+        if wanted.is_empty() || !device::is_device(&path) {
+            return;
+        }
+        let found = crate::blocking(move || device::file_system(&path).map_err(std::io::Error::other)).await;
+        if let Some(found) = found.ok().flatten().filter(|found| found != wanted) {
+            let message = format!("Cannot mount {} as {wanted}: it contains {found}. Correct the fsType", local.path);
+            recorder.event(volume, WARNING, "FailedMountOnFilesystemMismatch", message);
+        }
     }
 
     /// Where the volumes of a pod are mounted on the node, by their names in the pod. Devices are not.

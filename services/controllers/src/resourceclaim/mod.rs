@@ -14,13 +14,15 @@ use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::{
+    meta::controller_of,
     pod::{is_terminal, spec, status},
-    resource_claim::{PodClaim, extended_claim_name},
+    resource_claim::{ENTRY_ANNOTATION, PodClaim, extended_claim_name},
 };
 use proto::{
     Kind,
     k8s::{
         core::v1::Pod,
+        meta::v1::OwnerReference,
         resource::v1::{ResourceClaim, ResourceClaimTemplate},
     },
 };
@@ -32,6 +34,8 @@ const BY_CLAIM: &str = "resourceclaim";
 const BY_TEMPLATE: &str = "resourceclaimtemplate";
 /// Like [`BY_CLAIM`], without the pods that are done.
 const BY_WANTED_CLAIM: &str = "wanted resourceclaim";
+/// The index of generated claims by "namespace/pod uid/entry".
+const BY_ENTRY: &str = "entry of pod";
 
 /// Makes the claims of pods from their templates.
 pub struct PodResourceClaims;
@@ -62,6 +66,10 @@ pub struct PodSnapshot {
 pub struct ClaimSnapshot {
     pub claim: Arc<ResourceClaim>,
     pub pods: Vec<Arc<Pod>>,
+}
+
+fn owning_pod(claim: &ResourceClaim) -> Option<&OwnerReference> {
+    controller_of(claim.meta()).filter(|owner| owner.kind == Pod::KIND && owner.api_version == "v1")
 }
 
 fn key_text(namespace: &str, name: &str) -> String {
@@ -109,8 +117,15 @@ impl Controller for PodResourceClaims {
         let has_claims = |pod: &Pod| !spec(pod).resource_claims.is_empty();
         index_pods(watches)
             .map_changes::<Pod>(is_same_use, move |_, pod| has_claims(pod).then(|| Key::of(pod)).into_iter().collect())
+            .index::<ResourceClaim>(BY_ENTRY, |claim| {
+                let meta = claim.meta();
+                let found = owning_pod(claim).zip(meta.annotations.get(ENTRY_ANNOTATION));
+                found.iter().map(|(pod, entry)| format!("{}/{}/{entry}", meta.namespace, pod.uid)).collect()
+            })
             .map::<ResourceClaim>(|caches, claim| {
-                pods_by(caches, BY_CLAIM, &claim.meta().namespace, &claim.meta().name)
+                let mut keys = pods_by(caches, BY_CLAIM, &claim.meta().namespace, &claim.meta().name);
+                keys.extend(owning_pod(claim).map(|pod| Key::new(&claim.meta().namespace, &pod.name)));
+                keys
             })
             .map::<ResourceClaimTemplate>(|caches, template| {
                 pods_by(caches, BY_TEMPLATE, &template.meta().namespace, &template.meta().name)
@@ -122,6 +137,10 @@ impl Controller for PodResourceClaims {
         let (claims, templates) = (caches.cache::<ResourceClaim>(), caches.cache::<ResourceClaimTemplate>());
         let entry = |entry: &proto::k8s::core::v1::PodResourceClaim| {
             let claim_name = plan::claim_name(&pod, entry);
+            let named = claim_name.as_ref().and_then(|name| claims.get(&key.namespace, name));
+            let owned = claims.by_index(BY_ENTRY, &format!("{}/{}/{}", key.namespace, pod.meta().uid, entry.name));
+            let claim_name =
+                plan::replacement(&pod, entry, named.as_deref(), owned.first().map(Arc::as_ref)).or(claim_name);
             let template_name = entry.resource_claim_template_name.clone();
             Entry {
                 name: entry.name.clone(),
@@ -176,5 +195,7 @@ impl Controller for ResourceClaims {
 fn is_known(pod: &Pod, entry: &Entry) -> bool {
     let entries = &spec(pod).resource_claims;
     let found = entries.iter().find(|one| one.name == entry.name);
-    found.is_some_and(|found| PodClaim::of(pod, found) != PodClaim::Missing)
+    found.is_some_and(|found| {
+        PodClaim::of(pod, found) != PodClaim::Missing && plan::claim_name(pod, found) == entry.claim_name
+    })
 }

@@ -3,7 +3,7 @@
 use api_client::events::WARNING;
 use controller_runtime::Action;
 use objects::{
-    meta::{controlled_by, controller_of, generated_name, is_deleting, remove_finalizer},
+    meta::{controlled_by, generated_name, is_deleting, remove_finalizer},
     pod::{is_terminal, spec},
     resource_claim::{ENTRY_ANNOTATION, FINALIZER, PodClaim, is_made_for, is_pod, is_reserved_for},
 };
@@ -16,7 +16,7 @@ use proto::{
     },
 };
 
-use super::{ClaimSnapshot, Entry, PodSnapshot, is_known};
+use super::{ClaimSnapshot, Entry, PodSnapshot, is_known, owning_pod};
 use crate::content_hash::content_hash;
 
 /// The event about a pod whose claim cannot be made.
@@ -30,11 +30,31 @@ pub fn claim_name(pod: &Pod, entry: &PodResourceClaim) -> Option<String> {
     match PodClaim::of(pod, entry) {
         PodClaim::Shared(name) | PodClaim::Own(name) => Some(name.to_owned()),
         PodClaim::NotNeeded => None,
-        PodClaim::Missing => {
-            let meta = pod.meta();
-            let suffix = content_hash(format!("{}/{}", meta.uid, entry.name).into_bytes());
-            Some(generated_name(&format!("{}-{}-", meta.name, entry.name), &suffix))
-        }
+        PodClaim::Missing => Some(new_name(pod, entry, "")),
+    }
+}
+
+fn new_name(pod: &Pod, entry: &PodResourceClaim, taken: &str) -> String {
+    let meta = pod.meta();
+    let suffix = content_hash(format!("{}/{}{taken}", meta.uid, entry.name).into_bytes());
+    generated_name(&format!("{}-{}-", meta.name, entry.name), &suffix)
+}
+
+/// The name of the claim to use instead of `named`, the one with the entry's [`claim_name`]. `owned` is any claim that was
+/// created for this pod and entry.
+pub fn replacement(
+    pod: &Pod,
+    entry: &PodResourceClaim,
+    named: Option<&ResourceClaim>,
+    owned: Option<&ResourceClaim>,
+) -> Option<String> {
+    let is_generated = matches!(PodClaim::of(pod, entry), PodClaim::Own(_) | PodClaim::Missing);
+    if !is_generated || named.is_some_and(|claim| is_made_for(claim, pod)) {
+        return None;
+    }
+    match owned {
+        Some(owned) => Some(owned.meta().name.clone()),
+        None => named.map(|foreign| new_name(pod, entry, &foreign.meta().name)),
     }
 }
 
@@ -49,6 +69,7 @@ pub fn of_pod(PodSnapshot { pod, entries }: &PodSnapshot) -> Vec<Action> {
     if !made.is_empty() {
         let mut named = Pod::clone(pod);
         let statuses = &mut named.status.get_or_insert_default().resource_claim_statuses;
+        statuses.retain(|known| made.iter().all(|entry| entry.name != known.name));
         statuses.extend(made.iter().map(|entry| PodResourceClaimStatus {
             name: entry.name.clone(),
             resource_claim_name: entry.claim_name.clone(),
@@ -123,7 +144,7 @@ pub fn of_claim(ClaimSnapshot { claim, pods }: &ClaimSnapshot) -> Vec<Action> {
     if !is_unused {
         return Vec::new();
     }
-    let owner = controller_of(claim.meta()).filter(|owner| owner.kind == Pod::KIND && owner.api_version == "v1");
+    let owner = owning_pod(claim);
     // The garbage collector takes those whose pod is gone.
     let has_ended = owner.is_some_and(|owner| {
         pods.iter().any(|pod| pod.meta().name == owner.name && (pod.meta().uid != owner.uid || is_done(pod)))

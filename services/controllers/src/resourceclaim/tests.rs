@@ -146,3 +146,23 @@ fn pod_deleted_before_scheduling_gives_up_its_claims() {
     pod.meta_mut().deletion_timestamp = Some(ago(1));
     assert_eq!(planned(&pod), ["delete resourceclaim/web-gpu-7b6c8b5ccf", "update resourceclaim/uplink"]);
 }
+
+#[test]
+fn foreign_claim_is_replaced_and_an_owned_one_is_reused() {
+    let mut pod = gpu_pod();
+    let entries = pod.spec.clone().unwrap().resource_claims;
+    let (own, foreign): (_, ResourceClaim) = (own_claim(&pod), named("other"));
+    let statuses = &mut pod.status.get_or_insert_default().resource_claim_statuses;
+    statuses.push(Default::default());
+    (statuses[0].name, statuses[0].resource_claim_name) = ("gpu".into(), Some("other".into()));
+    assert!(plan::replacement(&pod, &entries[0], Some(&foreign), None).unwrap().starts_with("web-gpu-"));
+    assert_eq!(plan::replacement(&pod, &entries[0], Some(&own), None), None);
+    assert_eq!(plan::replacement(&pod, &entries[1], Some(&foreign), None), None);
+
+    let mut snapshot = observed(&pod, &[], true);
+    snapshot.entries[0].claim_name = plan::replacement(&pod, &entries[0], None, Some(&own));
+    snapshot.entries[0].claim = Some(Arc::new(own));
+    let actions = plan::of_pod(&snapshot);
+    let controller_runtime::Action::UpdateStatus(write) = &actions[0] else { panic!("{actions:?}") };
+    assert_eq!(super::claim_names(&write.object.decode_as::<Pod>().unwrap()), ["web-gpu-7b6c8b5ccf", "uplink"]);
+}

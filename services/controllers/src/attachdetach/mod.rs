@@ -19,8 +19,9 @@ use api_client::{Error, Reflector};
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::{
-    pod::{is_scheduled, spec},
-    volume::{claims_of, csi},
+    phase,
+    pod::{is_scheduled, spec, status},
+    volume::{claims_of, csi, foreign},
 };
 use parking_lot::Mutex;
 use proto::{
@@ -95,7 +96,11 @@ impl Controller for Attachments {
                 },
             )
             .map_changes::<PersistentVolumeClaim>(
-                move |before, after| before.meta().uid == after.meta().uid && volume_of(before) == volume_of(after),
+                move |before, after| {
+                    before.meta().uid == after.meta().uid
+                        && before.meta().owner_references == after.meta().owner_references
+                        && volume_of(before) == volume_of(after)
+                },
                 move |caches, claim| on_claim.mark_all(keys(caches, volume_of(claim))),
             )
             .map_changes::<CsiDriver>(
@@ -289,16 +294,32 @@ fn consumers(
 ) -> Vec<Arc<Pod>> {
     let Some(reference) = claim_ref(volume) else { return Vec::new() };
     let claim = caches.cache::<PersistentVolumeClaim>().get(&reference.namespace, &reference.name);
-    let is_bound = claim.is_some_and(|claim| {
+    let bound = claim.filter(|claim| {
         claim.meta().uid == reference.uid
             && claim.spec.as_ref().is_some_and(|spec| spec.volume_name == volume.meta().name)
     });
-    if !is_bound {
-        return Vec::new();
-    }
+    let Some(bound) = bound else { return Vec::new() };
     let (pods, namespace, claim) = (caches.cache::<Pod>(), &reference.namespace, &reference.name);
-    let Some(nodes) = only else { return pods.by_index(BY_USAGE, &Usage::Active.of(namespace, claim)) };
-    nodes.iter().flat_map(|node| first_pods(&pods, BY_SITE, &format!("{namespace}/{claim}/{node}"), limit)).collect()
+    let mut found: Vec<Arc<Pod>> = match only {
+        None => pods.by_index(BY_USAGE, &Usage::Active.of(namespace, claim)),
+        Some(nodes) => {
+            // A pod that is dropped below must not hide the others on its node.
+            let limit = limit.saturating_add(pods.count_by_index(BY_USAGE, &Usage::Ephemeral.of(namespace, claim)));
+            nodes
+                .iter()
+                .flat_map(|node| first_pods(&pods, BY_SITE, &format!("{namespace}/{claim}/{node}"), limit))
+                .collect()
+        }
+    };
+    found.retain(|pod| may_mount(pod, &bound));
+    found
+}
+
+/// False if the claim merely has the name of one of the pod's ephemeral volumes. A running pod keeps an orphaned claim.
+fn may_mount(pod: &Pod, claim: &PersistentVolumeClaim) -> bool {
+    status(pod).phase == phase::pod::RUNNING
+        || claims_of(pod).iter().any(|used| !used.is_ephemeral && used.claim == claim.meta().name)
+        || foreign(pod.meta(), claim).is_none()
 }
 
 /// The volumes that were added to or removed from a node's list of attached volumes or its list of used volumes.

@@ -231,7 +231,8 @@ fn report(claim: &PersistentVolumeClaim, phase: &str, volume: Option<&Persistent
         if let Some(size) = file_system.and_then(|size| Amount::parse(size)) {
             status.capacity.insert(STORAGE.to_owned(), size.quantity());
         }
-        status.current_volume_attributes_class_name = offer.volume_attributes_class_name;
+        status.current_volume_attributes_class_name =
+            offer.volume_attributes_class_name.filter(|_| before.phase != phase::claim::LOST);
     }
     if status == before {
         return Vec::new();

@@ -628,3 +628,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn attributes_class_is_copied_only_at_the_first_binding() {
+    for (phase, expected) in [("Pending", Some("fast")), ("Lost", None)] {
+        let (mut claim, mut disk) = bound(claim("data", "manual", "1Gi"), disk("disk-a", "manual", "1Gi"));
+        claim.status.as_mut().unwrap().phase = phase.into();
+        disk.spec.as_mut().unwrap().volume_attributes_class_name = Some("fast".into());
+        let status = bound(claim, disk).0.status.unwrap();
+        assert_eq!(status.current_volume_attributes_class_name.as_deref(), expected);
+    }
+}
+
+#[test]
+fn claim_is_expanding_until_its_status_has_the_size() {
+    let (mut claim, mut disk) = bound(claim("data", "manual", "1Gi"), disk("disk-a", "manual", "1Gi"));
+    claim.spec.as_mut().unwrap().resources.as_mut().unwrap().requests = storage("2Gi");
+    disk.spec.as_mut().unwrap().capacity = storage("2Gi");
+    let actions = binder::plan(&binder::Snapshot { volume: Some(Arc::new(disk)), ..snapshot(claim) });
+    assert!(actions[0].to_string().contains("ExternalExpanding"), "{actions:?}");
+}

@@ -226,13 +226,13 @@ fn multi_attach_event_hides_pods_of_other_namespaces() {
 
 #[test]
 fn ephemeral_volume_is_attached_only_for_its_owner() {
-    let mut web = crate::testing::pod("web", &[]);
+    let mut web = pod("web", &[]);
     let mut data = proto::k8s::core::v1::Volume { name: "data".into(), volume_source: None };
     data.volume_source.get_or_insert_default().ephemeral = Some(Default::default());
     web.spec.get_or_insert_default().volumes.push(data);
-    let mut claim: proto::k8s::core::v1::PersistentVolumeClaim = crate::testing::named("web-data");
+    let mut claim: proto::k8s::core::v1::PersistentVolumeClaim = named("web-data");
     assert!(!super::may_mount(&web, &claim));
-    assert!(super::may_mount(&crate::testing::running(web.clone(), "n1", "10.0.0.1"), &claim));
+    assert!(super::may_mount(&running(web.clone(), "n1", "10.0.0.1"), &claim));
     claim.meta_mut().owner_references = vec![objects::meta::controlled_by(&web)];
     assert!(super::may_mount(&web, &claim));
 }

@@ -9,7 +9,7 @@ use proto::k8s::{
     meta::v1::Time,
 };
 
-use crate::runtime::{Container, ContainerState, PodState};
+use crate::runtime::{Container, ContainerState, PodState, Sandbox};
 
 /// The exit code of SIGKILL, which also stands for an exit that was not observed.
 pub const EXIT_CODE_KILLED: i32 = 137;
@@ -32,7 +32,9 @@ impl History {
                 actual.attempt < reported.attempt && is_later
             })
         };
-        let reported = reported_statuses(pod).flat_map(|status| reported_attempts(status, state, now));
+        // After the clock was set back, old attempts seem to belong to a new sandbox, which would skip its init containers.
+        let sandboxes: &[Sandbox] = if is_initializing(pod, state) { &[] } else { &state.sandboxes };
+        let reported = reported_statuses(pod).flat_map(|status| reported_attempts(status, sandboxes, now));
         let mut history = Self::default();
         history.update(reported.filter(|reported| !is_outdated(reported)).collect(), state, now);
         history
@@ -80,16 +82,26 @@ pub fn reported_statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     known.init_container_statuses.iter().chain(&known.container_statuses).chain(&known.ephemeral_container_statuses)
 }
 
+/// Whether the live sandbox has an init container that has yet to succeed.
+fn is_initializing(pod: &Pod, state: &PodState) -> bool {
+    let Some(sandbox) = state.live_sandbox() else { return false };
+    let inits = objects::pod::spec(pod).init_containers.iter().filter(|spec| !objects::pod::is_sidecar(spec));
+    inits
+        .filter_map(|spec| state.newest(&spec.name))
+        .any(|it| it.sandbox_id == sandbox.id && (!it.is_dead() || it.exit_code != 0))
+}
+
 fn timestamp(time: Option<Time>) -> Option<Timestamp> {
     Timestamp::from_second(time?.seconds).ok()
 }
 
-fn reported_attempts(status: &ContainerStatus, state: &PodState, now: Timestamp) -> Vec<Container> {
+fn reported_attempts(status: &ContainerStatus, sandboxes: &[Sandbox], now: Timestamp) -> Vec<Container> {
     let running = |id: &str, attempt: u32, started_at: Option<Timestamp>| {
         let (runtime, id) = id.split_once("://")?;
         // A status names no sandbox. The attempt ran in the newest one that existed at its start.
         let sandbox = started_at
-            .and_then(|at| state.sandboxes.iter().find(|sandbox| sandbox.created_at.as_second() <= at.as_second()));
+            .filter(|at| *at <= now)
+            .and_then(|at| sandboxes.iter().find(|sandbox| sandbox.created_at.as_second() <= at.as_second()));
         Some(Container {
             id: id.to_owned(),
             runtime: runtime.to_owned(),

@@ -4,7 +4,7 @@ use proto::k8s::core::v1::{PodCondition, PodReadinessGate};
 
 use super::{
     admission::Rejection,
-    fixture::{PodFixture, pod},
+    fixture::{PodFixture, at, pod},
     history::History,
     snapshot::{FailureReason, ProbeResult, ProbeResults, Target},
     status::status,
@@ -49,6 +49,45 @@ fn status_from_a_backup_does_not_stop_a_running_container() {
     let backup = pod(&["a"]).sandbox().exited("a", 1).exited("a", 1).running("a").status_reported();
     fixture.history = History::restore(&backup.pod, &fixture.state, fixture.now);
     assert_eq!(fixture.plan(), "");
+}
+
+/// A new kubelet finds the runtime of `node` and the status of `reported`.
+fn restored(mut node: PodFixture, reported: PodFixture) -> PodFixture {
+    node.pod = reported.status_reported().pod;
+    node.history = History::restore(&node.pod, &node.state, node.now);
+    node
+}
+
+#[test]
+fn pod_on_a_new_runtime_repeats_its_init_containers_and_keeps_its_restart_count() {
+    let old = || pod(&["a"]).init("i").sandbox().exited("i", 0).exited("a", 1).running("a");
+    let empty = restored(pod(&[]), old());
+    assert_eq!(empty.plan(), "start sandbox 0");
+    let mut new = empty.sandbox();
+    new.state.sandboxes[0].created_at = at(90);
+    assert_eq!(new.plan(), "start i 1 after 1");
+    let mut restarted = restored(new, old());
+    assert_eq!(restarted.plan(), "start i 1 after 1");
+    restarted = restarted.exited("i", 0);
+    restarted.state.containers[0].attempt = 1;
+    assert_eq!(restarted.plan(), "start a 2 after 1");
+}
+
+#[test]
+fn clock_that_was_set_back_skips_no_init_container() {
+    let new = || pod(&["a"]).init("i").sandbox();
+    let old = || new().exited("i", 0).running("a");
+    assert_eq!(restored(new().at_second(5), old()).plan(), "start i 1 after 1");
+    assert_eq!(restored(new().running("i"), old()).plan(), "");
+    assert_eq!(restored(new().exited("i", 1), old()).plan(), "start i 1 after 1");
+}
+
+#[test]
+fn backup_taken_during_initialization_does_not_fail_a_running_pod() {
+    let new = || pod(&["a"]).policy("Never").init("i").sandbox();
+    let fixture = restored(new().running("a"), new().running("i"));
+    assert_eq!(fixture.plan(), "");
+    shows(&fixture, "Running", "i: terminated 0 Completed");
 }
 
 #[test]

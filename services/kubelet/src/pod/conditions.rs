@@ -84,30 +84,35 @@ pub fn conditions(snapshot: &Snapshot, status: &PodStatus) -> Vec<PodCondition> 
     let own: Vec<(&str, ConditionValue)> = first.chain(own).chain(restarting).collect();
     let names: Vec<&str> = own.iter().map(|(name, _)| *name).collect();
     let known = &known_status(snapshot.pod).conditions;
-    let is_own = |name: &str| {
-        names.contains(&name) || [condition::POD_RESIZE_PENDING, condition::POD_RESIZE_IN_PROGRESS].contains(&name)
-    };
+    let is_own = |name: &str| names.contains(&name) || is_resize(name);
     let others = known.iter().filter(|condition| !is_own(&condition.r#type)).cloned();
     let own = own.into_iter().map(|(name, value)| condition(snapshot, known, name, value));
     others.chain(own).collect()
 }
 
-/// Builds one condition. Its transition time changes only with its status.
+fn is_resize(name: &str) -> bool {
+    [condition::POD_RESIZE_PENDING, condition::POD_RESIZE_IN_PROGRESS].contains(&name)
+}
+
+/// Builds one condition. Its transition time changes only with its status, or with the reason of a resize condition.
 fn condition(snapshot: &Snapshot, known: &[PodCondition], name: &str, value: ConditionValue) -> PodCondition {
     let status = condition::status_of(value.holds);
     let before = known.iter().find(|condition| condition.r#type == name && condition.status == status);
+    let unchanged = before.filter(|before| !is_resize(name) || before.reason == value.reason);
+    let since = unchanged.and_then(|before| before.last_transition_time).unwrap_or_else(|| time(snapshot.now));
     PodCondition {
         r#type: name.to_owned(),
-        observed_generation: if name == condition::ALL_CONTAINERS_RESTARTING {
-            0
-        } else {
-            snapshot.pod.meta().generation
+        observed_generation: match (name, before) {
+            (condition::ALL_CONTAINERS_RESTARTING, _) => 0,
+            // The current generation is the one that is pending.
+            (condition::POD_RESIZE_IN_PROGRESS, Some(before)) if snapshot.pending_resize.is_some() => {
+                before.observed_generation
+            }
+            _ => snapshot.pod.meta().generation,
         },
         status: status.to_owned(),
-        last_probe_time: None,
-        last_transition_time: before
-            .and_then(|condition| condition.last_transition_time)
-            .or_else(|| Some(time(snapshot.now))),
+        last_probe_time: is_resize(name).then_some(since),
+        last_transition_time: Some(since),
         reason: value.reason.to_owned(),
         message: value.message,
     }

@@ -6,8 +6,9 @@ use super::{
     admission::Rejection,
     fixture::{PodFixture, at, pod},
     history::History,
+    resize::PendingResize,
     snapshot::{FailureReason, ProbeResult, ProbeResults, Target},
-    status::status,
+    status::{status, time},
 };
 
 /// The first line of the status is `phase`, and another one starts with `line`.
@@ -203,4 +204,23 @@ fn closed_readiness_gate_is_listed_first_and_named_with_its_status() {
     fixture.pod.status.as_mut().unwrap().conditions.push(gate);
     let text = fixture.status();
     assert!(text.starts_with("Running\nlb=Unknown") && text.contains("is not \"True\", but Unknown"), "{text}");
+}
+
+#[test]
+fn reason_from_another_writer_lasts_until_the_phase_changes() {
+    let mut fixture = pod(&["a"]).sandbox().status_reported();
+    fixture.pod.status.as_mut().unwrap().reason = "NodeLost".into();
+    shows(&fixture, "Pending NodeLost", "a: waiting");
+    shows(&fixture.running("a"), "Running", "a: running");
+}
+
+#[test]
+fn times_of_a_resize_condition_follow_its_reason() {
+    let mut fixture = pod(&["a"]).sandbox().running("a");
+    for (reason, second, since) in [("Infeasible", 100, 100), ("Infeasible", 110, 100), ("Deferred", 120, 120)] {
+        fixture.pending_resize = Some(PendingResize { reason, message: String::new() });
+        fixture = fixture.at_second(second).status_reported();
+        let pending = &objects::pod::status(&fixture.pod).conditions[0];
+        assert_eq!([pending.last_transition_time, pending.last_probe_time], [Some(time(at(since))); 2]);
+    }
 }

@@ -52,7 +52,8 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
         None if fails_now && snapshot.is_past_deadline() => {
             (reason::DEADLINE_EXCEEDED.to_owned(), DEADLINE_MESSAGE.to_owned())
         }
-        _ => (known.reason.clone(), known.message.clone()),
+        _ if phase == known.phase => (known.reason.clone(), known.message.clone()),
+        _ => (String::new(), String::new()),
     };
     if is_refused(snapshot) {
         return refused(snapshot, reason, message);

@@ -33,7 +33,9 @@ pub fn status_change(pod: &Pod, sent: Option<&(PodStatus, String)>, wanted: &Pod
 /// Ignores transition times: they change each time another writer's condition is corrected.
 fn without_transition_times(status: &PodStatus) -> PodStatus {
     let mut status = status.clone();
-    status.conditions.iter_mut().for_each(|condition| condition.last_transition_time = None);
+    for condition in &mut status.conditions {
+        (condition.last_transition_time, condition.last_probe_time) = (None, None);
+    }
     status
 }
 

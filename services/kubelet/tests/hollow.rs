@@ -423,6 +423,23 @@ async fn a_worker_that_panics_is_replaced() {
     hollow.stop().await;
 }
 
+fn has_failed_sync(api: &FakeApi) -> bool {
+    api.list::<Event>().iter().any(|event| event.reason == "FailedSync")
+}
+
+#[tokio::test]
+async fn new_pod_has_an_event_while_the_runtime_is_down() {
+    let hollow = start().await;
+    hollow.client.create(&pod("first", &["a"])).await.unwrap();
+    hollow.until_ready("first").await;
+    hollow.fake.set_down(true);
+    hollow.client.create(&pod("second", &["a"])).await.unwrap();
+    hollow.api.until("the blocked start has an event", has_failed_sync).await;
+    hollow.fake.set_down(false);
+    hollow.until_ready("second").await;
+    hollow.stop().await;
+}
+
 #[tokio::test]
 async fn an_action_that_panics_is_counted_and_retried_while_other_pods_start() {
     let hollow = start().await;
@@ -430,6 +447,7 @@ async fn an_action_that_panics_is_counted_and_retried_while_other_pods_start() {
     hollow.client.create(&pod("first", &["unlucky"])).await.unwrap();
     let panics = || api_client::panics::counts().get("pod-action").copied().unwrap_or(0);
     eventually("it has panicked twice", async || panics() >= 2).await;
+    hollow.api.until("the blocked start has an event", has_failed_sync).await;
     hollow.client.create(&pod("second", &["a"])).await.unwrap();
     hollow.until_ready("second").await;
     hollow.fake.panic_at_creation("unlucky", false);

@@ -1,6 +1,6 @@
 //! The start of a pod's sandbox, and its network.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use objects::reason;
 use proto::k8s::core::v1::Pod;
@@ -19,6 +19,9 @@ use crate::{
     runtime::{PodState, Sandbox, SandboxConfig},
 };
 
+/// Events expire, so a pod that waits for the network repeats its warning.
+const WARNING_INTERVAL: Duration = Duration::from_secs(300);
+
 impl PodExecutor {
     /// Pods in the host's network do not wait: network add-ons are such pods.
     pub(super) async fn wait_for_network(&self, pod: &Pod) {
@@ -26,7 +29,7 @@ impl PodExecutor {
         loop {
             let Some(why) = problem.borrow_and_update().clone().filter(|_| !spec(pod).host_network) else { return };
             self.events.warning(pod, "NetworkNotReady", &format!("network is not ready: {why}"));
-            if problem.changed().await.is_err() {
+            if matches!(tokio::time::timeout(WARNING_INTERVAL, problem.changed()).await, Ok(Err(_))) {
                 return;
             }
         }

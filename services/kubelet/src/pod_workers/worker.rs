@@ -70,6 +70,7 @@ const RETRY_MAX: Duration = Duration::from_secs(10);
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A worker that panics after this time is replaced as quickly as the first one.
 const PANICS_FORGOTTEN: Duration = Duration::from_secs(600);
+const FAILED_SYNC: &str = "FailedSync";
 
 /// The pod as the API has it.
 #[derive(Clone)]
@@ -495,8 +496,14 @@ impl Worker {
     fn retry_inspect(&mut self, error: &runtime::Error) {
         self.is_stale = true;
         // An unavailable runtime is logged once for the whole node.
-        if self.inspect_retry.should_log(error) && !matches!(error, runtime::Error::Unavailable(_)) {
+        let is_outage = matches!(error, runtime::Error::Unavailable(_));
+        let is_due = self.inspect_retry.should_log(error);
+        if is_due && !is_outage {
             warn!(%error, "cannot read the pod's state from the runtime, retrying");
+        }
+        let is_unstarted = snapshot::status(&self.pod).start_time.is_none();
+        if is_due && !self.orphaned && (is_unstarted || !is_outage) {
+            self.executor.events.warning(&self.pod, FAILED_SYNC, &format!("error determining status: {error}"));
         }
         self.retry_at = Some(Instant::now() + self.inspect_retry.wait());
     }
@@ -740,6 +747,8 @@ impl Worker {
         if let Target::Container(name) = target {
             self.starting.remove(name);
             self.before_resize.remove(name);
+            // The next back-off gets an Event even if the container exits before it is seen running.
+            self.backoffs.remove(name);
         }
     }
 
@@ -777,6 +786,8 @@ impl Worker {
             }
             Finished::Panicked(Some(target)) => {
                 self.release(&target);
+                let message = "Internal error in the kubelet, retrying. See the node's log for details.";
+                self.executor.events.warning(&self.pod, FAILED_SYNC, message);
                 // It may have done half of its work. Start over from the runtime's state after a pause.
                 self.is_stale = true;
                 self.retry_at = Some(Instant::now() + self.panic_retry.wait());

@@ -6,7 +6,6 @@ use super::{
     admission::Rejection,
     fixture::{PodFixture, at, pod},
     history::History,
-    resize::PendingResize,
     snapshot::{FailureReason, ProbeResult, ProbeResults, Target},
     status::{status, time},
 };
@@ -218,7 +217,7 @@ fn reason_from_another_writer_lasts_until_the_phase_changes() {
 fn times_of_a_resize_condition_follow_its_reason() {
     let mut fixture = pod(&["a"]).sandbox().running("a");
     for (reason, second, since) in [("Infeasible", 100, 100), ("Infeasible", 110, 100), ("Deferred", 120, 120)] {
-        fixture.pending_resize = Some(PendingResize { reason, message: String::new() });
+        fixture.pending_resize.get_or_insert_default().reason = reason;
         fixture = fixture.at_second(second).status_reported();
         let pending = &objects::pod::status(&fixture.pod).conditions[0];
         assert_eq!([pending.last_transition_time, pending.last_probe_time], [Some(time(at(since))); 2]);

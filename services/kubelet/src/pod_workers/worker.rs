@@ -155,6 +155,7 @@ pub fn spawn(
         is_stale: true,
         inspected_at: None,
         inspect_retry: Retry::new(RETRY, RETRY_MAX),
+        inspect_failures: 0,
         panic_retry: Retry::new(RETRY, RETRY_MAX),
         has_restored_probes: false,
         is_network_restored: false,
@@ -240,6 +241,7 @@ struct Worker {
     /// When `state` was read.
     inspected_at: Option<Timestamp>,
     inspect_retry: Retry,
+    inspect_failures: u8,
     panic_retry: Retry,
     has_restored_probes: bool,
     /// The network of a pod that was running before the kubelet started has been checked.
@@ -414,6 +416,7 @@ impl Worker {
                     self.retry_after_outage();
                 }
                 self.inspect_retry.reset();
+                self.inspect_failures = 0;
                 self.inspected_at = Some(self.executor.now());
                 let exists = |id: &String| {
                     let mut containers = self.state.containers.iter().map(|container| &container.id);
@@ -497,12 +500,13 @@ impl Worker {
         self.is_stale = true;
         // An unavailable runtime is logged once for the whole node.
         let is_outage = matches!(error, runtime::Error::Unavailable(_));
-        let is_due = self.inspect_retry.should_log(error);
-        if is_due && !is_outage {
+        if self.inspect_retry.should_log(error) && !is_outage {
             warn!(%error, "cannot read the pod's state from the runtime, retrying");
         }
+        // One failure may be a race. Report the third, and repeat the Event about every five minutes.
+        self.inspect_failures = (self.inspect_failures + 1) % 30;
         let is_unstarted = snapshot::status(&self.pod).start_time.is_none();
-        if is_due && !self.orphaned && (is_unstarted || !is_outage) {
+        if self.inspect_failures == 3 && !self.orphaned && (is_unstarted || !is_outage) {
             self.executor.events.warning(&self.pod, FAILED_SYNC, &format!("error determining status: {error}"));
         }
         self.retry_at = Some(Instant::now() + self.inspect_retry.wait());

@@ -223,3 +223,10 @@ fn times_of_a_resize_condition_follow_its_reason() {
         assert_eq!([pending.last_transition_time, pending.last_probe_time], [Some(time(at(since))); 2]);
     }
 }
+
+#[test]
+fn unstarted_container_of_a_deleted_pod_is_terminated_only_after_initialization() {
+    let initialized_once = pod(&["a"]).init("i").sandbox().exited("i", 0).sandbox().exited("i", 1);
+    shows(&initialized_once.deleted(30), "Failed", "a: terminated 137");
+    shows(&pod(&["a"]).sidecar("s").sandbox().exited("s", 0).deleted(30), "Failed", "a: waiting PodInitializing");
+}

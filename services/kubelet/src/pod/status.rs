@@ -87,7 +87,7 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
         statuses.sort_by(|one, other| one.name.cmp(&other.name));
     }
     if is_terminal(phase) {
-        end_waiting_containers(&mut status);
+        end_waiting_containers(&mut status, spec.init_containers.last().is_some_and(is_sidecar));
     }
     // The pod has its own new resources only once its containers have theirs.
     let is_resizing = spec.resources.is_some() && resize::progress(snapshot).is_some();
@@ -99,12 +99,15 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
 }
 
 /// In a pod that has ended, nothing waits whose turn had come. Follows `TerminatePod`.
-fn end_waiting_containers(status: &mut PodStatus) {
+fn end_waiting_containers(status: &mut PodStatus, is_sidecar_last: bool) {
     let waits = |container: &ContainerStatus| container.state.as_ref().is_none_or(|state| state.waiting.is_some());
     let has_run = |container: &ContainerStatus| {
         !waits(container) || container.last_state.as_ref().is_some_and(|last| last.terminated.is_some())
     };
-    let has_succeeded = |container: &ContainerStatus| terminated_state(container).is_some_and(|end| end.exit_code == 0);
+    let has_succeeded = |container: &ContainerStatus| {
+        let mut states = container.state.iter().chain(&container.last_state);
+        !is_sidecar_last && states.any(|state| state.terminated.as_ref().is_some_and(|end| end.exit_code == 0))
+    };
     let PodStatus { init_container_statuses: inits, container_statuses: mains, .. } = status;
     let has_initialized = inits.last().is_none_or(has_succeeded) || mains.iter().any(has_run);
     // The first one's turn comes at once.

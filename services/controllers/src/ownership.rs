@@ -90,11 +90,11 @@ pub fn relation(owner: &ObjectMeta, object: &ObjectMeta, is_matched: bool) -> Re
     let is_controlled = is_controlled_by(object, &owner.uid);
     if is_controlled && is_matched {
         Relation::Member
-    } else if is_deleting(object) || is_deleting(owner) {
+    } else if is_deleting(owner) {
         Relation::Unrelated
     } else if is_controlled {
         Relation::Stray
-    } else if is_matched && controller_of(object).is_none() {
+    } else if is_matched && controller_of(object).is_none() && !is_deleting(object) {
         Relation::Adoptable
     } else {
         Relation::Unrelated

@@ -97,7 +97,7 @@ impl PodRules {
                 is_waiting_failure: backoff_end.is_some() && judge(spec, pod) != Verdict::Ignore,
                 restarts: restarts(pod),
             },
-            // A stray that is being deleted is not released, but has to lose its finalizer.
+            // A terminating Job releases no stray, but has to remove its finalizer.
             other if other == Relation::Stray || is_tracked(pod) => Class { is_stray: true, ..Class::default() },
             _ => return None,
         };

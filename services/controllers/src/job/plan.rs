@@ -126,10 +126,10 @@ fn claim_pods(job: &Job, pods: &[Arc<Pod>]) -> Result<Vec<Arc<Pod>>, Vec<Action>
     };
     let mut actions: Vec<Action> = strays.iter().map(|pod| release(job, &changed(pod, remove_finalizer))).collect();
     actions.extend(adoptable.iter().map(|pod| adopt(job, &changed(pod, add_finalizer))));
-    // A stray is not released while it or the Job is being deleted, but loses its finalizer.
+    // A stray is not released while the Job is being deleted, but loses its finalizer.
     let is_held = |pod: &&Arc<Pod>| {
         let is_stray = is_controlled_by(pod.meta(), &job.meta().uid) && !selector.matches(&pod.meta().labels);
-        is_stray && (is_deleting(job.meta()) || is_deleting(pod.meta())) && is_tracked(pod)
+        is_stray && is_deleting(job.meta()) && is_tracked(pod)
     };
     actions.extend(pods.iter().filter(is_held).map(|pod| pods::untrack(pod)));
     if actions.is_empty() { Ok(members) } else { Err(actions) }

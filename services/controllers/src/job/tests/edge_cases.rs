@@ -26,3 +26,14 @@ fn stopped_pods_of_a_failed_job_do_not_fail_their_indexes() {
     let counts = PodCounts::of(&job, &[&stopped]);
     assert_eq!((counts.status.failed_indexes(), counts.failed), ("0", 1));
 }
+
+#[test]
+fn terminating_pods_are_released_but_not_adopted() {
+    let mut pods = vec![member("stray"), member("orphan")];
+    pods[0].meta_mut().labels.clear();
+    pods[1].meta_mut().owner_references.clear();
+    for pod in &mut pods {
+        pod.meta_mut().deletion_timestamp = Some(ago(0));
+    }
+    acts(work(|_| ()), pods, expect_test::expect!["update pod/stray released\n"]);
+}

@@ -16,7 +16,7 @@ use proto::{
     },
 };
 
-use super::pods::{earlier_failures, is_failed, is_tracked};
+use super::pods::{earlier_failures, has_place, is_failed, is_tracked};
 use crate::time::instant;
 
 const SHORTEST: i64 = 10;
@@ -32,14 +32,14 @@ pub struct Failures {
 }
 
 impl Failures {
-    /// Adds what the pods tell. Those that were not to be counted when they were deleted were no failures.
+    /// Records the results of pods, except for untracked terminating ones and those without a valid index.
     pub fn learn(&mut self, job: &Job, pods: &[Arc<Pod>]) {
         let spec = objects::job::spec(job);
-        let is_failure = |pod: &&Arc<Pod>| is_failed(spec, pod) && (is_tracked(pod) || !pod::is_deleting(pod));
-        for pod in pods.iter().filter(is_failure) {
+        let counted = pods.iter().filter(|pod| has_place(spec, pod) && (is_tracked(pod) || !pod::is_deleting(pod)));
+        for pod in counted.clone().filter(|pod| is_failed(spec, pod)) {
             self.pods.entry(pod.meta().uid.clone()).or_insert_with(|| ended_at(pod));
         }
-        let successes = pods.iter().filter(|pod| pod::phase(pod) == phase::SUCCEEDED);
+        let successes = counted.filter(|pod| pod::phase(pod) == phase::SUCCEEDED);
         self.last_success = successes.map(|pod| ended_at(pod)).max().max(self.last_success);
         if let Some(success) = self.last_success {
             self.pods.retain(|_, failure| *failure > success);

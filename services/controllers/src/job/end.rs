@@ -120,8 +120,10 @@ fn enough(spec: &JobSpec, completed: &Indexes) -> Option<usize> {
 
 /// Ends the Job as it was decided; the events that tell of it.
 pub fn finish(job: &Job, status: &mut JobStatus, now: Timestamp) -> Vec<Action> {
-    // One that was suspended while its last pods ended has none.
-    status.start_time.get_or_insert(api_time(now));
+    // A suspended Job has no start time, but the API requires one unless there was nothing to run.
+    if spec(job).completions != Some(0) {
+        status.start_time.get_or_insert(api_time(now));
+    }
     let find =
         |kind: &str| condition::find(&status.conditions, kind).filter(|it| it.status == condition::TRUE).cloned();
     if let Some(success) = find(SUCCESS_CRITERIA_MET) {

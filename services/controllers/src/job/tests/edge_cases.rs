@@ -37,3 +37,49 @@ fn terminating_pods_are_released_but_not_adopted() {
     }
     acts(work(|_| ()), pods, expect_test::expect!["update pod/stray released\n"]);
 }
+
+#[test]
+fn only_counted_pods_change_the_backoff() {
+    let result = |name: &str, index, code, since| of_index(ended(member(name), code, since), index);
+    let mut evicted = result("evicted", 1, 0, 1);
+    evicted.meta_mut().finalizers.clear();
+    evicted.meta_mut().deletion_timestamp = Some(ago(2));
+    for (other, seconds) in [
+        (result("failed", 1, 1, 1), Some(19)),
+        (result("succeeded", 1, 0, 1), None),
+        (result("simultaneous", 1, 0, 4), None),
+        (result("failed-outside", 5, 1, 1), Some(6)),
+        (result("succeeded-outside", 5, 0, 1), Some(6)),
+        (evicted, Some(6)),
+    ] {
+        let name = other.meta().name.clone();
+        let retry_at = observed(indexed(2, |_| ()), vec![result("a", 0, 1, 4), other]).failures.retry_at();
+        assert_eq!(retry_at.map(|time| time.duration_since(now()).as_secs()), seconds, "{name}");
+    }
+}
+
+#[test]
+fn suspended_job_with_zero_completions_completes_without_starting() {
+    let mut job = work(|spec| (spec.suspend, spec.completions) = (Some(true), Some(0)));
+    for _ in 0..2 {
+        let Some(Action::UpdateStatus(write)) = plan(&observed(job, vec![])).pop() else { panic!("no status") };
+        job = write.object.decode_as().unwrap();
+    }
+    assert!(is_true(&job, "Complete"));
+    assert_eq!(job.status.unwrap().start_time, None);
+}
+
+#[test]
+fn container_restarts_fail_the_job_at_its_backoff_limit() {
+    for (limit, restart_count, has_failed) in [(0, 0, false), (0, 1, true), (3, 2, false), (3, 3, true)] {
+        let job = work(|spec| {
+            spec.backoff_limit = Some(limit);
+            spec.template.as_mut().unwrap().spec.as_mut().unwrap().restart_policy = "OnFailure".into();
+        });
+        let mut pod = member("a");
+        pod.status.as_mut().unwrap().init_container_statuses =
+            vec![ContainerStatus { restart_count, ..Default::default() }];
+        let status = plan(&observed(job, vec![pod])).pop().unwrap().to_string();
+        assert_eq!(status.contains("FailureTarget"), has_failed, "{restart_count} of {limit}");
+    }
+}

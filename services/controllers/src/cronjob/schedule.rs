@@ -48,9 +48,10 @@ pub fn times(cron: &CronJob, now: Timestamp) -> Result<ScheduleTimes, InvalidSch
         return Err(("InvalidSchedule", format!("invalid schedule: {text} : {why}")));
     };
     let apart = schedule.next(first).map_or(i64::MAX, |second| second.duration_since(first).as_secs()).max(1);
-    let due = schedule.latest(last, now).filter(|due| *due > too_late);
-    // Times such as "every 90 s" are counted from the last one.
-    let next = schedule.next(due.unwrap_or(last)).filter(|next| *next > now).or_else(|| schedule.next(now));
+    let latest = schedule.latest(last, now);
+    let due = latest.filter(|due| *due > too_late);
+    // Times such as "every 90 s" are counted from the last one, even if it was missed.
+    let next = schedule.next(latest.unwrap_or(last)).filter(|next| *next > now).or_else(|| schedule.next(now));
     Ok(ScheduleTimes { due, has_missed_many: now.duration_since(first).as_secs() / apart >= MISSED_MAX, next })
 }
 

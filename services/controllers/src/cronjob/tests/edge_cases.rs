@@ -44,3 +44,11 @@ async fn time_zone_warnings_do_not_wait_for_a_start() {
     let plans = plans(&[(suspended, "12:01"), (inline, "12:01")], None).await;
     assert!(plans[0].contains("UnknownTimeZone") && plans[1].contains("UnsupportedSchedule"), "{plans:?}");
 }
+
+#[test]
+fn interval_resumes_after_a_missed_deadline() {
+    let cron = hello(|spec| (spec.schedule, spec.starting_deadline_seconds) = ("@every 1h".into(), Some(60)));
+    let missed = schedule::times(&cron, at("2026-12-22T13:20:00Z")).unwrap();
+    assert_eq!(missed.due, None);
+    assert_eq!(schedule::times(&cron, missed.next.unwrap()).unwrap().due, Some(at("2026-12-22T14:00:00Z")));
+}

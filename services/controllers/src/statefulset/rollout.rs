@@ -141,7 +141,11 @@ impl<'a> Rollout<'a> {
         }
         let made_of = if self.is_held_back(ordinal) { &self.current } else { &self.update };
         let pod = new_pod(self.set, &made_of.template, &made_of.name, ordinal);
-        let mut actions = self.upkeep().conflicts(&pod, ordinal);
+        // The retention policy also applies if the pod is rejected.
+        let mut actions = self.upkeep().reown_claims(&pod, ordinal, false);
+        if actions.is_empty() {
+            actions = self.upkeep().conflicts(&pod, ordinal);
+        }
         actions.push(self.create_pod(&pod));
         actions
     }

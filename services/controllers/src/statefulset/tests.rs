@@ -316,9 +316,8 @@ fn claims_go_with_the_pods_that_the_set_is_scaled_down_by_where_the_policy_says_
     expect![[r#"
         create persistentvolumeclaim/data-web-1 Pod web-1
         --
-        create pod/web-1
-        --
         update persistentvolumeclaim/data-web-1 owner
+        create pod/web-1
     "#]]
     .assert_eq(&settle(&mut fake_objects));
 }

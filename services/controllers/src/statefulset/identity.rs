@@ -12,7 +12,7 @@ use proto::{
 };
 
 use super::claims;
-use crate::ownership::pod_from_template;
+use crate::ownership::{controller_name, pod_from_template};
 
 pub fn spec(set: &StatefulSet) -> &StatefulSetSpec {
     static EMPTY: std::sync::LazyLock<StatefulSetSpec> = std::sync::LazyLock::new(StatefulSetSpec::default);
@@ -25,6 +25,11 @@ pub fn parse(name: &str) -> Option<(&str, i32)> {
     let ordinal: i32 = digits.parse().ok()?;
     let is_canonical = digits == "0" || !digits.starts_with(['0', '+']);
     is_canonical.then_some((set, ordinal))
+}
+
+/// The StatefulSet that controls a pod whose name is not one of its own.
+pub fn owner_if_misnamed(pod: &Pod) -> Option<&str> {
+    controller_name::<StatefulSet>(pod).filter(|owner| parse(&pod.meta().name).is_none_or(|(set, _)| set != *owner))
 }
 
 pub fn pod_name(set: &StatefulSet, ordinal: i32) -> String {

@@ -24,9 +24,16 @@ use proto::{
     },
 };
 
-use crate::{ownership::retry_on_quota_change, revisions, tally::Tallies};
+use crate::{
+    ownership::{controller_uid, is_pod_of, retry_on_quota_change},
+    revisions,
+    tally::Tallies,
+};
 use classes::{OrdinalRules, PodOrdinals, actionable};
 pub use plan::{Snapshot, plan};
+
+/// The index of misnamed pods by the uid of their StatefulSet.
+const MISNAMED: &str = "misnamed by statefulset";
 
 #[derive(Default)]
 pub struct StatefulSets;
@@ -40,8 +47,13 @@ impl Controller for StatefulSets {
             .aggregate::<Pod, PodOrdinals>()
             .aggregate::<Pod, Tallies<OrdinalRules>>()
             .aggregate::<PersistentVolumeClaim, Tallies<OrdinalRules>>()
+            .index::<Pod>(MISNAMED, |pod| {
+                if identity::owner_if_misnamed(pod).is_some() { controller_uid(pod.meta()) } else { Vec::new() }
+            })
             .on::<Pod>(|caches, before, after| {
-                after.or(before).and_then(|pod| named_by(caches, pod)).into_iter().collect()
+                let Some(pod) = after.or(before) else { return Vec::new() };
+                let owner = identity::owner_if_misnamed(pod).map(|set| Key::new(&pod.meta().namespace, set));
+                named_by(caches, pod).into_iter().chain(owner).collect()
             })
             .map::<PersistentVolumeClaim>(|caches, claim| {
                 let names = claims::possible_sets(&claim.meta().name);
@@ -80,7 +92,9 @@ impl Controller for StatefulSets {
         });
         let pods = ordinals.iter().filter_map(pod_of).collect();
         let claims = ordinals.iter().flat_map(claims_of).collect();
-        Some(Snapshot { set, counts, ordinals, pods, claims, history, now })
+        let mut misnamed = all_pods.by_index(MISNAMED, &set.meta().uid);
+        misnamed.retain(|pod| is_pod_of(&*set, pod));
+        Some(Snapshot { set, counts, ordinals, pods, misnamed, claims, history, now })
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {

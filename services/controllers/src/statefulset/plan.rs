@@ -42,13 +42,15 @@ pub struct Snapshot {
     pub pods: Vec<Arc<Pod>>,
     /// The claims of these pods, and of those that are missing.
     pub claims: BTreeMap<String, Arc<PersistentVolumeClaim>>,
+    /// Pods that it controls, but whose names are not its own.
+    pub misnamed: Vec<Arc<Pod>>,
     pub history: ControlFlow<Vec<Action>, History>,
     pub now: Timestamp,
 }
 
 /// Steps from what is to what is wanted; empty once they agree.
 pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
-    let Snapshot { set, counts, ordinals, pods, claims, history, now } = snapshot;
+    let Snapshot { set, counts, ordinals, pods, misnamed, claims, history, now } = snapshot;
     let selector = set.selector();
     if !selector.matches(revisions::template_labels(&**set)) {
         // An earlier version stored it: its pods would not be its own.
@@ -80,6 +82,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     if is_deleting(set.meta()) {
         return actions;
     }
+    actions.extend(misnamed.iter().map(|pod| release(&**set, &**pod)));
     let is_used = |name: &str| name == current.name || counts.count(|class| class.revision == name) > 0;
     actions.extend(history.truncation(&**set, |revision| is_used(&revision.meta().name)));
     actions.extend(history.renumbering.clone());

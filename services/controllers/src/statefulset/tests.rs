@@ -88,7 +88,7 @@ fn complete(
     let counts = recount::count(
         ordinals.iter().filter_map(|at| rules.classify(*at, pods.get(at).map(|pod| &**pod), &claims, now)),
     );
-    Snapshot { set, counts, ordinals, pods: pods.into_values().collect(), claims, history, now }
+    Snapshot { set, counts, ordinals, pods: pods.into_values().collect(), misnamed: Vec::new(), claims, history, now }
 }
 
 #[tokio::test]
@@ -111,7 +111,12 @@ async fn running_totals_equal_a_recount() {
         web(4),
         change,
         |_, fake, seen| {
-            complete(seen.set.clone(), recount::list(fake), recount::list(fake), seen.history.clone(), seen.now)
+            let mut misnamed = recount::list::<Pod>(fake);
+            misnamed.retain(|pod| is_pod_of(&*seen.set, pod) && !pod.meta().name.starts_with("web-"));
+            Snapshot {
+                misnamed,
+                ..complete(seen.set.clone(), recount::list(fake), recount::list(fake), seen.history.clone(), seen.now)
+            }
         },
         |snapshot| snapshot.counts.clone(),
     )

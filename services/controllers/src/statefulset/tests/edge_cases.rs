@@ -36,3 +36,12 @@ fn policy_change_is_reported_as_an_update() {
     let Some(Action::Update(write)) = plan(&observe(&fake_objects)).pop() else { panic!("no update") };
     assert_eq!(write.telling.unwrap().done.0, "SuccessfulUpdate");
 }
+
+#[test]
+fn pod_with_another_name_is_released() {
+    let mut other = pod("cache-0", &[("app", "web")]);
+    other.meta_mut().owner_references = vec![objects::meta::controlled_by(&web(0))];
+    assert_eq!(identity::owner_if_misnamed(&other), Some("web"));
+    let snapshot = Snapshot { misnamed: vec![Arc::new(other)], ..observe(&settled(web(0))) };
+    check(plan(&snapshot), expect_test::expect!["update pod/cache-0 released\n"]);
+}

@@ -90,16 +90,17 @@ fn changes(deployment: &Deployment, rollout: &Rollout<'_>, step: Step<'_>, new_s
         Step::Clean(old) => actions.extend(old.into_iter().map(Action::delete)),
         Step::Wait => {}
     }
+    let planned = resized.len();
     let new = rollout.new.filter(|_| !is_deleting(deployment.meta()));
     if let Some(new) = new.filter(|new| !resized.iter().any(|(set, _)| set.meta().uid == new.meta().uid)) {
         resized.push((new, size::size(new)));
     }
-    for (set, replicas) in resized {
+    for (position, (set, replicas)) in resized.into_iter().enumerate() {
         let is_new = new.is_some_and(|new| new.meta().uid == set.meta().uid);
         let mut changed =
             if is_new { revision::up_to_date(set, deployment, rollout.newest_revision()) } else { set.clone() };
         let before = size::size(set);
-        if replicas != before || size::was_scaled(deployment, &[set]) {
+        if position < planned || size::was_scaled(deployment, &[set]) {
             changed.spec.get_or_insert_default().replicas = Some(replicas);
             revision::note_size(&mut changed, deployment);
         }

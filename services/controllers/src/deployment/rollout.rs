@@ -9,7 +9,7 @@ use proto::{
 };
 
 use super::{
-    revision::{has_same_pods, has_template, is_own, name_of_new_set, revision},
+    revision::{has_same_pods, has_template, is_own, name_of_new_set, note_size, revision},
     rollback,
     size::{self, Resized, is_recreate, present, size, total, wanted},
 };
@@ -121,7 +121,15 @@ impl<'a> Rollout<'a> {
             _ if is_recreate(deployment) => Vec::new(),
             _ => size::proportional(deployment, &active),
         };
-        let is_news = |(set, wanted): &Resized<'_>| size(set) != *wanted || size::was_scaled(deployment, &[set]);
+        // The next proportional scaling reads these annotations, which also change with `maxSurge`.
+        let is_stale = |set: &ReplicaSet| {
+            let mut noted = set.clone();
+            note_size(&mut noted, deployment);
+            noted != *set
+        };
+        let is_news = |(set, wanted): &Resized<'_>| {
+            size(set) != *wanted || size::was_scaled(deployment, &[set]) || (active.len() > 1 && is_stale(set))
+        };
         sizes.into_iter().filter(is_news).collect()
     }
 

@@ -84,3 +84,19 @@ fn rollback_annotation_is_answered_and_removed() {
         assert!(actions.last().unwrap().to_string().contains(warning), "{actions:?}");
     }
 }
+
+#[test]
+fn changed_surge_of_a_paused_rollout_is_noted_in_every_active_set() {
+    let mut deployment = web(5, "b");
+    let sets = vec![made(&web(5, "a"), 4, 1), made(&deployment, 2, 2)];
+    rolling(&mut deployment, 2, 0);
+    deployment.spec.as_mut().unwrap().paused = true;
+    let written = |action: Action| {
+        let Action::Update(write) = action else { panic!("not an update") };
+        write.object.decode_as::<ReplicaSet>().unwrap()
+    };
+    let sets: Vec<ReplicaSet> = steps(&snapshot(&deployment, sets)).into_iter().map(written).collect();
+    let noted: Vec<_> = sets.iter().map(|set| revision::number(set, annotation::MAX_REPLICAS)).collect();
+    assert_eq!(noted, [Some(7), Some(7)]);
+    assert_eq!(steps(&snapshot(&deployment, sets)), []);
+}

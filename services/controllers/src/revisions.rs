@@ -35,7 +35,7 @@ pub trait HasRevisions: Adopter + Clone + Debug {
     /// The label that holds a revision's hash.
     const HASH_LABEL: &'static str;
     const REVISION_NAME_BYTES_MAX: usize;
-    /// Whether old revisions in use count toward the history limit, and copies of the present one are deleted:
+    /// Whether revisions need a hash, those in use count toward the limit, and copies of the present one are deleted:
     /// <https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/controller/daemon/update.go>.
     const HAS_STRICT_HISTORY: bool;
 
@@ -131,6 +131,11 @@ pub fn history<O: HasRevisions>(owner: &O, revisions: &Revisions) -> ControlFlow
         let released = strays.iter().map(|revision| release(owner, &**revision));
         return ControlFlow::Break(released.chain(adoptable.iter().map(|it| adopt(owner, &**it))).collect());
     }
+    let labeled: Vec<Action> =
+        members.iter().filter(|_| O::HAS_STRICT_HISTORY).filter_map(|revision| add_hash_label::<O>(revision)).collect();
+    if !labeled.is_empty() {
+        return ControlFlow::Break(labeled);
+    }
     members.sort_by_key(|revision| {
         let created = revision.meta().creation_timestamp.map_or(0, |time| time.seconds);
         (revision.revision, created, revision.meta().name.clone())
@@ -157,6 +162,17 @@ pub fn history<O: HasRevisions>(owner: &O, revisions: &Revisions) -> ControlFlow
         }
         None => ControlFlow::Break(vec![Action::create(&new_revision(owner, data, next))]),
     }
+}
+
+/// A revision without a hash gets its name as one.
+fn add_hash_label<O: HasRevisions>(revision: &ControllerRevision) -> Option<Action> {
+    let meta = revision.meta();
+    if meta.labels.contains_key(O::HASH_LABEL) || meta.name.len() > LABEL_VALUE_BYTES_MAX {
+        return None;
+    }
+    let mut labeled = revision.clone();
+    labeled.meta_mut().labels.insert(O::HASH_LABEL.to_owned(), meta.name.clone());
+    Some(Action::update(&labeled))
 }
 
 impl History {

@@ -42,3 +42,12 @@ fn percentage_of_no_eligible_nodes_disrupts_no_pod() {
     });
     assert!(!settle(&mut fake_objects).contains("delete"));
 }
+
+#[test]
+fn revision_without_a_hash_is_labeled_with_its_name() {
+    let (mut fake_objects, hash) = (settled(linux(0)), "controller-revision-hash");
+    let name = fake_objects.list::<ControllerRevision>()[0].meta().name.clone();
+    edit(&mut fake_objects, &name, |revision: &mut ControllerRevision| drop(revision.meta_mut().labels.remove(hash)));
+    settle(&mut fake_objects);
+    assert_eq!(fake_objects.list::<ControllerRevision>()[0].meta().labels[hash], name);
+}

@@ -47,9 +47,11 @@ pub fn tolerate(spec: &mut PodSpec) {
             (&present.key, &present.operator, &present.effect, &present.value)
                 == (&toleration.key, &toleration.operator, &toleration.effect, &toleration.value)
         };
-        match spec.tolerations.iter_mut().find(is_same) {
-            Some(present) => *present = toleration,
-            None => spec.tolerations.push(toleration),
+        for present in spec.tolerations.iter_mut().filter(is_same) {
+            present.toleration_seconds = None;
+        }
+        if !spec.tolerations.contains(&toleration) {
+            spec.tolerations.push(toleration);
         }
     }
 }

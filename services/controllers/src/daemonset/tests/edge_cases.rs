@@ -51,3 +51,12 @@ fn revision_without_a_hash_is_labeled_with_its_name() {
     settle(&mut fake_objects);
     assert_eq!(fake_objects.list::<ControllerRevision>()[0].meta().labels[hash], name);
 }
+
+#[test]
+fn every_duplicate_of_a_standard_toleration_loses_its_time_limit() {
+    let mut spec = plan::template(&agent(), "hash").spec.unwrap();
+    spec.tolerations[0].toleration_seconds = Some(30);
+    spec.tolerations.extend_from_within(..1);
+    objects::daemon_placement::tolerate(&mut spec);
+    assert!(spec.tolerations.iter().all(|toleration| toleration.toleration_seconds.is_none()));
+}

@@ -76,8 +76,8 @@ pub fn pod_limits(pod: &Pod) -> Limits {
 
 /// Bytes of huge pages that the pod may use, by the size of a page, such as "2Mi".
 pub fn huge_pages(pod: &Pod) -> BTreeMap<String, i64> {
-    let limits = objects::resources::pod_limits(pod).0.into_iter();
-    limits.filter_map(|(name, amount)| Some((name.strip_prefix("hugepages-")?.to_owned(), amount.value()))).collect()
+    let requests = objects::resources::pod_requests(pod).0.into_iter();
+    requests.filter_map(|(name, amount)| Some((name.strip_prefix("hugepages-")?.to_owned(), amount.value()))).collect()
 }
 
 /// As [`huge_pages`], for one container. Its limits override the pod-level ones.

@@ -17,11 +17,7 @@ pub fn of_pod(pod: &Pod, status: &PodStatus, is_running: bool) -> ResourceRequir
     let (requests, limits) = (pod_requests(&pod), pod_limits(&pod));
     let mut total = spec(&pod).resources.clone().unwrap_or_default();
     if !is_running {
-        // Overhead raises limits, and makes none.
-        let containers = || objects::pod::containers(&pod).filter_map(|container| container.resources.as_ref());
-        let mut limits = limits.quantities();
-        limits.retain(|name, _| containers().chain([&total]).any(|own| own.limits.contains_key(name)));
-        return ResourceRequirements { requests: requests.quantities(), limits, ..total };
+        return ResourceRequirements { requests: requests.quantities(), limits: limits.quantities(), ..total };
     }
     let cgroup = resources::pod_limits(&pod);
     for (name, is_limited) in [("cpu", cgroup.cpu_quota_us > 0), ("memory", cgroup.memory_bytes > 0)] {

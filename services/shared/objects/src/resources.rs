@@ -170,16 +170,22 @@ impl Resources {
 
 /// The effective requests of a pod: the larger one of its containers with sidecars and its init containers, plus overhead.
 pub fn pod_requests(pod: &Pod) -> Resources {
-    pod_total(pod, |requirements| {
+    let mut total = pod_total(pod, |requirements| {
         let mut requests = Resources::of(&requirements.limits);
         requests.0.extend(Resources::of(&requirements.requests).0);
         requests
-    })
+    });
+    total.add(&Resources::of(&spec(pod).overhead));
+    total
 }
 
-/// The effective limits of a pod, as [`pod_requests`].
+/// The effective limits of a pod, as [`pod_requests`]. An absent or zero limit means unlimited, so it gets no overhead.
 pub fn pod_limits(pod: &Pod) -> Resources {
-    pod_total(pod, |requirements| Resources::of(&requirements.limits))
+    let mut total = pod_total(pod, |requirements| Resources::of(&requirements.limits));
+    let mut overhead = Resources::of(&spec(pod).overhead);
+    overhead.0.retain(|name, _| !total.get(name).is_zero());
+    total.add(&overhead);
+    total
 }
 
 fn pod_total(pod: &Pod, of: impl Fn(&ResourceRequirements) -> Resources) -> Resources {
@@ -206,7 +212,6 @@ fn pod_total(pod: &Pod, of: impl Fn(&ResourceRequirements) -> Resources) -> Reso
         // Pod-level resources replace the sum of the containers.
         total.0.extend(of(whole).0);
     }
-    total.add(&Resources::of(&spec.overhead));
     total
 }
 
@@ -268,6 +273,18 @@ mod tests {
         // init: 2, then 100m + 500m; then 1 + 300m + 100m.
         let pod = Pod { spec: Some(spec), ..Default::default() };
         assert_eq!(pod_requests(&pod).get("cpu").to_string(), "2050m");
+    }
+
+    #[test]
+    fn overhead_raises_only_nonzero_limits() {
+        let resources = ResourceRequirements { limits: list(&[("cpu", "1"), ("memory", "0")]), ..Default::default() };
+        let spec = PodSpec {
+            containers: vec![Container { resources: Some(resources), ..Default::default() }],
+            overhead: list(&[("cpu", "50m"), ("memory", "8Mi"), ("ephemeral-storage", "1Mi")]),
+            ..Default::default()
+        };
+        let limits = pod_limits(&Pod { spec: Some(spec), ..Default::default() });
+        assert_eq!(limits.quantities(), list(&[("cpu", "1050m"), ("memory", "0")]));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use objects::{
     condition,
     disruption::{DISRUPTION_TARGET, mark_target},
     node::tolerates,
-    pod::{is_deleting, spec, status},
+    pod::{is_deleting, is_terminal, spec, status},
     taint,
 };
 use proto::{
@@ -51,7 +51,9 @@ pub fn evict(pod: &Pod, now: Timestamp) -> Vec<Action> {
     let event = Action::event(pod, NORMAL, EVENT_REASON, message);
     let mut marked = pod.clone();
     let why = "Taint manager: deleting due to NoExecute taint";
-    if !mark_target(&mut marked, "DeletionByTaintManager", why, api_time(now)) {
+    // A kubelet that has evicted the pod would restore its own reason, and the two would alternate.
+    let is_explained = is_terminal(pod) && condition::is_true(&status(pod).conditions, DISRUPTION_TARGET);
+    if is_explained || !mark_target(&mut marked, "DeletionByTaintManager", why, api_time(now)) {
         return vec![event, Action::delete(pod)];
     }
     let mut actions = vec![Action::update_status(&marked).remark("DisruptionTarget=True")];

@@ -178,3 +178,21 @@ fn deprecated_zone_label_takes_precedence() {
     node.meta_mut().labels = labels(&[(label::REGION, "north"), (label::ZONE, "new"), (label::BETA_ZONE, "old")]);
     assert_eq!(objects::zone::key(&node), "north/old");
 }
+
+#[test]
+fn pod_that_its_kubelet_evicted_is_deleted_without_a_new_reason() {
+    let mut pod = tolerating(&[]);
+    pod.status.get_or_insert_default().phase = "Failed".into();
+    objects::disruption::mark_target(&mut pod, "TerminationByKubelet", "low on memory", ago(9));
+    assert!(Scenario::new().at(0, &node("True", &["repair"]), &[&pod]).ends_with("delete pod/web"));
+}
+
+#[test]
+fn only_an_unlimited_toleration_cancels_a_scheduled_eviction() {
+    for (limit, is_evicted) in [(Some(900), true), (None, false)] {
+        let (mut scenario, node, changed) = (Scenario::new(), node("True", &["repair"]), tolerating(&[limit]));
+        scenario.at(0, &node, &[&tolerating(&[Some(20)])]);
+        assert_ne!(scenario.at(5, &node, &[&changed]).contains("Cancelling"), is_evicted);
+        assert_eq!(scenario.evicts(20, &node, &changed), is_evicted);
+    }
+}

@@ -115,8 +115,11 @@ impl Controller for Nodes {
                 if !old.is_empty() && old != new && !nodes.contains("", old) {
                     keys.push(Key::new("", old));
                 }
-                if !new.is_empty() && after.is_some_and(|pod| plan::concerns(nodes.get("", new).as_deref(), pod)) {
-                    keys.push(Key::new("", new));
+                if !new.is_empty() {
+                    // The earlier state may have started an eviction timer that must now be canceled.
+                    let node = nodes.get("", new);
+                    let is_affected = before.into_iter().chain(after).any(|pod| plan::concerns(node.as_deref(), pod));
+                    keys.extend(is_affected.then(|| Key::new("", new)));
                 }
                 keys
             })

@@ -201,7 +201,8 @@ impl Controller for Namespaces {
             let counts = caches.aggregate(|remaining: &Remaining| remaining.in_namespace(&resource, &key.name));
             let (group, plural) = resource;
             let is_due = wait.is_zero() && (!has_pods || group.is_empty() && plural == "pods");
-            let needs_objects = count == 1 || is_due && counts.terminating < count;
+            let has_waiting = awaits_dependents(&group, &plural, counts.finalizers.keys());
+            let needs_objects = count == 1 || is_due && (counts.terminating < count || has_waiting);
             let objects = if needs_objects { caches.metadata(&group, &plural)?.list_in(&key.name) } else { Vec::new() };
             Some(RemainingObjects { group, plural, count, finalizers: counts.finalizers, objects })
         };
@@ -268,11 +269,21 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let has_pods = contents.iter().any(|content| is_pods(&content));
     let stage = contents.iter().filter(|content| !has_pods || is_pods(content));
     let leave = stage.flat_map(|content| {
-        let staying = content.objects.iter().filter(|object| !objects::meta::is_deleting(&object.metadata));
+        let staying = content.objects.iter().filter(|object| {
+            !objects::meta::is_deleting(&object.metadata)
+                || awaits_dependents(&content.group, &content.plural, object.metadata.finalizers.iter())
+        });
         staying.map(|object| delete(content, object))
     });
     // No event reports the deletion of an object that is not watched.
     updated.into_iter().chain(leave).chain((*discovery != Discovery::Complete).then_some(again)).collect()
+}
+
+/// Such objects are deleted again in the background, which also releases owners that wait for each other. Pods are not,
+/// because their policy cannot change during the grace period.
+fn awaits_dependents<'a>(group: &str, plural: &str, mut finalizers: impl Iterator<Item = &'a String>) -> bool {
+    (group, plural) != ("", "pods")
+        && finalizers.any(|name| name == finalizer::FOREGROUND_DELETION || name == finalizer::ORPHAN)
 }
 
 /// Whether the namespace has only its default objects, without changes by a user.
@@ -392,6 +403,17 @@ mod tests {
         let held = |contents| plan(&Snapshot { namespace: Arc::new(namespace.clone()), ..snapshot(contents) });
         assert_eq!(held(vec![content("pods", "Pod", &["a"])])[1].to_string(), "delete pod/a");
         assert!(held(vec![]).is_empty());
+    }
+
+    #[test]
+    fn owners_that_wait_for_dependents_are_deleted_again() {
+        for (name, is_deleted) in [("foregroundDeletion", true), ("orphan", true), ("example.com/hold", false)] {
+            let mut maps = content("configmaps", "ConfigMap", &["m"]);
+            let meta = &mut Arc::make_mut(&mut maps.objects[0]).metadata;
+            (meta.deletion_timestamp, meta.finalizers) = (Some(ago(1)), vec![name.to_owned()]);
+            let actions = plan(&snapshot(vec![maps]));
+            assert_eq!(actions.iter().any(|action| matches!(action, Action::Delete(_))), is_deleted, "{name}");
+        }
     }
 
     #[test]

@@ -212,8 +212,9 @@ fn samples(
         let mut containers = metrics.containers.iter().filter(|found| container.is_empty() || found.name == container);
         let milli = |amount: Option<Amount>| amount.map(|amount| amount.milli_value());
         let first = milli(containers.next()?.usage.get(resource).and_then(Amount::of))?;
-        let all =
-            containers.try_fold(first, |sum, next| Some(sum + milli(next.usage.get(resource).and_then(Amount::of))?));
+        let all = containers.try_fold(first, |sum, next| {
+            Some(sum.saturating_add(milli(next.usage.get(resource).and_then(Amount::of))?))
+        });
         let window = metrics.window.map_or(0, |window| window.duration);
         Some(Sample {
             milli: all?,

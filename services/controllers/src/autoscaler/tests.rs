@@ -536,3 +536,38 @@ fn rejected_status_is_reported_in_an_event() {
     let [Action::UpdateStatus(write)] = actions.as_slice() else { panic!("{actions:?}") };
     assert_eq!(write.telling.as_ref().unwrap().failed.0, "FailedUpdateStatus");
 }
+
+#[test]
+fn huge_usage_does_not_overflow() {
+    let mut usage = uses("a", i64::MAX / 3 * 2, now());
+    usage.containers.extend_from_within(..);
+    let mut simulation = Simulation::of(autoscaler(1, 3), 1);
+    simulation.act(|this| this.snapshot([web("a")], Ok(vec![usage.clone()])));
+    assert_eq!(simulation.replicas, 3);
+}
+
+#[test]
+fn failed_and_terminating_pods_are_ignored() {
+    let (mut failed, mut terminating) = (web("b"), web("b"));
+    failed.status.as_mut().unwrap().phase = "Failed".into();
+    terminating.meta_mut().deletion_timestamp = Some(ago(1));
+    for ignored in [failed, terminating] {
+        let mut simulation = Simulation::of(autoscaler(1, 10), 1);
+        let usage = vec![uses("a", 100, now()), uses("b", 700, now())];
+        simulation.act(|this| this.snapshot([web("a"), ignored.clone()], Ok(usage.clone())));
+        assert_eq!(simulation.replicas, 2);
+    }
+}
+
+#[test]
+fn select_policy_chooses_among_the_limits() {
+    for (select, expected) in [("Max", 8), ("Min", 6), ("Disabled", 5)] {
+        let mut up = HpaScalingRules { select_policy: Some(select.into()), ..rules("Pods", 1, 1, 0) };
+        up.policies.extend(rules("Percent", 50, 1, 0).policies);
+        let mut simulation = Simulation::of(autoscaler(1, 30), 5);
+        simulation.autoscaler.spec.as_mut().unwrap().behavior =
+            Some(HorizontalPodAutoscalerBehavior { scale_up: Some(up), scale_down: None });
+        simulation.share(1000);
+        assert_eq!(simulation.replicas, expected, "{select}");
+    }
+}

@@ -2,6 +2,7 @@
 
 mod backend;
 mod hints;
+mod leftover;
 mod plan;
 mod slices;
 mod subsets;
@@ -161,14 +162,19 @@ impl Controller for EndpointsOfServices {
         let endpoints = Packed::<Endpoints>::cache(caches).get(&key.namespace, &key.name);
         let nodes = pods.iter().map(|pod| pod.node());
         let topology = caches.aggregate(|zones: &Zones| zones.topology(service.as_deref(), nodes));
+        let slices = slices_of(caches, key);
+        let pod = |namespace: &str, name: &str| caches.cache::<Pod>().get(namespace, name);
+        let are_endpoints_stale = service.as_ref().is_some_and(|service| spec_of(service).selector.is_empty())
+            && endpoints.as_ref().is_some_and(|endpoints| leftover::is_stale(endpoints, &slices, pod));
         Some(Snapshot {
             pods,
             topology,
             are_endpoints_unreadable: caches.is_unreadable(Endpoints::GROUP, Endpoints::PLURAL),
+            are_endpoints_stale,
             trigger,
             had_service: self.had_service(key, service.is_some(), endpoints.as_ref().map(|it| &it.metadata)),
             endpoints,
-            slices: slices_of(caches, key),
+            slices,
             service,
         })
     }

@@ -36,6 +36,8 @@ pub struct Snapshot {
     pub had_service: bool,
     /// If set, `endpoints` is outdated.
     pub are_endpoints_unreadable: bool,
+    /// Whether `endpoints` are an outdated leftover of a removed selector.
+    pub are_endpoints_stale: bool,
     /// All slices of the service, whoever wrote them.
     pub slices: Vec<Arc<Packed<EndpointSlice>>>,
 }
@@ -53,7 +55,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
         return actions;
     };
     if spec_of(service).selector.is_empty() {
-        if snapshot.are_endpoints_unreadable {
+        if snapshot.are_endpoints_unreadable || snapshot.are_endpoints_stale {
             return Vec::new();
         }
         return slices::mirror(service, present.map(Packed::unpack).as_deref(), &slices);

@@ -47,6 +47,7 @@ fn snapshot(fake_objects: &FakeObjects) -> Snapshot {
     }
     Snapshot {
         are_endpoints_unreadable: false,
+        are_endpoints_stale: false,
         had_service: false,
         trigger: Trigger::default(),
         topology: zones.topology(service.as_deref(), pods.iter().map(|pod| pod.node())),

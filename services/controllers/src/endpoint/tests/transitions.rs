@@ -141,3 +141,33 @@ fn topology_mode_reports_its_changes() {
         assert_eq!(reason, expected);
     }
 }
+
+#[test]
+fn leftover_endpoints_are_not_mirrored_once_they_are_stale() {
+    let is_stale = |objects: &FakeObjects| {
+        let seen = snapshot(objects);
+        leftover::is_stale(&seen.endpoints.unwrap(), &seen.slices, |_, name| objects.get::<Pod>(name))
+    };
+    let left = || {
+        let mut objects = settled(service(), [member(1)]);
+        edit(&mut objects, |it: &mut Service| it.spec.as_mut().unwrap().selector.clear());
+        objects
+    };
+    assert!(!is_stale(&left()));
+    assert!(is_stale(&left().with([named::<EndpointSlice>("manual")])));
+    assert!(is_stale(&left().with([running(member(1), "n1", "10.244.9.9")])));
+    assert!(plan(&Snapshot { are_endpoints_stale: true, ..snapshot(&left()) }).is_empty());
+
+    let takeovers: [fn(&mut Endpoints); 2] =
+        [|it| it.meta_mut().labels.clear(), |it| it.subsets[0].addresses[0].target_ref = None];
+    for takeover in takeovers {
+        let mut objects = left().without::<Pod>("p1");
+        assert!(is_stale(&objects));
+        edit(&mut objects, takeover);
+        assert!(!is_stale(&objects));
+    }
+
+    let mut mirrored = left();
+    settle(&mut mirrored);
+    assert!(!is_stale(&mirrored.without::<Pod>("p1")), "a mirror keeps following its Endpoints");
+}

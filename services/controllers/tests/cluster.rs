@@ -326,6 +326,14 @@ async fn endpoints_follow_the_pods() {
     cluster.fake.until("two addresses", |fake| ready(fake) == (2, 2)).await;
     cluster.fake.remove::<Pod>("default", "a");
     cluster.fake.until("one address", |fake| ready(fake) == (1, 1)).await;
+    for (app, count) in [("other", 0), ("web", 1)] {
+        cluster.fake.edit::<Service>("default", "web", |service| {
+            service.spec.get_or_insert_default().selector.insert("app".into(), app.into());
+        });
+        cluster.fake.until("the new selector applies", |fake| ready(fake) == (count, count)).await;
+    }
+    let endpoints = cluster.fake.get::<Endpoints>("default", "web").unwrap();
+    assert!(endpoints.meta().annotations.contains_key("endpoints.kubernetes.io/last-change-trigger-time"));
     cluster.client.delete::<Service>("default", "web", DeleteOptions::default()).await.unwrap();
     cluster
         .fake

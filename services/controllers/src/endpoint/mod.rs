@@ -98,18 +98,20 @@ impl EndpointsOfServices {
             let before = spec_of(&known.service);
             before.selector == spec.selector && before.ports == spec.ports
         };
-        let known = known.filter(is_valid);
-        let is_incremental = known.is_some();
-        let (mut pods, changes) = match known {
-            Some(known) => (known.pods, self.pods.changes(caches, key)),
-            None => (BTreeMap::new(), self.pods.subscribe(caches, key, Labels::exactly(&spec.selector))),
+        let is_known = previous.is_some();
+        let is_incremental = known.as_ref().is_some_and(is_valid);
+        let mut pods = known.map(|known| known.pods).unwrap_or_default();
+        let (mut outdated, changes) = if is_incremental {
+            (BTreeMap::new(), self.pods.changes(caches, key))
+        } else {
+            (std::mem::take(&mut pods), self.pods.subscribe(caches, key, Labels::exactly(&spec.selector)))
         };
         for (name, pod) in changes {
-            let before = pods.remove(&name);
+            let before = pods.remove(&name).or_else(|| outdated.remove(&name));
             let Some(pod) = pod else { continue };
             let pod = pod.load();
             let Some(member) = Member::of(service, name.clone(), &pod) else { continue };
-            if is_incremental && before.is_some_and(|before| before.is_serving) != member.is_serving {
+            if is_known && before.is_some_and(|before| before.is_serving) != member.is_serving {
                 trigger.add_readiness_change(&pod);
             }
             pods.insert(name, Arc::new(member));

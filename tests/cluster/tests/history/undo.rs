@@ -182,3 +182,21 @@ async fn secret_is_pruned_only_after_the_release_is_ready() {
     shell.with(&release("key-2", true), apply, &["secret/key-1 pruned", "--history-secret-values"]).await;
     assert!(!shell.says("stay delete secret key-1", &["NotFound", "[exit 1]"]).await.contains("Warning"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn manual_endpoints_return_with_their_service() {
+    let Some(shell) = Shell::start(&[]).await else { return };
+    let (meta, ports) = (json!({"name": "db"}), json!([{"port": 5432}]));
+    let subset = json!({"addresses": [{"ip": "192.0.2.20"}], "ports": ports});
+    let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": {"ports": ports}});
+    let endpoints = json!({"apiVersion": "v1", "kind": "Endpoints", "metadata": meta, "subsets": [subset]});
+    shell.with(&list(&[service, endpoints]), "stay apply -f -", &[]).await;
+    shell.until("stay get endpointslices", "192.0.2.20").await;
+    for what in ["service/db".to_owned(), format!("--to {}", now())] {
+        shell.says("stay delete service db", &[]).await;
+        shell.until("stay get endpoints db", "NotFound").await;
+        shell.says(&format!("stay undo {what} --yes"), &["Undone"]).await;
+        let uid = shell.says("stay get endpoints db -o jsonpath={.metadata.uid} 2>/dev/null", &[]).await;
+        shell.until("stay get endpointslices -o yaml", &uid).await;
+    }
+}

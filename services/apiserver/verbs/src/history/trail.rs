@@ -11,7 +11,7 @@ use super::{
     read::{after, by_object, is_cut_after},
     record::{deleted_object, unpack},
     selection::Selection,
-    writer::holds_data,
+    writer::{holds_data, is_controller},
 };
 use crate::Api;
 
@@ -100,6 +100,9 @@ impl Api {
                 owners.extend(deleted["metadata"]["uid"].as_str().map(str::to_owned));
                 deletions.push(row);
             }
+            if row.object.is("", "services") {
+                implied.extend(self.deleted_endpoints(row, revision).await?);
+            }
         }
         if let Some(first) = deletions.iter().map(|row| row.revision).min() {
             let namespaces: BTreeSet<&str> = deletions.iter().map(|row| row.object.namespace.as_str()).collect();
@@ -141,6 +144,23 @@ impl Api {
         let is_caused =
             |row: &Row| contents.selects(&row.object) && (deletion.revision + 1..end).contains(&row.revision);
         self.objects.history_rows(&contents.selection_prefix(), revision).filter(is_caused).await
+    }
+
+    /// The controller's deletion of the manual Endpoints of a deleted Service. They have no owner reference.
+    async fn deleted_endpoints(&self, service: &Row, revision: i64) -> Result<Option<Row>> {
+        let endpoints = ObjectKey::new(&service.object.namespace, "", "endpoints", &service.object.name);
+        let mut rows = self.rows_of(&endpoints, revision).await?;
+        rows.retain(|row| row.revision > service.revision);
+        let mut records = self.objects.history_records(&rows);
+        while let Some((row, record)) = records.next().await? {
+            let change = unpack(row, &record);
+            match change.operation() {
+                Operation::Update => {}
+                Operation::Delete if is_controller(&change.user) => return Ok(Some(row.clone())),
+                _ => break,
+            }
+        }
+        Ok(None)
     }
 
     /// The deletions among `rows` of Secrets and claims that these uids owned, directly or not. Controllers recreate other dependents.

@@ -389,22 +389,28 @@ fn endpoints(
     node: &str,
     zone: &str,
 ) -> Vec<Candidate> {
-    let mut found = Vec::new();
+    let (mut found, mut lasting) = (Vec::new(), Vec::new());
     for slice in slices.iter().filter(|slice| is_proxied(slice)) {
         for slice_port in &slice.ports {
             let is_named = slice_port.name.as_deref().unwrap_or_default() == service_port.name;
             let is_protocol = Protocol::parse(slice_port.protocol.as_deref().unwrap_or_default()) == Some(protocol);
             let Some(port) = slice_port.port.and_then(port).filter(|_| is_named && is_protocol) else { continue };
             for endpoint in &slice.endpoints {
-                let Some(condition) = condition(endpoint) else { continue };
                 let is_local = endpoint.node_name.as_deref() == Some(node);
                 // Further addresses of an endpoint have no defined meaning.
                 let Some(ip) = endpoint.addresses.first().and_then(|address| address.parse().ok()) else { continue };
                 let backend = Backend { address: SocketAddr::new(ip, port), is_local };
+                if endpoint.conditions.unwrap_or_default().terminating != Some(true) {
+                    lasting.push(backend.address);
+                }
+                let Some(condition) = condition(endpoint) else { continue };
                 found.push(Candidate { backend, condition, hinted: Hinted::new(endpoint.hints.as_ref(), node, zone) });
             }
         }
     }
+    // If a terminating endpoint shares its address with another, the address has been reused.
+    lasting.sort_unstable();
+    found.retain(|it| it.condition == Condition::Ready || lasting.binary_search(&it.backend.address).is_err());
     found
 }
 

@@ -542,3 +542,9 @@ fn pod_without_target_ports_is_unreachable() {
     pods.ports.clear();
     assert_eq!(reachable_endpoints(&pods).count(), 0);
 }
+
+#[test]
+fn terminating_endpoint_gets_no_traffic_once_its_address_is_reused() {
+    let [old, new] = [true, false].map(|is_old| in_condition(endpoint("10.244.0.1", "here"), false, is_old, is_old));
+    check(&service(|_| ()), &[slice(vec![old]), slice(vec![new])], expect!["10.96.0.10:80 TCP -> []\n"]);
+}

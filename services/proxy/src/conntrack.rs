@@ -62,14 +62,15 @@ pub fn stale(changes: &Changes, services: IpNet) -> BTreeSet<Flow> {
         let flow = |nat_target| Flow { address: key.address, port: key.port, nat_target };
         flows.extend(had.filter(|was| !keeps(was)).map(|was| flow(NatTarget::Address(was.address.ip()))));
         // Without a backend, packets to a node port reached the node itself, and those to an external address were
-        // routed on. Such flows are tracked too. Those to the Service range were rejected before.
+        // routed on. Such flows are tracked too. Those to the Service range were rejected before, and dropped packets leave no flow.
         let begins_to_serve = |clients: fn(&Backends) -> &[Backend]| {
             let serves = |rule: Option<&Rule>| rule.is_some_and(|rule| !clients(&rule.backends).is_empty());
             !serves(before) && serves(after)
         };
         let is_new = begins_to_serve(Backends::for_external_clients) || begins_to_serve(Backends::for_internal_clients);
         let is_guarded = key.address.is_some_and(|address| services.contains(&address));
-        if !is_guarded && is_new {
+        let was_dropping = before.is_some_and(|rule| rule.backends.drops());
+        if !is_guarded && !was_dropping && is_new {
             flows.insert(flow(NatTarget::Any));
         }
     }

@@ -548,3 +548,18 @@ fn terminating_endpoint_gets_no_traffic_once_its_address_is_reused() {
     let [old, new] = [true, false].map(|is_old| in_condition(endpoint("10.244.0.1", "here"), false, is_old, is_old));
     check(&service(|_| ()), &[slice(vec![old]), slice(vec![new])], expect!["10.96.0.10:80 TCP -> []\n"]);
 }
+
+#[test]
+fn first_local_endpoint_leaves_udp_flows_to_other_nodes_alone() {
+    let udp = service(|spec| {
+        spec.external_traffic_policy = "Local".to_owned();
+        (spec.ports[0].protocol, spec.ports[0].node_port) = ("UDP".to_owned(), 30053);
+    });
+    let [remote, all] = [1, 3].map(|count| {
+        let mut pods = three();
+        pods.endpoints.truncate(count);
+        pods.ports[0].protocol = Some("UDP".to_owned());
+        rules_of(&udp, &pods)
+    });
+    assert!(crate::conntrack::stale(&crate::diff::diff(&remote, &all), "10.96.0.0/16".parse().unwrap()).is_empty());
+}

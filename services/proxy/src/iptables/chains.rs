@@ -105,10 +105,10 @@ fn masquerade(chains: &mut Chains, ranges: &Ranges, rules: &[(&Frontend, &Rule)]
         add(format!("-s {ip}/{single} -d {ip}/{single} -j MASQUERADE"));
         add(format!("-d {ip}/{single} -j RETURN"));
     }
-    add(format!("-m mark --mark {MASQUERADE_MARK}/{MASQUERADE_MARK} -j MASQUERADE"));
+    add(format!("-m mark --mark {MASQUERADE_MARK}/{MASQUERADE_MARK} -j MASQUERADE --random"));
     if let Some(pods) = ranges.pods {
         let from_outside = format!("! -s {pods} -m addrtype ! --src-type LOCAL");
-        add(format!("{from_outside} -m conntrack --ctorigdst {} -j MASQUERADE", ranges.services));
+        add(format!("{from_outside} -m conntrack --ctorigdst {} -j MASQUERADE --random", ranges.services));
     }
 }
 

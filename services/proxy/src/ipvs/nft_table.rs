@@ -62,7 +62,7 @@ pub fn base(ranges: &Ranges) -> String {
   type nat hook postrouting priority 90; policy accept;
   ct status dnat jump remember
   {ip} saddr . {ip} daddr @hairpin masquerade
-  meta mark and {MASQUERADE_MARK} == {MASQUERADE_MARK} {ip} daddr != @local_endpoints masquerade
+  meta mark and {MASQUERADE_MARK} == {MASQUERADE_MARK} {ip} daddr != @local_endpoints masquerade fully-random
  }}
 {}}}
 ",

@@ -112,7 +112,7 @@ fn base(ranges: &Ranges) -> String {
     let from_outside = match pods {
         Some(pods) => format!(
             "  ct status dnat ct original {ip} daddr {services} {ip} saddr != {pods} fib saddr type != local \
-             {ip} daddr != @local_endpoints masquerade\n"
+             {ip} daddr != @local_endpoints masquerade fully-random\n"
         ),
         None => String::new(),
     };
@@ -123,7 +123,7 @@ fn base(ranges: &Ranges) -> String {
   type nat hook postrouting priority 90; policy accept;
   ct status dnat jump remember
   ct status dnat {ip} saddr . {ip} daddr @hairpin masquerade
-  meta mark and {MASQUERADE_MARK} == {MASQUERADE_MARK} {ip} daddr != @local_endpoints masquerade
+  meta mark and {MASQUERADE_MARK} == {MASQUERADE_MARK} {ip} daddr != @local_endpoints masquerade fully-random
 {from_outside} }}
 {guard}}}
 ",

@@ -55,10 +55,18 @@ impl ClusterIps {
         let mut from = Bound::Included(cidr.network());
         loop {
             let (address, _) = self.0.range((from, Bound::Unbounded)).next().filter(|(it, _)| cidr.contains(*it))?;
-            let Some(other) = others.iter().find(|other| other.contains(address)) else { return Some(*address) };
-            from = Bound::Excluded(other.broadcast());
+            from = match others.iter().find(|other| is_allocatable(**other, *address)) {
+                Some(other) if other.broadcast() > *address => Bound::Included(other.broadcast()),
+                None if is_allocatable(cidr, *address) => return Some(*address),
+                _ => Bound::Excluded(*address),
+            };
         }
     }
+}
+
+/// A range does not provide its network address or its IPv4 broadcast address.
+fn is_allocatable(cidr: IpNet, address: IpAddr) -> bool {
+    cidr.contains(&address) && address != cidr.network() && (address.is_ipv6() || address != cidr.broadcast())
 }
 
 #[derive(Clone, Debug)]
@@ -171,7 +179,8 @@ fn set_ready(range: &ServiceCidr, status: &str, reason: &str, message: &str, now
         ..Condition::default()
     };
     condition::set(conditions, ready, api_time(now));
-    vec![Action::update_status(&updated).remark(format!("Ready={status}"))]
+    let failed = ("KubernetesServiceCIDRError", "Failed to update the status of ServiceCIDR {name}: {error}");
+    vec![Action::update_status(&updated).remark(format!("Ready={status}")).with_failure_event(range, failed)]
 }
 
 #[cfg(test)]
@@ -197,13 +206,14 @@ mod tests {
 
     #[test]
     fn first_uncovered_address_equals_a_scan() {
-        let [cidr, others @ ..] = ["10.0.0.8/29", "10.0.0.8/31", "10.0.0.12/31"].map(|it| it.parse::<IpNet>().unwrap());
+        let [cidr, others @ ..] = ["10.0.0.0/28", "10.0.0.0/30", "10.0.0.8/29"].map(|it| it.parse::<IpNet>().unwrap());
         let mut ips = ClusterIps::default();
         crate::random_changes::for_each_change::<Service>(
             |random, service| service.spec.get_or_insert_default().cluster_ip = format!("10.0.0.{}", random.below(20)),
             |name, [before, after], all| {
                 ips.update(name, before.and_then(ClusterIps::summarize), after.and_then(ClusterIps::summarize));
-                let is_uncovered = |ip: &IpAddr| cidr.contains(ip) && !others.iter().any(|other| other.contains(ip));
+                let is_uncovered =
+                    |ip: &IpAddr| (IpAddr::from([10, 0, 0, 3])..=IpAddr::from([10, 0, 0, 8])).contains(ip);
                 assert_eq!(
                     ips.only_in(cidr, &others),
                     all.iter().flat_map(|it| addresses(it)).filter(is_uncovered).min()

@@ -65,6 +65,8 @@ struct Entry {
     state: State,
     /// Failed attempts in a row.
     failures: u32,
+    /// Whether the last attempt skipped the backoff. The next one must not.
+    was_early: bool,
     /// In the order in which pods were added.
     sequence: u64,
 }
@@ -105,7 +107,7 @@ impl Queue {
         }
         self.last_sequence += 1;
         let key = pod.key.clone();
-        let entry = Entry { pod, state: State::InFlight, failures: 0, sequence: self.last_sequence };
+        let entry = Entry { pod, state: State::InFlight, failures: 0, was_early: false, sequence: self.last_sequence };
         self.entries.insert(key.clone(), entry);
         self.activate(&key);
     }
@@ -120,7 +122,7 @@ impl Queue {
     pub fn pop(&mut self) -> Option<PodRequirements> {
         let (_, key) = self.active.pop_first()?;
         let entry = self.entries.get_mut(&key).expect("an active pod has an entry");
-        entry.state = State::InFlight;
+        (entry.state, entry.was_early) = (State::InFlight, false);
         Some(entry.pod.clone())
     }
 
@@ -128,7 +130,9 @@ impl Queue {
     pub fn pop_early(&mut self) -> Option<PodRequirements> {
         let key = self.early.first()?.clone();
         self.leave_state(&key);
-        self.get(&key).cloned()
+        let entry = self.entries.get_mut(&key)?;
+        entry.was_early = true;
+        Some(entry.pod.clone())
     }
 
     pub fn has_early(&self) -> bool {
@@ -140,7 +144,7 @@ impl Queue {
         let Some(entry) = self.in_flight(key) else { return };
         let addresses = (Arc::as_ptr(&entry.pod.template).addr(), Arc::as_ptr(&entry.pod.profile).addr());
         let group = (addresses.0, addresses.1, entry.pod.has_claims().then(|| key.clone()));
-        entry.failures += 1;
+        entry.failures += u32::from(!entry.was_early);
         entry.state = State::Unschedulable(now, group.clone());
         self.unschedulable.insert((now, key.clone()));
         self.early.pause(&group);
@@ -183,13 +187,14 @@ impl Queue {
         let State::Unschedulable(since, group) = &entry.state else { return };
         let until = *since + self.times.after(entry.failures);
         let (group, position) = (group.clone(), (Reverse(entry.pod.priority), entry.sequence));
+        let is_early = retry == Retry::AfterBackoff && !entry.was_early;
         match retry {
             Retry::No => {}
             Retry::AfterBackoff | Retry::ToPreempt if until > now => {
                 self.leave_state(key);
                 self.backoff.insert((until, key.clone()));
                 self.entries.get_mut(key).expect("a requeued pod has an entry").state = State::Backoff(until);
-                if retry == Retry::AfterBackoff {
+                if is_early {
                     self.early.insert(group, position, key);
                 }
             }

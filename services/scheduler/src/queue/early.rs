@@ -1,6 +1,7 @@
 //! Pods that an idle scheduler retries before their backoff ends, because the cluster has changed in their favor.
 //!
 //! The pods of a group are tried one at a time until one fails, so a change costs at most one failed attempt per group.
+//! A pod that fails then waits for its full backoff, so frequent changes at most double the number of attempts.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -67,14 +68,33 @@ mod tests {
             let failed = queue.pop().unwrap();
             queue.add_unschedulable(&failed.key, now);
         }
-        for names in [["a", "b"], ["b", "c"]] {
-            assert!(!queue.has_early());
-            queue.requeue_unschedulable(now, |_| Retry::AfterBackoff, |_| false);
-            let (bound, failed) = (queue.pop_early().unwrap(), queue.pop_early().unwrap());
-            assert_eq!([&*bound.key.name, &*failed.key.name], names);
-            queue.add_unschedulable(&failed.key, now);
-            queue.back_off(&bound.key, now);
-        }
+        assert!(!queue.has_early());
+        queue.requeue_unschedulable(now, |_| Retry::AfterBackoff, |_| false);
+        let (bound, failed) = (queue.pop_early().unwrap(), queue.pop_early().unwrap());
+        assert_eq!([&*bound.key.name, &*failed.key.name], ["a", "b"]);
+        queue.add_unschedulable(&failed.key, now);
+        assert!(!queue.has_early());
+        queue.back_off(&bound.key, now);
         assert!(!queue.has_early(), "a failed binding always waits for its backoff");
+    }
+
+    #[test]
+    fn frequent_changes_cause_one_early_retry_per_backoff() {
+        let (mut queue, mut now) = (Queue::default(), Instant::now());
+        queue.add_or_update(pod("p").requirements());
+        for backoff_seconds in [1, 2, 4] {
+            let mut attempts = 0;
+            for _ in 0..100 {
+                if let Some(failed) = queue.pop().or_else(|| queue.pop_early()) {
+                    attempts += 1;
+                    queue.add_unschedulable(&failed.key, now);
+                }
+                queue.requeue_unschedulable(now, |_| Retry::AfterBackoff, |_| false);
+            }
+            let end = queue.next_flush().unwrap();
+            assert_eq!((attempts, (end - now).as_secs()), (2, backoff_seconds));
+            now = end;
+            queue.flush(now);
+        }
     }
 }

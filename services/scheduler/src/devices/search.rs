@@ -283,7 +283,7 @@ impl<'a> DeviceAllocator<'_, 'a> {
         Ok(None)
     }
 
-    /// All devices that an alternative selects, in use or not.
+    /// All devices that an alternative selects and that have enough capacity left, in use or not.
     fn all(&mut self, place: DeviceIndices) -> Result<&[usize], String> {
         let place = DeviceIndices { nth: 0, ..place };
         if !self.all.contains_key(&place) {
@@ -298,8 +298,7 @@ impl<'a> DeviceAllocator<'_, 'a> {
             }
             let mut found = Vec::new();
             for index in 0..self.offer.devices.len() {
-                let device = self.offer.devices[index].device;
-                let has_capacity = capacity::consumption(&device.spec, &alternative.capacity).is_some();
+                let has_capacity = self.consumption(alternative, index, &[]).is_some();
                 if has_capacity && self.is_selected(place, index)? {
                     found.push(index);
                 }
@@ -330,7 +329,7 @@ impl<'a> DeviceAllocator<'_, 'a> {
         if self.is_taken(place.claim, alternative, index) || !self.is_selected(place, index)? {
             return Ok(None);
         }
-        let Some(consumed) = self.consumption(alternative, index) else { return Ok(None) };
+        let Some(consumed) = self.consumption(alternative, index, &self.chosen) else { return Ok(None) };
         if device.is_repelling(&alternative.wish.tolerations, self.offer.taint_rules)
             || !(alternative.is_admin() || self.has_counters(index))
             || !self.meets_constraints(claim, place.claim, alternative, device)
@@ -353,14 +352,14 @@ impl<'a> DeviceAllocator<'_, 'a> {
     }
 
     /// What the alternative takes of the device's capacities; `None` if too little is left.
-    fn consumption(&self, alternative: &Alternative, index: usize) -> Option<Amounts> {
+    fn consumption(&self, alternative: &Alternative, index: usize, chosen: &[Choice]) -> Option<Amounts> {
         let device = self.offer.devices[index].device;
         let wanted = capacity::consumption(&device.spec, &alternative.capacity)?;
         let is_left = |(name, amount): (&String, &proto::quantity::Amount)| {
             let mut sum = *amount;
             if !alternative.is_admin() {
                 sum += self.offer.usage.taken(&device.id, name);
-                let same = self.chosen.iter().filter(|choice| choice.index == index && !self.is_admin(choice));
+                let same = chosen.iter().filter(|choice| choice.index == index && !self.is_admin(choice));
                 sum += same.filter_map(|choice| choice.consumed.as_ref()?.get(name)).copied().sum();
             }
             sum <= capacity::total(&device.spec, name)

@@ -312,3 +312,9 @@ fn a_node_with_too_few_devices_does_not_keep_the_pod_from_the_next_one() {
     let many = "{requests: [{name: r, exactly: {deviceClassName: gpu, count: 32}}]}";
     assert!(get(&slices, many).starts_with("n2: r=b0"));
 }
+
+#[test]
+fn request_for_all_devices_skips_those_with_too_little_capacity() {
+    let exactly = "{deviceClassName: gpu, allocationMode: All, capacity: {requests: {memory: 20Gi}}}";
+    assert_eq!(get(GPUS, &format!("{{requests: [{{name: r, exactly: {exactly}}}]}}")), "n1: r=b r=c");
+}

@@ -26,7 +26,7 @@ const WRITES_MAX: usize = 16;
 /// Attempts of one write before it is requeued, when others change the same pod.
 const ATTEMPTS_MAX: usize = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// The reason of the PodScheduled condition after a failed binding. Autoscalers add no nodes for it.
+/// The reason of the PodScheduled condition after an error. Autoscalers add no nodes for it.
 const SCHEDULER_ERROR: &str = "SchedulerError";
 
 #[derive(Debug, Default)]
@@ -35,8 +35,9 @@ struct Update {
     uid: String,
     /// Why it is unschedulable; `None` keeps the condition as it is.
     message: Option<String>,
-    /// Whether the message is that of a failed binding, whose event is already recorded.
     is_error: bool,
+    /// Whether the event for the message is already recorded.
+    has_event: bool,
     cause: Option<EventCause>,
     /// The node that the pod waits for; empty for none.
     nominated_node: String,
@@ -62,14 +63,31 @@ impl PendingUpdates {
         cause: Option<EventCause>,
         nominated_node: String,
     ) {
-        let update = Update { uid: uid.to_owned(), message: Some(message), cause, is_error: false, nominated_node };
-        self.0.updates.lock().insert(key.clone(), update);
-        self.0.added.notify_one();
+        let update = Update { uid: uid.to_owned(), message: Some(message), cause, nominated_node, ..Update::default() };
+        self.insert(key, update);
+    }
+
+    /// Reports an attempt that was aborted by an error, and clears the nominated node.
+    pub fn aborted(&self, key: &PodKey, uid: &str, message: String, cause: Option<EventCause>) {
+        self.insert(
+            key,
+            Update { uid: uid.to_owned(), message: Some(message), cause, is_error: true, ..Update::default() },
+        );
     }
 
     /// Reports a failed binding, and clears the nominated node.
     pub fn binding_failed(&self, key: &PodKey, uid: &str, message: String) {
-        let update = Update { uid: uid.to_owned(), message: Some(message), is_error: true, ..Update::default() };
+        let update = Update {
+            uid: uid.to_owned(),
+            message: Some(message),
+            is_error: true,
+            has_event: true,
+            ..Update::default()
+        };
+        self.insert(key, update);
+    }
+
+    fn insert(&self, key: &PodKey, update: Update) {
         self.0.updates.lock().insert(key.clone(), update);
         self.0.added.notify_one();
     }
@@ -148,7 +166,7 @@ impl StatusWriter {
             let error = match self.client.update_status(&updated).await {
                 Ok(_) => {
                     if let Some(message) = &update.message
-                        && !update.is_error
+                        && !update.has_event
                     {
                         debug!(message, "unschedulable");
                         self.recorders.warning(&pod, reason::FAILED_SCHEDULING, message, update.cause.clone());

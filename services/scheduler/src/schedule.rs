@@ -49,6 +49,8 @@ pub struct FitError {
     pub reasons: BTreeMap<CodedReason, usize>,
     /// Positions in the cache of the nodes that may fit once pods have left them.
     pub resolvable: Vec<usize>,
+    /// Whether the search was aborted by an error, such as a failing device selector. More nodes would not help.
+    pub is_fault: bool,
 }
 
 impl FitError {
@@ -103,7 +105,7 @@ fn decide(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample, prepa
     let (state, nodes) = (CycleState::with(cache, pod, prepared.counts.clone()), cache.nodes());
     if let Some(refusal) = state.volumes.refusal().or(state.devices.refusal()) {
         let reasons = BTreeMap::from([(refusal.to_owned().into(), 0)]);
-        return Decision::Unschedulable(FitError { nodes: nodes.len(), reasons, resolvable: Vec::new() });
+        return Decision::Unschedulable(FitError { nodes: nodes.len(), reasons, ..FitError::default() });
     }
     if let Some(nominated) = nominated
         && filter::fits_beside_nominated(cache, &state, nominated, &mut Vec::new())
@@ -135,7 +137,12 @@ fn decide(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample, prepa
     let Search { feasible, reasons, mut resolvable, fault, .. } = search;
     if let Some(fault) = fault {
         let reasons = BTreeMap::from([(fault.into(), 0)]);
-        return Decision::Unschedulable(FitError { nodes: nodes.len(), reasons, resolvable: Vec::new() });
+        return Decision::Unschedulable(FitError {
+            nodes: nodes.len(),
+            reasons,
+            is_fault: true,
+            ..FitError::default()
+        });
     }
     let best = match feasible.as_slice() {
         [] => {
@@ -144,7 +151,7 @@ fn decide(cache: &ClusterCache, pod: &PodRequirements, sample: NodeSample, prepa
                 prepared.refusals.add_to(&mut reasons, &mut resolvable);
             }
             resolvable.sort_unstable();
-            return Decision::Unschedulable(FitError { nodes: nodes.len(), reasons, resolvable });
+            return Decision::Unschedulable(FitError { nodes: nodes.len(), reasons, resolvable, is_fault: false });
         }
         [only] => only,
         several => several[first_highest(&score::totals_with(cache, pod, several, &prepared.score_counts))],

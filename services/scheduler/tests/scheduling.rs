@@ -798,3 +798,23 @@ async fn wait_for_binding_conditions_has_an_event_and_is_timed_from_the_allocati
     cluster.api.until("the wait times out", |api| api.list::<Event>().iter().any(is_timeout)).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failing_device_selector_is_a_scheduler_error() {
+    let cluster = Cluster::start(&[node("n1", "4")]).await;
+    let mut class = DeviceClass::default();
+    class.meta_mut().name = "gpu".to_owned();
+    let selectors = &mut class.spec.get_or_insert_default().selectors;
+    selectors.push(Default::default());
+    selectors[0].cel.get_or_insert_default().expression = "device.attributes['d'].missing".to_owned();
+    cluster.api.put(&class);
+    cluster.api.put(&devices("n1", &["a"]));
+    cluster.api.put(&device_claim("gpu"));
+    let mut user = pod("user", "1");
+    let entry = PodResourceClaim { resource_claim_name: Some("gpu".to_owned()), ..Default::default() };
+    user.spec.as_mut().unwrap().resource_claims.push(entry);
+    cluster.client.create(&user).await.unwrap();
+    let reason = || cluster.scheduled_condition("user").unwrap_or_default().reason;
+    cluster.api.until("the error is reported", |_| reason() == "SchedulerError").await;
+    cluster.stop().await;
+}

@@ -120,7 +120,7 @@ fn search(
         reasons.insert(NO_VICTIMS.to_owned().into(), nodes.len());
     }
     reasons.retain(|_, count| *count > 0);
-    Preemption::NotHelpful(FitError { nodes: error.nodes, reasons, resolvable: Vec::new() })
+    Preemption::NotHelpful(FitError { nodes: error.nodes, reasons, ..FitError::default() })
 }
 
 /// Whether pods that were evicted for this one are still ending.

@@ -265,6 +265,9 @@ impl SchedulingLoop {
                     cache.nominations.clear(&pod.key);
                     self.status_updates.unschedulable(&pod.key, &pod.uid, message, None, String::new());
                     batch.released.push((pod.clone(), claim));
+                } else if error.is_fault {
+                    cache.nominations.clear(&pod.key);
+                    self.status_updates.aborted(&pod.key, &pod.uid, error.to_string(), Some(error.event_cause()));
                 } else if let Some(message) = needs::blocker(&batch.unreadable, pod, pod.may_preempt) {
                     return self.postpone(cache, queue, pod, format!("{error} preemption: {message}"));
                 } else {

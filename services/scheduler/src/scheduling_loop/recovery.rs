@@ -20,7 +20,7 @@ pub(super) fn attempt(
     // What could not be added may not be removable either.
     let _ = panics::contain(PANICS, &pod.key, || cache.forget(&pod.key, &pod.uid));
     cache.nominations.clear(&pod.key);
-    status_updates.unschedulable(&pod.key, &pod.uid, panic.to_string(), None, String::new());
+    status_updates.aborted(&pod.key, &pod.uid, panic.to_string(), None);
     queue.back_off(&pod.key, Instant::now());
 }
 

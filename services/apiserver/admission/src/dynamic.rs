@@ -315,6 +315,11 @@ impl Mutation<'_> {
             }
             if is_reinvoked {
                 self.reinvocation.interested.insert(place);
+                // Unlike a webhook, a policy is also reinvoked after its own change. See
+                // https://github.com/kubernetes/kubernetes/blob/v1.36.0/staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/mutating/dispatcher.go
+                if place < policies.len() {
+                    self.reinvocation.outdated.insert(place);
+                }
             }
             if changed.is_some() {
                 return Ok(changed);

@@ -25,7 +25,11 @@ impl MutatingPolicy {
         let resource = match matched {
             Ok(Some(resource)) => resource,
             Ok(None) => return Ok(None),
-            Err(why) => return self.fail(request, None, &format!("failed to configure policy: {why}")).map(|()| None),
+            Err(why) => {
+                return self
+                    .fail(request, None, "Forbidden", &format!("failed to configure policy: {why}"))
+                    .map(|()| None);
+            }
         };
         let view = request.view(resource).await?;
         if view.object.is_none() {
@@ -36,7 +40,7 @@ impl MutatingPolicy {
             let params = match binding.params(request, self.params.as_ref()).await {
                 Ok(params) => params,
                 Err(why) => {
-                    self.fail(request, Some(binding), &format!("failed to configure binding: {why}"))?;
+                    self.fail(request, Some(binding), "Forbidden", &format!("failed to configure binding: {why}"))?;
                     continue;
                 }
             };
@@ -53,7 +57,7 @@ impl MutatingPolicy {
                         is_applied = true;
                         changed = result.or(changed);
                     }
-                    Err(why) => self.fail(request, Some(binding), &why.to_string())?,
+                    Err(why) => self.fail(request, Some(binding), "Invalid", &why.to_string())?,
                 }
             }
         }
@@ -72,15 +76,20 @@ impl MutatingPolicy {
         }
         let registered = request.cluster.catalog.of(view.resource).filter(|_| request.is_whole());
         let custom = registered.as_ref().and_then(|registered| registered.strategy.custom());
+        let on_skip = |why: &MutationError| {
+            warn!(policy = self.name, %why, "cannot apply a mutation, continuing without it");
+        };
         let changed = match (custom, &view.object) {
-            (Some(custom), _) => self.expressions.changed(inputs, custom.schema.object_type())?,
-            (None, Some(object)) => self.expressions.changed(inputs, Protobuf::Message(object.kind.message))?,
+            (Some(custom), _) => self.expressions.changed(inputs, custom.schema.object_type(), on_skip)?,
+            (None, Some(object)) => {
+                self.expressions.changed(inputs, Protobuf::Message(object.kind.message), on_skip)?
+            }
             (None, None) => None,
         };
         Ok(Some(changed))
     }
 
-    fn fail(&self, request: &AdmissionRequest<'_>, binding: Option<&Binding>, why: &str) -> Result<()> {
+    fn fail(&self, request: &AdmissionRequest<'_>, binding: Option<&Binding>, reason: &str, why: &str) -> Result<()> {
         if self.fails_open {
             warn!(policy = self.name, why, "cannot apply an admission policy, continuing without it");
             return Ok(());
@@ -93,7 +102,7 @@ impl MutatingPolicy {
         };
         let target = &request.caller.target;
         let mut status = StatusError::forbidden(target.resource, target.name, "").into_status();
-        status.reason = "Invalid".to_owned();
+        status.reason = reason.to_owned();
         status.message.clone_from(&message);
         let cause = StatusCause { message, ..StatusCause::default() };
         Err(StatusError::from_status(status).with_causes(vec![cause]).denied_by(DeniedBy::Policy(&self.name)))

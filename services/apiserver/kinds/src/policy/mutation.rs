@@ -17,6 +17,7 @@ pub struct Mutations {
     composition: Composition,
     pub conditions: Conditions,
     mutations: Vec<Compiled>,
+    fails_open: bool,
 }
 
 #[derive(Debug)]
@@ -58,7 +59,8 @@ impl Mutations {
             }
             (None, None) => None,
         };
-        Self { composition, conditions, mutations: spec.mutations.iter().filter_map(compiled).collect() }
+        let fails_open = spec.failure_policy.as_deref() == Some("Ignore");
+        Self { composition, conditions, mutations: spec.mutations.iter().filter_map(compiled).collect(), fails_open }
     }
 
     /// The expressions of a policy that are none.
@@ -96,12 +98,22 @@ impl Mutations {
     /// The object after all mutations; each sees what those before it have changed.
     ///
     /// # Errors
-    /// Why one cannot be carried out.
-    pub fn changed<'s, S: Schema<'s>>(&self, inputs: Inputs<'_>, schema: S) -> Result<Option<Value>, MutationError> {
+    /// Why one cannot be carried out. With `failurePolicy: Ignore`, only that mutation is skipped.
+    pub fn changed<'s, S: Schema<'s>>(
+        &self,
+        inputs: Inputs<'_>,
+        schema: S,
+        on_skip: impl Fn(&MutationError),
+    ) -> Result<Option<Value>, MutationError> {
         let Some(original) = inputs.object else { return Ok(None) };
         let mut object = original.clone();
         for mutation in &self.mutations {
-            object = self.changed_by(mutation, Inputs { object: Some(&object), ..inputs }, schema)?;
+            let result = self.changed_by(mutation, Inputs { object: Some(&object), ..inputs }, schema);
+            match result {
+                Ok(changed) => object = changed,
+                Err(error) if self.fails_open => on_skip(&error),
+                Err(error) => return Err(error),
+            }
         }
         Ok((object != *original).then_some(object))
     }

@@ -252,3 +252,47 @@ async fn bindings_collection_matches_rules_for_either_name() {
         }
     }
 }
+
+/// A policy that sets entries of ConfigMaps to the results of expressions, and its binding.
+fn setting(fields: &str, entries: &[(&str, &str)]) -> (MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding) {
+    let mutations = entries.iter().map(|(key, value)| {
+        let patch = format!("[JSONPatch{{op: 'add', path: '/data/{key}', value: {value}}}]");
+        format!("{{patchType: JSONPatch, jsonPatch: {{expression: \"{patch}\"}}}}")
+    });
+    let mutations = mutations.collect::<Vec<_>>().join(", ");
+    let policy = from_yaml(&format!(
+        "{{apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicy, metadata: {{name: set}}, spec: \
+         {{{fields}, mutations: [{mutations}], matchConstraints: {{resourceRules: [{{apiGroups: [''], apiVersions: [v1], \
+         operations: [CREATE], resources: [configmaps]}}]}}}}}}"
+    ));
+    let binding = from_yaml(
+        "{apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicyBinding, metadata: {name: set}, \
+         spec: {policyName: set}}",
+    );
+    (policy, binding)
+}
+
+#[tokio::test]
+async fn ignored_mutation_failure_keeps_other_mutations_and_is_retried_on_reinvocation() {
+    for (reinvocation, expected) in [("Never", "a c own"), ("IfNeeded", "a b c own")] {
+        let cluster = cluster().await;
+        let fields = format!("failurePolicy: Ignore, reinvocationPolicy: {reinvocation}");
+        let (policy, binding) = setting(&fields, &[("a", "'1'"), ("b", "string(object.data.c)"), ("c", "'3'")]);
+        cluster.create(&policy).await.unwrap();
+        cluster.create(&binding).await.unwrap();
+        let created = cluster.create(&config_map("one", &[("own", "0")])).await.unwrap();
+        assert_eq!(created.data.into_keys().collect::<Vec<_>>().join(" "), expected);
+    }
+}
+
+#[tokio::test]
+async fn missing_parameter_of_a_mutating_policy_is_forbidden() {
+    let cluster = cluster().await;
+    let fields = "failurePolicy: Fail, reinvocationPolicy: Never, paramKind: {apiVersion: v1, kind: ConfigMap}";
+    let (policy, mut binding) = setting(fields, &[("a", "'1'")]);
+    let reference = binding.spec.as_mut().unwrap().param_ref.get_or_insert_default();
+    (reference.name, reference.parameter_not_found_action) = ("absent".to_owned(), Some("Deny".to_owned()));
+    cluster.create(&policy).await.unwrap();
+    cluster.create(&binding).await.unwrap();
+    assert_eq!(cluster.create(&config_map("one", &[])).await.unwrap_err().into_status().reason, "Forbidden");
+}

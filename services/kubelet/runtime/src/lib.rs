@@ -316,7 +316,9 @@ impl ContainerConfig {
         let is_new = |(name, _): &(String, String)| self.env.iter().all(|(own, _)| own != name);
         let env: Vec<_> = given.env.into_iter().filter(is_new).collect();
         self.env.extend(env);
-        let is_new = |mount: &Mount| self.mounts.iter().all(|own| own.container_path != mount.container_path);
+        let is_new = |mount: &Mount| {
+            self.mounts.iter().all(|own| Path::new(&own.container_path) != Path::new(&mount.container_path))
+        };
         let mounts: Vec<_> = given.mounts.into_iter().filter(is_new).collect();
         self.mounts.extend(mounts);
         self.devices.extend(given.devices);

@@ -33,7 +33,7 @@ pub fn mounts(
             sub_path_mounts.push(mounted);
         }
         // Validation allows both "/data" and "/data/". The last mount wins, and Docker would reject a duplicate.
-        mounts.retain(|earlier: &Mount| Path::new(&earlier.container_path) != Path::new(&mount.container_path));
+        mounts.retain(|earlier: &Mount| earlier.container_path != mount.container_path);
         mounts.push(mount);
     }
     let path = match container.termination_message_path.as_str() {
@@ -96,7 +96,7 @@ mod tests {
     fn container_paths_are_absolute_and_unique() {
         let mount = |path: &str| proto::k8s::core::v1::VolumeMount { mount_path: path.into(), ..Default::default() };
         let container = ContainerSpec {
-            volume_mounts: ["/data/", "data", "etc/hosts"].map(mount).to_vec(),
+            volume_mounts: ["/data/", "data", "../x/..//./data", "etc/hosts"].map(mount).to_vec(),
             termination_message_path: "result".into(),
             ..Default::default()
         };

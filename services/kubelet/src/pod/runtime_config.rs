@@ -249,9 +249,19 @@ pub fn container_config(
     })
 }
 
-/// Paths in a container may be relative to its root.
+/// Paths in a container may be relative to its root. For `a/../b`, crun would also create `a`.
 pub fn absolute(path: &str) -> String {
-    format!("/{}", path.trim_start_matches('/'))
+    let mut names = Vec::new();
+    for name in path.split('/') {
+        match name {
+            "" | "." => {}
+            ".." => {
+                names.pop();
+            }
+            name => names.push(name),
+        }
+    }
+    format!("/{}", names.join("/"))
 }
 
 /// The container's volume mounts, each with its `subPath`.

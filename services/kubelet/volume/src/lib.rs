@@ -217,7 +217,8 @@ impl Volumes {
         let spec = spec(pod);
         let hosts = match spec.host_network {
             true => {
-                let node = fs::read_to_string("/etc/hosts").unwrap_or_default();
+                let node = fs::read("/etc/hosts").unwrap_or_default();
+                let node = String::from_utf8_lossy(&node);
                 format!("# Kubernetes-managed hosts file (host network).\n{node}{}", dns::host_aliases(pod))
             }
             false => dns::hosts(pod, ips, &self.dns.domain),

@@ -57,7 +57,11 @@ impl Bundle {
         };
         let passwd = read("/etc/passwd")?;
         let user = user(&config.security, &image.user, &passwd, &read("/etc/group")?).map_err(Error::Refused)?;
-        fs::write(dir.join(HOME), accounts::home(user.uid, &passwd)).map_err(file_error(dir))?;
+        let home = accounts::home(user.uid, &passwd);
+        fs::write(dir.join(HOME), home).map_err(file_error(dir))?;
+        if needs_home(&config, image) {
+            config.env.push(("HOME".to_owned(), home.to_owned()));
+        }
         let (hostname, mut further_mounts) = sandbox::files(sandbox_dir, &config);
         let is_mounted =
             |path: &str| config.mounts.iter().any(|it| Path::new(&it.container_path) == Path::new("/").join(path));
@@ -98,6 +102,14 @@ impl Bundle {
         fs::write(dir.join(CONFIG), spec.map_err(Error::Refused)?.to_string()).map_err(file_error(dir))?;
         Ok(user)
     }
+}
+
+/// Unlike runc, crun leaves `HOME` empty, or unset for an unknown user. Only they can read a mounted `/etc/passwd`.
+fn needs_home(config: &ContainerConfig, image: &RunSettings) -> bool {
+    let own = config.env.iter().rfind(|(name, _)| name == "HOME").map(|(_, value)| value.as_str());
+    let home = own.or_else(|| image.env.iter().rev().find_map(|variable| variable.strip_prefix("HOME=")));
+    home.is_none_or(str::is_empty)
+        && !config.mounts.iter().any(|mount| Path::new("/etc/passwd").starts_with(&mount.container_path))
 }
 
 fn not_staged(path: &Path) -> impl Fn(std::io::Error) -> Error {
@@ -189,5 +201,20 @@ mod tests {
         assert_eq!([groups("", false), groups("", true)], [Some((7, vec![8, 50, 9])), Some((7, vec![8, 9]))]);
         assert_eq!([groups("7:3", false), groups("5", false)], [Some((7, vec![3, 50, 9])), Some((5, vec![0, 9]))]);
         assert_eq!([groups("nobody", false), groups("4294967295", false)], [None, None]);
+    }
+
+    #[test]
+    fn missing_or_empty_home_is_set_unless_passwd_is_mounted() {
+        for (name, of_image, path, expected) in [
+            ("A", "B=b", "/etc/hosts", true),
+            ("A", "HOME=/srv", "/data", false),
+            ("HOME", "HOME=/srv", "/data", true),
+            ("A", "B=b", "/etc", false),
+        ] {
+            let mounts = vec![Mount { container_path: path.into(), ..Default::default() }];
+            let config = ContainerConfig { env: vec![(name.into(), String::new())], mounts, ..Default::default() };
+            let image = RunSettings { env: vec![of_image.into()], ..Default::default() };
+            assert_eq!(needs_home(&config, &image), expected, "{name} {of_image} {path}");
+        }
     }
 }

@@ -16,8 +16,15 @@ use crate::{
 };
 
 /// The reasons of a container that waits for its image.
-pub const REASONS: [&str; 4] =
-    [reason::ERR_IMAGE_PULL, reason::IMAGE_PULL_BACK_OFF, reason::INVALID_IMAGE_NAME, reason::ERR_IMAGE_NEVER_PULL];
+pub const REASONS: [&str; 7] = [
+    reason::ERR_IMAGE_PULL,
+    reason::IMAGE_INSPECT_ERROR,
+    reason::REGISTRY_UNAVAILABLE,
+    reason::SIGNATURE_VALIDATION_FAILED,
+    reason::IMAGE_PULL_BACK_OFF,
+    reason::INVALID_IMAGE_NAME,
+    reason::ERR_IMAGE_NEVER_PULL,
+];
 const DOCKER_HUB: &str = "docker.io";
 
 pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &str, message: &str) -> Cause {

@@ -12,12 +12,15 @@ use super::Snapshot;
 use crate::foreign::{ConnectError, ExecError};
 
 /// With any other reason, the message of a waiting container may quote a hook or the expanded command.
-const PLAIN_WAITING_REASONS: [&str; 8] = [
+const PLAIN_WAITING_REASONS: [&str; 11] = [
     "",
     reason::CONTAINER_CREATING,
     reason::POD_INITIALIZING,
     reason::CREATE_CONTAINER_CONFIG_ERROR,
     reason::ERR_IMAGE_PULL,
+    reason::IMAGE_INSPECT_ERROR,
+    reason::REGISTRY_UNAVAILABLE,
+    reason::SIGNATURE_VALIDATION_FAILED,
     reason::IMAGE_PULL_BACK_OFF,
     reason::INVALID_IMAGE_NAME,
     reason::ERR_IMAGE_NEVER_PULL,

@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::{ActionError, PodExecutor};
 use crate::{
-    config_watcher::ConfigObjects,
+    config_watcher::{ConfigObjects, FALLBACK_DELAY, Freshness},
     events,
     image::{
         Verification,
@@ -37,6 +37,12 @@ pub struct ImagePulls {
     pub credentials_file: PathBuf,
     /// Plugins that give more credentials of the node.
     pub providers: Arc<CredentialProviders>,
+}
+
+/// A CRI runtime may start its error with a more specific reason.
+fn pull_failure(error: &str) -> FailureReason {
+    let specific = [FailureReason::RegistryUnavailable, FailureReason::ImageSignature];
+    specific.into_iter().find(|reason| error.starts_with(reason.as_str())).unwrap_or(FailureReason::ImagePull)
 }
 
 impl PodExecutor {
@@ -99,7 +105,7 @@ impl PodExecutor {
         let registry = reference.repository.split('/').next().unwrap_or_default();
         let image = self.image_pulls.slots.run(&key(pod).namespace, registry, attempt).await.map_err(|error| {
             let message = format!("Failed to pull image \"{name}\": {error}");
-            fail(events::FAILED, FailureReason::ImagePull, message)
+            fail(events::FAILED, pull_failure(&error), message)
         })?;
         drop(running);
         let message = format!(
@@ -183,7 +189,20 @@ impl PodExecutor {
         objects
     }
 
-    pub fn report_missing_pull_secrets(&self, pod: &Pod, objects: &ConfigObjects) {
+    /// Warns about missing Secrets even if the pod needs no pull.
+    pub(super) async fn check_pull_secrets(&self, pod: &Pod) {
+        let references = References { secrets: pull_secrets(pod).map(str::to_owned).collect(), ..Default::default() };
+        if self.volumes.is_none() || references.secrets.is_empty() {
+            return;
+        }
+        self.watch_objects(pod);
+        let read = Box::pin(self.config_watcher.read(pod, references, Freshness::Watched));
+        if let Ok(Ok(objects)) = tokio::time::timeout(FALLBACK_DELAY, read).await {
+            self.report_missing_pull_secrets(pod, &objects);
+        }
+    }
+
+    fn report_missing_pull_secrets(&self, pod: &Pod, objects: &ConfigObjects) {
         let missing: Vec<&str> = pull_secrets(pod).filter(|name| !objects.secrets.contains_key(*name)).collect();
         if !missing.is_empty() {
             let message = format!(
@@ -192,5 +211,20 @@ impl PodExecutor {
             );
             self.events.warning(pod, "FailedToRetrieveImagePullSecret", &message);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runtime_can_name_the_reason_of_a_failed_pull() {
+        let reasons = ["RegistryUnavailable", "SignatureValidationFailed: no key", "not found"].map(pull_failure);
+        assert_eq!(
+            reasons.map(FailureReason::as_str),
+            ["RegistryUnavailable", "SignatureValidationFailed", "ErrImagePull"]
+        );
+        assert!(reasons.into_iter().all(FailureReason::is_pull));
     }
 }

@@ -68,7 +68,8 @@ impl PodExecutor {
             prepared.await?;
             return self.run_sandbox(pod, &config).await.map(drop).map_err(failed);
         }
-        let (prepared, started) = tokio::join!(prepared, self.run_sandbox(pod, &config));
+        let (prepared, started, ()) =
+            tokio::join!(prepared, self.run_sandbox(pod, &config), self.check_pull_secrets(pod));
         let id = started.map_err(failed)?;
         if let Err(error) = prepared {
             self.remove_sandbox(&id).await;

@@ -105,6 +105,8 @@ pub struct Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureReason {
     ImagePull,
+    RegistryUnavailable,
+    ImageSignature,
     ImageInspect,
     ImageNeverPull,
     InvalidImageName,
@@ -130,11 +132,18 @@ impl FailureReason {
         matches!(self, Self::Run | Self::PostStart)
     }
 
+    /// The failure is followed by `ImagePullBackOff`.
+    pub fn is_pull(self) -> bool {
+        matches!(self, Self::ImagePull | Self::RegistryUnavailable | Self::ImageSignature)
+    }
+
     /// The reason in the container's waiting state, directly after the failure.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::ImagePull => reason::ERR_IMAGE_PULL,
-            Self::ImageInspect => "ImageInspectError",
+            Self::RegistryUnavailable => reason::REGISTRY_UNAVAILABLE,
+            Self::ImageSignature => reason::SIGNATURE_VALIDATION_FAILED,
+            Self::ImageInspect => reason::IMAGE_INSPECT_ERROR,
             Self::ImageNeverPull => reason::ERR_IMAGE_NEVER_PULL,
             Self::InvalidImageName => reason::INVALID_IMAGE_NAME,
             Self::Config => reason::CREATE_CONTAINER_CONFIG_ERROR,
@@ -163,7 +172,7 @@ impl Failure {
         match self.reason {
             FailureReason::Mount => MOUNT_BACKOFF.delay(self.count),
             FailureReason::Config => CONFIG_BACKOFF.delay(self.count).min(backoff.delay(self.count)),
-            FailureReason::ImagePull => backoff.delay(self.count),
+            reason if reason.is_pull() => backoff.delay(self.count),
             _ => backoff.delay(self.count).min(RETRY_MAX),
         }
     }

@@ -390,7 +390,7 @@ fn why_waiting(snapshot: &Snapshot, spec: &ContainerSpec) -> (String, String) {
 fn waiting_reason(failure: &Failure, spec: &ContainerSpec, snapshot: &Snapshot) -> (String, String) {
     let is_fresh = snapshot.now < backoff_reported_at(failure, snapshot.backoff);
     match failure.reason {
-        FailureReason::ImagePull if !is_fresh => (
+        failed if failed.is_pull() && !is_fresh => (
             reason::IMAGE_PULL_BACK_OFF.into(),
             format!("Back-off pulling image \"{}\": {}", spec.image, failure.message),
         ),

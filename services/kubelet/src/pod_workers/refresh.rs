@@ -69,8 +69,7 @@ async fn follow_start_objects(executor: &PodExecutor, wanted: watch::Receiver<Ar
         async move {
             let references = payload::references_of_start(&inputs.pod);
             let read = executor.config_watcher.read(&inputs.pod, references, Freshness::Watched).await;
-            read.map(|objects| executor.report_missing_pull_secrets(&inputs.pod, &objects))
-                .map_err(|error| error.message)
+            read.map(drop).map_err(|error| error.message)
         }
         .boxed()
     };

@@ -74,6 +74,24 @@ pub fn pod_limits(pod: &Pod) -> Limits {
     }
 }
 
+/// The pod's total without its overhead, and the overhead. Unlike in [`pod_limits`], a missing limit counts as zero.
+pub fn sandbox_resources(pod: &Pod) -> (Resources, Resources) {
+    let convert = |request: i64, limit: i64, memory_bytes: i64| Resources {
+        cpu_shares: shares(request),
+        cpu_quota_us: if limit > 0 { quota(limit) } else { 0 },
+        memory_bytes,
+        oom_score_adj: 0,
+    };
+    let (requests, whole) = (objects::resources::pod_requests(pod), objects::resources::pod_limits(pod));
+    let [cpu, memory] = ["cpu", "memory"].map(|name| quantity(Some(&spec(pod).overhead), name).unwrap_or(0));
+    let total = convert(
+        requests.get("cpu").milli_value().saturating_sub(cpu),
+        whole.get("cpu").milli_value().saturating_sub(cpu),
+        whole.get("memory").value().saturating_sub(memory).max(0),
+    );
+    (total, if spec(pod).overhead.is_empty() { Resources::default() } else { convert(cpu, cpu, memory) })
+}
+
 /// Bytes of huge pages that the pod may use, by the size of a page, such as "2Mi".
 pub fn huge_pages(pod: &Pod) -> BTreeMap<String, i64> {
     let requests = objects::resources::pod_requests(pod).0.into_iter();
@@ -311,5 +329,16 @@ mod tests {
     fn overhead_gives_a_best_effort_pod_no_shares() {
         let spec = PodSpec { overhead: list(&[("cpu", "1")]), ..pod(&[], &[]) };
         assert_eq!(pod_limits(&Pod { spec: Some(spec), ..Default::default() }), BEST_EFFORT);
+    }
+
+    #[test]
+    fn sandbox_resources_exclude_the_overhead() {
+        let spec = PodSpec {
+            overhead: list(&[("cpu", "250m"), ("memory", "1Mi")]),
+            ..pod(&[("cpu", "1")], &[("memory", "1Gi")])
+        };
+        let (total, overhead) = sandbox_resources(&Pod { spec: Some(spec), ..Default::default() });
+        let amounts = [total, overhead].map(|it| (it.cpu_shares, it.cpu_quota_us, it.memory_bytes));
+        assert_eq!(amounts, [(1024, 0, 1 << 30), (256, 25_000, 1 << 20)]);
     }
 }

@@ -208,6 +208,9 @@ pub struct SandboxConfig {
     pub se_linux: Vec<String>,
     pub cgroup_parent: String,
     pub sysctls: BTreeMap<String, String>,
+    /// The pod's total without its overhead. VM-based runtimes size the sandbox by both.
+    pub resources: Resources,
+    pub overhead: Resources,
     /// The runtime's name for what runs the pod; empty: its default.
     pub runtime_handler: String,
 }

@@ -70,7 +70,10 @@ pub fn sandbox_config(pod: &Pod, node: &NodeConfig, attempt: u32, ips: Vec<IpAdd
         container_port: port.container_port,
         host_ip: port.host_ip.clone(),
     };
+    let (resources, overhead) = resources::sandbox_resources(pod);
     Ok(SandboxConfig {
+        resources,
+        overhead,
         labels: pod.meta().labels.clone(),
         annotations: pod.meta().annotations.clone(),
         port_mappings: host_ports::forwarded(spec).map(mapping).collect(),

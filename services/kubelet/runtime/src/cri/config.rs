@@ -81,6 +81,8 @@ pub fn sandbox(node: &Node, config: &SandboxConfig) -> api::PodSandboxConfig {
             cgroup_parent: cgroup::path(&config.cgroup_parent),
             security_context: Some(security),
             sysctls: config.sysctls.clone(),
+            overhead: Some(resources(&config.overhead)),
+            resources: Some(resources(&config.resources)),
         }),
     }
 }

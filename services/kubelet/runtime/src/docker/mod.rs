@@ -523,6 +523,9 @@ impl Runtime for Docker {
         }
         let labels = labels::container_labels(&self.node, config);
         let mut body = config::container(config, labels, self.may_lower_oom_score);
+        // Older Docker versions mask fewer paths by default.
+        body.host_config.get_or_insert_default().masked_paths =
+            (!config.security.privileged).then(crate::protected_paths::masked);
         if config.security.has_strict_groups && !config.security.user.contains(':') {
             let message =
                 "supplementalGroupsPolicy is Strict, but the group of the container's user is unknown: set runAsGroup";

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kubelet_host::cgroup::{Limits, QUOTA_PERIOD_US};
 use kubelet_runtime::{CgroupDriver, Resources};
-use objects::pod::{Qos, is_sidecar, qos, spec};
+use objects::pod::{Qos, is_sidecar, qos, qos_class, spec};
 use proto::k8s::{
     core::v1::{Container, Pod, PodSpec, ResourceRequirements},
     resource::Quantity,
@@ -165,26 +165,13 @@ pub fn legacy_cpu_shares(container: &Container) -> i64 {
     request.or(quantity(limits(resources), "cpu")).map_or(SHARES_MIN, shares)
 }
 
-/// Such a pod is Burstable even if [`qos`] places it in the cgroup of Guaranteed pods.
-fn has_zero_request(spec: &PodSpec) -> bool {
-    let has_zero = |own: &ResourceRequirements| {
-        ["cpu", "memory"]
-            .into_iter()
-            .any(|name| own.requests.contains_key(name) && quantity(Some(&own.requests), name).is_none())
-    };
-    match &spec.resources {
-        Some(whole) if !whole.limits.is_empty() => has_zero(whole),
-        _ => spec.init_containers.iter().chain(&spec.containers).filter_map(|c| c.resources.as_ref()).any(has_zero),
-    }
-}
-
 /// The OOM killer starts with best-effort pods, then burstable ones with small requests. Follows `GetContainerOOMScoreAdjust`.
 fn oom_score_adj(spec: &PodSpec, container: &Container, node_memory: i64) -> i32 {
     let is_node_critical = spec.priority_class_name == "system-node-critical";
-    match if is_node_critical { Qos::Guaranteed } else { qos(spec) } {
-        Qos::Guaranteed if is_node_critical || !has_zero_request(spec) => -997,
+    match if is_node_critical { Qos::Guaranteed } else { qos_class(spec) } {
+        Qos::Guaranteed => -997,
         Qos::BestEffort => 1000,
-        Qos::Guaranteed | Qos::Burstable => {
+        Qos::Burstable => {
             let share = 1000 * protected_memory(spec, container) / i128::from(node_memory.max(1));
             i32::try_from(1000 - share).unwrap_or(0).clamp(3, 999)
         }

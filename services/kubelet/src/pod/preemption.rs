@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use objects::{
     annotation::CONFIG_SOURCE,
-    pod::{Qos, qos, spec},
+    pod::{Qos, qos_class, spec},
     resources::{Amount, Resources},
 };
 use proto::{Kind as _, k8s::core::v1::Pod};
@@ -36,7 +36,7 @@ pub(super) fn victims<'a>(
     let mut missing = missing.clone();
     for class in [Qos::Guaranteed, Qos::Burstable, Qos::BestEffort] {
         let (mut own, lower): (Vec<_>, Vec<_>) =
-            candidates.into_iter().partition(|(other, _)| qos(spec(other)) == class);
+            candidates.into_iter().partition(|(other, _)| qos_class(spec(other)) == class);
         own.sort_by_key(|(_, requests)| (requests.get("memory"), requests.get("cpu")));
         let mut share = remaining(&missing, lower.iter().map(|(_, requests)| requests));
         while let Some(name) = share.0.keys().next() {

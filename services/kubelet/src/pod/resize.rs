@@ -7,7 +7,7 @@ use std::{borrow::Cow, cmp::Reverse, collections::BTreeMap};
 
 use objects::{
     condition::POD_RESIZE_PENDING,
-    pod::{Qos, qos},
+    pod::{Qos, qos_class},
     reason,
 };
 use proto::{
@@ -77,7 +77,7 @@ impl PendingResize {
 pub fn rank(pod: &Pod) -> (Reverse<i32>, bool, i64) {
     let pending = status(pod).conditions.iter().find(|condition| condition.r#type == POD_RESIZE_PENDING);
     let since = pending.and_then(|pending| pending.last_transition_time).map_or(i64::MAX, |time| time.seconds);
-    (Reverse(spec(pod).priority.unwrap_or(0)), qos(spec(pod)) != Qos::Guaranteed, since)
+    (Reverse(spec(pod).priority.unwrap_or(0)), qos_class(spec(pod)) != Qos::Guaranteed, since)
 }
 
 /// Key of failures to change a container's resources. No container can have this name.

@@ -79,7 +79,7 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
             .map(|c| container_status(snapshot, &c, Role::Ephemeral))
             .collect(),
         allocated_resources: objects::resources::pod_requests(snapshot.pod).quantities(),
-        qos_class: objects::pod::qos(spec).as_str().to_owned(),
+        qos_class: objects::pod::qos_class(spec).as_str().to_owned(),
         nominated_node_name: String::new(),
         ..known.clone()
     };
@@ -132,7 +132,7 @@ fn refused(snapshot: &Snapshot, reason: String, message: String) -> PodStatus {
         phase: FAILED.to_owned(),
         reason,
         message,
-        qos_class: objects::pod::qos(snapshot.spec()).as_str().to_owned(),
+        qos_class: objects::pod::qos_class(snapshot.spec()).as_str().to_owned(),
         ..known_status(snapshot.pod).clone()
     };
     status.start_time.get_or_insert(time(snapshot.now));
@@ -390,7 +390,7 @@ fn why_waiting(snapshot: &Snapshot, spec: &ContainerSpec) -> (String, String) {
 fn waiting_reason(failure: &Failure, spec: &ContainerSpec, snapshot: &Snapshot) -> (String, String) {
     let is_fresh = snapshot.now < backoff_reported_at(failure, snapshot.backoff);
     match failure.reason {
-        failed if failed.is_pull() && !is_fresh => (
+        failed if FailureReason::is_pull(failed) && !is_fresh => (
             reason::IMAGE_PULL_BACK_OFF.into(),
             format!("Back-off pulling image \"{}\": {}", spec.image, failure.message),
         ),

@@ -139,6 +139,22 @@ pub fn qos(spec: &PodSpec) -> Qos {
     }
 }
 
+/// The class in a pod's status. Unlike [`qos`], which selects the cgroup, it treats a zero request as less than its limit.
+pub fn qos_class(spec: &PodSpec) -> Qos {
+    let is_zero = |own: &ResourceRequirements| {
+        let mut requests = ["cpu", "memory"].into_iter().filter_map(|name| own.requests.get(name));
+        requests.any(|request| request.amount().is_zero())
+    };
+    let has_zero = match spec.resources.as_ref().filter(|whole| !whole.limits.is_empty()) {
+        Some(whole) => is_zero(whole),
+        None => spec.init_containers.iter().chain(&spec.containers).flat_map(|it| &it.resources).any(is_zero),
+    };
+    match qos(spec) {
+        Qos::Guaranteed if has_zero => Qos::Burstable,
+        class => class,
+    }
+}
+
 /// Resolves the target port of a Service or probe; a name is looked up in the pod's containers.
 pub fn port_number(pod: &Pod, port: &IntOrString, protocol: &str) -> Option<i32> {
     if port.r#type == 0 {

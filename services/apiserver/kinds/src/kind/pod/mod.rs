@@ -98,7 +98,7 @@ impl Strategy for Pods {
         let spec = objects::pod::spec(pod);
         let mut status = PodStatus {
             phase: phase::pod::PENDING.to_owned(),
-            qos_class: resources::qos(spec).as_str().to_owned(),
+            qos_class: objects::pod::qos_class(spec).as_str().to_owned(),
             ..PodStatus::default()
         };
         if !spec.scheduling_gates.is_empty() {

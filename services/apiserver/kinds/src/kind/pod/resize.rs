@@ -5,7 +5,7 @@ use proto::k8s::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 
 use super::{
     default_spec, defaulted, defaults, is_mirror, keep_metadata, os,
-    resources::{COMPUTE, qos},
+    resources::COMPUTE,
     validation::{NO_FIELD, validate_pod},
 };
 use crate::Strategy;
@@ -46,7 +46,9 @@ impl Strategy for Resize {
         }
         validate_pod(&new, causes);
         // The second class is that of the pod's cgroup.
-        if qos(new_spec) != qos(old_spec) || objects::pod::qos(new_spec) != objects::pod::qos(old_spec) {
+        if objects::pod::qos_class(new_spec) != objects::pod::qos_class(old_spec)
+            || objects::pod::qos(new_spec) != objects::pod::qos(old_spec)
+        {
             let class = &objects::pod::status(&old).qos_class;
             causes.invalid("spec", class, "Pod QOS Class may not change as a result of resizing");
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use apiserver_request::Causes;
 use objects::{
-    pod::{Qos, is_sidecar},
+    pod::is_sidecar,
     resources::{Amount, Quantities, Resources},
     validate,
 };
@@ -33,21 +33,6 @@ const CLAIMS_SHOWN_MAX: usize = 32;
 enum Level {
     Container,
     Pod,
-}
-
-/// The class of a new pod. Follows `ComputePodQOS`, for which a request of zero is less than its limit.
-pub(super) fn qos(spec: &PodSpec) -> Qos {
-    let is_zero = |own: &ResourceRequirements| {
-        COMPUTE.iter().filter_map(|name| own.requests.get(*name)).any(|request| request.amount().is_zero())
-    };
-    let has_zero = match spec.resources.as_ref().filter(|whole| !whole.limits.is_empty()) {
-        Some(whole) => is_zero(whole),
-        None => spec.init_containers.iter().chain(&spec.containers).flat_map(|it| &it.resources).any(is_zero),
-    };
-    match objects::pod::qos(spec) {
-        Qos::Guaranteed if has_zero => Qos::Burstable,
-        class => class,
-    }
 }
 
 /// Requests and limits like those of a container, without a pod around them.

@@ -275,7 +275,12 @@ fn a_command_is_given_the_home_folder_of_its_user() {
         let id = container_id(&testbed.until_ready("web").await);
         let first = testbed.shell("web", "a", "busybox tr '\\0' '\\n' </proc/1/environ | grep ^HOME=").await;
         assert_eq!(testbed.shell("web", "a", "echo HOME=$HOME").await, first);
-        fs::write(testbed.dir().join("kubelet/builtin/containers").join(id).join("home"), "/srv").unwrap();
+        let bundle = testbed.dir().join("kubelet/builtin/containers").join(id);
+        let config = fs::read_to_string(bundle.join("config.json")).unwrap();
+        assert!(config.contains("HOME="));
+        // Versions up to 0.4 did not put it into the configuration.
+        fs::write(bundle.join("config.json"), config.replace("HOME=", "OTHER=")).unwrap();
+        fs::write(bundle.join("home"), "/srv").unwrap();
         assert_eq!(testbed.shell("web", "a", "echo $HOME").await, "/srv\n");
     });
 }
@@ -319,7 +324,8 @@ fn facts(name: &str, config: &Value) -> Vec<String> {
             process["apparmorProfile"].is_string()
         ])],
     );
-    add("env", items(&process["env"]));
+    // containerd leaves HOME to runc.
+    add("env", items(&process["env"]).into_iter().filter(|it| !it.as_str().unwrap().starts_with("HOME=")).collect());
     for set in ["bounding", "effective", "permitted", "inheritable", "ambient"] {
         add(set, items(&process["capabilities"][set]));
     }

@@ -332,6 +332,19 @@ fn an_image_is_pulled_once_its_registry_is_available() {
 }
 
 #[test]
+fn missing_pull_secret_is_reported_without_a_pull() {
+    in_testbed(async |testbed: &Testbed| {
+        let mut web = pod("web", &[("a", "sleep 1000")]);
+        web.spec.as_mut().unwrap().image_pull_secrets = vec![LocalObjectReference { name: "absent".into() }];
+        testbed.client.create(&web).await.unwrap();
+        testbed
+            .until_event("FailedToRetrieveImagePullSecret", "Unable to retrieve some image pull secrets (absent)")
+            .await;
+        testbed.until_ready("web").await;
+    });
+}
+
+#[test]
 fn an_image_is_pulled_with_the_credentials_of_the_pod() {
     in_testbed(async |testbed: &Testbed| {
         let address = registry::free_address();

@@ -5,52 +5,57 @@ use std::{
     fs::File,
     io::{self, Read, Seek, SeekFrom},
     os::unix::fs::OpenOptionsExt,
+    time::Duration,
 };
 
 use nix::fcntl::OFlag;
-use process_runtime::shutdown::Shutdown;
+use process_runtime::{shutdown::Shutdown, tick};
 use proto::k8s::core::v1::Node;
-use tokio::io::{Interest, unix::AsyncFd};
 use tracing::info;
 
 use crate::events::Events;
 
 /// The kernel rejects a read that cannot hold a whole record.
 const RECORD_BYTES_MAX: usize = 8192;
+const RECORDS_PER_TICK_MAX: usize = 16384;
 
-/// Follows the kernel log until shutdown.
-pub async fn run(node: Node, events: Events, shutdown: Shutdown) {
+/// Reads new records at each tick until shutdown. Waiting for them would let every kernel message wake an idle node.
+pub async fn run(node: Node, events: Events, interval: Duration, shutdown: Shutdown) {
     tokio::select! {
         () = shutdown.triggered() => {}
-        outcome = follow(&node, &events) => {
+        outcome = follow(&node, &events, interval) => {
             let Err(error) = outcome;
             info!(%error, "cannot read /dev/kmsg: this node will not record SystemOOM events");
         }
     }
 }
 
-async fn follow(node: &Node, events: &Events) -> io::Result<Infallible> {
+async fn follow(node: &Node, events: &Events, interval: Duration) -> io::Result<Infallible> {
     // trusted: provided by the kernel
     let mut log = File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open("/dev/kmsg")?;
     log.seek(SeekFrom::End(0))?;
-    #[allow(unsafe_code, reason = "the file keeps its descriptor until it is dropped")]
-    let registered = unsafe { AsyncFd::register_with_interest(log, Interest::READABLE) };
-    let log = registered?;
-    let mut record = vec![0; RECORD_BYTES_MAX];
     loop {
-        let read = log.async_io(Interest::READABLE, |mut file: &File| file.read(&mut record)).await;
-        match read {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(length) => {
-                if let Some(message) = event_message(&String::from_utf8_lossy(&record[..length])) {
-                    events.node_warning(node, "SystemOOM", &message);
-                }
-            }
+        tick::sleep(interval).await;
+        for message in new_kills(&mut log)? {
+            events.node_warning(node, "SystemOOM", &message);
+        }
+    }
+}
+
+/// Each read returns one record.
+fn new_kills(mut log: impl Read) -> io::Result<Vec<String>> {
+    let (mut record, mut messages) = ([0; RECORD_BYTES_MAX], Vec::new());
+    for _ in 0..RECORDS_PER_TICK_MAX {
+        match log.read(&mut record) {
+            Ok(0) => break,
+            Ok(length) => messages.extend(event_message(&String::from_utf8_lossy(&record[..length]))),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
             // Unread records were overwritten.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
             Err(error) => return Err(error),
         }
     }
+    Ok(messages)
 }
 
 /// None for other records, including kills for the limit of a cgroup.
@@ -74,5 +79,11 @@ mod tests {
         assert_eq!(kill("global_oom").unwrap(), "System OOM encountered, victim process: my db, pid: 41");
         assert_eq!(kill("oom_memcg=/a"), None);
         assert_eq!(event_message("6,9,7,-;eth0: link up\n"), None);
+    }
+
+    #[test]
+    fn kill_is_found_behind_other_records() {
+        let log = b"6,1,7,-;link up".as_slice().chain(b"6,2,7,-;oom-kill:global_oom,task=db,pid=4,uid=0".as_slice());
+        assert_eq!(new_kills(log).unwrap().len(), 1);
     }
 }

@@ -203,7 +203,8 @@ impl Host for RealHost {
             node.clone(),
         ));
         tasks.spawn("image garbage collection", images.clone().run(shutdown.clone()));
-        tasks.spawn("system OOM events", system_oom::run(node.clone(), events.clone(), shutdown.clone()));
+        let kills = system_oom::run(node.clone(), events.clone(), options.eviction.interval, shutdown.clone());
+        tasks.spawn("system OOM events", kills);
         let manager = EvictionManager {
             options: options.eviction.clone(),
             machine: machine(context),

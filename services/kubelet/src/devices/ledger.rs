@@ -67,6 +67,8 @@ pub struct Ledger {
     pub resources: BTreeMap<String, Devices>,
     /// By pod uid.
     pub pods: BTreeMap<String, PodDevices>,
+    /// By resource, the devices that were last reported as unhealthy. A plugin's absence does not change what pods show.
+    pub failed: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Ledger {
@@ -91,16 +93,17 @@ impl Ledger {
     }
 
     /// The plugin of a resource is gone: nobody knows how its devices are.
-    pub fn lose(&mut self, resource: &str) -> BTreeSet<String> {
+    pub fn lose(&mut self, resource: &str) {
         let Devices { healthy, unhealthy, numa_nodes } = self.resources.get(resource).cloned().unwrap_or_default();
         let unhealthy = healthy.into_iter().chain(unhealthy).collect();
-        self.set(resource, Devices { healthy: BTreeSet::new(), unhealthy, numa_nodes })
+        self.resources.insert(resource.to_owned(), Devices { healthy: BTreeSet::new(), unhealthy, numa_nodes });
     }
 
     fn set(&mut self, resource: &str, now: Devices) -> BTreeSet<String> {
-        let before = self.resources.insert(resource.to_owned(), now).unwrap_or_default();
+        let before = self.failed.insert(resource.to_owned(), now.unhealthy.clone()).unwrap_or_default();
+        self.resources.insert(resource.to_owned(), now);
         let now = &self.resources[resource];
-        let changed: BTreeSet<&String> = before.healthy.symmetric_difference(&now.healthy).collect();
+        let changed: BTreeSet<&String> = before.symmetric_difference(&now.unhealthy).collect();
         let is_concerned = |devices: &PodDevices| {
             let mut own = devices.values().filter_map(|of| of.get(resource));
             own.any(|allocation| allocation.devices.iter().any(|id| changed.contains(id)))
@@ -203,7 +206,7 @@ impl Ledger {
     /// The health of a pod's devices, by container.
     pub fn health(&self, pod: &str) -> BTreeMap<String, Vec<ResourceStatus>> {
         let of_device = |resource: &str, id: &String| {
-            let is_healthy = self.resources.get(resource).is_some_and(|devices| devices.healthy.contains(id));
+            let is_healthy = self.failed.get(resource).is_none_or(|failed| !failed.contains(id));
             let health = if is_healthy { HEALTHY } else { "Unhealthy" };
             ResourceHealth { resource_id: id.clone(), health: health.to_owned(), message: None }
         };
@@ -296,5 +299,16 @@ mod tests {
         let gone = "no healthy devices present; cannot allocate unhealthy devices example.com/gpu";
         assert_eq!(allocate(&mut ledger, request("q", "x", 1), &[], &[]), gone);
         assert!(ledger.has(GPU) && !ledger.has("example.com/other"));
+    }
+
+    #[test]
+    fn absent_plugin_does_not_change_the_health_that_pods_show() {
+        let mut ledger = ledger(&[("a", HEALTHY)]);
+        allocate(&mut ledger, request("p", "x", 1), &[], &[]);
+        for health in [HEALTHY, "Unhealthy"] {
+            assert_eq!(ledger.report(GPU, &reported(&[("a", health)])).is_empty(), health == HEALTHY);
+            ledger.lose(GPU);
+            assert_eq!(ledger.health("p")["x"][0].resources[0].health, health);
+        }
     }
 }

@@ -73,6 +73,8 @@ pub struct DeviceManager {
     ledger: Mutex<Ledger>,
     /// By resource.
     plugins: Mutex<HashMap<String, Plugin>>,
+    /// By resource, the number of its latest plugin and whether that requires `PreStartContainer`. Outlives the connection.
+    latest: Mutex<HashMap<String, (u64, bool)>>,
     /// For each resource one allocation at a time: which devices are free depends on the one before.
     turns: Turns<String>,
     last_number: AtomicU64,
@@ -92,6 +94,7 @@ impl DeviceManager {
             counts: watch::Sender::new(ledger.counts()),
             ledger: Mutex::new(ledger),
             plugins: Mutex::default(),
+            latest: Mutex::default(),
             turns: Turns::default(),
             last_number: AtomicU64::new(0),
             checkpoint,
@@ -114,9 +117,10 @@ impl DeviceManager {
             return Err(format!("the ResourceName {resource:?} is invalid: use the form \"example.com/gpu\""));
         }
         let (channel, id) = (connect(socket), socket_id(socket));
-        let options = call(&channel, "GetDevicePluginOptions", Empty {}, OPTIONS_MAX).await;
+        let options = call::<DevicePluginOptions>(&channel, "GetDevicePluginOptions", Empty {}, OPTIONS_MAX).await;
         let options = options.map_err(|error| format!("failed to get device plugin options: {error}"))?;
         let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
+        self.latest.lock().insert(resource.to_owned(), (number, options.pre_start_required));
         self.plugins.lock().insert(resource.to_owned(), Plugin { channel: channel.clone(), options, number });
         info!(resource, socket = %socket.display(), "device plugin registered");
         let (manager, resource, socket) = (self.clone(), resource.to_owned(), socket.to_owned());
@@ -179,10 +183,11 @@ impl DeviceManager {
         }
         self.plugins.lock().remove(resource);
         warn!(resource, "a device plugin disconnected: marking its devices unhealthy");
-        let changed = self.ledger.lock().lose(resource);
-        self.publish(changed).await;
+        self.ledger.lock().lose(resource);
+        self.publish(BTreeSet::new()).await;
         tokio::time::sleep(LOST_AFTER).await;
-        if !self.plugins.lock().contains_key(resource) {
+        let is_latest = self.latest.lock().get(resource).is_some_and(|(latest, _)| *latest == number);
+        if is_latest {
             self.ledger.lock().resources.insert(resource.to_owned(), Devices::default());
             self.publish(BTreeSet::new()).await;
         }
@@ -306,8 +311,13 @@ impl DeviceManager {
     }
 
     async fn pre_start(&self, request: &Request<'_>, devices: BTreeSet<String>) -> Result<(), String> {
+        let is_required = self.latest.lock().get(request.resource).is_some_and(|(_, is_required)| *is_required);
+        if !is_required {
+            return Ok(());
+        }
         let plugin = self.plugins.lock().get(request.resource).cloned();
-        let Some(plugin) = plugin.filter(|plugin| plugin.options.pre_start_required) else { return Ok(()) };
+        let plugin =
+            plugin.ok_or_else(|| format!("waiting for the device plugin of {} to reconnect", request.resource))?;
         let devices = PreStartContainerRequest { devices_ids: devices.into_iter().collect() };
         let started = call::<()>(&plugin.channel, "PreStartContainer", devices, PRE_START_MAX).await;
         started.map_err(|error| format!("device plugin PreStartContainer rpc failed with err: {error}"))
@@ -338,10 +348,9 @@ impl DeviceManager {
     }
 }
 
-/// The devices that the plugin would choose, if it wants to and there is a choice.
+/// The devices that the plugin would choose, if it wants to. It is asked even about the last free device.
 async fn preferred(plugin: &Plugin, request: &Request<'_>, from: &Candidates) -> Result<BTreeSet<String>, String> {
-    let has_choice = from.reused.len() + from.free.len() > request.count;
-    if !plugin.options.get_preferred_allocation_available || !has_choice {
+    if !plugin.options.get_preferred_allocation_available || from.reused.len() >= request.count {
         return Ok(BTreeSet::new());
     }
     let wanted = ContainerPreferredAllocationRequest {

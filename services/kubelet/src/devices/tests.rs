@@ -78,6 +78,7 @@ async fn a_plugin_offers_devices_and_containers_get_them() {
     // A restarted kubelet knows who has which, and waits for the plugin.
     drop(first_plugin);
     until_counts(&manager, 3, 0).await;
+    assert!(manager.prepare(&plain, &containers[0]).await.unwrap_err().ends_with("to reconnect"));
     shutdown.trigger();
     serving.await.unwrap();
     let shutdown = Shutdown::new();

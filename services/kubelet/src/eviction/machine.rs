@@ -29,11 +29,12 @@ pub struct Machine {
 
 impl Machine {
     pub fn image_disk(&self) -> ImageDisk {
-        // Subvolumes of one pool have different devices, but the same free space.
+        const DRIFT_BYTES: u64 = 64 << 20;
+        // Subvolumes of one pool have different devices, but the same free space, apart from writes between the readings.
         let [node, image] =
             [&self.node_fs, &self.image_fs].map(|path| Some((fs::metadata(path).ok()?.dev(), DiskSpace::of(path)?)));
         let is_separate = node.zip(image).is_some_and(|((device, space), (other_device, other_space))| {
-            device != other_device && space.available_bytes != other_space.available_bytes
+            device != other_device && space.available_bytes.abs_diff(other_space.available_bytes) > DRIFT_BYTES
         });
         match (is_separate, self.has_logs_on_image_fs) {
             (false, _) => ImageDisk::Shared,

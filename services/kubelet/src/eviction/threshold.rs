@@ -179,8 +179,8 @@ impl ThresholdFlags {
             let levels = pairs(text, '<')?.into_iter().map(|(signal, level)| Ok((signal, Level::parse(level)?)));
             levels.collect::<Result<Vec<_>, ParseError>>()
         };
-        let mut thresholds = match &self.hard {
-            None => defaults(),
+        let mut thresholds: Vec<Threshold> = match &self.hard {
+            None => defaults().into_iter().filter(|own| own.signal != Signal::AllocatableMemoryAvailable).collect(),
             Some(hard) => levels(hard)?.into_iter().map(|(signal, level)| Threshold::hard(signal, level)).collect(),
         };
         let graces: BTreeMap<Signal, &str> = pairs(&self.soft_grace, '=')?.into_iter().collect();
@@ -197,7 +197,7 @@ impl ThresholdFlags {
         // 0 % and 100 % turn a threshold off.
         let is_on = |level: Level| !matches!(level, Level::Share { millionths: 0 | 1_000_000, .. } | Level::Amount(0));
         thresholds.retain(|threshold| is_on(threshold.level));
-        Ok(if self.hard.is_some() { with_allocatable(thresholds) } else { thresholds })
+        Ok(with_allocatable(thresholds))
     }
 }
 
@@ -211,6 +211,10 @@ fn with_allocatable(mut thresholds: Vec<Threshold>) -> Vec<Threshold> {
 /// Reads "signal<value,signal<value".
 fn pairs(text: &str, separator: char) -> Result<Vec<(Signal, &str)>, ParseError> {
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
+    // Kubernetes accepts these signals, but always uses the thresholds of nodefs or imagefs for them.
+    let parts = parts.filter(|part| {
+        !matches!(part.split_once(separator), Some(("containerfs.available" | "containerfs.inodesFree", _)))
+    });
     let pair = |part: &'_ str| -> Result<(Signal, usize), ParseError> {
         let at = part.find(separator).ok_or_else(|| invalid(part, &format!("expected signal{separator}value")))?;
         Ok((Signal::parse(part[..at].trim())?, at + separator.len_utf8()))
@@ -280,5 +284,16 @@ mod tests {
         const GIB: u64 = 1 << 30;
         let disk = defaults().into_iter().find(|own| own.signal == Signal::ImageFsAvailable).unwrap().level;
         assert_eq!([disk.of(20 * GIB), disk.of(252 * GIB)], [3 * GIB, 5 * GIB]);
+    }
+
+    #[test]
+    fn minimum_reclaim_extends_to_the_default_threshold_of_allocatable_memory() {
+        let last = flags(None, "", "", "memory.available=7").unwrap().pop().unwrap();
+        assert_eq!((last.signal, last.reclaim), (Signal::AllocatableMemoryAvailable, Level::Amount(7)));
+    }
+
+    #[test]
+    fn containerfs_signals_are_ignored() {
+        assert_eq!(flags(None, "containerfs.available<5%", "containerfs.available=1m", ""), Ok(defaults()));
     }
 }

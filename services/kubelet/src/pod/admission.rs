@@ -128,12 +128,16 @@ pub fn check_os(pod: &Pod) -> Result<(), Rejection> {
 /// The pod has to fail with this reason.
 pub fn check_placement(pod: &Pod, node: &Node) -> Result<(), Rejection> {
     let (spec, meta) = (spec(pod), node.meta());
-    let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
     if !is_selected(spec, &meta.name, &meta.labels) {
         let message = "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector";
         return refuse("NodeAffinity", message);
     }
-    if untolerated(taints, &spec.tolerations, &[taint::NO_EXECUTE]).is_some() {
+    Ok(())
+}
+
+fn check_taints(pod: &Pod, node: &Node) -> Result<(), Rejection> {
+    let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
+    if untolerated(taints, &spec(pod).tolerations, &[taint::NO_EXECUTE]).is_some() {
         let message = "Predicate TaintToleration failed: node(s) had taints that the pod didn't tolerate";
         return refuse("TaintToleration", message);
     }
@@ -271,7 +275,8 @@ impl Admitted {
     /// The checks that preemption cannot satisfy.
     fn check_conflicts(&self, pod: &Pod, node: Option<&Node>) -> Result<(), Rejection> {
         node.map_or(Ok(()), |node| check_placement(pod, node))?;
-        check_ports(pod, self.with_host_ports.values().map(|other| &**other))
+        check_ports(pod, self.with_host_ports.values().map(|other| &**other))?;
+        node.map_or(Ok(()), |node| check_taints(pod, node))
     }
 
     /// Returns the pods that must end before a new pod fits. Only critical pods preempt others.
@@ -470,7 +475,7 @@ mod tests {
             let mut spec = PodSpec::default();
             change(&mut spec);
             let pod = Pod { spec: Some(spec), ..Default::default() };
-            let refused = check_os(&pod).and_then(|()| check_placement(&pod, node)).err();
+            let refused = check_os(&pod).and_then(|()| Admitted::default().check_conflicts(&pod, Some(node))).err();
             refused.map(|rejection| rejection.reason).unwrap_or_default()
         };
         assert_eq!(refused(|spec| _ = spec.node_selector.insert("disk".into(), "fast".into()), &node), "");

@@ -1,7 +1,7 @@
 //! One HTTP/1 exchange, as tolerant as Go's client. Health endpoints are often a few lines of shell or C, and hyper
 //! rejects much of what those send, such as a response that arrives before the request.
 
-use std::io;
+use std::{io, time::Duration};
 
 use http::HeaderMap;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -67,6 +67,13 @@ pub async fn body_start(head: &Head, mut input: impl AsyncBufRead + Unpin, bytes
     let (mut body, length) = (Vec::new(), length.min(bytes_max));
     input.take(length).read_to_end(&mut body).await?;
     Ok(body)
+}
+
+/// Reads as much as Kubernetes does. Closing earlier resets the connection, and servers then log an error for every probe.
+pub async fn discard_body(head: Head, input: impl AsyncBufRead + Unpin) {
+    const BYTES_MAX: u64 = 10 << 10;
+    let (mut body, mut sink) = (input.take(head.length.unwrap_or(BYTES_MAX).min(BYTES_MAX)), tokio::io::sink());
+    let _ = tokio::time::timeout(Duration::from_secs(1), tokio::io::copy_buf(&mut body, &mut sink)).await;
 }
 
 async fn head(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Head> {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use kubelet_host::tasks;
 use process_runtime::tls::{authority, connect_unverified};
 use proto::k8s::core::v1::{HttpGetAction, HttpHeader};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -120,6 +121,8 @@ async fn send_http1(stream: impl Stream, url: &Url, headers: HeaderMap, server: 
     let mut response = classify(url, head.status, head.location.as_deref())?;
     if let (Response::Warning(body), Server::Pod) = (&mut response, server) {
         *body = http1::body_start(&head, input, BODY_BYTES_MAX as u64).await.unwrap_or_default();
+    } else {
+        tasks::spawn(http1::discard_body(head, input));
     }
     Ok(response)
 }
@@ -300,5 +303,14 @@ mod tests {
         let overridden = sent(&[("accept", ""), ("User-Agent", ""), ("host", "web"), ("Content-Length", "5")]);
         assert_eq!(overridden.unwrap(), "GET / HTTP/1.1|Host: web|Connection: close||");
         assert_eq!(sent(&[("A", "b\r\nC: d")]), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn server_can_send_its_body_after_the_head() {
+        let (client, mut server) = tokio::io::duplex(256);
+        server.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await.unwrap();
+        let url = Url::new(false, "pod", 80, "");
+        assert!(matches!(send_http1(client, &url, HeaderMap::new(), Server::Pod).await, Ok(Response::Good)));
+        server.write_all(&[b'x'; 4096]).await.unwrap();
     }
 }

@@ -78,7 +78,7 @@ impl Machine {
 }
 
 /// Threads count toward both of the kernel's limits.
-fn process_ids(read: impl Fn(&str) -> String) -> Observation {
+pub fn process_ids(read: impl Fn(&str) -> String) -> Observation {
     let load = read("/proc/loadavg");
     let running = load.split(['/', ' ']).nth(4).and_then(|count| count.parse::<u64>().ok()).unwrap_or(0);
     let limits = ["/proc/sys/kernel/pid_max", "/proc/sys/kernel/threads-max"];

@@ -7,6 +7,7 @@ pub mod decision;
 pub mod headroom;
 pub mod limits;
 mod machine;
+pub mod pod_disk;
 pub mod ranking;
 pub mod threshold;
 
@@ -16,7 +17,7 @@ use api_client::{
     events::EventCause,
     panics::{contain, contain_async},
 };
-use files::disk_use::{FileUse, disk_use};
+use files::disk_use::FileUse;
 use jiff::Timestamp;
 use kubelet_history::deleted_pods::DeletedPods;
 use kubelet_host::{cgroup, tasks};
@@ -49,7 +50,7 @@ use crate::{
 };
 use decision::{Decision, History, Reclaim, decide, is_crossed};
 use limits::{Exceeded, ImageDisk, PodDiskUse};
-pub use machine::Machine;
+pub use machine::{Machine, process_ids};
 use ranking::{Candidate, rank};
 use threshold::Signal;
 pub use threshold::Threshold;
@@ -315,25 +316,9 @@ impl EvictionManager {
         }
     }
 
-    /// What the pod's running containers, volumes and files take of the disk. What cannot be measured counts as nothing.
     async fn disk_use(&self, pod: &Pod) -> PodDiskUse {
-        let uid = &pod.meta().uid;
-        let mut used = PodDiskUse {
-            files: self.volumes.disk_use_of_files(uid).await,
-            image_disk: self.machine.image_disk(),
-            ..PodDiskUse::default()
-        };
-        let state = self.runtime.pod(uid).await.unwrap_or_default();
-        for container in state.containers.iter().filter(|container| container.is_running()) {
-            let files = self.runtime.disk_use(&container.id).await.unwrap_or_default();
-            used.containers.insert(container.name.clone(), files);
-        }
-        for (name, _) in limits::empty_dirs_on_disk(pod) {
-            let Ok(folder) = self.volumes.empty_dir(uid, name) else { continue };
-            let files = tasks::blocking(move || disk_use(&folder)).await;
-            used.empty_dirs.insert(name.to_owned(), files.ok().and_then(Result::ok).unwrap_or_default());
-        }
-        used
+        let used = pod_disk::measure(self.runtime.as_ref(), &self.volumes, pod).await;
+        PodDiskUse { image_disk: self.machine.image_disk(), ..used }
     }
 
     async fn send(&self, pod: &Pod, signal: &str, rejection: Rejection) {

@@ -5,6 +5,7 @@
 
 pub mod claim_usage;
 mod direct_clients;
+pub mod ephemeral_usage;
 mod history;
 pub mod http_api;
 mod images;

@@ -1,5 +1,8 @@
 //! `/stats/summary`: what the node and its pods use, as one JSON object. Pure.
 
+use std::collections::HashMap;
+
+use files::disk_use::FileUse;
 use jiff::Timestamp;
 use kubelet_host::machine_info::DiskSpace;
 use proto::{Kind, forestay::node::v1::Usage, k8s::meta::v1::Time};
@@ -11,6 +14,7 @@ use super::{
     stats::{MeasuredContainer, MeasuredPod, Measurement},
 };
 use crate::{
+    eviction::{decision::Observation, limits::PodDiskUse},
     network::veth::{InterfaceStats, POD_INTERFACE},
     pod::snapshot::{container, spec, status},
     runtime::MemoryStats,
@@ -24,6 +28,9 @@ pub struct NodeInfo {
     pub memory_bytes: u64,
     /// The file systems of the pods' files and of images.
     pub disks: Option<[DiskSpace; 2]>,
+    pub process_ids: Option<Observation>,
+    /// By pod uid.
+    pub ephemeral: HashMap<String, PodDiskUse>,
 }
 
 /// A `Summary` of Kubernetes' `stats/v1alpha1`. Without `facts.disks` it has CPU and memory only.
@@ -47,6 +54,12 @@ pub fn summary(measured: &Measurement, facts: &NodeInfo, claims: &[ClaimUsage]) 
         let images = file_system(images, &at);
         node.insert("runtime".to_owned(), json!({ "imageFs": images, "containerFs": images }));
     }
+    if let Some(ids) = &facts.process_ids {
+        let running = ids.capacity.saturating_sub(ids.available);
+        // Clients decode a signed number.
+        let limit = i64::try_from(ids.capacity).ok();
+        node.insert("rlimit".to_owned(), json!({ "time": at, "maxpid": limit, "curproc": running }));
+    }
     let claims = if facts.disks.is_some() { claims } else { &[] };
     let pods: Vec<Value> = measured.pods.iter().map(|measured| pod(measured, claims, &at, facts)).collect();
     json!({ "node": node, "pods": pods })
@@ -55,7 +68,18 @@ pub fn summary(measured: &Measurement, facts: &NodeInfo, claims: &[ClaimUsage]) 
 fn pod(measured: &MeasuredPod, claims: &[ClaimUsage], at: &str, facts: &NodeInfo) -> Value {
     let meta = measured.pod.meta();
     let seconds = |at: &Option<Time>| at.as_ref().map_or(0, |at| at.seconds);
-    let containers: Vec<Value> = measured.containers.iter().map(|one| container_stats(measured, one)).collect();
+    let storage = facts.ephemeral.get(&meta.uid).zip(facts.disks);
+    let with_storage = |one: &MeasuredContainer| {
+        let mut stats = container_stats(measured, one);
+        if let Some((used, [node_fs, image_fs])) = storage
+            && let Some(own) = used.containers.get(&one.name)
+        {
+            stats["rootfs"] = share_of(&image_fs, own.layer, at);
+            stats["logs"] = share_of(&node_fs, own.log, at);
+        }
+        stats
+    };
+    let containers: Vec<Value> = measured.containers.iter().map(with_storage).collect();
     let mut pod = Map::new();
     let reference = json!({ "name": meta.name, "namespace": meta.namespace, "uid": meta.uid });
     pod.insert("podRef".to_owned(), reference);
@@ -86,7 +110,15 @@ fn pod(measured: &MeasuredPod, claims: &[ClaimUsage], at: &str, facts: &NodeInfo
         volume["pvcRef"] = json!({ "name": usage.claim, "namespace": usage.namespace });
         volume
     });
-    let volumes: Vec<Value> = volumes.collect();
+    let mut volumes: Vec<Value> = volumes.collect();
+    if let Some((used, [node_fs, _])) = storage {
+        pod.insert("ephemeral-storage".to_owned(), share_of(&node_fs, used.total(), at));
+        for (name, own) in &used.empty_dirs {
+            let mut volume = share_of(&node_fs, *own, at);
+            volume["name"] = json!(name);
+            volumes.push(volume);
+        }
+    }
     if !volumes.is_empty() {
         pod.insert("volume".to_owned(), json!(volumes));
     }
@@ -148,6 +180,14 @@ fn file_system(space: &DiskSpace, at: &str) -> Value {
     })
 }
 
+/// The size and free space of a file system, with the usage of only some of its files.
+fn share_of(space: &DiskSpace, used: FileUse, at: &str) -> Value {
+    let mut share = file_system(space, at);
+    share["usedBytes"] = json!(used.bytes);
+    share["inodesUsed"] = json!(used.inodes);
+    share
+}
+
 fn time(second: i64) -> String {
     Timestamp::from_second(second).unwrap_or_default().to_string()
 }
@@ -161,7 +201,8 @@ mod tests {
 
     #[test]
     fn the_summary_has_kubernetes_fields() {
-        let facts = NodeInfo { name: "n1".into(), started_at: 1_699_999_000, memory_bytes: 4 << 30, disks: None };
+        let facts =
+            NodeInfo { name: "n1".into(), started_at: 1_699_999_000, memory_bytes: 4 << 30, ..Default::default() };
         let shown = |facts: &NodeInfo| serde_json::to_string_pretty(&summary(&measurement(), facts, &[])).unwrap();
         expect![[r#"
             {
@@ -228,5 +269,26 @@ mod tests {
         let whole = summary(&measurement(), &NodeInfo { disks: Some([space; 2]), ..facts }, &[]);
         assert_eq!(whole["node"]["fs"]["usedBytes"], 30);
         assert_eq!(whole["pods"][0]["network"]["rxBytes"], 10);
+    }
+
+    #[test]
+    fn summary_has_ephemeral_storage_and_process_ids() {
+        let [log, layer, scratch] = [1, 20, 300].map(|bytes| FileUse { bytes, inodes: 1 });
+        let used = PodDiskUse {
+            containers: [("c".to_owned(), crate::runtime::ContainerDiskUse { layer, log })].into(),
+            empty_dirs: [("scratch".to_owned(), scratch)].into(),
+            ..Default::default()
+        };
+        let facts = NodeInfo {
+            disks: Some([DiskSpace::default(); 2]),
+            process_ids: Some(Observation { available: 60, capacity: 100 }),
+            ephemeral: [("u1".to_owned(), used)].into(),
+            ..Default::default()
+        };
+        let whole = summary(&measurement(), &facts, &[]);
+        let paths = ["containers/0/logs", "containers/0/rootfs", "volume/0", "ephemeral-storage"];
+        let bytes = paths.map(|path| whole.pointer(&format!("/pods/0/{path}/usedBytes")).and_then(Value::as_u64));
+        assert_eq!(bytes, [1, 20, 300, 321].map(Some));
+        assert_eq!(whole["node"]["rlimit"]["curproc"], 40);
     }
 }

@@ -14,6 +14,7 @@ use crate::{
     server::{
         NodeService,
         claim_usage::ClaimMeter,
+        ephemeral_usage::EphemeralMeter,
         http_api::{HttpApi, NodeDetails, access::Access, configuration::configuration, system_logs::SystemLogs},
         stats::StatsProvider,
         usage_sampler::UsageSampler,
@@ -61,6 +62,7 @@ pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, p
         machine: profile.machine.clone(),
         directories: [options.root_dir.clone(), profile.version.image_dir.clone()],
         claims: claims(),
+        ephemeral: executor.volumes.clone().map(EphemeralMeter::new),
         probes: executor.prober.counts(),
         terminations: executor.terminations.clone(),
         starts: executor.starts.clone(),

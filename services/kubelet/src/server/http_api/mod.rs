@@ -23,7 +23,7 @@ use http::{Method, StatusCode, Uri, header, request::Parts};
 use jiff::Timestamp;
 use kubelet_host::{
     grpc::server::{is_grpc, tls_client},
-    machine_info::{DiskSpace, MachineInfo, boot_time},
+    machine_info::{DiskSpace, MachineInfo, boot_time, read_line},
 };
 use process_runtime::{
     long_running::{stopping, until_shutdown},
@@ -43,11 +43,13 @@ use super::{
     NodeService,
     claim_usage::{ClaimMeter, ClaimUsage},
     direct_clients::Authorized,
+    ephemeral_usage::EphemeralMeter,
     metrics::{self, RunningContainers},
     stats::Measurement,
     summary::{NodeInfo, summary},
 };
 use crate::{
+    eviction::process_ids,
     executor::start_counts::StartCounts,
     inspection,
     metrics::{WorkMetrics, renewal_errors},
@@ -71,6 +73,8 @@ pub struct NodeDetails {
     /// Directories of the pods' files and of images.
     pub directories: [PathBuf; 2],
     pub claims: ClaimMeter,
+    /// None on a hollow node.
+    pub ephemeral: Option<EphemeralMeter>,
     pub probes: ProbeCounts,
     pub terminations: Terminations,
     pub starts: StartCounts,
@@ -202,11 +206,17 @@ impl HttpApi {
         let is_short = query.split('&').any(|pair| pair == "only_cpu_and_memory=true");
         let [pods, images] = &self.details.directories;
         let disks = DiskSpace::of(pods).zip(DiskSpace::of(images)).map(|(pods, images)| [pods, images]);
+        let ephemeral = match &self.details.ephemeral {
+            Some(meter) if !is_short => meter.measure(self.service.runtime.clone(), self.service.pods.list()).await,
+            _ => Default::default(),
+        };
         let facts = NodeInfo {
             name: self.details.name.clone(),
             started_at: boot_time(),
             memory_bytes: self.details.machine.memory_bytes,
             disks: disks.filter(|_| !is_short),
+            process_ids: (!is_short).then(|| process_ids(read_line)),
+            ephemeral,
         };
         let claims = if is_short { Vec::new() } else { self.claims().await };
         summary(&*self.measure().await, &facts, &claims)

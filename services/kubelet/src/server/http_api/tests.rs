@@ -67,6 +67,7 @@ async fn kubelet() -> Kubelet {
         machine: MachineInfo::default(),
         directories: ["/".into(), "/".into()],
         claims: ClaimMeter::new(Arc::new(volumes)),
+        ephemeral: None,
         probes: ProbeCounts::default(),
         terminations: Terminations::default(),
         starts: Default::default(),

@@ -241,6 +241,8 @@ struct LogQuery {
     previous: bool,
     timestamps: bool,
     tail_lines: Option<i64>,
+    /// The older name of `tailLines`, which also accepts "all".
+    tail: String,
     since_seconds: Option<i64>,
     since_time: Option<String>,
     limit_bytes: Option<i64>,
@@ -254,12 +256,29 @@ impl LogQuery {
             })?;
             Ok::<_, Status>(Time { seconds: at.as_second(), nanos: at.subsec_nanosecond() })
         };
+        let tail_lines = match self.tail.as_str() {
+            "" => self.tail_lines,
+            "all" => None,
+            text => {
+                Some(text.parse::<i64>().map_err(|_| Status::invalid_argument("tail must be a number or \"all\""))?)
+            }
+        };
+        if self.since_seconds.is_some() && self.since_time.is_some() {
+            return Err(Status::out_of_range("set only one of sinceSeconds and sinceTime"));
+        }
+        for (name, value, least) in
+            [("tailLines", tail_lines, 0), ("sinceSeconds", self.since_seconds, 1), ("limitBytes", self.limit_bytes, 1)]
+        {
+            if value.is_some_and(|value| value < least) {
+                return Err(Status::out_of_range(format!("{name} must be at least {least}")));
+            }
+        }
         Ok(LogsRequest {
             target: Some(target),
             follow: self.follow,
             previous: self.previous,
             timestamps: self.timestamps,
-            tail_lines: self.tail_lines,
+            tail_lines,
             since_seconds: self.since_seconds,
             since_time: self.since_time.map(time).transpose()?,
             limit_bytes: self.limit_bytes,
@@ -293,6 +312,7 @@ fn text(body: String) -> Response {
 fn http_code(code: Code) -> StatusCode {
     match code {
         Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::OutOfRange => StatusCode::UNPROCESSABLE_ENTITY,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::InvalidArgument | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
         Code::Unavailable | Code::DeadlineExceeded => StatusCode::SERVICE_UNAVAILABLE,

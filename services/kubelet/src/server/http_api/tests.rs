@@ -161,7 +161,14 @@ async fn an_administrator_reads_everything() {
     let running: serde_json::Value = serde_json::from_str(&get(&mut channel, "/runningpods/", "").await.1).unwrap();
     let pod = &running["items"][0];
     assert!(pod["metadata"]["name"] == "web" && pod["spec"]["containers"][0]["name"] == "c", "{running}");
-    for (path, code) in [("/nosuch", 404), ("/containerLogs/shop/none/c", 404), ("/containerLogs/shop/web/d", 400)] {
+    for (path, code) in [
+        ("/nosuch", 404),
+        ("/containerLogs/shop/none/c", 404),
+        ("/containerLogs/shop/web/d", 400),
+        ("/containerLogs/shop/web/c?tail=all&tailLines=-1", 200),
+        ("/containerLogs/shop/web/c?tail=-1", 422),
+        ("/containerLogs/shop/web/c?limitBytes=0", 422),
+    ] {
         assert_eq!(get(&mut channel, path, "").await.0, code, "{path}");
     }
     assert!(HealthClient::new(channel).check(HealthCheckRequest::default()).await.is_ok());

@@ -50,6 +50,22 @@ pub fn resource(measured: &Measurement) -> String {
         "Pod working set in bytes.",
         running().map(|pod| at(of_pod(pod), pod.usage().memory_bytes as f64)),
     );
+    metrics.gauge(
+        "container_swap_usage_bytes",
+        "Swap used by the container in bytes.",
+        containers().map(|(pod, container)| at(of_container(pod, container), container.total.memory.swap as f64)),
+    );
+    metrics.gauge(
+        "node_swap_usage_bytes",
+        "Swap used by the node in bytes.",
+        [at(Vec::new(), measured.node_memory.swap as f64)],
+    );
+    let swap = |pod: &MeasuredPod| pod.containers.iter().map(|container| container.total.memory.swap).sum::<u64>();
+    metrics.gauge(
+        "pod_swap_usage_bytes",
+        "Swap used by the pod in bytes.",
+        running().map(|pod| at(of_pod(pod), swap(pod) as f64)),
+    );
     let errors = f64::from(u8::from(measured.is_incomplete));
     for name in ["resource_scrape_error", "scrape_error"] {
         let help = "1 if the container runtime did not respond and container metrics are missing, 0 otherwise.";
@@ -100,6 +116,15 @@ mod tests {
             # HELP pod_memory_working_set_bytes Pod working set in bytes.
             # TYPE pod_memory_working_set_bytes gauge
             pod_memory_working_set_bytes{namespace="shop",pod="web"} 7 1700000060000
+            # HELP container_swap_usage_bytes Swap used by the container in bytes.
+            # TYPE container_swap_usage_bytes gauge
+            container_swap_usage_bytes{container="c",namespace="shop",pod="web"} 0 1700000060000
+            # HELP node_swap_usage_bytes Swap used by the node in bytes.
+            # TYPE node_swap_usage_bytes gauge
+            node_swap_usage_bytes 0 1700000060000
+            # HELP pod_swap_usage_bytes Swap used by the pod in bytes.
+            # TYPE pod_swap_usage_bytes gauge
+            pod_swap_usage_bytes{namespace="shop",pod="web"} 0 1700000060000
             # HELP resource_scrape_error 1 if the container runtime did not respond and container metrics are missing, 0 otherwise.
             # TYPE resource_scrape_error gauge
             resource_scrape_error 0

@@ -147,13 +147,16 @@ pub fn is_terminal(phase: &str) -> bool {
 /// Probe results from the pod's status in the API. A restarted kubelet uses them until its own probes have results.
 pub fn known_probe_results(pod: &Pod, state: &PodState) -> HashMap<String, ProbeResults> {
     let known = known_status(pod);
+    // The node controller marks the pods of an unreachable node as not ready. Their probes then have to succeed again.
+    let holds = |name: &str| objects::condition::is_true(&known.conditions, name);
+    let is_stale = holds(objects::condition::CONTAINERS_READY) && !holds(objects::condition::READY);
     let success_if = |holds: bool| if holds { ProbeResult::Success } else { ProbeResult::Unknown };
     let of = |reported: &ContainerStatus| {
         let newest = state.newest(&reported.name)?;
         let is_same = newest.is_running() && container_id(newest) == reported.container_id;
         let results = ProbeResults {
             startup: success_if(reported.started()),
-            readiness: success_if(reported.ready),
+            readiness: success_if(reported.ready && !is_stale),
             liveness: ProbeResult::Unknown,
         };
         is_same.then(|| (newest.id.clone(), results))

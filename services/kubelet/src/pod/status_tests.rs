@@ -405,6 +405,15 @@ fn a_restarted_kubelet_uses_the_reported_probe_results() {
     assert!(!super::known_probe_results(&fixture.pod, &fixture.state).contains_key("a2"));
 }
 
+#[test]
+fn pod_marked_as_not_ready_is_probed_again_after_a_kubelet_restart() {
+    let mut fixture = pod(&["a"]).readiness("a").sandbox().running("a").ready("a0");
+    let mut known = super::status(&fixture.snapshot());
+    known.conditions.iter_mut().find(|it| it.r#type == "Ready").unwrap().status = "False".into();
+    fixture.pod.status = Some(known);
+    assert_eq!(super::known_probe_results(&fixture.pod, &fixture.state)["a0"].readiness, ProbeResult::Unknown);
+}
+
 /// A deleted pod whose containers were already removed reported ContainerCreating before it disappeared.
 #[test]
 fn a_deleted_pod_keeps_the_final_status_of_removed_containers() {

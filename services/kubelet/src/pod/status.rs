@@ -148,8 +148,7 @@ pub fn is_terminal(phase: &str) -> bool {
 pub fn known_probe_results(pod: &Pod, state: &PodState) -> HashMap<String, ProbeResults> {
     let known = known_status(pod);
     // The node controller marks the pods of an unreachable node as not ready. Their probes then have to succeed again.
-    let holds = |name: &str| objects::condition::is_true(&known.conditions, name);
-    let is_stale = holds(objects::condition::CONTAINERS_READY) && !holds(objects::condition::READY);
+    let is_stale = !objects::pod::is_ready(pod) && known.container_statuses.iter().all(|container| container.ready);
     let success_if = |holds: bool| if holds { ProbeResult::Success } else { ProbeResult::Unknown };
     let of = |reported: &ContainerStatus| {
         let newest = state.newest(&reported.name)?;

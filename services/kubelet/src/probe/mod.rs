@@ -42,6 +42,8 @@ use error::ProbeError;
 
 /// Attempts per period for a probe that cannot run.
 const ATTEMPTS: usize = 3;
+/// Kubernetes probes a new container only after about this time. An earlier readiness failure is retried without an Event.
+const WARM_UP: Duration = Duration::from_secs(1);
 /// What an Event shows of a command's output.
 const OUTPUT_BYTES_MAX: usize = 10 << 10;
 
@@ -142,11 +144,13 @@ impl Prober {
         let seconds = |value: i32, least: u64| Duration::from_secs(u64::try_from(value).unwrap_or(0).max(least));
         let (period, timeout) = (seconds(probe.period_seconds, 0), seconds(probe.timeout_seconds, 1));
         let period = if period.is_zero() { Duration::from_secs(10) } else { period };
-        let age = target.started_at.and_then(|at| Duration::try_from(clock::now().duration_since(at)).ok());
+        let age = target.started_at.map(|at| Duration::try_from(clock::now().duration_since(at)).unwrap_or_default());
         tokio::time::sleep(seconds(probe.initial_delay_seconds, 0).saturating_sub(age.unwrap_or_default())).await;
         // The first probe runs at once. The random second interval spreads the node's probes over time.
         let mut pause = Duration::ZERO;
         let mut probed_at = Instant::now();
+        let mut is_early =
+            kind == ProbeKind::Readiness && probe.initial_delay_seconds == 0 && age.is_some_and(|age| age < WARM_UP);
         loop {
             // The period includes the time that the last probe took.
             tokio::select! {
@@ -165,6 +169,10 @@ impl Prober {
                     break answer;
                 }
             };
+            if std::mem::take(&mut is_early) && answer.is_err() {
+                (probed_at, pause) = (probed_at + WARM_UP, Duration::ZERO);
+                continue;
+            }
             if answer.is_err() && !may_fail {
                 continue;
             }
@@ -498,5 +506,18 @@ mod tests {
         let began = Instant::now();
         received.recv().await.unwrap();
         assert_eq!(began.elapsed().as_secs(), 10);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn readiness_failure_at_the_start_is_retried_before_it_is_reported() {
+        let ((updates, mut received), began) = (mpsc::channel(8), Instant::now());
+        let container =
+            Container { readiness_probe: Some(Probe { period_seconds: 60, ..probe("false") }), ..Default::default() };
+        // Counts as just started, however slowly the test runs.
+        let started_at = Some(clock::now() + jiff::SignedDuration::from_hours(1));
+        let target = ProbeTarget { container, started_at, ..Default::default() };
+        tokio::spawn(prober(&Fake::new()).run(PodKey::default(), ProbeKind::Readiness, target, updates));
+        received.recv().await.unwrap();
+        assert_eq!(began.elapsed().as_secs(), 1);
     }
 }

@@ -280,12 +280,13 @@ impl EvictionManager {
             });
         }
         rank(&mut candidates, threshold.signal);
-        let Some(Candidate { pod, .. }) = candidates.into_iter().next() else {
+        let Some(victim) = candidates.into_iter().next() else {
             warn!(resource = threshold.signal.resource(), "eviction threshold met, but no pod can be evicted");
             return None;
         };
+        let pod = victim.pod.clone();
         let uses = self.uses_of_containers(&pod, threshold).await;
-        let message = ranking::message(&pod, threshold, &self.machine.observe(), &uses);
+        let message = ranking::message(&victim, threshold, &self.machine.observe(), &uses);
         let own_grace = spec(&pod).termination_grace_period_seconds.unwrap_or(GRACE_SECONDS);
         let grace = match threshold.is_hard() {
             true => GRACE_SECONDS,

@@ -7,7 +7,7 @@ use objects::{
     pod::{container, spec},
     resources::{Amount, pod_requests},
 };
-use proto::k8s::core::v1::Pod;
+use proto::{Kind, k8s::core::v1::Pod};
 
 use super::{
     decision::Observations,
@@ -42,9 +42,25 @@ pub fn rank(candidates: &mut [Candidate], signal: Signal) {
     });
 }
 
+/// The pod's own memory request, if it has one and is evicted for memory.
+fn pod_level_request(pod: &Pod, resource: &str) -> Option<Amount> {
+    Amount::of(spec(pod).resources.as_ref()?.requests.get(resource)?).filter(|_| resource == "memory")
+}
+
+/// The name, usage and request of each container that uses more than it requests.
+fn above_request<'a>(pod: &Pod, resource: &str, uses: &'a [(String, u64)]) -> Vec<(&'a str, Amount, Amount)> {
+    let above = uses.iter().filter_map(|(name, used)| {
+        let resources = container(pod, name)?.resources.as_ref();
+        let request = resources.and_then(|resources| Amount::of(resources.requests.get(resource)?)).unwrap_or_default();
+        let used = Amount::bytes(*used);
+        (used > request).then_some((name.as_str(), used, request))
+    });
+    above.collect()
+}
+
 /// Why a pod is evicted, in the words of Kubernetes. `uses` has the memory or disk that its containers use, in bytes.
-pub fn message(pod: &Pod, threshold: &Threshold, observed: &Observations, uses: &[(String, u64)]) -> String {
-    let resource = threshold.signal.resource();
+pub fn message(victim: &Candidate, threshold: &Threshold, observed: &Observations, uses: &[(String, u64)]) -> String {
+    let (pod, resource) = (&*victim.pod, threshold.signal.resource());
     let mut message = format!("The node was low on resource: {resource}. ");
     let in_bytes = matches!(resource, "memory" | "ephemeral-storage");
     let amount = |value: u64| match in_bytes {
@@ -55,27 +71,24 @@ pub fn message(pod: &Pod, threshold: &Threshold, observed: &Observations, uses: 
         let (wanted, available) = (threshold.level.of(observation.capacity), observation.available);
         message += &format!("Threshold quantity: {}, available: {}. ", amount(wanted), amount(available));
     }
-    for (name, used) in uses.iter().filter(|_| in_bytes) {
-        let resources = container(pod, name).and_then(|container| container.resources.as_ref());
-        let request = resources.and_then(|resources| Amount::of(resources.requests.get(resource)?)).unwrap_or_default();
-        let used = amount(*used);
-        if used > request {
-            message += &format!(
-                "Container {name} was using {used}, request is {request}, has larger consumption of {resource}. "
-            );
-        }
+    let mut add = |kind: &str, name: &str, used: Amount, request: Amount| {
+        message +=
+            &format!("{kind} {name} was using {used}, request is {request}, has larger consumption of {resource}. ");
+    };
+    if let Some(request) = pod_level_request(pod, resource) {
+        add("Pod", &pod.meta().name, Amount::bytes(victim.memory_bytes), request);
+    }
+    for (name, used, request) in above_request(pod, resource, uses) {
+        add("Container", name, used, request);
     }
     message
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::{
-        Kind,
-        k8s::{
-            core::v1::{Container, PodSpec, ResourceRequirements},
-            resource::Quantity,
-        },
+    use proto::k8s::{
+        core::v1::{Container, PodSpec, ResourceRequirements},
+        resource::Quantity,
     };
 
     use super::*;
@@ -117,12 +130,23 @@ mod tests {
     fn the_message_names_containers_above_their_request() {
         let threshold = defaults()[0];
         let observed = [(Signal::MemoryAvailable, Observation { available: 50 << 20, capacity: 1 << 30 })].into();
-        let pod = candidate("web", 0, 100, 500).pod;
+        let pod = candidate("web", 0, 100, 500);
         let uses = [("c".to_owned(), 500 << 20), ("small".to_owned(), 0)];
         assert_eq!(
             message(&pod, &threshold, &observed, &uses),
             "The node was low on resource: memory. Threshold quantity: 100Mi, available: 50Mi. Container c was using 500Mi, \
              request is 100Mi, has larger consumption of memory. "
+        );
+    }
+
+    #[test]
+    fn message_names_a_pod_level_request() {
+        let mut victim = candidate("web", 0, 100, 500);
+        let spec = Arc::make_mut(&mut victim.pod).spec.as_mut().unwrap();
+        spec.resources = spec.containers[0].resources.take();
+        assert!(
+            message(&victim, &defaults()[0], &Observations::new(), &[])
+                .contains("Pod web was using 500Mi, request is 100Mi")
         );
     }
 }

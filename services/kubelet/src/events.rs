@@ -50,9 +50,13 @@ impl Events {
 
     /// Records that a pod is not admitted, or evicted.
     pub fn rejected(&self, pod: &Pod, rejection: &Rejection) {
+        self.rejected_with(pod, rejection, Vec::new());
+    }
+
+    pub fn rejected_with(&self, pod: &Pod, rejection: &Rejection, annotations: Vec<(String, String)>) {
         let message = rejection.message.strip_prefix("Pod was rejected: ").unwrap_or(&rejection.message);
         let record = EventRecord::new(pod, WARNING, &rejection.reason, message);
-        self.recorder.record_with_cause(record, rejection.cause.as_deref().cloned());
+        self.recorder.record_annotated(record, rejection.cause.as_deref().cloned(), annotations);
     }
 
     pub fn container(&self, pod: &Pod, container: &Container, reason: &str, message: &str) {

@@ -207,7 +207,8 @@ impl EvictionManager {
             let exceeded = async { limits::exceeded(&pod, &self.disk_use(&pod).await) };
             if let Ok(Some(Exceeded { signal, message, cause })) = contain_async(EVICTION, key(&pod), exceeded).await {
                 let cause = cause.map(Box::new);
-                self.send(&pod, signal, Rejection { cause, ..Rejection::evicted(message, GRACE_SECONDS) }).await;
+                let rejection = Rejection { cause, ..Rejection::evicted(message, GRACE_SECONDS) };
+                self.send(&pod, signal, rejection, Vec::new()).await;
                 evicted.push(pod.meta().uid.clone());
             }
         }
@@ -294,7 +295,8 @@ impl EvictionManager {
         };
         let cause = Some(Box::new(EventCause::NodeShortOf(threshold.signal.resource().to_owned())));
         let rejection = Rejection { is_disruption: true, cause, ..Rejection::evicted(message, grace) };
-        self.send(&pod, threshold.signal.name(), rejection).await;
+        let annotations = ranking::annotations(&victim, threshold.signal.resource(), &uses);
+        self.send(&pod, threshold.signal.name(), rejection, annotations).await;
         Some(pod.meta().uid.clone())
     }
 
@@ -322,10 +324,10 @@ impl EvictionManager {
         PodDiskUse { image_disk: self.machine.image_disk(), ..used }
     }
 
-    async fn send(&self, pod: &Pod, signal: &str, rejection: Rejection) {
+    async fn send(&self, pod: &Pod, signal: &str, rejection: Rejection, annotations: Vec<(String, String)>) {
         self.metrics.evictions.with_label_values(&[signal]).inc();
         info!(parent: &pod_span(&key(pod)), why = rejection.message, "evicting a pod");
-        self.events.rejected(pod, &rejection);
+        self.events.rejected_with(pod, &rejection, annotations);
         // The receiver lives as long as the kubelet.
         let _ = self.evictions.send((pod.meta().uid.clone(), rejection)).await;
     }

@@ -84,6 +84,22 @@ pub fn message(victim: &Candidate, threshold: &Threshold, observed: &Observation
     message
 }
 
+/// The annotations of the eviction's Event, which exporters read.
+pub fn annotations(victim: &Candidate, resource: &str, uses: &[(String, u64)]) -> Vec<(String, String)> {
+    let above = above_request(&victim.pod, resource, uses).into_iter();
+    let (names, amounts): (Vec<&str>, Vec<String>) = above.map(|(name, used, _)| (name, used.to_string())).unzip();
+    let mut all = vec![
+        ("starved_resource", resource.to_owned()),
+        ("offending_containers", names.join(",")),
+        ("offending_containers_usage", amounts.join(",")),
+    ];
+    if pod_level_request(&victim.pod, resource).is_some() {
+        all.push(("offending_pod", victim.pod.meta().name.clone()));
+        all.push(("offending_pod_usage", Amount::bytes(victim.memory_bytes).to_string()));
+    }
+    all.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use proto::k8s::{
@@ -132,6 +148,8 @@ mod tests {
         let observed = [(Signal::MemoryAvailable, Observation { available: 50 << 20, capacity: 1 << 30 })].into();
         let pod = candidate("web", 0, 100, 500);
         let uses = [("c".to_owned(), 500 << 20), ("small".to_owned(), 0)];
+        let values = Vec::from_iter(annotations(&pod, "memory", &uses).into_iter().map(|(_, value)| value));
+        assert_eq!(values, ["memory", "c", "500Mi"]);
         assert_eq!(
             message(&pod, &threshold, &observed, &uses),
             "The node was low on resource: memory. Threshold quantity: 100Mi, available: 50Mi. Container c was using 500Mi, \

@@ -69,7 +69,7 @@ pub fn reference<K: Kind>(object: &K) -> ObjectReference {
 }
 
 /// An event that waits to be written, and when it happened.
-type Queued = (EventRecord, Option<EventCause>, Timestamp);
+type Queued = (EventRecord, Option<EventCause>, Vec<(String, String)>, Timestamp);
 
 /// Writes events in the background. Clones share a queue.
 #[derive(Clone)]
@@ -103,7 +103,12 @@ impl Recorder {
 
     /// Records an event with what its message says in a form for programs.
     pub fn record_with_cause(&self, record: EventRecord, cause: Option<EventCause>) {
-        if self.0.try_send((record, cause, process_runtime::clock::now())).is_err() {
+        self.record_annotated(record, cause, Vec::new());
+    }
+
+    /// As [`Self::record_with_cause`], with annotations for the Event.
+    pub fn record_annotated(&self, record: EventRecord, cause: Option<EventCause>, annotations: Vec<(String, String)>) {
+        if self.0.try_send((record, cause, annotations, process_runtime::clock::now())).is_err() {
             debug!("event queue is full; dropping an event");
         }
     }
@@ -187,7 +192,7 @@ impl Writer {
         self.client.create(event).await
     }
 
-    fn prepare(&mut self, (record, cause, happened_at): Queued) -> (Series, Event) {
+    fn prepare(&mut self, (record, cause, annotations, happened_at): Queued) -> (Series, Event) {
         let about = if record.regarding.uid.is_empty() {
             format!("{}/{}", record.regarding.namespace, record.regarding.name)
         } else {
@@ -198,6 +203,7 @@ impl Writer {
         // Unique, and in order for events of the same second.
         self.named_at = happened_at.as_nanosecond().max(self.named_at + 1);
         let mut event = self.event(record, Time { seconds: happened_at.as_second(), nanos: 0 });
+        event.meta_mut().annotations.extend(annotations);
         if let Some(cause) = cause {
             cause.annotate(&mut event);
         }

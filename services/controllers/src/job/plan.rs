@@ -237,18 +237,19 @@ fn surplus<'a>(spec: &JobSpec, active: &[&'a Pod], excess: usize) -> Vec<&'a Pod
 /// Keeps the condition that says whether the Job is suspended. The time that it is active begins anew when it is
 /// resumed.
 fn suspend_or_resume(job: &Job, status: &mut JobStatus, now: Timestamp) -> Option<Action> {
-    let is_known = condition::find(&status.conditions, SUSPENDED).is_some();
+    let present = status.conditions.iter_mut().find(|it| it.r#type == SUSPENDED);
     let (state, reason, event, message) = match spec(job).suspend() {
         true => (condition::TRUE, "JobSuspended", "Suspended", "Job suspended"),
-        false if is_known => (condition::FALSE, "JobResumed", "Resumed", "Job resumed"),
+        false if present.is_some() => (condition::FALSE, "JobResumed", "Resumed", "Job resumed"),
         false => return None,
     };
-    let is_new = !status.conditions.iter().any(|it| it.r#type == SUSPENDED && it.status == state);
-    if !is_new {
-        return None;
+    let mut changed = condition(SUSPENDED, state, reason, message, now);
+    changed.last_transition_time = Some(api_time(now));
+    match present {
+        Some(it) if it.status == state && it.reason == reason && it.message == message => return None,
+        Some(it) => *it = changed,
+        None => status.conditions.push(changed),
     }
-    let changed = condition(SUSPENDED, state, reason, message, now);
-    condition::set(&mut status.conditions, changed, api_time(now));
     status.start_time = (!spec(job).suspend()).then(|| api_time(now));
     Some(Action::event(job, "Normal", event, message))
 }

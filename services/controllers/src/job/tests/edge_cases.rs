@@ -83,3 +83,17 @@ fn container_restarts_fail_the_job_at_its_backoff_limit() {
         assert_eq!(status.contains("FailureTarget"), has_failed, "{restart_count} of {limit}");
     }
 }
+
+#[test]
+fn edited_suspended_condition_is_restored_once() {
+    for (reason, message) in [("Queued", "Job suspended"), ("JobSuspended", "waiting for quota")] {
+        let job = with_status(work(|spec| spec.suspend = Some(true)), |status| {
+            status.conditions = vec![crate::job::end::condition("Suspended", "True", reason, message, now())];
+        });
+        let Some(Action::UpdateStatus(write)) = plan(&observed(job, vec![])).pop() else { panic!("no status") };
+        let job: Job = write.object.decode_as().unwrap();
+        let restored = &job.status.as_ref().unwrap().conditions[0];
+        assert_eq!((restored.reason.as_str(), restored.message.as_str()), ("JobSuspended", "Job suspended"));
+        assert_eq!(plan(&observed(job, vec![])), []);
+    }
+}

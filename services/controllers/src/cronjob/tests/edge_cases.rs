@@ -52,3 +52,9 @@ fn interval_resumes_after_a_missed_deadline() {
     assert_eq!(missed.due, None);
     assert_eq!(schedule::times(&cron, missed.next.unwrap()).unwrap().due, Some(at("2026-12-22T14:00:00Z")));
 }
+
+#[test]
+fn latest_missed_time_of_an_irregular_schedule_is_due() {
+    let cron = hello(|spec| spec.schedule = "0 13,14 * * *".into());
+    assert_eq!(schedule::times(&cron, at("2026-12-22T21:00:00Z")).unwrap().due, Some(at("2026-12-22T14:00:00Z")));
+}

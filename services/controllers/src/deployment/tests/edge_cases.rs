@@ -100,3 +100,77 @@ fn changed_surge_of_a_paused_rollout_is_noted_in_every_active_set() {
     assert_eq!(noted, [Some(7), Some(7)]);
     assert_eq!(steps(&snapshot(&deployment, sets)), []);
 }
+
+#[test]
+fn scaling_of_equal_sets_favors_the_newer() {
+    let (old, new) = (made(&web(5, "a"), 3, 1), made(&web(5, "b"), 3, 2));
+    for (replicas, expected) in [(6, [3, 4]), (4, [2, 3]), (11, [6, 6]), (0, [0, 0])] {
+        let mut sizes = crate::deployment::size::proportional(&web(replicas, "b"), &[&old, &new]);
+        sizes.sort_by_key(|(set, _)| revision::revision(set));
+        assert_eq!([sizes[0].1, sizes[1].1], expected, "{replicas}");
+    }
+}
+
+#[test]
+fn recreate_does_not_scale_proportionally() {
+    let mut deployment = web(9, "b");
+    let spec = deployment.spec.as_mut().unwrap();
+    spec.paused = true;
+    spec.strategy.as_mut().unwrap().r#type = "Recreate".into();
+    let sets = [made(&web(5, "a"), 3, 1), made(&web(5, "b"), 3, 2)];
+    assert_eq!(rollout::Rollout::of(&deployment, &sets).next(&deployment, &[], false), rollout::Step::Wait);
+}
+
+#[test]
+fn unavailable_old_pods_go_before_those_of_older_sets() {
+    let deployment = web(6, "c");
+    let (healthy, mut broken) = (made(&web(6, "a"), 3, 1), made(&web(6, "b"), 3, 2));
+    available(&mut broken, 1);
+    let sizes = crate::deployment::size::of_old_sets(&deployment, &made(&deployment, 1, 3), &[&healthy, &broken]);
+    assert_eq!(sizes, [(&broken, 2)]);
+}
+
+#[test]
+fn oldest_set_with_the_template_is_the_new_one() {
+    let deployment = web(1, "a");
+    let mut sets = [made(&deployment, 1, 2), made(&deployment, 1, 1)];
+    sets[1].meta_mut().name = "web-restored".into();
+    assert_eq!(rollout::Rollout::of(&deployment, &sets).new, Some(&sets[1]));
+}
+
+#[test]
+fn new_set_follows_annotations_and_min_ready_seconds() {
+    let mut deployment = web(1, "a");
+    let set = made(&deployment, 1, 1);
+    deployment.meta_mut().annotations = labels(&[("team", "shop"), (annotation::LAST_APPLIED, "x")]);
+    deployment.spec.as_mut().unwrap().min_ready_seconds = 8;
+    let set = revision::up_to_date(&set, &deployment, 1);
+    assert_eq!(set.meta().annotations["team"], "shop");
+    assert!(!set.meta().annotations.contains_key(annotation::LAST_APPLIED));
+    assert_eq!(set.spec.unwrap().min_ready_seconds, 8);
+}
+
+#[test]
+fn progressing_condition_follows_pauses_and_needs_a_deadline() {
+    let mut deployment = web(2, "a");
+    let set = revision::new_set(&deployment, 2, 1);
+    for (paused, deadline, expected) in [
+        (false, 600, "True FoundNewReplicaSet"),
+        (true, 600, "Unknown DeploymentPaused"),
+        (false, 600, "Unknown DeploymentResumed"),
+        (false, i32::MAX, ""),
+    ] {
+        let spec = deployment.spec.as_mut().unwrap();
+        (spec.paused, spec.progress_deadline_seconds) = (paused, Some(deadline));
+        deployment.status = status_after(&snapshot(&deployment, vec![set.clone()])).unwrap().status;
+        assert_eq!(condition(&deployment, "Progressing").split(':').next(), Some(expected));
+    }
+}
+
+#[test]
+fn long_name_is_shortened_before_the_hash() {
+    let mut deployment = web(1, "a");
+    deployment.meta_mut().name = "w".repeat(253);
+    let name = revision::name_of_new_set(&deployment);
+    assert!(name.len() <= 253 && name.ends_with("-c5cffd86"), "{name}");
+}

@@ -97,3 +97,46 @@ fn edited_suspended_condition_is_restored_once() {
         assert_eq!(plan(&observed(job, vec![])), []);
     }
 }
+
+#[test]
+fn surplus_successes_cause_a_warning() {
+    for (succeeded, is_warned) in [(1, false), (2, true)] {
+        let conditions = vec![crate::job::end::condition("SuccessCriteriaMet", "True", "", "", now())];
+        let mut status = JobStatus { succeeded, conditions, ..Default::default() };
+        let events = crate::job::end::finish(&work(|_| ()), &mut status, now());
+        assert_eq!(events[0].to_string().contains("TooManySucceededPods"), is_warned);
+    }
+}
+
+#[test]
+fn finish_time_falls_back_to_readiness_then_deletion_then_creation() {
+    let age = |pod: &Pod| now().duration_since(crate::job::backoff::ended_at(pod)).as_secs();
+    let mut pod = Pod::default();
+    pod.meta_mut().creation_timestamp = Some(ago(90));
+    assert_eq!(age(&pod), 90);
+    pod.meta_mut().deletion_timestamp = Some(ago(5));
+    pod.meta_mut().deletion_grace_period_seconds = Some(40);
+    for (status, seconds) in [("True", 45), ("False", 20)] {
+        pod.status.get_or_insert_default().conditions = vec![PodCondition {
+            r#type: "Ready".into(),
+            status: status.into(),
+            last_transition_time: Some(ago(20)),
+            ..Default::default()
+        }];
+        assert_eq!(age(&pod), seconds);
+    }
+    assert_eq!(age(&ended(pod, 1, 7)), 7);
+}
+
+#[test]
+fn backoff_limit_precedes_the_deadline_and_both_precede_success() {
+    for (failed, deadline, reason) in
+        [(7, 30, "BackoffLimitExceeded"), (6, 30, "DeadlineExceeded"), (6, 90, "CompletionsReached")]
+    {
+        let job = with_status(work(|spec| spec.active_deadline_seconds = Some(deadline)), |status| {
+            (status.failed, status.succeeded) = (failed, 1);
+        });
+        let Some(Action::UpdateStatus(write)) = plan(&observed(job, vec![])).pop() else { panic!("no status") };
+        assert_eq!(write.object.decode_as::<Job>().unwrap().status.unwrap().conditions[0].reason, reason);
+    }
+}

@@ -45,3 +45,15 @@ fn pod_with_another_name_is_released() {
     let snapshot = Snapshot { misnamed: vec![Arc::new(other)], ..observe(&settled(web(0))) };
     check(plan(&snapshot), expect_test::expect!["update pod/cache-0 released\n"]);
 }
+
+#[test]
+fn claim_of_a_former_pod_is_stale_only_if_scaling_deletes_claims() {
+    for (policy, is_stale) in [("Delete", true), ("Retain", false)] {
+        let mut set = web(1);
+        with_claims(&mut set, policy, "Retain");
+        let (_, mut claim) = claims::wanted(&set, 0).next().unwrap();
+        assert_eq!(claim.meta().labels, labels(&[("app", "web")]));
+        claim.meta_mut().owner_references = vec![objects::meta::controlled_by(&pod("web-0", &[]))];
+        assert_eq!(claims::is_left_behind(&claim, &set, "web-0"), is_stale);
+    }
+}

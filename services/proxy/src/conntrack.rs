@@ -43,7 +43,7 @@ pub struct Flow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NatTarget {
     /// This backend, or the original address if there was no NAT.
-    Address(IpAddr),
+    Address(SocketAddr),
     /// Any backend.
     AnyBackend,
     /// Any destination, also without NAT: the flows began when there was no backend.
@@ -60,7 +60,7 @@ pub fn stale(changes: &Changes, services: IpNet) -> BTreeSet<Flow> {
         let keeps =
             |was: &Backend| after.is_some_and(|rule| rule.backends.serving().any(|is| is.address == was.address));
         let flow = |nat_target| Flow { address: key.address, port: key.port, nat_target };
-        flows.extend(had.filter(|was| !keeps(was)).map(|was| flow(NatTarget::Address(was.address.ip()))));
+        flows.extend(had.filter(|was| !keeps(was)).map(|was| flow(NatTarget::Address(was.address))));
         // Without a backend, packets to a node port reached the node itself, and those to an external address were
         // routed on. Such flows are tracked too. Those to the Service range were rejected before, and dropped packets leave no flow.
         let begins_to_serve = |clients: fn(&Backends) -> &[Backend]| {
@@ -112,11 +112,7 @@ fn stale_flow(line: &str, rules: &RuleSet, services: IpNet) -> Option<Flow> {
         (None, Some(rule)) => !is_current(rule) && (answering != asked || line.contains("[UNREPLIED]")),
         (None, None) => false,
     };
-    is_stale.then(|| Flow {
-        address: Some(asked.ip()),
-        port: asked.port(),
-        nat_target: NatTarget::Address(answering.ip()),
-    })
+    is_stale.then(|| Flow { address: Some(asked.ip()), port: asked.port(), nat_target: NatTarget::Address(answering) })
 }
 
 /// Merges the flows into fewer, wider sets if there are many.
@@ -125,7 +121,7 @@ fn bounded(flows: BTreeSet<Flow>) -> BTreeSet<Flow> {
         return flows;
     }
     let wider = |flow: Flow| match flow.nat_target {
-        NatTarget::Address(place) if flow.address == Some(place) => Flow { nat_target: NatTarget::Any, ..flow },
+        NatTarget::Address(place) if flow.address == Some(place.ip()) => Flow { nat_target: NatTarget::Any, ..flow },
         NatTarget::Address(_) => Flow { nat_target: NatTarget::AnyBackend, ..flow },
         NatTarget::AnyBackend | NatTarget::Any => flow,
     };
@@ -145,7 +141,9 @@ pub async fn delete_flows(flows: &BTreeSet<Flow>, family: Family) {
             command.args(["--orig-dst", &address.to_string()]);
         }
         match flow.nat_target {
-            NatTarget::Address(place) => _ = command.args(["--reply-src", &place.to_string()]),
+            NatTarget::Address(place) => {
+                command.args(["--reply-src", &place.ip().to_string(), "--reply-port-src", &place.port().to_string()]);
+            }
             NatTarget::AnyBackend => _ = command.arg("--dst-nat"),
             NatTarget::Any => {}
         }
@@ -206,9 +204,10 @@ mod tests {
         let unserved = BTreeSet::from([port, external].map(|key| flow(key, NatTarget::Any)));
         assert_eq!(stale(&rules(&[]), &one), unserved);
         assert_eq!(stale(&RuleSet::new(), &one), unserved);
-        let gone = NatTarget::Address([10, 244, 0, 1].into());
+        let gone = NatTarget::Address(SocketAddr::from(([10, 244, 0, 1], 53)));
         let all = BTreeSet::from([port, address, external].map(|key| flow(key, gone)));
         assert_eq!(stale(&one, &rules(&[("10.244.0.2", 53)])), all);
+        assert_eq!(stale(&one, &rules(&[("10.244.0.1", 5353)])), all);
     }
 
     #[test]
@@ -252,10 +251,10 @@ mod tests {
         ];
         let services = "10.96.0.0/16".parse().unwrap();
         let stale_flows: Vec<Flow> = lines.iter().filter_map(|line| stale_flow(line, &rules, services)).collect();
-        let flow = |address: [u8; 4], port, place: [u8; 4]| Flow {
+        let flow = |address: [u8; 4], port: u16, place: [u8; 4]| Flow {
             address: Some(address.into()),
             port,
-            nat_target: NatTarget::Address(place.into()),
+            nat_target: NatTarget::Address(SocketAddr::from((place, port))),
         };
         let expected = [
             flow([10, 96, 0, 10], 53, [10, 244, 0, 6]),
@@ -269,8 +268,9 @@ mod tests {
     fn many_flows_are_deleted_per_address() {
         let address = IpAddr::from([10, 96, 0, 10]);
         let flow = |nat_target| Flow { address: Some(address), port: 53, nat_target };
-        let backends = (0..=PAIRS_MAX).map(|host| NatTarget::Address(Ipv4Addr::from_bits(host as u32).into()));
-        let flows = backends.chain([NatTarget::Address(address)]).map(flow).collect();
+        let backends = (0..=PAIRS_MAX)
+            .map(|host| NatTarget::Address(SocketAddr::new(Ipv4Addr::from_bits(host as u32).into(), 53)));
+        let flows = backends.chain([NatTarget::Address(SocketAddr::new(address, 53))]).map(flow).collect();
         assert_eq!(bounded(flows), BTreeSet::from([NatTarget::AnyBackend, NatTarget::Any].map(flow)));
     }
 
@@ -278,8 +278,11 @@ mod tests {
     fn flows_to_very_many_addresses_are_deleted_per_port() {
         // A pod that sends to the port number of a node port at many external addresses.
         let world = (0..100_000).map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits)));
-        let flows =
-            world.map(|address| Flow { address: Some(address), port: 30053, nat_target: NatTarget::Address(address) });
+        let flows = world.map(|address| Flow {
+            address: Some(address),
+            port: 30053,
+            nat_target: NatTarget::Address(SocketAddr::new(address, 30053)),
+        });
         let all = Flow { address: None, port: 30053, nat_target: NatTarget::Any };
         assert_eq!(bounded(flows.collect()), BTreeSet::from([all]));
     }

@@ -189,10 +189,41 @@ fn pod_that_its_kubelet_evicted_is_deleted_without_a_new_reason() {
 
 #[test]
 fn only_an_unlimited_toleration_cancels_a_scheduled_eviction() {
-    for (limit, is_evicted) in [(Some(900), true), (None, false)] {
+    for (limit, is_evicted) in [(Some(900), true), (Some(0), true), (None, false)] {
         let (mut scenario, node, changed) = (Scenario::new(), node("True", &["repair"]), tolerating(&[limit]));
         scenario.at(0, &node, &[&tolerating(&[Some(20)])]);
         assert_ne!(scenario.at(5, &node, &[&changed]).contains("Cancelling"), is_evicted);
         assert_eq!(scenario.evicts(20, &node, &changed), is_evicted);
+    }
+}
+
+#[test]
+fn shortest_limit_among_the_taints_applies_until_one_is_not_tolerated() {
+    let mut pod = tolerating(&[Some(70), Some(30)]);
+    for (toleration, key) in pod.spec.get_or_insert_default().tolerations.iter_mut().zip(["fan", "disk"]) {
+        toleration.key = key.into();
+    }
+    for (second, other, is_evicted) in [(29, "disk", false), (30, "disk", true), (1, "power", true)] {
+        let mut scenario = Scenario::new();
+        scenario.at(0, &node("True", &["fan", "disk"]), &[&pod]);
+        assert_eq!(scenario.evicts(second, &node("True", &["fan", other]), &pod), is_evicted, "{second}");
+    }
+}
+
+#[test]
+fn only_true_conditions_become_taints() {
+    for (name, key) in [
+        ("MemoryPressure", taint::MEMORY_PRESSURE),
+        ("DiskPressure", taint::DISK_PRESSURE),
+        ("PIDPressure", taint::PID_PRESSURE),
+        ("NetworkUnavailable", taint::NETWORK_UNAVAILABLE),
+    ] {
+        for status in ["True", "False", "Unknown"] {
+            let mut node = node("True", &[]);
+            let condition = NodeCondition { r#type: name.into(), status: status.into(), ..NodeCondition::default() };
+            node.status.get_or_insert_default().conditions.push(condition);
+            let actions = Scenario::new().at(0, &node, &[]);
+            assert_eq!(actions.contains(&format!("[{key}:NoSchedule]")), status == "True", "{name}={status}");
+        }
     }
 }

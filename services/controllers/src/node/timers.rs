@@ -10,6 +10,7 @@ use api_client::{
     events::{EventRecord, NORMAL},
 };
 use jiff::{SignedDuration, Timestamp};
+use objects::{node::tolerates, pod::spec};
 use process_runtime::clock::later;
 use proto::{Kind, k8s::core::v1::Pod};
 
@@ -48,8 +49,11 @@ impl Timers {
     ) -> Option<Timer> {
         let limit =
             pod.and_then(|pod| tolerated_for(pod, snapshot.evicting_taints(), snapshot.timeouts.eviction_after));
+        let tolerates_all = |pod: &Pod| {
+            snapshot.evicting_taints().all(|taint| spec(pod).tolerations.iter().any(|it| tolerates(it, taint)))
+        };
         if let Some((timer, cancellation)) = self.0.get(name)
-            && limit.is_some_and(|limit| !limit.is_zero())
+            && limit.is_some_and(|limit| !limit.is_zero() || pod.is_some_and(tolerates_all))
             && pod.is_some_and(|pod| pod.meta().uid == cancellation.regarding.uid)
         {
             return Some(*timer);

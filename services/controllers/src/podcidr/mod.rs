@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use api_client::{Error, Reflector, denied_by::DeniedBy, events::WARNING};
+use api_client::{Error, Reflector, denied_by::DeniedBy, events::NORMAL};
 use controller_runtime::{Action, Controller, Key, Watches};
 use ipnet::IpNet;
 use jiff::Timestamp;
@@ -138,7 +138,7 @@ pub fn plan(Snapshot { free, waiting, blocked }: &Snapshot) -> Vec<Action> {
     for (node, range) in blocked {
         let message =
             format!("Node {} cannot be assigned a pod CIDR: the range {range} is exhausted", node.meta().name);
-        actions.push(Action::event(node.as_ref(), WARNING, "CIDRNotAvailable", message));
+        actions.push(Action::event(node.as_ref(), NORMAL, "CIDRNotAvailable", message));
     }
     for (node, ranges) in waiting {
         let given: Option<Vec<IpNet>> = ranges.iter().map(|range| free.get_mut(range)?.next()).collect();
@@ -253,7 +253,7 @@ mod tests {
         check(
             plan(&snapshot("10.244.0.0/24", nodes)),
             expect![[r#"
-            event node/b Warning CIDRNotAvailable: Node b cannot be assigned a pod CIDR: the range 10.244.0.0/24 is exhausted
+            event node/b Normal CIDRNotAvailable: Node b cannot be assigned a pod CIDR: the range 10.244.0.0/24 is exhausted
         "#]],
         );
     }

@@ -216,3 +216,48 @@ fn one_direction(rules: Option<&HpaScalingRules>, window_seconds: i32, policies:
         policies: if rules.policies.is_empty() { policies } else { rules.policies.iter().map(policy).collect() },
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::now;
+
+    /// The outcome for 20 replicas, with windows of one minute and a limit of 50% per minute.
+    fn outcome(history: &History, wanted: i32) -> LimitedReplicas {
+        let mut spec = HorizontalPodAutoscalerSpec { min_replicas: Some(9), max_replicas: 33, ..Default::default() };
+        let policies = vec![HpaScalingPolicy { r#type: "Percent".into(), value: 50, period_seconds: 60 }];
+        let rules = HpaScalingRules { stabilization_window_seconds: Some(60), policies, ..Default::default() };
+        let behavior = spec.behavior.get_or_insert_default();
+        (behavior.scale_up, behavior.scale_down) = (Some(rules.clone()), Some(rules));
+        normalize(&spec, history, 20, wanted, now())
+    }
+
+    #[test]
+    fn limits_count_from_the_size_at_the_start_of_the_period() {
+        for (change, wanted, expected) in [
+            (0, 30, (30, "DesiredWithinRange")),
+            (5, 90, (23, "ScaleUpLimit")),
+            (12, 90, (20, "ScaleUpLimit")),
+            (-5, 90, (33, "TooManyReplicas")),
+            (-5, 1, (12, "ScaleDownLimit")),
+            (5, 1, (9, "TooFewReplicas")),
+        ] {
+            let limited = outcome(&History { changes: vec![(now(), change)], ..History::default() }, wanted);
+            assert_eq!((limited.replicas, limited.scaling_limited.0), expected);
+        }
+    }
+
+    #[test]
+    fn windows_delay_a_change_but_never_reverse_it() {
+        for (age, earlier, wanted, expected) in [
+            (59, 22, 26, (22, "ScaleUpStabilized")),
+            (59, 15, 26, (20, "ScaleUpStabilized")),
+            (59, 17, 12, (17, "ScaleDownStabilized")),
+            (60, 17, 12, (12, "ReadyForNewScale")),
+        ] {
+            let recommendations = vec![(now() - SignedDuration::from_secs(age), earlier)];
+            let limited = outcome(&History { recommendations, ..History::default() }, wanted);
+            assert_eq!((limited.replicas, limited.able_to_scale.0), expected);
+        }
+    }
+}

@@ -312,3 +312,41 @@ fn mean(values: &BTreeMap<&str, i64>, requests: &BTreeMap<&str, i64>, target: Ta
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proto::k8s::{
+        core::v1::{Container, ResourceRequirements},
+        resource::Quantity,
+    };
+
+    use super::*;
+    use crate::testing::{now, pod};
+
+    fn container(name: &str, cpu: &str) -> Container {
+        let mut resources = ResourceRequirements::default();
+        resources.requests.insert("cpu".into(), Quantity { string: cpu.into() });
+        Container { name: name.into(), resources: Some(resources), ..Container::default() }
+    }
+
+    #[test]
+    fn requests_include_sidecars_unless_the_pod_has_its_own() {
+        let mut web = pod("web", &[]);
+        let sidecar = Container { restart_policy: Some("Always".into()), ..container("logs", "30m") };
+        web.spec.get_or_insert_default().containers = vec![container("app", "200m")];
+        web.spec.get_or_insert_default().init_containers = vec![container("setup", "400m"), sidecar];
+        let cpu = |pod: &Pod| {
+            ["", "logs", "setup"].map(|container| request(pod, Measure { resource: "cpu", container }).ok())
+        };
+        assert_eq!(cpu(&web), [Some(230), Some(30), None]);
+        web.spec.get_or_insert_default().resources = container("", "700m").resources;
+        assert_eq!(cpu(&web), [Some(700), Some(30), None]);
+    }
+
+    #[test]
+    fn average_is_taken_over_the_existing_replicas() {
+        let tolerance = Tolerance { down: 0.1, up: 0.1 };
+        let usage = PodUsage { pods: &[], metrics: Err("unused"), replicas: 9, existing: 4, tolerance, now: now() };
+        assert_eq!([410, 610].map(|total| recommend_by_share(&usage, total, 100)), [(4, 103), (7, 153)]);
+    }
+}

@@ -195,3 +195,14 @@ proptest! {
 fn large_budget_batches_its_status_updates() {
     assert_eq!(DisruptionBudgets::cooldown(&snapshot(budget(number(1), None), 500, 500)).as_millis(), 50);
 }
+
+#[test]
+fn terminating_budget_is_counted_and_one_without_bounds_allows_nothing() {
+    let mut terminating = budget(None, number(9));
+    terminating.meta_mut().deletion_timestamp = Some(ago(1));
+    for (budget, status) in
+        [(terminating, "allowed=4 healthy=4/0 expected=4"), (budget(None, None), "allowed=0 healthy=4/0 expected=0")]
+    {
+        assert_eq!(plan(&snapshot(budget, 4, 4))[0].to_string(), format!("status poddisruptionbudget/web {status}"));
+    }
+}

@@ -178,3 +178,26 @@ fn balance(mut zones: Vec<String>, shares: &BTreeMap<String, f64>) -> Option<Vec
         *lack += 1.0;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{labels, named};
+
+    #[test]
+    fn deprecated_annotation_takes_precedence() {
+        for (old, new, expected) in [("auto", "Disabled", true), ("Disabled", "Auto", false), ("AUTO", "Auto", false)] {
+            let mut service: Service = named("web");
+            service.meta_mut().annotations =
+                labels(&[(annotation::TOPOLOGY_AWARE_HINTS, old), (annotation::TOPOLOGY_MODE, new)]);
+            assert_eq!(is_balanced(&service), expected, "{old}");
+        }
+    }
+
+    #[test]
+    fn empty_label_is_no_zone() {
+        let mut node: Node = named("n1");
+        node.meta_mut().labels = labels(&[(label::ZONE, "")]);
+        assert_eq!(zone_of(&node), None);
+    }
+}

@@ -264,12 +264,22 @@ impl Options {
         network: PodNetwork,
         cni: &CniFolders,
     ) -> Result<builtin::Builtin, crate::runtime::Error> {
-        let settings = match &self.runtime {
-            RuntimeChoice::Builtin(settings) => settings,
-            _ => &builtin::Settings::default(),
+        let mut settings = match &self.runtime {
+            RuntimeChoice::Builtin(settings) => builtin::Settings::clone(settings),
+            _ => builtin::Settings::default(),
         };
         let withheld = crate::image::pull_records::pulled_into_docker(&self.root_dir);
-        builtin::Builtin::open(self.node_settings(), settings, self.cni_caller(network, cni), withheld).await
+        if withheld.is_none() {
+            // Any of Docker's images may be private.
+            settings.docker_socket = None;
+        }
+        builtin::Builtin::open(
+            self.node_settings(),
+            &settings,
+            self.cni_caller(network, cni),
+            withheld.unwrap_or_default(),
+        )
+        .await
     }
 
     /// The caller of plugins for a runtime that has none; None in the built-in network.

@@ -75,6 +75,10 @@ struct Records {
     /// Full names of images that are being pulled, once for each pull. If the kubelet ends meanwhile, the image has no
     /// other record.
     pulling: Vec<String>,
+    /// The file was unreadable, and the images have not been listed since.
+    is_damaged: bool,
+    /// Ids of images whose records were lost. They may be private or imported, so they are verified but not collected.
+    unknown_origin: BTreeSet<String>,
 }
 
 impl Records {
@@ -88,7 +92,11 @@ impl Records {
 
     fn may_use(&self, policy: &Verification, image: &Image, name: &Reference, credentials: &[PullCredentials]) -> bool {
         let (record, repository) = (self.images.get(&image.id), &name.repository);
-        if !policy.is_needed(repository, self.is_pulled_as(image, name) || self.pulling.contains(&name.full_name())) {
+        let may_be_pulled = self.is_damaged
+            || self.unknown_origin.contains(&image.id)
+            || self.is_pulled_as(image, name)
+            || self.pulling.contains(&name.full_name());
+        if !policy.is_needed(repository, may_be_pulled) {
             return true;
         }
         let Some(access) = record.and_then(|names| names.get(repository)) else { return false };
@@ -143,7 +151,7 @@ pub struct PullRecords {
 }
 
 impl PullRecords {
-    /// Reads the records. Without a readable file all images that are present count as preloaded.
+    /// Reads the records. If the file is missing, all present images count as preloaded; if it is unreadable, none do.
     pub fn open(path: Option<PathBuf>) -> Self {
         let records = path.as_deref().map(read).unwrap_or_default();
         Self { path, records: Mutex::new(records) }
@@ -186,7 +194,8 @@ impl PullRecords {
         RunningPull { records: self, name }
     }
 
-    /// Records images whose pull an earlier kubelet did not see end: nobody may use them without asking the registry.
+    /// Records images whose pull an earlier kubelet did not see end, or whose records were lost: nobody may use them
+    /// without asking the registry.
     pub fn settle(&self, present: &[Image]) {
         self.change(|records| {
             for (id, name) in names(present) {
@@ -195,6 +204,9 @@ impl PullRecords {
                 }
             }
             records.pulling.clear();
+            if std::mem::take(&mut records.is_damaged) {
+                records.unknown_origin.extend(present.iter().map(|image| image.id.clone()));
+            }
         });
         // With a file the next start is no upgrade, even if nothing was ever pulled.
         self.write(&self.records.lock());
@@ -217,7 +229,10 @@ impl PullRecords {
 
     /// Forgets images that are gone.
     pub fn retain(&self, is_present: impl Fn(&str) -> bool) {
-        self.change(|records| records.images.retain(|id, _| is_present(id)));
+        self.change(|records| {
+            records.images.retain(|id, _| is_present(id));
+            records.unknown_origin.retain(|id| is_present(id));
+        });
     }
 
     fn change(&self, change: impl FnOnce(&mut Records)) {
@@ -267,10 +282,11 @@ fn rename_if_there(from: &Path, to: &Path) -> io::Result<()> {
     if from.exists() { fs::rename(from, to) } else { Ok(()) }
 }
 
-/// The ids and full names of all images that the kubelet may have pulled into Docker.
-pub fn pulled_into_docker(root_dir: &Path) -> BTreeSet<String> {
+/// The ids and full names of all images that the kubelet may have pulled into Docker. None if the records are damaged.
+pub fn pulled_into_docker(root_dir: &Path) -> Option<BTreeSet<String>> {
     let records = [path(root_dir), path_aside(root_dir, "docker")].map(|path| read(&path));
-    records.into_iter().flat_map(|records| records.images.into_keys().chain(records.pulling)).collect()
+    let pulled = |records: Records| records.images.into_keys().chain(records.pulling).chain(records.unknown_origin);
+    records.iter().all(|records| !records.is_damaged).then(|| records.into_iter().flat_map(pulled).collect())
 }
 
 /// The ids of images, with each of their names.
@@ -282,12 +298,17 @@ fn names<'a>(images: impl IntoIterator<Item = &'a Image>) -> impl Iterator<Item 
 fn read(path: &Path) -> Records {
     let read = state_file::read(path).map(Option::unwrap_or_default);
     read.unwrap_or_else(|error| {
-        warn!(path = %path.display(), %error, "cannot read the image pull records: treating all images as preloaded");
-        Records::default()
+        warn!(
+            path = %path.display(),
+            %error,
+            "cannot read the image pull records, so existing images must be pulled again: if none is private, replace \
+             the file's content with {{}} and restart the kubelet"
+        );
+        Records { is_damaged: true, ..Records::default() }
     })
 }
 
-/// Synced, because a damaged file would make private images count as preloaded.
+/// Synced, because a damaged file would make imported images unusable.
 fn write(path: &Path, records: &Records) -> io::Result<()> {
     state_file::write(path, records, Durability::Intact)
 }
@@ -403,5 +424,25 @@ mod tests {
         records.pulled(&both.id, WEB, Some(&login("shop/a/1", "x")));
         let may_use = |text| records.may_use(&Verification::default(), &both, &name(text), &[]);
         assert_eq!(["imported:1", WEB, "sha256:abc", "abc"].map(may_use), [true, false, false, false]);
+    }
+
+    #[test]
+    fn damaged_records_do_not_make_images_preloaded() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("images")).unwrap();
+        fs::write(path(root.path()), "{").unwrap();
+        let open = || PullRecords::open(Some(path(root.path())));
+        let may_use = |id: &str| open().may_use(&Verification::default(), &image(id, WEB), &name(WEB), &[]);
+        assert!(!may_use("old"));
+        open().pulled("public", WEB, None);
+        assert!(!may_use("old") && may_use("public"));
+        assert_eq!(pulled_into_docker(root.path()), None);
+
+        open().settle(&[image("old", WEB)]);
+        assert!(!may_use("old") && may_use("imported later"));
+        assert!(!open().was_pulled("old"), "it must not be collected");
+        assert!(pulled_into_docker(root.path()).unwrap().contains("old"));
+        open().pulled("old", WEB, None);
+        assert!(may_use("old"));
     }
 }

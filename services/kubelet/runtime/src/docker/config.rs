@@ -80,6 +80,9 @@ pub fn container(
     if security.no_new_privileges {
         options.push("no-new-privileges".to_owned());
     }
+    // Docker would grant a capability that is in both lists.
+    let (mut added, dropped) = (bare(&security.capabilities_add), bare(&security.capabilities_drop));
+    added.retain(|name| !dropped.iter().any(|other| other.eq_ignore_ascii_case(name)));
     let sandbox = format!("container:{}", config.sandbox_id);
     let host = HostConfig {
         network_mode: Some(sandbox.clone()),
@@ -104,8 +107,8 @@ pub fn container(
         // As in containerd: daemons of the node read the cgroups of other pods.
         cgroupns_mode: security.privileged.then_some(HostConfigCgroupnsModeEnum::HOST),
         readonly_rootfs: Some(security.read_only_root),
-        cap_add: words(&bare(&security.capabilities_add)),
-        cap_drop: words(&bare(&security.capabilities_drop)),
+        cap_add: words(&added),
+        cap_drop: words(&dropped),
         group_add: words(&security.groups),
         security_opt: words(&options),
         mounts: Some(config.mounts.iter().map(mount).collect()),
@@ -212,5 +215,16 @@ mod tests {
     fn an_images_own_health_check_does_not_run() {
         let made = container(&ContainerConfig::default(), HashMap::new(), false);
         assert_eq!(made.healthcheck.unwrap().test.unwrap(), ["NONE"]);
+    }
+
+    #[test]
+    fn dropping_a_capability_overrides_adding_it() {
+        for (add, drop, is_added) in [("CAP_BPF", "bpf", false), ("ALL", "ALL", false), ("BPF", "ALL", true)] {
+            let mut config = ContainerConfig::default();
+            config.security.capabilities_add.push(add.to_owned());
+            config.security.capabilities_drop.push(drop.to_owned());
+            let host = container(&config, HashMap::new(), false).host_config.unwrap();
+            assert_eq!(host.cap_add.is_some(), is_added, "{add} {drop}");
+        }
     }
 }

@@ -427,4 +427,15 @@ mod tests {
         (spec.host_network, spec.set_hostname_as_fqdn, spec.subdomain) = (true, Some(true), "x".repeat(60));
         assert!(hostname(&pod, "cluster.local").is_ok());
     }
+
+    #[test]
+    fn node_file_ignores_comments_and_earlier_search_lines() {
+        for (node, expected) in [
+            ("search old.test\nsearch new.test. lan", "search new.test lan\n"),
+            ("# nameserver ::2\n\tnameserver\t::3 # office", "nameserver ::3\n"),
+            ("search lan\nsearch", ""),
+        ] {
+            assert_eq!(resolv_conf(&pod("Default"), &dns(), node), expected);
+        }
+    }
 }

@@ -100,4 +100,11 @@ mod tests {
         assert_eq!(expanded("$(B)$(B)", 6).unwrap(), "twotwo");
         assert_eq!(expanded("$(B)$(B)", 5), Err(TooLarge { bytes_max: 5 }));
     }
+
+    #[test]
+    fn references_do_not_nest_and_only_dollars_escape() {
+        for (text, expected) in [("$(x$(B))", "$(x$(B))"), ("$$$(B)", "$two"), (r"\$(B)", r"\two"), ("$é", "$é")] {
+            assert_eq!(expanded(text, 99).unwrap(), expected);
+        }
+    }
 }

@@ -311,4 +311,11 @@ mod tests {
             assert!(error.contains(problem) && !error.contains("s3cret"), "{error}");
         }
     }
+
+    #[test]
+    fn key_paths_are_string_prefixes_without_the_api_version() {
+        for (key, count) in [("quay.example/sh", 1), ("http://quay.example/v2/shop", 1), ("quay.example/sh/", 0)] {
+            assert_eq!(users_of("quay.example/shop/web", &[key]).len(), count, "{key}");
+        }
+    }
 }

@@ -426,6 +426,35 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn last_item_sets_the_mode_and_only_optional_keys_may_be_missing() {
+        let mode = |key: &str, mode: Option<i32>, optional: bool| {
+            let items = [("a", Some(0o500)), (key, mode)].map(|(key, mode)| KeyToPath {
+                key: key.into(),
+                path: "file".into(),
+                mode,
+            });
+            let mut files = Files {
+                by_path: &mut BTreeMap::new(),
+                contents: BTreeSet::new(),
+                allowance: &mut Allowance::new(POD_BYTES_MAX),
+            };
+            select(
+                "",
+                std::iter::empty(),
+                |key| (key == "a").then_some("x".as_bytes()),
+                &items,
+                optional,
+                0o640,
+                &mut files,
+            )
+            .ok()?;
+            Some(files.by_path["file"].mode)
+        };
+        assert_eq!([mode("a", None, false), mode("a", Some(0), false)], [Some(0o640), Some(0)]);
+        assert_eq!([mode("b", None, true), mode("b", None, false)], [Some(0o500), None]);
+    }
+
+    #[test]
     fn keys_that_leave_the_volume_are_rejected() {
         let is_accepted = |key: &str| {
             let mut files = Files {

@@ -432,6 +432,7 @@ pub(super) mod tests {
                 key: key.into(),
                 path: "file".into(),
                 mode,
+                ..Default::default()
             });
             let mut files = Files {
                 by_path: &mut BTreeMap::new(),

@@ -184,7 +184,9 @@ impl ThresholdFlags {
             Some(hard) => levels(hard)?.into_iter().map(|(signal, level)| Threshold::hard(signal, level)).collect(),
         };
         let graces: BTreeMap<Signal, &str> = pairs(&self.soft_grace, '=')?.into_iter().collect();
-        for (signal, level) in levels(&self.soft)? {
+        // 0 % and 100 % turn a threshold off.
+        let is_on = |level: Level| !matches!(level, Level::Share { millionths: 0 | 1_000_000, .. } | Level::Amount(0));
+        for (signal, level) in levels(&self.soft)?.into_iter().filter(|(_, level)| is_on(*level)) {
             let grace = graces.get(&signal);
             let grace = grace.ok_or(ParseError::MissingGrace)?;
             let grace = user_time::duration::parse(grace).map_err(|error| invalid(grace, &error))?;
@@ -194,8 +196,6 @@ impl ThresholdFlags {
             let reclaim = Level::parse(level)?;
             thresholds.iter_mut().filter(|own| own.signal == signal).for_each(|own| own.reclaim = reclaim);
         }
-        // 0 % and 100 % turn a threshold off.
-        let is_on = |level: Level| !matches!(level, Level::Share { millionths: 0 | 1_000_000, .. } | Level::Amount(0));
         thresholds.retain(|threshold| is_on(threshold.level));
         Ok(with_allocatable(thresholds))
     }
@@ -295,5 +295,12 @@ mod tests {
     #[test]
     fn containerfs_signals_are_ignored() {
         assert_eq!(flags(None, "containerfs.available<5%", "containerfs.available=1m", ""), Ok(defaults()));
+    }
+
+    #[test]
+    fn disabled_soft_threshold_needs_no_grace_period() {
+        for soft in ["pid.available<0%", "nodefs.available<100%"] {
+            assert_eq!(flags(None, soft, "", ""), Ok(defaults()), "{soft}");
+        }
     }
 }

@@ -226,6 +226,8 @@ impl HttpApi {
         let Query(query) =
             Query::<LogQuery>::try_from_uri(uri).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let request = query.request(target.clone())?;
+        let pod = self.service.pod(&target)?;
+        super::container_name(&pod, &target).map_err(|status| Status::not_found(status.message()))?;
         let log = self.service.open_log(&target, &request).await?;
         let log = log.map(|answer| answer.map(|answer| answer.chunk));
         let log = until_shutdown(log, self.shutdown.clone(), || Err(stopping()));

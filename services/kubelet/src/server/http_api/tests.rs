@@ -164,7 +164,7 @@ async fn an_administrator_reads_everything() {
     for (path, code) in [
         ("/nosuch", 404),
         ("/containerLogs/shop/none/c", 404),
-        ("/containerLogs/shop/web/d", 400),
+        ("/containerLogs/shop/web/d", 404),
         ("/containerLogs/shop/web/c?tail=all&tailLines=-1", 200),
         ("/containerLogs/shop/web/c?tail=-1", 422),
         ("/containerLogs/shop/web/c?limitBytes=0", 422),

@@ -205,9 +205,10 @@ impl Profile {
         if self.registration.has_cloud_provider && !known.addresses.is_empty() {
             addresses.clone_from(&known.addresses);
         }
+        let inherited = inherited_capacity(known, &self.machine.machine_id);
         NodeStatus {
-            capacity: with_extended(&known.capacity, &with_devices(&self.capacity, |of| of.capacity)),
-            allocatable: with_extended(&known.capacity, &with_devices(&self.allocatable, |of| of.allocatable)),
+            capacity: with_extended(&inherited, &with_devices(&self.capacity, |of| of.capacity)),
+            allocatable: with_extended(&inherited, &with_devices(&self.allocatable, |of| of.allocatable)),
             conditions: conditions(&known.conditions, health, now),
             addresses,
             daemon_endpoints: Some(NodeDaemonEndpoints {
@@ -356,6 +357,15 @@ pub async fn report_failed_start(client: &Client, name: &str, why: &str) -> Resu
     let mut node = client.get::<Node>("", name).await?;
     conditions::set_not_ready(&mut node.status.get_or_insert_default().conditions, why, Timestamp::now());
     client.update_status(&node).await.map(drop)
+}
+
+/// The capacity in the API, with zero amounts if another machine reported it: this one may lack its devices.
+fn inherited_capacity(known: &NodeStatus, machine_id: &str) -> BTreeMap<String, Quantity> {
+    let previous = known.node_info.as_ref().map_or("", |info| info.machine_id.as_str());
+    if previous.is_empty() || machine_id.is_empty() || previous == machine_id {
+        return known.capacity.clone();
+    }
+    known.capacity.keys().map(|name| (name.clone(), Quantity { string: "0".to_owned() })).collect()
 }
 
 /// What a hard threshold keeps free of a resource.
@@ -511,5 +521,17 @@ mod tests {
     fn image_digests_precede_tags() {
         let image = Image { names: vec!["web:1".into()], digests: vec!["web@sha256:1".into()], ..Default::default() };
         assert_eq!(reported_images(&[image])[0].names, ["web@sha256:1", "web:1"]);
+    }
+
+    #[test]
+    fn replacement_machine_inherits_no_extended_resources() {
+        for (previous, current, expected) in [("a", "a", "4"), ("a", "b", "0"), ("", "b", "4"), ("a", "", "4")] {
+            let known = NodeStatus {
+                capacity: [("example.com/gpu".to_owned(), Quantity { string: "4".to_owned() })].into(),
+                node_info: Some(NodeSystemInfo { machine_id: previous.to_owned(), ..Default::default() }),
+                ..Default::default()
+            };
+            assert_eq!(inherited_capacity(&known, current)["example.com/gpu"].string, expected);
+        }
     }
 }

@@ -646,7 +646,7 @@ impl Worker {
         let Desired { pod, orphaned, eviction, pending_resize, .. } = self.desired.borrow_and_update().clone();
         let has_new_fields =
             pod.meta().labels != self.pod.meta().labels || pod.meta().annotations != self.pod.meta().annotations;
-        if has_new_fields {
+        if has_new_fields || pod.meta().generation > self.pod.meta().generation {
             self.pod_changed.notify_waiters();
         }
         if orphaned || is_current(&pod, &self.pod) {

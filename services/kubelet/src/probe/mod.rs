@@ -520,4 +520,17 @@ mod tests {
         received.recv().await.unwrap();
         assert_eq!(began.elapsed().as_secs(), 1);
     }
+
+    #[test]
+    fn ports_are_resolved_by_number_or_name_within_the_valid_range() {
+        let admin =
+            proto::k8s::core::v1::ContainerPort { name: "admin".into(), container_port: 9100, ..Default::default() };
+        let container = Container { ports: vec![admin], ..Default::default() };
+        for (text, expected) in
+            [("admin", Some(9100)), ("65535", Some(65535)), ("65536", None), ("0", None), ("-4", None), ("web", None)]
+        {
+            let value = IntOrString { r#type: 1, int_val: 0, str_val: text.into() };
+            assert_eq!(port(Some(&value), &container).ok(), expected, "{text}");
+        }
+    }
 }

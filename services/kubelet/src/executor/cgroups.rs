@@ -1,6 +1,9 @@
 //! Cgroups of pods and of QoS classes: limits and clean-up.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use api_client::{Aggregate, ObjectName, panics::contain_async};
 use kubelet_host::cgroup::{self, Limits};
@@ -10,6 +13,7 @@ use proto::{
     Kind,
     k8s::core::v1::{Container, Pod},
 };
+use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info, warn};
 
 use super::{ActionError, PodExecutor, action_error};
@@ -47,6 +51,24 @@ impl PodExecutor {
         if self.set_pod_limits(pod).await {
             self.update_qos_cgroups().await;
         }
+    }
+
+    /// Sets the limits of a resized pod once its memory usage fits them, so that the kernel kills no container.
+    pub async fn resize_cgroup(&self, pod: &Pod, outdated: &CancellationToken) {
+        const RETRY: Duration = Duration::from_secs(10);
+        let parent = cgroup_parent(spec(pod), &self.node_config, &key(pod).uid);
+        let limit = u64::try_from(resources::pod_limits(pod).memory_bytes).unwrap_or(0);
+        let is_exceeded = || limit > 0 && cgroup::working_set(&parent).is_some_and(|used| used > limit);
+        if is_exceeded() {
+            let message = format!("cannot decrease the pod's memory limit to {limit} bytes until its usage is lower");
+            self.events.pod_warning(pod, "ResizeError", &message);
+        }
+        while is_exceeded() {
+            if tokio::time::timeout(RETRY, outdated.cancelled()).await.is_ok() {
+                return;
+            }
+        }
+        self.set_cgroup_limits(pod).await;
     }
 
     /// False if the pod has no cgroup.

@@ -163,6 +163,7 @@ pub fn spawn(
         network_retry: Retry::new(RETRY, RETRY_MAX),
         probes: HashMap::new(),
         pod_changed: Arc::default(),
+        cgroup_update: None,
         probe_tasks: HashMap::new(),
         failures: HashMap::new(),
         devices: BTreeMap::new(),
@@ -251,6 +252,8 @@ struct Worker {
     network_retry: Retry,
     probes: HashMap<String, ProbeResults>,
     pod_changed: Arc<tokio::sync::Notify>,
+    /// Cancels a cgroup update that waits for memory usage to fall.
+    cgroup_update: Option<tokio_util::sync::DropGuard>,
     /// Running probes by container id and kind.
     probe_tasks: HashMap<(String, ProbeKind), AbortHandle>,
     failures: HashMap<String, Failure>,
@@ -658,6 +661,9 @@ impl Worker {
             }
             let is_resized = !resize::has_same_resources(&pod, &self.pod);
             self.is_cgroup_outdated |= is_resized;
+            if is_resized {
+                drop(self.cgroup_update.take());
+            }
             // A new memory request changes no container, so it completes without ever being in progress.
             self.is_resizing |= is_resized && !orphaned && !objects::pod::is_terminal(&pod);
             (self.pod, self.pending_resize) = (pod, pending_resize);
@@ -692,8 +698,11 @@ impl Worker {
     fn update_cgroup(&mut self) {
         if !self.is_resizing && std::mem::take(&mut self.is_cgroup_outdated) {
             let (executor, pod) = (self.executor.clone(), self.pod.clone());
+            let outdated = CancellationToken::new();
+            self.cgroup_update = Some(outdated.clone().drop_guard());
             tasks::spawn(async move {
-                let _ = contain_async(panics::ACTION, snapshot::key(&pod), executor.set_cgroup_limits(&pod)).await;
+                let _ =
+                    contain_async(panics::ACTION, snapshot::key(&pod), executor.resize_cgroup(&pod, &outdated)).await;
             });
         }
     }

@@ -61,7 +61,7 @@ impl PodExecutor {
         let is_exceeded = || limit > 0 && cgroup::working_set(&parent).is_some_and(|used| used > limit);
         if is_exceeded() {
             let message = format!("cannot decrease the pod's memory limit to {limit} bytes until its usage is lower");
-            self.events.pod_warning(pod, "ResizeError", &message);
+            self.events.warning(pod, "ResizeError", &message);
         }
         while is_exceeded() {
             if tokio::time::timeout(RETRY, outdated.cancelled()).await.is_ok() {

@@ -66,7 +66,8 @@ pub fn attempt<'a>(pod: &Pod, state: &'a PodState, name: &str, is_previous: bool
     if is_previous {
         // While the next attempt has not started or is lost, the newest container is the previous one.
         let ended = known.and_then(|state| state.terminated.as_ref());
-        let is_lost = ended.is_some_and(|end| end.reason == "ContainerStatusUnknown" && end.container_id.is_empty());
+        let is_lost =
+            ended.is_some_and(|end| end.reason == reason::CONTAINER_STATUS_UNKNOWN && end.container_id.is_empty());
         let has_passed = newest.is_some_and(Container::is_dead) && (waiting.is_some() || is_lost);
         let found = if has_passed { newest } else { ran.next() };
         return found.ok_or_else(|| format!("previous terminated container \"{name}\" in pod \"{pod}\" not found"));

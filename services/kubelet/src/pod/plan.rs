@@ -385,6 +385,10 @@ fn remove_old_attempts(snapshot: &Snapshot, actions: &mut Vec<Action>) {
     let dead =
         names.iter().flat_map(|name| state.attempts(name).skip(ATTEMPTS_KEPT)).filter(|container| container.is_dead());
     actions.extend(dead.map(|container| Action::RemoveContainer { id: container.id.clone() }));
+    // Another program may have restarted an old sandbox. It is stopped after its containers.
+    let is_idle = |sandbox: &&Sandbox| running(snapshot).all(|container| container.sandbox_id != sandbox.id);
+    let duplicates = state.sandboxes.iter().filter(|sandbox| sandbox.running).skip(1).filter(is_idle);
+    actions.extend(duplicates.map(|sandbox| Action::KillContainer { id: sandbox.id.clone() }));
     // A runtime may remove the containers of a sandbox with it.
     let is_empty = |sandbox: &Sandbox| state.containers.iter().all(|container| container.sandbox_id != sandbox.id);
     let old = state.sandboxes.iter().skip(1).filter(|sandbox| !sandbox.running && is_empty(sandbox));

@@ -44,7 +44,10 @@ pub fn container_summary(found: api::Container) -> Option<ContainerSummary> {
 pub fn sandbox(answer: api::PodSandboxStatusResponse, primary: Family) -> Option<Sandbox> {
     let status = answer.status?;
     let options = status.linux.and_then(|linux| linux.namespaces?.options);
-    let is_of_host = options.is_some_and(|options| options.network == config::NODE);
+    let mode = options.map(|options| options.network);
+    let is_of_host = mode == Some(config::NODE);
+    // A sandbox that has lost its address counts as stopped, so it is replaced.
+    let lacks_ip = mode.is_some() && !is_of_host && status.network.as_ref().is_some_and(|it| it.ip.is_empty());
     let network = status.network.filter(|_| !is_of_host).unwrap_or_default();
     let ips = [network.ip].into_iter().chain(network.additional_ips.into_iter().map(|more| more.ip));
     let details = info(&answer.info, "info");
@@ -53,7 +56,7 @@ pub fn sandbox(answer: api::PodSandboxStatusResponse, primary: Family) -> Option
     Some(Sandbox {
         id: status.id,
         attempt: status.metadata?.attempt,
-        running: status.state == SANDBOX_READY,
+        running: status.state == SANDBOX_READY && !lacks_ip,
         network_namespace: match path {
             _ if is_of_host => NetworkNamespace::of_node(),
             Some(path) if !path.is_empty() => NetworkNamespace::At(path.into()),

@@ -283,6 +283,11 @@ impl Runtime for Cri {
                 self.sandbox(&id, true).await.ok().filter(|sandbox| sandbox.running).ok_or(error)?
             }
         };
+        if !sandbox.running {
+            self.remove_sandbox(&sandbox.id).await?;
+            let message = "the new sandbox has stopped or has no IP address: check the container runtime's log";
+            return Err(Error::Refused(message.to_owned()));
+        }
         if !config.ips.is_empty() && sandbox.ips != config.ips {
             self.remove_sandbox(&sandbox.id).await?;
             return Err(Error::Refused(format!(

@@ -140,11 +140,23 @@ fn initialized(snapshot: &Snapshot, status: &PodStatus) -> ConditionValue {
     )
 }
 
+/// Such a pod fails, but keeps the conditions of a pending one. See `TerminatePod` in
+/// <https://github.com/kubernetes/kubernetes/blob/v1.36.0/pkg/kubelet/status/status_manager.go>.
+fn is_deleted_while_pending(snapshot: &Snapshot, status: &PodStatus) -> bool {
+    let had_failed = known_status(snapshot.pod)
+        .conditions
+        .iter()
+        .any(|known| known.r#type == condition::CONTAINERS_READY && known.reason == "PodFailed");
+    let has_unstarted = status.container_statuses.iter().any(|container| container.container_id.is_empty());
+    snapshot.is_deleted() && has_unstarted && !had_failed
+}
+
 fn containers_ready(snapshot: &Snapshot, status: &PodStatus) -> ConditionValue {
     if status.phase == SUCCEEDED {
         return ConditionValue::unmet("PodCompleted", String::new());
     }
-    if status.phase == FAILED || snapshot.is_past_deadline() || has_init_failed(snapshot) {
+    let has_failed = status.phase == FAILED && !is_deleted_while_pending(snapshot, status);
+    if has_failed || snapshot.is_past_deadline() || has_init_failed(snapshot) {
         return ConditionValue::unmet("PodFailed", String::new());
     }
     let statuses = || status.init_container_statuses.iter().chain(&status.container_statuses);

@@ -230,3 +230,63 @@ fn unstarted_container_of_a_deleted_pod_is_terminated_only_after_initialization(
     shows(&initialized_once.deleted(30), "Failed", "a: terminated 137");
     shows(&pod(&["a"]).sidecar("s").sandbox().exited("s", 0).deleted(30), "Failed", "a: waiting PodInitializing");
 }
+
+#[test]
+fn deletion_keeps_the_readiness_reason_of_a_pod_with_an_unstarted_container() {
+    let pending = || pod(&["a", "b"]).sandbox().exited("a", 0);
+    shows(&pending().deleted(30), "Failed", "Ready=False ContainersNotReady");
+    shows(&pending().deleted(30).status_reported(), "Failed", "Ready=False ContainersNotReady");
+    let expired = with_deadline(pending()).at_second(200).status_reported();
+    shows(&expired.deleted(30), "Failed DeadlineExceeded", "Ready=False PodFailed");
+}
+
+#[test]
+fn older_of_two_running_sandboxes_is_stopped_after_its_containers() {
+    let old = || pod(&["a"]).sandbox();
+    for (mut fixture, plan) in
+        [(old().running("a").sandbox(), "stop a in 30s LostSandbox"), (old().sandbox().running("a"), "kill s0")]
+    {
+        fixture.state.sandboxes[1].running = true;
+        assert_eq!(fixture.plan(), plan);
+    }
+}
+
+#[test]
+fn plan_continues_from_what_has_already_run() {
+    let job = || pod(&["a", "b"]).policy("OnFailure");
+    for (fixture, plan) in [
+        (job().init("i").init("j").sandbox().running("j"), ""),
+        (job().sidecar("s").init("i").sandbox().running("i"), "start s 0 after 0"),
+        (job().sandbox().exited("a", 0).exited("b", 9).sandbox(), "start b 1 after 1"),
+    ] {
+        assert_eq!(fixture.plan(), plan);
+    }
+}
+
+#[test]
+fn exit_code_of_a_sidecar_does_not_affect_the_phase() {
+    let crashed = || pod(&["a"]).policy("Never").sidecar("s").sandbox().exited("s", 9);
+    shows(&crashed(), "Pending", "Initialized=False");
+    shows(&crashed().running("a"), "Running", "Ready=False ContainersNotReady containers with unready status: [s]");
+    shows(&crashed().exited("a", 0), "Succeeded", "Initialized=True PodCompleted");
+}
+
+#[test]
+fn status_before_the_sandbox_has_host_addresses_and_no_nomination() {
+    let mut fixture = pod(&["a"]).ephemeral("debug").started(7);
+    fixture.spec().host_network = true;
+    fixture.pod.status.as_mut().unwrap().nominated_node_name = "n1".into();
+    let reported = status(&fixture.snapshot());
+    assert_eq!((reported.pod_ip.as_str(), reported.nominated_node_name.as_str()), ("192.0.2.1", ""));
+    assert_eq!(reported.start_time, Some(time(at(7))));
+    assert_eq!(reported.ephemeral_container_statuses[0].started, None);
+}
+
+#[test]
+fn grace_period_of_a_failed_probe_overrides_that_of_the_pod() {
+    let failed = ProbeResults { liveness: ProbeResult::Failure, ..Default::default() };
+    let mut fixture = pod(&["a"]).liveness("a");
+    fixture.spec().containers[0].liveness_probe.as_mut().unwrap().termination_grace_period_seconds = Some(4);
+    let fixture = fixture.sandbox().running("a").with_probe_results("a0", failed);
+    assert_eq!(fixture.plan(), "stop a in 4s FailedLiveness");
+}

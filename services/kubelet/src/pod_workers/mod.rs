@@ -279,11 +279,15 @@ impl PodWorkers {
                 self.executor.pods.static_pods().forget_removed(uid);
             }
         }
-        if let Some(pod) = after {
-            let (namespace, name) = name_of(&pod);
-            self.waiting.insert((namespace.to_owned(), name.to_owned()), pod);
+        if let Some(pod) = &after {
+            let (namespace, name) = name_of(pod);
+            self.waiting.insert((namespace.to_owned(), name.to_owned()), pod.clone());
         }
         self.start_waiting();
+        if let Some(pod) = after.filter(|pod| self.waiting.values().any(|waiting| Arc::ptr_eq(waiting, pod))) {
+            let message = "Waiting for the previous pod with this name to terminate";
+            self.executor.events.pod(&pod, "WaitingForPreviousPod", message);
+        }
     }
 
     /// Starts the static pods whose names are free: containers of an earlier one could have their ports.

@@ -126,6 +126,7 @@ impl PodWorkers {
             self.evict(&victim.meta().uid, why);
             self.admitted.set(&victim.meta().uid, None);
         }
+        self.executor.events.pod(&desired.pod, "WaitingForPreemption", "Waiting for preempted pods to terminate");
         let victims = victims.iter().map(|victim| victim.meta().uid.clone()).collect();
         let timeout = Duration::from_secs(grace_seconds.unsigned_abs()).saturating_add(PREEMPTION_MARGIN);
         self.preemptors.insert(uid.to_owned(), Preemptor { desired, victims, since: Instant::now(), timeout });

@@ -53,6 +53,7 @@ use growth::FollowedClaim;
 const POLL: Duration = Duration::from_secs(1);
 /// How long a volume may take to be attached before the pod has an event about it.
 const ATTACH_MAX: Duration = Duration::from_secs(120);
+const REPORT_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The volumes of all pods' claims.
 pub struct ClaimedVolumes {
@@ -140,7 +141,7 @@ impl ClaimedVolumes {
     }
 
     /// Waits until all claims of a pod are bound, and their volumes attached to the node. Calls `report` with what it
-    /// waits for, once for each reason.
+    /// waits for, for each new reason and again at intervals, because events expire.
     ///
     /// The scheduler binds pods only after their claims. Pods that name their node themselves come earlier.
     ///
@@ -148,12 +149,15 @@ impl ClaimedVolumes {
     /// A volume will not be attached.
     pub async fn available(&self, pod: &Pod, report: impl Fn(&str)) -> Result<(), AttachLimitExceeded> {
         let claims = missing_claims(pod, &self.known(pod));
-        let mut reported = String::new();
-        while let Some(why) = self.unbound(pod, &claims).await {
-            if why != reported {
+        let (mut reported, mut reported_at) = (String::new(), Instant::now());
+        let mut report_if_due = move |why: String| {
+            if why != reported || reported_at.elapsed() >= REPORT_INTERVAL {
                 report(&why);
-                reported = why;
+                (reported, reported_at) = (why, Instant::now());
             }
+        };
+        while let Some(why) = self.unbound(pod, &claims).await {
+            report_if_due(why);
             tokio::time::sleep(POLL).await;
         }
         let Some(csi) = &self.csi else { return Ok(()) };
@@ -169,13 +173,12 @@ impl ClaimedVolumes {
                 if is_late && csi.is_exhausted(&volume).await {
                     return Err(AttachLimitExceeded { volume: used.volume, why });
                 }
-                if is_late && why != reported {
+                if is_late {
                     let name = &used.volume;
-                    report(&format!(
+                    report_if_due(format!(
                         "Unable to attach or mount volumes: unmounted volumes=[{name}], unattached volumes=[{name}], \
                          failed to process volumes=[]: {why}"
                     ));
-                    reported = why;
                 }
                 let _ = tokio::time::timeout(POLL, changed).await;
             }

@@ -263,6 +263,31 @@ mod tests {
     }
 
     #[test]
+    fn pod_bounds_apply_to_effective_totals() {
+        let range = range(json!([{ "type": "Pod", "min": { "cpu": "3" }, "max": { "cpu": "5" } }]));
+        let cpu = |amount: &str| json!({ "requests": { "cpu": amount }, "limits": { "cpu": amount } });
+        for (mut spec, violations) in [
+            (json!({}), 1),
+            (json!({ "overhead": { "cpu": "2" } }), 1),
+            (json!({ "initContainers": [{ "resources": cpu("5") }] }), 0),
+            (json!({ "initContainers": [{ "resources": cpu("5"), "restartPolicy": "Always" }] }), 1),
+            (json!({ "resources": cpu("3") }), 0),
+            (json!({ "resources": cpu("6") }), 1),
+        ] {
+            spec["containers"] = json!([{ "resources": cpu("2") }]);
+            assert_eq!(violations_of_pod(&range, &object(json!({ "spec": spec }))).len(), violations, "{spec}");
+        }
+    }
+
+    #[test]
+    fn last_item_provides_the_default() {
+        let item = |cpu: &str| json!({ "type": "Container", "default": { "cpu": cpu } });
+        let mut pod = pod(json!([{ "name": "app" }]));
+        set_defaults(&range(json!([item("3"), item("7")]))[0], &mut pod);
+        assert_eq!(texts(&Usage::of_pod(&pod).limits), ["cpu=7"]);
+    }
+
+    #[test]
     fn claims_keep_the_bounds_of_storage() {
         let range = range(json!([{
             "type": "PersistentVolumeClaim", "min": { "storage": "1Gi" }, "max": { "storage": "5Gi" },

@@ -98,6 +98,9 @@ pub const MUTATING: &[Rule] = &[
     rule!("DefaultIngressClass", any::<Ingress>, Mutate(default_ingress_class::admit)),
 ];
 
+/// For the `resize` subresource, before policies and webhooks.
+pub const RESIZING: &[Rule] = &[rule!("LimitRanger", not_terminating::<Pod>, Mutate(limit_ranger::admit))];
+
 /// For new objects and updates of a spec, after the validation of their kind.
 pub const VALIDATING: &[Rule] = &[
     rule!("RuntimeClass", created::<Pod>, Validate(runtime_class::validate)),

@@ -258,7 +258,11 @@ impl Api {
         prepare(request, &mut new, &*old, &state.notes);
         record_update(registered, &mut new, &*old, selected.as_deref().unwrap_or(&entry.raw[..]), ownership)?;
 
-        // 3. Mutating admission: policies and webhooks.
+        // 3. Mutating admission: built-in rules, policies, webhooks.
+        if target.subresource == "resize" {
+            attempt.admit(rules::RESIZING, &mut new).await?;
+            prepare(request, &mut new, &*old, &state.notes);
+        }
         if let Some(caller) = caller {
             Box::pin(self.mutate_updated(attempt, caller, request, &mut new, &*old)).await?;
         }

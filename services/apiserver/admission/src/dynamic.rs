@@ -198,7 +198,7 @@ impl DynamicAdmission {
             };
             if request.operation == Operation::Connect {
                 for policy in self.policies.mutating(requested).iter() {
-                    if let Some((_, Some(_))) = policy.mutate(request).await? {
+                    if let Some((_, Some(_))) = policy.mutate(request, request).await? {
                         return unchangeable(format!("MutatingAdmissionPolicy {:?}", policy.name));
                     }
                 }
@@ -252,16 +252,22 @@ impl Mutation<'_> {
                 self.reinvocation.object_changed();
             }
             let (policies, hooks) = (self.policies.clone(), self.hooks.clone());
-            let (mut next, mut is_changed) = (0, false);
-            while let Some(changed) = self.next_change(&policies, &hooks, &mut next, &**object, old).await? {
+            let (mut next, mut latest) = (0, None::<Box<dyn AnyObject>>);
+            loop {
+                let current = latest.as_ref().unwrap_or(&*object);
+                let changed = self.next_change(&policies, &hooks, &mut next, &**object, &**current, old).await?;
+                if changed.is_none() {
+                    break;
+                }
+                latest = changed;
+            }
+            let is_changed = latest.is_some();
+            if let Some(changed) = latest {
                 let mut before = std::mem::replace(object, changed);
                 self.owners.get_or_insert_with(|| std::mem::take(&mut before.meta_mut().managed_fields));
-                is_changed = true;
-            }
-            self.round += 1;
-            if is_changed {
                 self.left = object.encode();
             }
+            self.round += 1;
             Ok(is_changed)
         })
     }
@@ -285,11 +291,13 @@ impl Mutation<'_> {
         policies: &[MutatingPolicy],
         hooks: &[Hook],
         next: &mut usize,
+        original: &dyn AnyObject,
         object: &dyn AnyObject,
         old: Option<&dyn AnyObject>,
     ) -> Result<Option<Box<dyn AnyObject>>> {
         let Subject { caller, kind, .. } = self.subject;
         let request = AdmissionRequest::new(self.cluster, caller, kind, Some(object), old);
+        let original = AdmissionRequest::new(self.cluster, caller, kind, Some(original), old);
         while *next < policies.len() + hooks.len() {
             let place = *next;
             *next += 1;
@@ -298,7 +306,7 @@ impl Mutation<'_> {
                 continue;
             }
             let (answer, is_reinvoked) = match policies.get(place) {
-                Some(policy) => (policy.mutate(&request).await?, policy.is_reinvoked),
+                Some(policy) => (policy.mutate(&original, &request).await?, policy.is_reinvoked),
                 None => {
                     let index = place - policies.len();
                     let hook = &hooks[index];

@@ -2,24 +2,38 @@
 
 use std::sync::Arc;
 
-use apiserver_kinds::policy::{evaluation::Inputs, mutation::MutationError};
+use apiserver_kinds::{
+    RegisteredResource, conversion,
+    policy::{evaluation::Inputs, mutation::MutationError},
+};
 use apiserver_request::status_error::{DeniedBy, Result, StatusError};
 use model::schema::Protobuf;
-use proto::k8s::meta::v1::StatusCause;
+use proto::{
+    codec::{proto_to_value, value_to_proto},
+    k8s::meta::v1::StatusCause,
+};
 use serde_json::Value;
 use tracing::warn;
 
 use super::{Binding, MutatingPolicy, inputs::Prepared};
-use crate::request::{AdmissionRequest, View};
+use crate::{
+    decode::decode_sent,
+    request::{AdmissionRequest, View},
+};
 
 impl MutatingPolicy {
     /// The view with the changed object, if the policy applies to the request. The object is `None` if it stays as it is.
+    /// Selectors see `original`, the request before any policy of this round changed it.
     ///
     /// # Errors
     /// If the policy cannot be carried out, and its failure policy is to fail.
-    pub async fn mutate(&self, request: &AdmissionRequest<'_>) -> Result<Option<(Arc<View>, Option<Value>)>> {
+    pub async fn mutate(
+        &self,
+        original: &AdmissionRequest<'_>,
+        request: &AdmissionRequest<'_>,
+    ) -> Result<Option<(Arc<View>, Option<Value>)>> {
         let matched = match &self.constraints {
-            Ok(constraints) => constraints.matches(request).await.map_err(|error| error.message().to_owned()),
+            Ok(constraints) => constraints.matches(original).await.map_err(|error| error.message().to_owned()),
             Err(why) => Err(why.clone()),
         };
         let resource = match matched {
@@ -37,7 +51,7 @@ impl MutatingPolicy {
         }
         let (mut prepared, mut changed, mut is_applied) = (None, None::<Value>, false);
         for binding in &self.bindings {
-            let params = match binding.params(request, self.params.as_ref()).await {
+            let params = match binding.params(original, self.params.as_ref()).await {
                 Ok(params) => params,
                 Err(why) => {
                     self.fail(request, Some(binding), "Forbidden", &format!("failed to configure binding: {why}"))?;
@@ -79,10 +93,16 @@ impl MutatingPolicy {
         let on_skip = |why: &MutationError| {
             warn!(policy = self.name, %why, "cannot apply a mutation, continuing without it");
         };
+        // An invalid object passes unchanged, and is rejected when the policy's result is decoded.
+        let set_defaults = |value: Value| {
+            registered.as_ref().and_then(|registered| with_defaults(request, view, registered, &value)).unwrap_or(value)
+        };
         let changed = match (custom, &view.object) {
-            (Some(custom), _) => self.expressions.changed(inputs, custom.schema.object_type(), on_skip)?,
+            (Some(custom), _) => {
+                self.expressions.changed(inputs, custom.schema.object_type(), set_defaults, on_skip)?
+            }
             (None, Some(object)) => {
-                self.expressions.changed(inputs, Protobuf::Message(object.kind.message), on_skip)?
+                self.expressions.changed(inputs, Protobuf::Message(object.kind.message), set_defaults, on_skip)?
             }
             (None, None) => None,
         };
@@ -107,4 +127,28 @@ impl MutatingPolicy {
         let cause = StatusCause { message, ..StatusCause::default() };
         Err(StatusError::from_status(status).with_causes(vec![cause]).denied_by(DeniedBy::Policy(&self.name)))
     }
+}
+
+/// Applies the defaults of the object's kind. Returns `None` if the object cannot be decoded.
+fn with_defaults(
+    request: &AdmissionRequest<'_>,
+    view: &View,
+    registered: &RegisteredResource,
+    value: &Value,
+) -> Option<Value> {
+    let kind = view.object.as_ref()?.kind;
+    if value["apiVersion"] != kind.api_version || value["kind"] != kind.kind {
+        return None;
+    }
+    let raw = value_to_proto(kind.message, value).ok()?.bytes;
+    let mut object = decode_sent(view.resource, registered, &raw).ok()?;
+    if let Some(conversion) = conversion::of(view.resource) {
+        object = conversion.to_storage(&*object, request.object).ok()?;
+    }
+    registered.strategy.set_defaults(&mut *object);
+    let raw = match conversion::of(view.resource) {
+        Some(conversion) => conversion.convert_stored(&*object).encode(),
+        None => object.encode(),
+    };
+    proto_to_value(kind.message, &raw, Some((kind.api_version, kind.kind))).ok()
 }

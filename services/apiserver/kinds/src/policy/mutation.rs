@@ -95,7 +95,7 @@ impl Mutations {
         self.conditions.hold_with(inputs, &self.composition)
     }
 
-    /// The object after all mutations; each sees what those before it have changed.
+    /// The object after all mutations; each sees what those before it have changed, with defaults applied.
     ///
     /// # Errors
     /// Why one cannot be carried out. With `failurePolicy: Ignore`, only that mutation is skipped.
@@ -103,6 +103,7 @@ impl Mutations {
         &self,
         inputs: Inputs<'_>,
         schema: S,
+        set_defaults: impl Fn(Value) -> Value,
         on_skip: impl Fn(&MutationError),
     ) -> Result<Option<Value>, MutationError> {
         let Some(original) = inputs.object else { return Ok(None) };
@@ -110,7 +111,8 @@ impl Mutations {
         for mutation in &self.mutations {
             let result = self.changed_by(mutation, Inputs { object: Some(&object), ..inputs }, schema);
             match result {
-                Ok(changed) => object = changed,
+                Ok(changed) if changed == object => {}
+                Ok(changed) => object = set_defaults(changed),
                 Err(error) if self.fails_open => on_skip(&error),
                 Err(error) => return Err(error),
             }

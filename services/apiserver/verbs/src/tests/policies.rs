@@ -296,3 +296,30 @@ async fn missing_parameter_of_a_mutating_policy_is_forbidden() {
     cluster.create(&binding).await.unwrap();
     assert_eq!(cluster.create(&config_map("one", &[])).await.unwrap_err().into_status().reason, "Forbidden");
 }
+
+#[tokio::test]
+async fn mutations_see_defaults_and_selectors_see_the_original_labels() {
+    let cluster = cluster().await;
+    let add = |path: &str, value: &str| {
+        let patch = format!("[JSONPatch{{op: 'add', path: '{path}', value: {value}}}]");
+        format!("{{patchType: JSONPatch, jsonPatch: {{expression: \"{patch}\"}}}}")
+    };
+    let container = add("/spec/containers/-", "{'name': 'proxy', 'image': 'proxy:1'}");
+    let label = add("/metadata/labels", "{'pull': string(object.spec.containers[1].imagePullPolicy)}");
+    for (name, selector, mutations) in [
+        ("a", "{}", format!("{container}, {label}")),
+        ("b", "{matchLabels: {pull: IfNotPresent}}", add("/metadata/labels/pull", "'overwritten'")),
+    ] {
+        let header = format!("apiVersion: admissionregistration.k8s.io/v1, metadata: {{name: {name}}}");
+        let policy: MutatingAdmissionPolicy = from_yaml(&format!(
+            "{{{header}, kind: MutatingAdmissionPolicy, spec: {{failurePolicy: Fail, reinvocationPolicy: Never, \
+             mutations: [{mutations}], matchConstraints: {{objectSelector: {selector}, resourceRules: \
+             [{{apiGroups: [''], apiVersions: [v1], operations: [CREATE], resources: [pods]}}]}}}}}}"
+        ));
+        let binding: MutatingAdmissionPolicyBinding =
+            from_yaml(&format!("{{{header}, kind: MutatingAdmissionPolicyBinding, spec: {{policyName: {name}}}}}"));
+        cluster.create(&policy).await.unwrap();
+        cluster.create(&binding).await.unwrap();
+    }
+    assert_eq!(cluster.create(&pod("web")).await.unwrap().meta().labels["pull"], "IfNotPresent");
+}

@@ -23,11 +23,11 @@ pub fn score(state: &ScoreState, node: &NodeInfo) -> i64 {
     SCORE_MAX / 2 + (SCORE_MAX / 2 + after.balance() - before.balance()) / 2
 }
 
-/// Sums over the shares of a node's resources.
+/// The running mean and squared deviations of a node's shares (Welford's algorithm, which is exact for equal shares).
 #[derive(Default)]
 struct Shares {
     count: f64,
-    sum: f64,
+    mean: f64,
     squares: f64,
 }
 
@@ -35,8 +35,9 @@ impl Shares {
     fn add(&mut self, requested: i64, capacity: i64) {
         let share = (requested as f64 / capacity as f64).min(1.0);
         self.count += 1.0;
-        self.sum += share;
-        self.squares += share * share;
+        let deviation = share - self.mean;
+        self.mean += deviation / self.count;
+        self.squares += deviation * deviation * (self.count - 1.0) / self.count;
     }
 
     /// The highest score if all shares are equal, less by their standard deviation.
@@ -44,8 +45,23 @@ impl Shares {
         if self.count < 2.0 {
             return SCORE_MAX;
         }
-        let mean = self.sum / self.count;
-        let variance = (self.squares / self.count - mean * mean).max(0.0);
-        ((1.0 - variance.sqrt()) * SCORE_MAX as f64).round() as i64
+        let variance = self.squares / self.count;
+        ((1.0 - variance.sqrt()) * SCORE_MAX as f64) as i64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn balance_is_truncated() {
+        for (amounts, expected) in [(&[25, 50][..], 87), (&[10, 10, 10], 100), (&[0, 300], 50), (&[0, 0, 100], 52)] {
+            let mut shares = Shares::default();
+            for amount in amounts {
+                shares.add(*amount, 100);
+            }
+            assert_eq!(shares.balance(), expected, "{amounts:?}");
+        }
     }
 }

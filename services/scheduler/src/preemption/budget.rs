@@ -49,3 +49,31 @@ pub fn split(pods: &[Arc<PodInfo>], budgets: &[Budget]) -> (Vec<Arc<PodInfo>>, V
         is_violated
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use proto::k8s::meta::v1::LabelSelector;
+
+    use super::*;
+    use crate::testing::{pod, selector};
+
+    #[test]
+    fn only_selected_undisrupted_pods_consume_a_budget() {
+        let pods = ["a", "b", "c"].map(|name| pod(name).namespace("shop").labels("app=db").info());
+        for (namespace, selector, disrupted, violations) in [
+            ("shop", selector("app=db"), "other", 2),
+            ("shop", selector("app=db"), "a", 1),
+            ("shop", LabelSelector::default(), "other", 0),
+            ("blog", selector("app=db"), "other", 0),
+        ] {
+            let selector = Labels::of(Some(&selector)).unwrap();
+            let budgets = [Budget {
+                namespace: namespace.to_owned(),
+                selector,
+                allowed: 1,
+                disrupted: vec![disrupted.to_owned()],
+            }];
+            assert_eq!(split(&pods, &budgets).0.len(), violations, "{budgets:?}");
+        }
+    }
+}

@@ -164,3 +164,9 @@ fn while_its_victims_end_a_pod_evicts_no_others() {
     cache.mark_evicting("uid-a", false);
     assert_eq!(decide(&cache, new(), &[]), "evict a from n1");
 }
+
+#[test]
+fn negative_priorities_do_not_favor_more_victims() {
+    let pods = [("n1", cpu("a", -7, "2")), ("n1", cpu("b", -7, "2")), ("n2", cpu("c", -7, "4"))];
+    check(pods, cpu("new", 9, "4"), expect!["evict c from n2"]);
+}

@@ -46,3 +46,14 @@ fn only_the_capacity_ratio_is_rounded() {
         assert_eq!(score(&cache, Plugin::NodeResourcesFit, profile), expected);
     }
 }
+
+#[test]
+fn image_score_is_bounded_and_scaled_by_the_share_of_nodes() {
+    for (mebibytes, expected) in [(46, 0), (1000, 48), (2000, 100), (9000, 100)] {
+        let cache = cache([node("n1").image("app:latest", mebibytes << 20), node("n2")]);
+        let pod = pod("p").requests(&[]).spec(|spec| spec.containers[0].image = "app".to_owned());
+        let mut pod = pod.requirements();
+        pod.profile = Arc::new(Profile { scores: vec![(Plugin::ImageLocality, 1)], ..Profile::default() });
+        assert_eq!(totals(&cache, &pod, &[&cache.nodes()[0]])[0], expected, "{mebibytes} MiB");
+    }
+}

@@ -175,3 +175,16 @@ async fn terminating_claim_cannot_grow_without_an_expandable_class() {
     let grown = sized(cluster.get("default", "data").await.unwrap(), "2Gi");
     assert_eq!(cluster.update(&grown).await.unwrap_err().code(), 403);
 }
+
+#[tokio::test]
+async fn resize_gets_the_defaults_of_a_newer_limit_range() {
+    let cluster = cluster().await;
+    let mut web = pod("web");
+    web.spec.as_mut().unwrap().containers[0].resources.get_or_insert_default().requests = amounts(&[("cpu", "1")]);
+    let web = cluster.create(&web).await.unwrap();
+    let item = LimitRangeItem { r#type: "Container".into(), default: amounts(&[("cpu", "2")]), ..Default::default() };
+    let range = LimitRange { spec: Some(LimitRangeSpec { limits: vec![item] }), ..Default::default() };
+    cluster.create(&named("default", "sizes", range)).await.unwrap();
+    let resized = cluster.replace(&web, "resize").await.unwrap().spec.unwrap();
+    assert_eq!(resized.containers[0].resources.as_ref().unwrap().limits, amounts(&[("cpu", "2")]));
+}

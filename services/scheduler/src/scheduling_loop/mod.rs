@@ -31,7 +31,7 @@ use crate::{
     bind::{BindResult, Binding, bind},
     bind_claims::ClaimBinder,
     bind_extended,
-    cache::{ClaimBinding, ClusterCache, DeviceBinding},
+    cache::{ClaimBinding, ClusterCache, DeviceBinding, claim_key},
     config::Configuration,
     filter::{devices, volume_binding::VolumeState},
     pod_status::PendingUpdates,
@@ -259,6 +259,11 @@ impl SchedulingLoop {
             Decision::Unschedulable(error) => {
                 let verdicts = verdicts::of(cache, pod);
                 cache.verdicts.insert(pod.key.clone(), verdicts);
+                let mut claims = pod.resource_claims.iter().filter_map(|used| used.claim.as_ref());
+                if claims.any(|name| cache.devices.claim(&claim_key(&pod.key.namespace, name)).is_none()) {
+                    // The pod gets no condition, because `Unschedulable` asks autoscalers for a node.
+                    return queue.add_unschedulable(&pod.key, Instant::now());
+                }
                 // Rather than pods, claims that nobody uses make place.
                 if let Some(claim) = devices::unused_claim(cache, pod, &error) {
                     let message = format!("{error} deallocation of ResourceClaim completed");

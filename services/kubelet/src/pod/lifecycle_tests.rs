@@ -290,3 +290,19 @@ fn grace_period_of_a_failed_probe_overrides_that_of_the_pod() {
     let fixture = fixture.sandbox().running("a").with_probe_results("a0", failed);
     assert_eq!(fixture.plan(), "stop a in 4s FailedLiveness");
 }
+
+#[test]
+fn finished_pod_ignores_later_generations() {
+    let mut fixture = pod(&["a"]).policy("Never").sandbox().exited("a", 0);
+    fixture.state.sandboxes[0].running = false;
+    fixture = fixture.status_reported();
+    fixture.pod.metadata.as_mut().unwrap().generation += 1;
+    assert_eq!(Some(status(&fixture.snapshot())), fixture.pod.status);
+}
+
+#[test]
+fn rejected_pod_gets_container_statuses_when_it_is_deleted() {
+    let mut fixture = pod(&["a"]);
+    fixture.rejection = Some(Rejection { reason: "OutOfcpu".into(), ..Rejection::default() });
+    shows(&fixture.status_reported().deleted(0), "Failed OutOfcpu", "a: terminated 137 ContainerStatusUnknown");
+}

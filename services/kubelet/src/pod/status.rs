@@ -43,6 +43,9 @@ const MESSAGES_BYTES_MAX: usize = 12 * 1024;
 /// The complete status, as the API should have it.
 pub fn status(snapshot: &Snapshot) -> PodStatus {
     let known = known_status(snapshot.pod);
+    if is_final(known) && known.observed_generation != snapshot.pod.meta().generation {
+        return known.clone();
+    }
     let spec = snapshot.spec();
     let phase = reported_phase(snapshot);
     // The cause of a failure is reported together with the final phase.
@@ -55,7 +58,7 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
         _ if phase == known.phase => (known.reason.clone(), known.message.clone()),
         _ => (String::new(), String::new()),
     };
-    if is_refused(snapshot) {
+    if is_refused(snapshot) && !snapshot.is_deleted() {
         return refused(snapshot, reason, message);
     }
     let ips = pod_ips(snapshot, phase);
@@ -96,6 +99,15 @@ pub fn status(snapshot: &Snapshot) -> PodStatus {
     }
     status.conditions = conditions(snapshot, &status);
     status
+}
+
+/// The pod has ended and its sandbox has stopped, so later changes of its spec are not observed.
+fn is_final(status: &PodStatus) -> bool {
+    let sandbox = status.conditions.iter().find(|it| it.r#type == condition::POD_READY_TO_START_CONTAINERS);
+    let has_ended = |container: &ContainerStatus| terminated_state(container).is_some();
+    is_terminal(&status.phase)
+        && sandbox.is_some_and(|it| it.status == "False")
+        && status.container_statuses.iter().all(has_ended)
 }
 
 /// In a pod that has ended, nothing waits whose turn had come. Follows `TerminatePod`.

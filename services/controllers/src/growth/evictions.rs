@@ -27,10 +27,10 @@ async fn marking_or_evicting_a_pod_does_not_read_the_others() {
     }
     let changes = [
         Change::new("a pod is marked unready", |fake, _| drop(fake.put(&ready(tolerating("p7", 3600), 0)))),
-        Change::new("a pod is evicted", |fake, _| drop(fake.put(&tolerating("p8", 0)))),
+        Change::new("a pod is evicted", |fake, _| drop(fake.put(&tolerating("late", 0)))),
         Change::new("the node renews its lease", |fake, _| {
             assert!(!objects::pod::is_ready(&fake.get::<Pod>("default", "p7").unwrap()));
-            assert!(fake.get::<Pod>("default", "p8").is_none_or(|pod| objects::pod::is_deleting(&pod)));
+            assert!(fake.get::<Pod>("default", "late").is_none_or(|pod| objects::pod::is_deleting(&pod)));
         })
         .waking("node", "", "n0"),
     ];

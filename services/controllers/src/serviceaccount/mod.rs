@@ -94,7 +94,7 @@ pub fn plan(Snapshot { namespace, account, root_ca, root_ca_pem }: &Snapshot) ->
 }
 
 fn described(mut root_ca: ConfigMap) -> ConfigMap {
-    let text = "The CA certificates with which pods verify the API server.";
+    let text = "CA certificates for verifying the API server.";
     root_ca.meta_mut().annotations.insert(DESCRIPTION.to_owned(), text.to_owned());
     root_ca
 }

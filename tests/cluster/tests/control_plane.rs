@@ -223,10 +223,12 @@ async fn the_controllers_explain_their_plans_over_grpc() {
     };
     let explained = eventually("the quota's refusal is told", || async {
         let asked = asked.clone().explain(request("replicationcontroller", "default", "web")).await;
-        asked.ok().map(tonic::Response::into_inner).filter(|explained| explained.error.contains("exceeded quota"))
+        let explained = asked.ok()?.into_inner();
+        // The error is recorded before the cache has the first pod.
+        let creations = explained.plan.iter().filter(|step| *step == "create pod/web-*").count();
+        (explained.error.contains("exceeded quota") && creations == 2).then_some(explained)
     })
     .await;
-    assert_eq!(explained.plan.iter().filter(|step| *step == "create pod/web-*").count(), 2, "{explained:?}");
     assert!(explained.snapshot.contains("ReplicationController"), "{}", explained.snapshot);
 
     nodes_are_ready(client, &["n1"]).await;

@@ -61,6 +61,7 @@ impl PodExecutor {
             Some(network) => network.allocate(&key(pod)).map_err(|error| failed(error.to_string()))?,
             None => Vec::new(),
         };
+        self.report_dns_warnings(pod);
         let config = self.sandbox_config(pod, attempt, ips).await.map_err(failed)?;
         // Addresses that plugins choose get into the files before the first container starts.
         let prepared = self.prepare_files(pod, &config.ips, None);
@@ -105,7 +106,6 @@ impl PodExecutor {
 
     /// Returns the id of the sandbox.
     async fn run_sandbox(&self, pod: &Pod, config: &SandboxConfig) -> Result<String, String> {
-        self.report_dns_warnings(pod);
         // A host-network pod may be the agent for which the CNI plugins of the queued sandboxes wait.
         let mut slot =
             self.start_slots.acquire(if config.host_network { Start::Container } else { Start::Sandbox }).await;

@@ -106,7 +106,7 @@ fn is_final(status: &PodStatus) -> bool {
     let sandbox = status.conditions.iter().find(|it| it.r#type == condition::POD_READY_TO_START_CONTAINERS);
     let has_ended = |container: &ContainerStatus| terminated_state(container).is_some();
     is_terminal(&status.phase)
-        && sandbox.is_some_and(|it| it.status == "False")
+        && sandbox.is_some_and(|it| it.status == condition::FALSE)
         && status.container_statuses.iter().all(has_ended)
 }
 

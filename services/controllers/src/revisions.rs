@@ -154,7 +154,11 @@ pub fn history<O: HasRevisions>(owner: &O, revisions: &Revisions) -> ControlFlow
         Some(same) if raw(same) == data => {
             ControlFlow::Continue(History { revisions: members, present: same.clone(), renumbering: None })
         }
-        _ if is_deleting(owner.meta()) => ControlFlow::Break(Vec::new()),
+        // A foreground deletion removes the revisions. The status still needs one, but it is not stored again.
+        _ if is_deleting(owner.meta()) => {
+            let present = Arc::new(new_revision(owner, data, next));
+            ControlFlow::Continue(History { revisions: members, present, renumbering: None })
+        }
         Some(_) => {
             let count = owner.collision_count().saturating_add(1);
             let counted = Action::update_status(&owner.with_collision_count(count));

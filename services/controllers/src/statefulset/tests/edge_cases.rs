@@ -57,3 +57,14 @@ fn claim_of_a_former_pod_is_stale_only_if_scaling_deletes_claims() {
         assert_eq!(claims::is_left_behind(&claim, &set, "web-0"), is_stale);
     }
 }
+
+#[test]
+fn terminating_set_without_revisions_updates_only_its_status() {
+    let mut set = StatefulSet::clone(&observe(&settled(web(2))).set);
+    set.meta_mut().deletion_timestamp = Some(ago(1));
+    let history = revisions::history(&set, &Revisions::default());
+    check(
+        plan(&complete(Arc::new(set), Vec::new(), Vec::new(), history, now())),
+        expect_test::expect!["status statefulset/web replicas=0 ready=0 available=0 current=0 updated=0\n"],
+    );
+}

@@ -99,7 +99,11 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
             None => {
                 if stage == Stage::Running {
                     actions.extend(manage(snapshot, &pod_counts, &pods));
-                    actions.extend(suspend_or_resume(job, &mut pod_counts.status, *now));
+                    // After one success, stopping the other pods of a work queue completes it.
+                    let completes = spec(job).suspend() && spec(job).completions.is_none() && pod_counts.succeeded > 0;
+                    if !completes {
+                        actions.extend(suspend_or_resume(job, &mut pod_counts.status, *now));
+                    }
                 }
                 actions.extend(deadline(spec(job), &pod_counts.status).map(Action::WakeAt));
             }

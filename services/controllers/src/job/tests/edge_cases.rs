@@ -140,3 +140,12 @@ fn backoff_limit_precedes_the_deadline_and_both_precede_success() {
         assert_eq!(write.object.decode_as::<Job>().unwrap().status.unwrap().conditions[0].reason, reason);
     }
 }
+
+#[test]
+fn work_queue_with_a_success_is_not_reported_as_suspended() {
+    for succeeded in [0, 1] {
+        let job = work(|spec| (spec.completions, spec.suspend) = (None, Some(true)));
+        let actions = plan(&observed(with_status(job, |status| status.succeeded = succeeded), vec![member("a")]));
+        assert_eq!(actions.iter().any(|action| action.to_string().contains("Suspended")), succeeded == 0);
+    }
+}

@@ -17,9 +17,9 @@ class Known:
     pattern: re.Pattern[str]
 
 
-def load() -> list[Known]:
+def load(directory: pathlib.Path = HERE) -> list[Known]:
     entries = []
-    for file in sorted((HERE / "known").glob("*.txt")):
+    for file in sorted((directory / "known").glob("*.txt")):
         row = ""
         for number, line in enumerate(file.read_text().splitlines(), 1):
             place = f"known/{file.name}:{number}"

@@ -40,7 +40,9 @@ impl ConditionValue {
 pub fn conditions(snapshot: &Snapshot, status: &PodStatus) -> Vec<PodCondition> {
     let containers_ready = containers_ready(snapshot, status);
     let ready = ready(snapshot, &containers_ready);
-    let sandbox = match connected_sandbox(snapshot) {
+    let is_over = matches!(status.phase.as_str(), SUCCEEDED | FAILED);
+    // The last status of a deleted pod is written before its sandbox is removed.
+    let sandbox = match connected_sandbox(snapshot).filter(|_| !(is_over && snapshot.is_deleted())) {
         Some(_) => ConditionValue::met(),
         None => ConditionValue::unmet("", String::new()),
     };
@@ -51,7 +53,6 @@ pub fn conditions(snapshot: &Snapshot, status: &PodStatus) -> Vec<PodCondition> 
         (condition::CONTAINERS_READY, containers_ready),
         (condition::POD_SCHEDULED, ConditionValue::met()),
     ];
-    let is_over = matches!(status.phase.as_str(), SUCCEEDED | FAILED);
     let pending = snapshot.pending_resize.filter(|_| !is_over).map(|pending| {
         let value = ConditionValue { reason: pending.reason, message: pending.message.clone(), holds: true };
         (condition::POD_RESIZE_PENDING, value)
@@ -155,7 +156,8 @@ fn containers_ready(snapshot: &Snapshot, status: &PodStatus) -> ConditionValue {
     if status.phase == SUCCEEDED {
         return ConditionValue::unmet("PodCompleted", String::new());
     }
-    let has_failed = status.phase == FAILED && !is_deleted_while_pending(snapshot, status);
+    let failed_by_deletion = status.reason.is_empty() && is_deleted_while_pending(snapshot, status);
+    let has_failed = status.phase == FAILED && !failed_by_deletion;
     if has_failed || snapshot.is_past_deadline() || has_init_failed(snapshot) {
         return ConditionValue::unmet("PodFailed", String::new());
     }

@@ -304,5 +304,12 @@ fn finished_pod_ignores_later_generations() {
 fn rejected_pod_gets_container_statuses_when_it_is_deleted() {
     let mut fixture = pod(&["a"]);
     fixture.rejection = Some(Rejection { reason: "OutOfcpu".into(), ..Rejection::default() });
-    shows(&fixture.status_reported().deleted(0), "Failed OutOfcpu", "a: terminated 137 ContainerStatusUnknown");
+    let deleted = fixture.status_reported().deleted(0);
+    shows(&deleted, "Failed OutOfcpu", "a: terminated 137 ContainerStatusUnknown");
+    shows(&deleted, "Failed OutOfcpu", "Ready=False PodFailed");
+}
+
+#[test]
+fn last_status_of_a_deleted_pod_has_no_sandbox() {
+    shows(&pod(&["a"]).sandbox().exited("a", 1).deleted(30), "Failed", "PodReadyToStartContainers=False");
 }

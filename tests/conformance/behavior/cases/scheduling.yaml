@@ -22,4 +22,5 @@ changes:
 - {target: Pod/other, $merge: [{$one: [{delete: {}}, {exec: echo 0 >/tmp/exit}]}], quiet: 12}
 - {target: Pod/main, patch: {spec: {schedulingGates: null}}}
 last:
-- {target: Pod/main, delete: {}}
+# Kubernetes collects unscheduled pods every 20 seconds.
+- {target: Pod/main, delete: {}, quiet: 25}

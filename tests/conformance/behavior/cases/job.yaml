@@ -1,4 +1,5 @@
 # A step that can fail a pod has a quiet period that is longer than the Job's backoff.
+# Pods ignore SIGTERM, so that both controllers see them terminating before they fail.
 parts: [&work Job/work]
 first:
 - create:
@@ -15,7 +16,7 @@ first:
         - {completions: 2, completionMode: Indexed, backoffLimitPerIndex: {$maybe: 0}, successPolicy: {$maybe: {rules: [{succeededIndexes: "0"}]}}}
       podFailurePolicy: {$maybe: {rules: [{action: {$one: [Ignore, FailJob, Count]}, onExitCodes: {operator: In, values: [3]}}]}}
       template:
-        spec: {restartPolicy: Never, terminationGracePeriodSeconds: 5, containers: [{name: main, image: "probe:1", env: [{name: ON_TERM, value: "143"}]}]}
+        spec: {restartPolicy: Never, terminationGracePeriodSeconds: 5, containers: [{name: main, image: "probe:1", env: [{name: ON_TERM, value: ignore}]}]}
 changes:
 - {exec: echo 0 >/tmp/exit}
 - {exec: echo $JOB_COMPLETION_INDEX; echo 0 >/tmp/exit}

@@ -127,7 +127,11 @@ async fn a_stray_pod_with_its_labels_is_removed() {
     let cluster = Cluster::start().await;
     cluster.client.create(&web(2)).await.unwrap();
     cluster.fake.until("two pods", |fake| names(fake).len() == 2).await;
-    cluster.client.create(&pod("stray")).await.unwrap();
+    // Without a cost, pods of a similar age tie.
+    let mut stray = pod("stray");
+    let annotations = &mut stray.metadata.as_mut().unwrap().annotations;
+    annotations.insert(objects::annotation::POD_DELETION_COST.into(), "-1".into());
+    cluster.client.create(&stray).await.unwrap();
     cluster.fake.until("two pods again", |fake| names(fake).len() == 2 && !names(fake).contains(&"stray".into())).await;
     cluster.stop().await;
 }

@@ -438,7 +438,7 @@ mod many_machines {
         .await;
     }
 
-    /// Follows docs/operate/high-availability.md, then recovers masters as in docs/operate/disaster-recovery.md. Processes
+    /// Follows docs/operate/dedicated-masters.md, then recovers masters as in docs/operate/disaster-recovery.md. Processes
     /// are started directly instead of by `deploy/install` and systemd.
     #[test]
     fn the_commands_of_three_masters_md_work() {

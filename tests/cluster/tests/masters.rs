@@ -411,7 +411,7 @@ async fn start_masters_of(program: &Path, directory: &Path) -> Vec<Master> {
     masters
 }
 
-/// Upgrades one master after another, as described in docs/operate/high-availability.md, and checks that no write is lost.
+/// Upgrades one master after another, as described in docs/operate/dedicated-masters.md, and checks that no write is lost.
 async fn upgrade_under_load(masters: &mut [Master], newer: &Path, after_each: impl Fn(&[Master], usize)) {
     let servers: Vec<String> = masters.iter().map(Master::server).collect();
     let (stop, count) = (Shutdown::new(), Arc::new(AtomicUsize::new(0)));

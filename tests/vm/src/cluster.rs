@@ -1,4 +1,4 @@
-//! A Forestay cluster on a testbed, installed with the commands of `docs/operate/high-availability.md`.
+//! A Forestay cluster on a testbed, installed with the commands of `docs/operate/dedicated-masters.md`.
 
 use std::{
     env,

@@ -1,4 +1,4 @@
-//! Runs every command of `docs/operate/high-availability.md`, and the recovery of masters, on new machines.
+//! Runs every command of `docs/operate/dedicated-masters.md`, and the recovery of masters, on new machines.
 #![allow(clippy::unwrap_used)]
 
 /// `tests/run` selects tests by this name.
@@ -14,7 +14,7 @@ mod whole_clusters {
     };
 
     const PAGE: &str = concat!(
-        include_str!("../../../docs/operate/high-availability.md"),
+        include_str!("../../../docs/operate/dedicated-masters.md"),
         "\n## ",
         include_str!("../../../docs/operate/disaster-recovery.md")
     );

@@ -5,7 +5,7 @@ use std::{net::Ipv4Addr, path::Path};
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use forestay_config::{
-    command_flags::{MasterFlags, NodeFlags, WitnessFlags},
+    command_flags::{MasterFlags, NodeFlags, UpFlags, WitnessFlags},
     config_file,
     settings::{ProxyChoice, Settings, choose_runtime},
 };
@@ -37,7 +37,7 @@ pub struct CheckFlags {
 #[derive(Clone, Debug, Subcommand)]
 enum Checked {
     /// Check the requirements for `forestay up`; accepts the same flags (the default)
-    Up(Box<Settings>),
+    Up(Box<UpFlags>),
     /// Check the requirements for `forestay master`; accepts the same flags
     Master(Box<MasterFlags>),
     /// Check the requirements for `forestay node`; accepts the same flags
@@ -51,10 +51,11 @@ enum Checked {
 /// # Errors
 /// Returns an error if the machine cannot run the command, or if the flags are invalid.
 pub async fn run(flags: CheckFlags) -> Result<()> {
-    let will_join = matches!(&flags.command, Some(Checked::Node(node)) if node.joining.join.is_some());
+    let will_join = matches!(&flags.command, Some(Checked::Node(node)) if node.joining.join.is_some())
+        || matches!(&flags.command, Some(Checked::Up(up)) if up.joining.join.is_some());
     let (mut settings, machine) = match flags.command {
         None => (flags.settings, Some(Machine::Up)),
-        Some(Checked::Up(settings)) => (*settings, Some(Machine::Up)),
+        Some(Checked::Up(up)) => (up.settings, Some(Machine::Up)),
         Some(Checked::Master(master)) => (master.settings, Some(Machine::Master)),
         Some(Checked::Node(node)) => (with_service_data_dir(node.settings), Some(Machine::Node)),
         Some(Checked::Witness(witness)) => (witness.settings, None),
@@ -64,6 +65,9 @@ pub async fn run(flags: CheckFlags) -> Result<()> {
         settings.check(&[])?;
     }
     let ports = match machine {
+        Some(Machine::Up) if will_join || forestay_membership::peer_port::is_needed(&settings.directories()) => {
+            master::ports_of(&up::roles(&settings), &settings)
+        }
         Some(Machine::Up) => up::ports(&settings),
         Some(Machine::Node) => node::ports(&settings),
         Some(_) => master::ports(&settings),

@@ -79,7 +79,7 @@ type Arguments = Program<Command>;
 
 #[derive(Subcommand)]
 enum Service {
-    /// Run a cluster on this machine: all roles in this process, or several masters and nodes as child processes
+    /// Run or join a cluster on this machine: all roles in this process, or several masters and nodes as child processes
     Up(Box<UpFlags>),
     /// Run a master, one instance of the control plane: store, API server, controllers, scheduler
     Master(Box<MasterFlags>),
@@ -282,7 +282,7 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
     anyhow::ensure!(!is_misplaced, "--behind-nat works only with `forestay node`: remove the flag");
     let (role, settings) = match command {
         Command::Service(Service::Up(flags)) if flags.masters == 1 && flags.nodes.is_none() => {
-            return up::up(flags.settings, shutdown).await;
+            return up::run(flags.settings, flags.joining, shutdown).await;
         }
         Command::Service(Service::Up(flags)) => return local_cluster::up(*flags, shutdown).await,
         Command::Service(Service::Master(flags)) => return master::master(*flags, shutdown).await,

@@ -1,13 +1,21 @@
 //! `forestay master`: store, API server, scheduler and controllers in one process.
 //!
-//! The first master creates the cluster. Every other one joins it, first as a learner.
+//! The first master creates the cluster. Every other one joins it, first as a learner. `forestay up` with other
+//! masters is a master that also runs the roles of a node.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, Result, ensure};
 use forestay_config::{command_flags::MasterFlags, own_keys::make_certificates, roles::Role, settings::Settings};
 use forestay_data_dir::{
-    control::ControlSocket, lock::lock_data_dir, master_state::has_store, store::store_failed, swap, unfinished,
+    control::ControlSocket,
+    lock::lock_data_dir,
+    master_state::{OTHER_MASTERS, has_store},
+    store::store_failed,
+    swap, unfinished,
     witness_files::Files,
 };
 use forestay_machine::{
@@ -18,7 +26,7 @@ use forestay_machine::{
 use forestay_membership::{
     addresses::{follow::ProcessKind, problems, reconnect},
     join::{self, options::JoinFlags},
-    members, replaced, witness,
+    members, peer_port, replaced, witness,
 };
 use forestay_operations::restart;
 use forestay_rollouts::shared_settings::{Machine, Saved};
@@ -26,13 +34,13 @@ use futures::future::LocalBoxFuture;
 use process_runtime::{
     ports_and_paths::{self, Port},
     shutdown::{Shutdown, Tasks},
-    tls::write_private,
+    tls::{Servers, write_private},
 };
 use raft_store::{Bootstrap, Cluster, Member, consensus::Timing, membership_requests};
 use tonic::Status;
 use tracing::{info, warn};
 
-use crate::{role::ProcessContext, supervised::stop_when_parent_exits, up};
+use crate::{reset, role::ProcessContext, supervised::stop_when_parent_exits, up};
 
 /// A master may wait long for the others to form a quorum.
 const READY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -44,8 +52,13 @@ const ROLES: [Role; 3] = [Role::Apiserver, Role::Controllers, Role::Scheduler];
 
 /// Every port a master listens on.
 pub fn ports(settings: &Settings) -> Vec<(Port, u16)> {
+    ports_of(&ROLES, settings)
+}
+
+/// The ports of `roles`, and the peer port.
+pub(crate) fn ports_of(roles: &[Role], settings: &Settings) -> Vec<(Port, u16)> {
     let store = (ports_and_paths::STORE_PEER, settings.ports.store_peer_port);
-    ROLES.iter().flat_map(|role| role.ports(settings)).chain([store]).collect()
+    roles.iter().flat_map(|role| role.ports(settings)).chain([store]).collect()
 }
 
 /// Runs a master until `shutdown`, or until it is removed from the cluster.
@@ -53,14 +66,24 @@ pub fn ports(settings: &Settings) -> Vec<(Port, u16)> {
 /// # Errors
 /// Where it cannot start or join, a role exits by itself, or the store fails.
 pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Result<()>> {
+    let machine = if flags.supervision.supervised { Machine::SupervisedMaster } else { Machine::Master };
+    run_as(machine, flags, shutdown)
+}
+
+pub(crate) fn run_as(machine: Machine, flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
+        let has_node = machine == Machine::UpWithPeers;
         let MasterFlags { mut settings, init, joining, peer_store, supervision } = flags;
         Files::in_data_dir(&settings.data_dir).check_not_joined()?;
         let maintenance = tokio::select! {
             lock = swap::lock_if_present(&settings.data_dir) => lock?,
             () = shutdown.triggered() => return Ok(()),
         };
-        let _lock = if supervision.supervised { None } else { Some(lock_data_dir(&settings.data_dir)?) };
+        if has_node {
+            settings.settle_name_of_node()?;
+        }
+        let _node_lock = has_node.then(|| reset::lock_to_run(&settings)).transpose()?;
+        let _lock = if supervision.supervised || has_node { None } else { Some(lock_data_dir(&settings.data_dir)?) };
         unfinished::check_usable(&settings.data_dir)?;
         // A join can wait indefinitely. Without a store, the lock of the data directory excludes swaps.
         let maintenance = maintenance.filter(|_| has_store(&settings.data_dir));
@@ -68,10 +91,10 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
             node_name::settle(&settings.directories(), &mut settings.node_name)?;
             settings.load_cluster_flags()?;
         }
-        let machine = if supervision.supervised { Machine::SupervisedMaster } else { Machine::Master };
         let saved = Saved::start(&mut settings, machine)?;
         let own_address = settings.settle_address();
-        settings.check(&ports(&settings))?;
+        let roles = if has_node { up::roles(&settings) } else { ROLES.to_vec() };
+        settings.check(&ports_of(&roles, &settings))?;
         if !supervision.supervised {
             settings.local().report_address();
         }
@@ -90,6 +113,13 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
             }
             settings.create_keyring()?;
             make_certificates(&settings)?;
+        }
+        if let (StartMode::Join(_), Some(address), true) = (&start_mode, &joining.join, has_node) {
+            let local = settings.local();
+            tokio::select! {
+                free = join::machine::until_name_is_free(&local, address) => free?,
+                () = shutdown.triggered() => return Ok(()),
+            }
         }
 
         let mut context = ProcessContext::new(settings);
@@ -116,7 +146,24 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         if start_mode == StartMode::NewCluster && !supervision.supervised {
             tasks.spawn("print_join_commands", print_join_commands(context.local(), shutdown.clone()));
         }
-        let ended = run(&context, &store, &control, &shutdown).await;
+        let (started, api_proxy_shutdown) = (Instant::now(), Shutdown::new());
+        let ended = async {
+            if has_node {
+                prepare_node(&mut context, &store)?;
+                up::start_pod_api_proxy(&mut context, &roles, &tasks, &api_proxy_shutdown)?;
+            }
+            run(&context, roles, &store, &control, &shutdown).await
+        }
+        .await;
+        api_proxy_shutdown.trigger();
+        let has_failed_early = unfinished::Operation::Join.marker(&context.settings.data_dir).exists()
+            || (ended.is_err() && !shutdown.is_triggered() && started.elapsed() < join::machine::TRIAL);
+        let has_withdrawn = match &start_mode {
+            StartMode::Join(stores) if has_node && has_failed_early && !matches!(ended, Ok(Ending::StartAgain)) => {
+                join::machine::withdraw(&context.local(), &store, stores).await
+            }
+            _ => false,
+        };
         tasks.join(SHUTDOWN_GRACE).await;
         if supervision.supervised && shutdown.is_triggered() {
             // The masters of `up --masters` stop together. Roles of the others still need this store for their last
@@ -125,12 +172,28 @@ pub fn master(flags: MasterFlags, shutdown: Shutdown) -> LocalBoxFuture<'static,
         }
         let closed = store.shutdown().await.context("cannot close the store");
         drop(control);
+        if has_withdrawn {
+            join::machine::discard(&context.local()).await?;
+        }
         info!("stopped");
         if let (Ending::StartAgain, ()) = (ended?, closed?) {
             restart::request("the cluster now uses a different store");
         }
         Ok(())
     })
+}
+
+fn prepare_node(context: &mut ProcessContext, store: &Member) -> Result<()> {
+    let (directories, others) = (context.settings.directories(), store.other_members());
+    let mut supervised = fs::read_dir(directories.root.join(OTHER_MASTERS)).into_iter().flatten().flatten();
+    ensure!(
+        !supervised
+            .any(|entry| raft_store::member_in(&entry.path().join("store")).is_ok_and(|id| others.contains(&id))),
+        "{directories} contains several masters: start it with `up --masters` as before, or remove the other members \
+         with `forestay members --remove`; if they are lost, run `forestay recover`"
+    );
+    context.node_servers = Some(Servers::new(&[context.settings.local().local_server()])?);
+    peer_port::record(&directories)
 }
 
 /// What follows once the store is closed.
@@ -140,7 +203,13 @@ enum Ending {
     StartAgain,
 }
 
-async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, shutdown: &Shutdown) -> Result<Ending> {
+async fn run(
+    context: &ProcessContext,
+    roles: Vec<Role>,
+    store: &Member,
+    control: &ControlSocket,
+    shutdown: &Shutdown,
+) -> Result<Ending> {
     let (settings, local, witness) = (&context.settings, &context.local(), context.witness_options());
     if !context.is_supervised {
         node_name::remember(&settings.directories(), &settings.node_name())?;
@@ -148,7 +217,7 @@ async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, 
     let (peering, known_stores) = (calls::peering(local)?, settings.directories().known_stores());
     let serving = async {
         problems::until_reconnected(local, store, shutdown).await?;
-        up::run_roles(context, ROLES.to_vec(), READY_TIMEOUT, shutdown).await
+        up::run_roles(context, roles, READY_TIMEOUT, shutdown).await
     };
     // Before the API serves anybody.
     let successor = match replaced::find_successor(store, &peering).await {
@@ -160,6 +229,7 @@ async fn run(context: &ProcessContext, store: &Member, control: &ControlSocket, 
             failure = store.stopped() => return Err(store_failed(failure)),
             never = witness::on_master::maintain(&witness, store) => match never {},
             never = members::follow_peers(store, &known_stores) => match never {},
+            never = members::follow_api_servers(local, store, context.node_servers.as_ref()) => match never {},
             never = local.on_each_address(|| store.move_to(vec![local.peer_url()])) => match never {},
             never = store.follow_moves(|| reconnect::peer_urls(local, store)) => match never {},
             () = store.until_removed() => {

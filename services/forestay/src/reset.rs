@@ -189,8 +189,8 @@ async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
     info!(directory = %data_dir.display(), "removed the master");
     if settings.directories().kubelet().exists() {
         println!(
-            "The node created by `forestay up` in this directory cannot run without its master. Unless you restore a \
-             backup here, run `forestay reset` before this machine joins a cluster. The reset removes that node's pods but keeps its volumes."
+            "The node created by `forestay up` in this directory cannot run without its master. To keep its pods, restore a \
+             backup here, or rejoin the same cluster with `forestay up --join`. Otherwise run `forestay reset`, which removes the pods but keeps their volumes."
         );
     }
     Ok(())

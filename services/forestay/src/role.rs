@@ -74,6 +74,8 @@ pub struct ProcessContext {
     pub store: Option<raft_store::Member>,
     /// The masters, updated as they join and leave; absent: those of `--server`.
     pub servers: Option<Servers>,
+    /// The API servers of the kubelet and proxy of `forestay up`, if there are other masters to fail over to.
+    pub(crate) node_servers: Option<Servers>,
     /// The address where pods reach the API through this node's API proxy.
     pub pod_api_proxy: Option<SocketAddr>,
     /// Whether a parent process writes the kubeconfig and renews the certificates.
@@ -100,6 +102,7 @@ impl ProcessContext {
             saved_settings: None,
             store: None,
             servers: None,
+            node_servers: None,
             pod_api_proxy: None,
             is_supervised: false,
             heartbeats: Arc::default(),

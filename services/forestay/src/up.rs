@@ -1,11 +1,12 @@
 //! `forestay up`: all roles in one process. The store starts first, then the API server, then the others; they stop
-//! in reverse order.
+//! in reverse order. With other masters, [`master`] runs the same roles.
 
 use std::{convert::Infallible, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use files::Durability;
 use forestay_config::{
+    command_flags::{MasterFlags, SupervisionFlags},
     own_keys::{self, make_certificates, node_names, write_kubeconfig},
     roles::Role,
     settings::Settings,
@@ -17,7 +18,13 @@ use forestay_data_dir::{
     witness_files::Files,
 };
 use forestay_machine::{calls::apiserver_ready, node_name};
-use forestay_membership::addresses::{follow::ProcessKind, virtual_address};
+use forestay_membership::{
+    addresses::{follow::ProcessKind, virtual_address},
+    join::{self, options::JoinFlags},
+    peer_port,
+};
+use forestay_operations::restart;
+use forestay_pki::certificates::Holder;
 use forestay_rollouts::{
     keys,
     shared_settings::{self, Machine, Saved},
@@ -29,12 +36,12 @@ use process_runtime::{
     ports_and_paths::Port,
     sd_notify,
     shutdown::{Shutdown, Tasks},
-    tls::Servers,
+    tls::{ClientTls, Servers},
 };
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
-use crate::{async_runtime, hollow::HollowThreads, node_roles, reset, role::ProcessContext};
+use crate::{async_runtime, hollow::HollowThreads, master, node_roles, reset, role::ProcessContext};
 
 /// How long a single master's API server may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,7 +71,28 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
     own_keys::keep_issued(context.current.subscribe(), &[context.settings.node_name()], renew).await
 }
 
-/// Runs a one-node cluster until `shutdown`.
+/// Runs a machine that is both master and node until `shutdown`.
+///
+/// # Errors
+/// Returns an error if it cannot start or join, or if a role exits by itself.
+pub async fn run(settings: Settings, joining: JoinFlags, shutdown: Shutdown) -> Result<()> {
+    // A restore or recovery may be changing the files that decide this.
+    let maintenance = tokio::select! {
+        lock = swap::lock_if_present(&settings.data_dir) => lock?,
+        () = shutdown.triggered() => return Ok(()),
+    };
+    join::machine::check_has_no_other_cluster(&settings.local(), &joining)?;
+    let has_peers = joining.join.is_some() || peer_port::is_needed(&settings.directories());
+    drop(maintenance);
+    if !has_peers {
+        return up(settings, shutdown).await;
+    }
+    let supervision = SupervisionFlags { supervised: false };
+    let flags = MasterFlags { settings, init: false, joining, peer_store: None, supervision };
+    master::run_as(Machine::UpWithPeers, flags, shutdown).await
+}
+
+/// Runs the only master of a cluster and its node until `shutdown`, without a peer port.
 ///
 /// # Errors
 /// Where a role cannot start, or exits by itself.
@@ -95,17 +123,11 @@ pub fn up(mut settings: Settings, shutdown: Shutdown) -> BoxFuture<'static, Resu
         context.saved_settings = Some(saved.into());
         let store = context.open_store().await?;
         drop(maintenance);
-        let masters = store.members()?.into_iter().map(|member| member.name);
-        let names: Vec<String> = masters.chain(store.witness().map(|witness| witness.name)).collect();
-        if names.len() > 1 {
+        if store.members()?.len() > 1 || store.witness().is_some() {
             store.shutdown().await.context("cannot close the store")?;
-            bail!(
-                "this master's store has {} members ({}): start it with `up --masters` or `forestay master` as before, \
-                 or remove the other members with `forestay members --remove`; if they are lost, run `forestay \
-                 recover`",
-                names.len(),
-                names.join(", ")
-            );
+            peer_port::record(&context.settings.directories())?;
+            restart::request("the store has other members");
+            return Ok(());
         }
         save_cluster_flags(&context.settings, &store).await?;
         context.store = Some(store.clone());
@@ -146,14 +168,26 @@ pub(crate) async fn save_cluster_flags(settings: &Settings, store: &raft_store::
     saved
 }
 
-/// Starts an API proxy for pods if the API server listens on loopback only, which pods cannot reach.
-fn start_pod_api_proxy(context: &mut ProcessContext, roles: &[Role], tasks: &Tasks, shutdown: &Shutdown) -> Result<()> {
+/// Starts an API proxy for pods. They need it to reach an API server on loopback, and to fail over to other masters.
+pub(crate) fn start_pod_api_proxy(
+    context: &mut ProcessContext,
+    roles: &[Role],
+    tasks: &Tasks,
+    shutdown: &Shutdown,
+) -> Result<()> {
     let Some((listener, address)) = node_roles::bind_pod_api_proxy(&context.settings, roles) else { return Ok(()) };
     context.pod_api_proxy = Some(address);
-    let servers = Servers::new(&[context.settings.local().local_server()])?;
+    let (servers, probes) = match context.node_servers.clone() {
+        Some(servers) => {
+            let certificates = context.certificates();
+            let identity = Some(certificates.identity(&Holder::Proxy)?);
+            (servers, Some(ClientTls { ca_pem: certificates.cluster_ca()?, identity }))
+        }
+        None => (Servers::new(&[context.settings.local().local_server()])?, None),
+    };
     let shutdown = shutdown.clone();
     tasks.spawn("API proxy for pods", async move {
-        if let Err(error) = api_proxy::run(vec![listener], servers, None, shutdown).await {
+        if let Err(error) = api_proxy::run(vec![listener], servers, probes.as_ref(), shutdown).await {
             warn!(error = format!("{error:#}"), "API proxy for pods failed: pods cannot reach the API");
         }
     });
@@ -161,7 +195,7 @@ fn start_pod_api_proxy(context: &mut ProcessContext, roles: &[Role], tasks: &Tas
 }
 
 /// The roles of this machine, except the store, which is open already.
-fn roles(settings: &Settings) -> Vec<Role> {
+pub(crate) fn roles(settings: &Settings) -> Vec<Role> {
     [vec![Role::Apiserver, Role::Controllers, Role::Scheduler], node_roles::roles(settings)].concat()
 }
 
@@ -270,7 +304,10 @@ pub(crate) async fn run_until_first_exit(
         .into_iter()
         .map(|role| {
             let run = {
-                let (role, context, stop) = (role.clone(), context.clone(), stop.clone());
+                let (role, mut context, stop) = (role.clone(), context.clone(), stop.clone());
+                if matches!(role, Role::Kubelet | Role::Proxy) && context.node_servers.is_some() {
+                    context.servers = context.node_servers.take();
+                }
                 async move { context.run(&role, stop).await }
             };
             let run = match (&hollow, controllers) {

@@ -1,6 +1,6 @@
 //! The flags of single commands. [`Settings`] has those that all roles share.
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use forestay_membership::join::{options::JoinFlags, token::MachineKind};
 use jiff::SignedDuration;
 
@@ -28,6 +28,9 @@ pub struct UpFlags {
     /// Number of nodes, each in its own process [default: 1]
     #[arg(long, value_name = "N")]
     pub nodes: Option<usize>,
+
+    #[command(flatten)]
+    pub joining: JoinFlags,
 }
 
 /// The flags of `forestay master`.
@@ -95,11 +98,10 @@ pub enum TokenAction {
         settings: Settings,
 
         /// Role of the machines that can join with this token
-        #[arg(long = "for", value_enum, value_name = "PART", default_value_t = MachineKind::Node)]
-        kind: MachineKind,
+        #[arg(long = "for", value_enum, value_name = "PART", default_value_t = JoinAs::Node)]
+        kind: JoinAs,
 
-        /// Lifetime of the token, such as 90m; 0s means no expiration [default: 24h for a node, 2h for a master or
-        /// witness]
+        /// Lifetime of the token, such as 90m; 0s means no expiration [default: 24h for a node, otherwise 2h]
         #[arg(long, value_name = "DURATION", value_parser = user_time::duration::signed)]
         ttl: Option<SignedDuration>,
 
@@ -125,6 +127,31 @@ pub enum TokenAction {
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
     },
+}
+
+/// What a token is created for.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum JoinAs {
+    /// Runs pods
+    Node,
+    /// Runs the store and the control plane; receives the cluster's CA keys
+    Master,
+    /// Both master and node, with `forestay up`
+    Machine,
+    /// Adds a third vote to two masters; receives neither data nor keys
+    Witness,
+}
+
+impl JoinAs {
+    /// The kind of token, and the command that uses it.
+    pub fn token_and_command(self) -> (MachineKind, &'static str) {
+        match self {
+            Self::Node => (MachineKind::Node, "node"),
+            Self::Master => (MachineKind::Master, "master"),
+            Self::Machine => (MachineKind::Master, "up"),
+            Self::Witness => (MachineKind::Witness, "witness"),
+        }
+    }
 }
 
 /// The flags of `forestay reset`.

@@ -18,9 +18,12 @@ const DISCARDED_STORE: &str = ".discarded-store";
 const PARTIAL_STORE: &str = ".store.restoring-";
 /// The data directories of the additional masters of `up --masters`.
 pub const OTHER_MASTERS: &str = "masters";
+/// Exists once `forestay up` has opened the peer port.
+pub const HAS_PEERS: &str = "has-peers";
 
 /// What ties a master to its cluster, besides the store.
 const FILES: &[&str] = &[
+    HAS_PEERS,
     OTHER_MASTERS,
     RECOVER_SCRATCH,
     "pki",

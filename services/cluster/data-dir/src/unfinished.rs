@@ -52,7 +52,7 @@ impl Operation {
             Self::Import => "import",
             Self::Reset => "reset",
             Self::MasterReset => "reset --master-only",
-            Self::Join => "master --join",
+            Self::Join => "up --join` or `forestay master --join",
         };
         Error::Unfinished(command, data_dir.into())
     }

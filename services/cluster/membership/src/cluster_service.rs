@@ -43,7 +43,7 @@ use crate::{
         token::{self, MachineKind, TokenError, TokenRecord},
         token_hmac::HmacKey,
     },
-    master_list,
+    master_list, peer_port,
     revocations::grpc_status,
     signing_keys, status,
     witness::{self, on_master::WitnessOptions},
@@ -58,6 +58,8 @@ pub struct ServiceOptions {
     pub cluster_flags: Live<Vec<String>>,
     pub api_addresses: Live<AddressFlags>,
     pub witness: WitnessOptions,
+    /// Fails if this process could not start again with its configuration.
+    pub check_restart: Live<anyhow::Result<()>>,
     /// The running operation, for the status.
     pub operation: Live<futures::future::BoxFuture<'static, Option<api::Operation>>>,
 }
@@ -343,12 +345,12 @@ impl Cluster for ClusterService {
     async fn join_master(&self, request: Request<JoinMasterRequest>) -> Result<Response<JoinMasterResponse>, Status> {
         let client = self.admin_client()?;
         self.check_token(&client, &request.into_inner().token.unwrap_or_default(), MachineKind::Master).await?;
-        let store = self.local.store.as_ref().filter(|store| store.options().peering.is_some());
-        store.ok_or_else(|| {
-            Status::unimplemented(
-                "this cluster has a single master without a peer port: stop `forestay up`, and restart that master with `forestay master`",
-            )
+        let store = self.local.store.as_ref().ok_or_else(|| {
+            Status::unimplemented("this cluster's roles run as separate processes: restart it with `forestay master`")
         })?;
+        if store.options().peering.is_none() {
+            return Err(peer_port::open(&self.local, &*self.options.check_restart));
+        }
         let mut stores = vec![self.local.peer_url()];
         stores.extend(self.store_peer_urls()?);
         stores.dedup();

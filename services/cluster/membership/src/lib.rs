@@ -10,6 +10,7 @@ pub mod join;
 pub mod known_masters;
 pub mod master_list;
 pub mod members;
+pub mod peer_port;
 pub mod replaced;
 pub mod revocations;
 mod revoked_nodes;

@@ -17,8 +17,9 @@ pub async fn run(flags: TokenFlags) -> Result<String> {
             // They say which IP family this machine's address has.
             settings.load_cluster_flags()?;
             let local = settings.local();
+            let (kind, command) = kind.token_and_command();
             let token = create(&local, kind, ttl, description).await?;
-            Ok(if print_join_command { join_command(&local, kind, &token) } else { format!("{token}\n") })
+            Ok(if print_join_command { join_command(&local, command, &token) } else { format!("{token}\n") })
         }
         TokenAction::List { settings } => {
             let (tokens, now) = (list(&admin_client(&settings.local())?).await?, Timestamp::now());

@@ -34,7 +34,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// # Errors
 /// Where the flags are invalid, a process cannot start, or too many exited.
 pub async fn up(flags: UpFlags, shutdown: Shutdown) -> Result<()> {
-    let UpFlags { mut settings, masters, nodes } = flags;
+    let UpFlags { mut settings, masters, nodes, joining } = flags;
+    anyhow::ensure!(joining.join.is_none(), "--join cannot be used with --masters or --nodes: remove those flags");
     let maintenance = tokio::select! {
         lock = swap::lock_if_present(&settings.data_dir) => lock?,
         () = shutdown.triggered() => return Ok(()),

@@ -66,8 +66,9 @@ impl ProcessContext {
     }
 
     pub(super) fn service_options(&self) -> ServiceOptions {
-        let local = self.local();
+        let (local, context) = (self.local(), self.clone());
         ServiceOptions {
+            check_restart: Arc::new(move || check_restart(&context)),
             operation: Arc::new(move || Box::pin(forestay_rollouts::master::operation_status(local.clone()))),
             certificate_lifetime: self.settings.certificate_lifetime(),
             cluster_flags: self.live(Settings::cluster_flags),

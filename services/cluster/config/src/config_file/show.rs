@@ -85,6 +85,8 @@ fn from_machine(flag: &Arg, matches: &ArgMatches, place: Option<&String>) -> (St
 /// Applies what this machine has received from its cluster. Returns value and source of each such flag.
 pub fn from_cluster(settings: &mut Settings, machine: Machine) -> Result<BTreeMap<String, (String, String)>> {
     let (path, mut sources) = (settings.directories().cluster_flags(), BTreeMap::new());
+    let has_peers = forestay_membership::peer_port::is_needed(&settings.directories());
+    let machine = if machine == Machine::Up && has_peers { Machine::UpWithPeers } else { machine };
     let text = match fs::read_to_string(&path) {
         _ if machine == Machine::Up => settings.load_fixed_flags()?.join("\n"),
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),

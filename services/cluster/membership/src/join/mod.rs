@@ -2,6 +2,7 @@
 
 pub mod ignored;
 pub(crate) mod joined_nodes;
+pub mod machine;
 pub mod options;
 mod rejoin;
 mod renewal;

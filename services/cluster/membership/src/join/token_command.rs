@@ -1,6 +1,6 @@
 //! `forestay token`: creates, lists and deletes join tokens, as administrator of the cluster.
 
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 
 use anyhow::{Context, Result, ensure};
 use api_client::{Client, Error, Selection};
@@ -87,9 +87,9 @@ pub async fn delete_untrusted_tokens(client: &Client, trusted_pem: &str) -> Resu
     Ok(())
 }
 
-pub fn join_command(local: &LocalMachine, kind: MachineKind, token: &Token) -> String {
+pub fn join_command(local: &LocalMachine, command: impl Display, token: &Token) -> String {
     let master = process_runtime::tls::authority(&local.advertise_address().to_string(), local.api_port);
-    format!("forestay {kind} --join {master} --token {token}\n")
+    format!("forestay {command} --join {master} --token {token}\n")
 }
 
 pub fn admin_client(local: &LocalMachine) -> Result<Client> {

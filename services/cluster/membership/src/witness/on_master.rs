@@ -71,7 +71,7 @@ pub async fn admit(
     signing_request: &str,
 ) -> Result<JoinWitnessResponse, Status> {
     let store = options.local.store.as_ref().filter(|store| store.options().peering.is_some());
-    let store = store.ok_or_else(|| Status::unimplemented("a witness needs two machines running `forestay master`"))?;
+    let store = store.ok_or_else(|| Status::unimplemented("a witness needs two masters: add the second one first"))?;
     let problems = objects::validate::dns_subdomain(name);
     if !problems.is_empty() {
         return Err(Status::invalid_argument(format!("invalid --node-name {name:?}: {}", problems.join("; "))));

@@ -31,6 +31,8 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Machine {
     Up,
+    /// `up` with other masters. As on a master, the cluster's settings override its flags.
+    UpWithPeers,
     /// A master of `up --masters`.
     SupervisedMaster,
     Master,
@@ -42,7 +44,7 @@ pub enum Machine {
 impl Machine {
     pub fn command(self) -> &'static str {
         match self {
-            Self::Up => "up",
+            Self::Up | Self::UpWithPeers => "up",
             Self::Master | Self::SupervisedMaster => "master",
             Self::Node | Self::SupervisedNode => "node",
         }

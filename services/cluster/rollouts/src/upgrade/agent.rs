@@ -94,6 +94,9 @@ fn run(agent: Result<Agent>) -> BoxFuture<'static, Infallible> {
     let agent = agent.inspect_err(|error| warn!(error = format!("{error:#}"), "cannot take part in upgrades"));
     Box::pin(async move {
         let Ok(agent) = agent else { return pending().await };
+        if let Some(store) = agent.local.store.clone().filter(|store| store.options().peering.is_some()) {
+            super::in_process_nodes::publish(store, agent.options.has_kubelet).await;
+        }
         let channel = match &agent.link {
             Link::Api(channel) => channel,
             Link::Witness(mailbox) => return agent.work(mailbox.tasks.subscribe()).await,

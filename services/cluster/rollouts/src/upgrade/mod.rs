@@ -8,6 +8,7 @@
 mod agent;
 mod guard;
 mod health;
+mod in_process_nodes;
 pub mod launcher;
 mod mailbox;
 mod privilege;

@@ -126,9 +126,9 @@ impl UpgradesService {
         let (store, own) = (self.store()?, self.local.node_name());
         let listed = self.client()?.list::<Node>("", Selection::default()).await;
         let (nodes, _) = listed.map_err(|error| Status::unavailable(format!("cannot list the nodes: {error}")))?;
-        // The node of `forestay up` is the same process as its master.
-        let is_up = store.options().peering.is_none();
-        let nodes = nodes.iter().filter(|node| objects::node::serves_grpc(node) && !(is_up && node.meta().name == own));
+        let in_process = super::in_process_nodes::names(store).await.map_err(refused)?;
+        let nodes =
+            nodes.iter().filter(|node| objects::node::serves_grpc(node) && !in_process.contains(&node.meta().name));
         let mut machines: Vec<String> = nodes.map(|node| format!("{NODE}{}", node.meta().name)).collect();
         machines.extend(store.witness().map(|witness| format!("{WITNESS}{}", witness.name)));
         if let Some(unknown) = skip.iter().find(|name| !machines.contains(name)) {

@@ -138,7 +138,7 @@ fn check_node(settings: &Settings) -> Vec<Finding> {
         findings.extend(preflight::node::check(&facts, needs));
     }
     findings.extend(mode.and_then(|mode| preflight::node::check_proxy(&facts, mode)));
-    let containers = kubelet::runtime::builtin::Builtin::folder(&settings.directories().kubelet());
+    let containers = kubelet::runtime::builtin::Builtin::folder(&settings.node_directories().kubelet());
     findings.extend(Capacity::gather(&containers).check(needs.builtin_runtime));
     findings
 }

@@ -63,13 +63,14 @@ pub fn node(flags: NodeFlags, shutdown: Shutdown) -> LocalBoxFuture<'static, Res
             !settings.remote.behind_nat || settings.ports.kubelet_port != 0,
             "--behind-nat cannot be used with --kubelet-port 0: choose a fixed port"
         );
-        let _lock = if supervision.supervised { None } else { Some(reset::lock_to_run(&settings)?) };
         if supervision.supervised {
             stop_when_parent_exits(&shutdown);
         } else {
             settings.settle_name_of_node()?;
         }
+        let _lock = if supervision.supervised { None } else { Some(reset::lock_to_run(&settings)?) };
         let node = settings.node_options();
+        join::inherit_identity(&node.local, &settings.node_directories(), &joining)?;
         tokio::select! {
             joined = join::as_node(&node, &joining, || settings.load_cluster_flags()) => joined?,
             () = shutdown.triggered() => return Ok(()),

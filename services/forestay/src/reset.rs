@@ -15,7 +15,7 @@ use forestay_config::{
 };
 use forestay_data_dir::{
     builds,
-    lock::lock_data_dir,
+    lock::{NODE_LOCK, lock_data_dir, lock_node},
     maintenance,
     master_state::{self, has_store},
     swap,
@@ -43,12 +43,12 @@ const ISOLATED: &str = "isolated";
 ///
 /// # Errors
 /// Returns an error if another process holds the lock, an operation is unfinished, or the directory cannot be written.
-pub fn lock_to_run(settings: &Settings) -> Result<Flock<File>> {
+pub fn lock_to_run(settings: &Settings) -> Result<[Flock<File>; 2]> {
     let lock = lock_data_dir(&settings.data_dir)?;
     unfinished::check_usable(&settings.data_dir)?;
     swap::check_none_pending(&settings.data_dir)?;
     record_isolation(settings).with_context(|| format!("cannot write to {}", settings.data_dir.display()))?;
-    Ok(lock)
+    Ok([lock, lock_node(&settings.node_directories().root)?])
 }
 
 fn record_isolation(settings: &Settings) -> io::Result<()> {
@@ -122,6 +122,9 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
         let beside = ResetFlags { settings, ..flags.clone() };
         Box::pin(reset(&beside)).await.context("cannot remove this machine's node (use --master-only to keep it)")?;
     }
+    let directories = settings.node_directories();
+    // A reset must work on a full disk, so it does not create the file.
+    let _node_lock = directories.root.join(NODE_LOCK).exists().then(|| lock_node(&directories.root)).transpose()?;
     let is_isolated = is_isolated(folder);
     let kubelet = (settings.runtime.runs_containers() && !is_isolated).then(|| kubelet_options(settings));
     let unreachable = if *force { UnreachableRuntime::LeaveContainers } else { UnreachableRuntime::Fail };
@@ -139,7 +142,6 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
     if membership == Membership::Member {
         members::leave(&settings.local()).await.context("cannot remove this master from the cluster")?;
     }
-    let directories = settings.directories();
     if let Some(kubelet) = &kubelet {
         let removed = match keep_data {
             true => kubelet::remove_containers(kubelet, unreachable).await,
@@ -159,7 +161,12 @@ pub async fn reset(flags: &ResetFlags) -> Result<()> {
         drop(lock);
         of_witness.remove()?;
     }
-    remove_data(settings, if *delete_volumes { OnReset::Delete } else { OnReset::Keep })
+    let volumes = if *delete_volumes { OnReset::Delete } else { OnReset::Keep };
+    // The node of a former `forestay up` has its files in the master's directory.
+    if directories.node_beside_master() == settings.directories() {
+        reset_kubelets(&directories, volumes)?;
+    }
+    remove_data(settings, volumes)
 }
 
 /// Saves and removes the master. Pods, network, volumes and the node's files are not touched.

@@ -364,7 +364,7 @@ impl ProcessContext {
         if settings.runtime == RuntimeChoice::None {
             return Ok(());
         }
-        let gateways = settings.directories().gateways();
+        let gateways = settings.node_directories().gateways();
         let mut options = kubelet::Options {
             gateway_metrics: Some(Arc::new(move || Box::pin(gateway_node::metrics(gateways.clone())))),
             pause_binary: settings.pause_binary(),
@@ -426,7 +426,7 @@ impl ProcessContext {
             mode,
             service_cidr: settings.service_cidr,
             cluster_cidr: Some(settings.pod_cidr),
-            state_dir: settings.directories().proxy(),
+            state_dir: settings.node_directories().proxy(),
             cleanup_on_exit: !settings.keep_rules,
             network_policies: settings.network_policies,
             listen: Some(settings.local().listen(settings.ports.proxy_port)),
@@ -538,7 +538,7 @@ fn without_resumption(config: Arc<ServerConfig>) -> Arc<ServerConfig> {
 /// A node beside a master has its data directory inside the master's, so a machine that was reset and joins in another
 /// role has its volumes in the other place.
 fn take_over_volumes(settings: &Settings) {
-    let own = settings.directories();
+    let own = settings.node_directories();
     let outer =
         own.root.parent().map(|parent| Settings { data_dir: parent.to_owned(), ..settings.clone() }.directories());
     let outer = outer.filter(|outer| outer.node_beside_master().root == own.root);

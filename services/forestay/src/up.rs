@@ -83,6 +83,7 @@ pub async fn run(settings: Settings, joining: JoinFlags, shutdown: Shutdown) -> 
     };
     join::machine::check_has_no_other_cluster(&settings.local(), &joining)?;
     let has_peers = joining.join.is_some() || peer_port::is_needed(&settings.directories());
+    settings.check_up_keeps_node(has_peers)?;
     drop(maintenance);
     if !has_peers {
         return up(settings, shutdown).await;

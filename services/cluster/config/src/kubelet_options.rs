@@ -20,7 +20,7 @@ pub fn kubelet_options(settings: &Settings) -> kubelet::Options {
         runtime: choose_runtime(settings),
         pod_network: settings.kubelet.runtime_flags.pod_network(),
         cni: settings.kubelet.runtime_flags.cni_folders(),
-        root_dir: settings.directories().kubelet(),
+        root_dir: settings.node_directories().kubelet(),
         node_ips: settings.local().advertise_addresses(),
         node_ip_changes: settings.local().address_changes(),
         cluster_cidr: settings.pod_cidr,

@@ -12,6 +12,7 @@ pub mod help;
 mod key_flags;
 mod kubelet_flags;
 pub mod kubelet_options;
+mod node_directories;
 mod options;
 pub mod own_keys;
 mod port_range;

@@ -25,6 +25,9 @@ impl Settings {
     /// # Errors
     /// Returns an error if the data directory belongs to another name, or a kubelet could not register the name.
     pub fn settle_name_of_node(&mut self) -> Result<()> {
+        if self.node_name.is_none() && node_name::saved_name(&self.directories()).is_none() {
+            self.node_name = self.other_layout().as_ref().map(node_name::of);
+        }
         node_name::settle(&self.directories(), &mut self.node_name)?;
         match self.runtime {
             RuntimeChoice::None => Ok(()),

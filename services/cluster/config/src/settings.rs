@@ -512,7 +512,7 @@ impl Settings {
 
 /// The runtime of this machine's kubelet.
 pub fn choose_runtime(settings: &Settings) -> kubelet::RuntimeChoice {
-    let remembered = kubelet::remembered_runtime(&settings.directories().kubelet());
+    let remembered = kubelet::remembered_runtime(&settings.node_directories().kubelet());
     // Detection may wait for the engine, and only matters for a new node.
     let is_undecided = remembered.is_none() && matches!(settings.runtime, RuntimeChoice::Auto);
     decide_runtime(settings, remembered, is_undecided && kubelet::has_docker(&settings.docker_socket))

@@ -94,7 +94,7 @@ pub(super) async fn run_proxy(context: &ProcessContext, mut options: proxy::Opti
     if options.mode == proxy::Mode::Recording || context.identity(&Role::Kubelet).is_err() {
         return proxy::run(options, client, shutdown).await;
     }
-    let (directory, node) = (settings.directories().gateways(), Role::Kubelet.holder(settings));
+    let (directory, node) = (settings.node_directories().gateways(), Role::Kubelet.holder(settings));
     let addresses =
         settings.service_cidr.families().map(|family| ports_and_paths::dns(family == Family::IPv6).ip()).collect();
     let tasks = Tasks::new();

@@ -13,7 +13,7 @@ pub(crate) mod token_hmac;
 
 pub use joined_nodes::FIRST_JOIN;
 pub use renewal::{keep_certificates, renew};
-pub use request::{as_master, as_node, as_witness, retry_until_accepted};
+pub use request::{as_master, as_node, as_witness, inherit_identity, retry_until_accepted};
 pub use token_command::{delete_untrusted_tokens, join_commands};
 
 /// The metadata of a renewal by a node that runs a proxy only, and so has no Node object.

@@ -11,7 +11,7 @@ use forestay_machine::{
 };
 use forestay_pki::certificates::{Certificates, Holder};
 use process_runtime::{
-    ports_and_paths::API,
+    ports_and_paths::{API, Directories},
     tls::{Pinned, Request, channel_pinned, fingerprints, write_private},
 };
 use proto::forestay::cluster::v1::{
@@ -68,6 +68,29 @@ pub async fn as_node(
         super::ignored::on_node(flags);
     }
     load_cluster_flags()
+}
+
+/// Continues the node that `forestay up` ran in `former`, with its certificates. A join would have to wait until the Node is
+/// NotReady, and its pods could be evicted meanwhile. Does nothing if this node has certificates, or `former` has none.
+///
+/// # Errors
+/// Returns an error if the files cannot be copied.
+pub fn inherit_identity(local: &LocalMachine, former: &Directories, flags: &JoinFlags) -> Result<()> {
+    let (own, theirs, node) = (local.certificates(), Certificates::of(former), Holder::Node(local.node_name()));
+    if own.identity(&node).is_ok() || theirs.identity(&node).is_err() {
+        return Ok(());
+    }
+    let master = flags.join.as_ref().map_or_else(|| local.local_server(), |address| master_url(address, API.default));
+    let path = former.cluster_flags();
+    let saved = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let flags = saved.lines().map(str::to_owned).collect();
+    save_terms(local, &Terms { authority: theirs.cluster_ca()?, masters: vec![master], flags })?;
+    for holder in [Holder::Proxy, node] {
+        let identity = theirs.identity(&holder)?;
+        own.write_identity(&holder, &identity.cert_pem, &identity.key_pem)?;
+    }
+    info!(directory = %former, "continuing this machine's existing node with its pods, volumes and images");
+    Ok(())
 }
 
 /// Asks for a node's certificates by the token alone.

@@ -304,7 +304,9 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
                 (flags.settings.backup_options(), flags.settings.requests.encryption_provider_config.clone());
             return print(Box::pin(forestay_backup::extract(options, flags.flags, providers)).await);
         }
-        Command::Recover(flags) => return print(recover(&flags.settings.local(), flags.force).await),
+        Command::Recover(flags) => {
+            return print(recover(&flags.settings.local(), flags.force, &flags.powered_off).await);
+        }
         Command::Restore(flags) => {
             let WithSettings { settings, flags } = *flags;
             let configure = |local: &LocalMachine, flags: &str| settings.restored_master(local, flags);

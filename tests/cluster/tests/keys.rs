@@ -165,7 +165,7 @@ async fn a_key_encrypts_once_all_masters_have_it_and_outlasts_crashes_and_recove
 
     m1.process.kill();
     m2.process.kill();
-    m3.run(&["recover"]);
+    m3.run(&["recover", "--powered-off=m1,m2"]);
     read_secret(&m3, "late").await;
     m3.run(&["keys", "rotate-encryption"]);
 }

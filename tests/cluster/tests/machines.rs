@@ -474,12 +474,12 @@ mod many_machines {
             for name in ["m2", "m4"] {
                 cluster.testbed.machine_mut(name).stop("forestay");
             }
-            forestay(&cluster, "m1", "recover");
+            forestay(&cluster, "m1", "recover --powered-off m2,m3,m4");
             until_well(&cluster, "m1", 1).await;
 
             cluster.testbed.machine_mut("m1").stop("forestay");
             forestay(&cluster, "m1", "reset --force");
-            forestay(&cluster, "m1", "restore --from /run/backup-1");
+            forestay(&cluster, "m1", "restore --from /run/backup-1 --powered-off m2,m3");
             cluster.testbed.machine_mut("m1").start(binary("forestay"), &["master"]);
             until_well(&cluster, "m1", 1).await;
             for name in ["m2", "m4"] {

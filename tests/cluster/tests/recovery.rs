@@ -146,7 +146,10 @@ async fn a_running_survivor_continues_with_every_write_and_old_masters_are_refus
 
     let written = destroy_under_writes(&mut b, &mut c).await;
     until_doctor_says(&a, "doctor", &["forestay recover"]).await;
-    assert!(a.run(&["recover"]).contains("It is serving again"));
+    for words in [&["recover"][..], &["recover", "--powered-off=b"]] {
+        assert!(refused(&a, words).contains("--powered-off b,c"));
+    }
+    assert!(a.run(&["recover", "--powered-off=b,c"]).contains("It is serving again"));
     let recovered = assert_has_all(&a.settings, &written).await;
     until_node_follows(&a).await;
     eventually("the node has noted the recovery", || async {
@@ -225,7 +228,7 @@ async fn the_last_copy_is_not_reset_and_is_backed_up_and_recovered_without_a_quo
     // As a run that crashed has left it.
     fs::create_dir_all(a.settings.data_dir.join("recovering/store/log")).unwrap();
     let known_stores = fs::read(a.settings.directories().known_stores()).unwrap();
-    a.run(&["recover"]);
+    a.run(&["recover", "--powered-off=b,c"]);
     // The state after a crash that follows the exchange of the stores.
     fs::write(a.settings.directories().known_stores(), known_stores).unwrap();
     fs::write(a.settings.directories().joined(), b.settings.local().peer_url()).unwrap();

@@ -227,7 +227,7 @@ async fn long_proof_a_witness_is_replaced_renewed_and_follows_a_rotation() {
     assert!(refusal(&a, &["recover"]).contains("still has a quorum"));
     a.process.kill();
     eventually("the master that missed writes is not recovered", || async {
-        refusal(&b, &["recover"]).contains("is missing writes").then_some(())
+        refusal(&b, &["recover", "--powered-off=127.0.0.1"]).contains("is missing writes").then_some(())
     })
     .await;
     restart("master", &mut a);
@@ -245,7 +245,9 @@ async fn recover_needs_force_if_the_witness_does_not_answer() {
     kill_under_writes(&mut b, &a).await;
     a.process.kill();
     witness.process.kill();
-    assert!(refusal(&b, &["recover"]).contains("cannot determine whether writes are missing"));
+    assert!(
+        refusal(&b, &["recover", "--powered-off=127.0.0.1"]).contains("cannot determine whether writes are missing")
+    );
     b.run(&["recover", "--force"]);
     // The recovered cluster has no witness to ask.
     b.run(&["recover"]);

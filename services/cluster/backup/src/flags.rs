@@ -139,6 +139,10 @@ pub struct RestoreFlags {
     #[arg(long, conflicts_with = "claims")]
     pub replace: bool,
 
+    /// Confirm that these other masters are powered off or stopped, and not merely unreachable from this machine
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with_all = ["claims", "dry_run"])]
+    pub powered_off: Vec<String>,
+
     /// Restore only the data of these claims (or `all`) into the running cluster
     #[arg(long, value_name = "NAMESPACE/NAME,...", value_delimiter = ',')]
     pub claims: Vec<String>,

@@ -20,6 +20,7 @@ mod manifest;
 pub mod manual;
 pub mod options;
 mod origin;
+mod powered_off;
 mod pruning;
 mod reapply;
 pub mod recovery;

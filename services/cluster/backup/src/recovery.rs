@@ -21,6 +21,8 @@ use futures::future::join_all;
 use proto::forestay::raft::v1::{LogId, MembersResponse, Successor};
 use raft_store::{StoppedMember, StoredMember, membership_requests};
 
+use crate::powered_off;
+
 /// How long a running master may take to close its store, and to open it again.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -29,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// Where this machine is no master, other masters answer, or the disk fails.
-pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
+pub async fn recover(local: &LocalMachine, force: bool, off: &[String]) -> Result<String> {
     let (data_dir, store) = (&local.data_dir, local.directories().store());
     let lock = if data_dir.exists() { Some(swap::lock(data_dir).await?) } else { None };
     unfinished::check_usable(data_dir)?;
@@ -60,6 +62,9 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
         bail!("{objection}");
     }
     let required = if force { Required::UpTo(None) } else { ask_witness(local, own.cluster_id).await? };
+    if !force {
+        powered_off::confirm(&powered_off::peers(local, &own)?, off).await?;
+    }
 
     let was_running = control::request_restart(data_dir)?;
     if was_running {
@@ -84,9 +89,9 @@ pub async fn recover(local: &LocalMachine, force: bool) -> Result<String> {
     Ok(format!(
         "Recovered with all writes up to revision {kept}; later writes that exist only on other masters are missing. \
          The cluster continues at revision {revision} with {name} as its only master. {}\nTo add masters, use the \
-         command printed by `forestay token create --for master --print-join-command`. A former master that comes back \
+         command printed by `forestay token create --for master --print-join-command` (`--for machine` for `forestay up`). A former master that comes back \
          online will be rejected; run `forestay reset --master-only` on it before it rejoins.\n",
-        if was_running { "It is serving again." } else { "Start it as before (`forestay master`)." }
+        if was_running { "It is serving again." } else { "Start it as before." }
     ))
 }
 

@@ -130,6 +130,8 @@ async fn restore_from(
     }
     let staged = Staged::create(if is_replacing { Swap::Replace } else { Swap::Restore }, &data_dir, scratch)?;
     let (revision, restored) = stage_master(&staged, &options.local, &folder, previous, configure)?;
+    let stopped = crate::powered_off::stopped_by_restore(&restored.local, &staged.directories.root)?;
+    crate::powered_off::confirm(&stopped, &flags.powered_off).await?;
     if !is_replacing {
         merge_present_keys(&present, &staged.directories)?;
     }

@@ -189,6 +189,10 @@ pub struct RecoverFlags {
     #[command(flatten)]
     pub settings: Settings,
 
+    /// Confirm that these other masters are powered off or stopped, and not merely unreachable from this machine
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub powered_off: Vec<String>,
+
     /// Recover even if other masters are responding, the witness is unreachable, or the cluster was recovered
     /// elsewhere. The other masters stop serving, and writes that exist only on them are excluded
     #[arg(long)]

@@ -20,10 +20,13 @@ const PARTIAL_STORE: &str = ".store.restoring-";
 pub const OTHER_MASTERS: &str = "masters";
 /// Exists once `forestay up` has opened the peer port.
 pub const HAS_PEERS: &str = "has-peers";
+/// The peer URL and the name of each master, one per line.
+pub const KNOWN_NAMES: &str = "known-names";
 
 /// What ties a master to its cluster, besides the store.
 const FILES: &[&str] = &[
     HAS_PEERS,
+    KNOWN_NAMES,
     OTHER_MASTERS,
     RECOVER_SCRATCH,
     "pki",

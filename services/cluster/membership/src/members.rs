@@ -3,6 +3,7 @@
 use std::{convert::Infallible, fs, io, path::Path, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
+use forestay_data_dir::master_state::KNOWN_NAMES;
 use forestay_machine::{
     calls::{master_url, peering, status_text},
     local_machine::LocalMachine,
@@ -34,7 +35,10 @@ pub async fn follow_peers(store: &Member, known_stores: &Path) -> Infallible {
             members.iter().filter(|member| member.id != store.member_id()).flat_map(|member| &member.peer_ur_ls);
         let others = others.fold(format!("{}\n", store.options().name), |text, url| text + url + "\n");
         if others != written {
-            match write_private(known_stores, &others) {
+            let named =
+                members.iter().flat_map(|it| it.peer_ur_ls.iter().map(move |url| format!("{url} {}\n", it.name)));
+            let saved = write_private(&known_stores.with_file_name(KNOWN_NAMES), &named.collect::<String>());
+            match saved.and_then(|()| write_private(known_stores, &others)) {
                 Ok(()) => (written, is_failing) = (others, false),
                 Err(_) if is_failing => {}
                 Err(error) => {

@@ -7,14 +7,15 @@ use jiff::Timestamp;
 use super::{Cluster, Problem, error};
 
 /// The way on without a majority.
-pub const RECOVER: &str = "if half or more of the masters are permanently lost, run `forestay recover` on a surviving master; this keeps that \
+pub const RECOVER: &str = "this machine may be the isolated one, so first run `stay doctor` on the other masters. Only if half or more \
+    of the masters are off and permanently lost, run `forestay recover` on a surviving master; this keeps that \
     master's writes and discards any that exist only on the lost masters";
 
 /// How to turn a master of another cluster into a member of the cluster of `successor`. `--force` is safe, because
 /// `--master-only` always saves the data; it is needed because the master's former peers may be gone.
 fn rejoin(old: &str, successor: &str) -> String {
     format!(
-        "on {old}, stop the master and run `forestay reset --master-only --force`, which backs up the master's data and keeps pods and volumes. Then, on {successor}, run `forestay token create --for master --print-join-command`, and run the printed command on {old}"
+        "on {old}, stop the master and run `forestay reset --master-only --force`, which backs up the master's data and keeps pods and volumes. Then, on {successor}, run `forestay token create --for master --print-join-command` (`--for machine` for `forestay up`), and run the printed command on {old}"
     )
 }
 
@@ -113,6 +114,7 @@ mod tests {
             cluster.problems(now()).into_iter().map(|problem| problem.remedy).collect::<String>()
         };
         assert!(remedy(&["m3"]).contains("members --remove m3") && !remedy(&["m3"]).contains("recover"));
+        assert_eq!(remedy(&["m2", "m3"]).matches("may be the isolated one").count(), 1);
         assert!(remedy(&["m2", "m3"]).contains("forestay recover") && !remedy(&["m2", "m3"]).contains("--remove"));
     }
 

@@ -27,11 +27,15 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
         );
         problems.push(error(format!("the API is not responding: {reason}"), remedy));
     }
+    // These problems have one cause, and a recovery is the last resort.
+    for problem in problems.iter_mut().filter(|problem| problem.remedy.ends_with(RECOVER)).skip(1) {
+        problem.remedy = problem.remedy.replace(&format!("; {RECOVER}"), "");
+    }
     if cluster.masters.len() > 1 && cluster.masters.len().is_multiple_of(2) && cluster.witness().is_none() {
         let (count, less) = (cluster.masters.len(), cluster.masters.len() - 1);
         problems.push(warning(
             format!("{count} masters provide no more fault tolerance than {less}"),
-            "add another master: run `forestay token create --for master --print-join-command` on a master to get the join command; alternatively, use `--for witness` to add a witness, which stores no data and can run on a small machine",
+            "add another master: run `forestay token create --for master --print-join-command` on a master to get the join command (`--for machine` for a master that also runs pods); alternatively, use `--for witness` to add a witness, which stores no data and can run on a small machine",
         ));
     }
     problems

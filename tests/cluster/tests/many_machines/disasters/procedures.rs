@@ -122,12 +122,12 @@ impl Cluster<'_> {
         let (path, started) = self.last_backup.clone().unwrap();
         self.layout.masters().iter().for_each(|name| self.site.stop(name, Role::Master));
         self.site.application.lock().await.objects.roll_back(started);
-        let in_place = format!("forestay restore --from {path} --replace");
+        let in_place = format!("forestay restore --from {path} --replace --powered-off m2,m3");
         match method {
             RestoreMethod::InPlace => self.run_or_cut(&in_place, cut).await,
             RestoreMethod::AfterReset => {
                 self.site.run(FIRST_MASTER, "forestay reset --force");
-                self.run_or_cut(&format!("forestay restore --from {path}"), cut).await;
+                self.run_or_cut(&format!("forestay restore --from {path} --powered-off m2,m3"), cut).await;
             }
         }
         if cut != Cut::Never {
@@ -150,9 +150,9 @@ impl Cluster<'_> {
         self.until_success("stay get secret password -n shop && sync -f /var/lib").await;
         self.site.power_off(&["m2", "m3"]).await;
         self.until_success("stay doctor | grep 'forestay recover'").await;
-        self.run_or_cut("forestay recover", cut).await;
+        self.run_or_cut("forestay recover --powered-off m2,m3", cut).await;
         if cut != Cut::Never {
-            self.until_success("forestay recover").await;
+            self.until_success("forestay recover --powered-off m2,m3").await;
         }
         self.site.power_on("m2").await;
         self.site.power_on("m3").await;

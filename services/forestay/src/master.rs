@@ -189,8 +189,9 @@ fn prepare_node(context: &mut ProcessContext, store: &Member) -> Result<()> {
     ensure!(
         !supervised
             .any(|entry| raft_store::member_in(&entry.path().join("store")).is_ok_and(|id| others.contains(&id))),
-        "{directories} contains several masters: start it with `up --masters` as before, or remove the other members \
-         with `forestay members --remove`; if they are lost, run `forestay recover`"
+        "the store in {directories} has {} members: start it with `up --masters` as before, or remove the other members \
+         with `forestay members --remove`; if they are lost, run `forestay recover`",
+        others.len() + 1
     );
     context.node_servers = Some(Servers::new(&[context.settings.local().local_server()])?);
     peer_port::record(&directories)

@@ -12,6 +12,7 @@ mod credentials;
 mod custom_objects;
 mod dependencies;
 mod doctor;
+mod growth;
 mod history;
 mod idle;
 mod install;

@@ -36,8 +36,7 @@ impl Settings {
         if self.runtime == RuntimeChoice::None || !has_run_kubelet(&beside) {
             return Ok(());
         }
-        let remedy =
-            format!("start this machine as before, or remove that node with `forestay reset --data-dir {beside}`");
+        let remedy = "keep running `forestay node` on this machine";
         if has_run_kubelet(&own) {
             // In the other cases, `up` may have been running with its own directory.
             ensure!(
@@ -49,7 +48,7 @@ impl Settings {
         let node = node_name::of(&beside);
         ensure!(
             has_peers || has_store(&self.data_dir),
-            "this machine is node {node} of an existing cluster: add --join to make it a master too, {remedy}"
+            "this machine is node {node} of an existing cluster: add --join to make it a master too, or {remedy}"
         );
         let master = self.node_name.clone().or_else(|| node_name::saved_name(&own));
         ensure!(

@@ -14,21 +14,13 @@ fn key(member_id: u64) -> String {
 /// Retries until this master's record is correct.
 pub(super) async fn publish(store: Member, has_kubelet: bool) {
     let (key, records) = (key(store.member_id()), Records(store));
-    while let Err(error) = update(&records, &key, has_kubelet).await {
-        debug!(error = format!("{error:#}"), "cannot record whether this master runs a node; retrying");
+    while let Err(error) = records.set(&key, &has_kubelet).await {
+        debug!(%error, "cannot record whether this master runs a node; retrying");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
-async fn update(records: &Records, key: &str, has_kubelet: bool) -> Result<()> {
-    let (recorded, _) = records.get::<bool>(key).await?;
-    if recorded != has_kubelet {
-        records.set(key, &has_kubelet).await?;
-    }
-    Ok(())
-}
-
-pub(crate) async fn names(store: &Member) -> Result<Vec<String>> {
+pub(super) async fn names(store: &Member) -> Result<Vec<String>> {
     let (records, members, mut names) = (Records(store.clone()), store.members()?, Vec::new());
     for member in members {
         // Only `forestay up` runs without a peer port, and it writes no record then.

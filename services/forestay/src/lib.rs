@@ -15,6 +15,7 @@ mod diagnostics;
 mod hollow;
 mod local_api;
 pub mod local_cluster;
+pub mod machine;
 pub mod master;
 pub mod node;
 mod node_roles;

@@ -282,7 +282,7 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
     anyhow::ensure!(!is_misplaced, "--behind-nat works only with `forestay node`: remove the flag");
     let (role, settings) = match command {
         Command::Service(Service::Up(flags)) if flags.masters == 1 && flags.nodes.is_none() => {
-            return up::run(flags.settings, flags.joining, shutdown).await;
+            return Box::pin(forestay::machine::run(flags.settings, flags.joining, shutdown)).await;
         }
         Command::Service(Service::Up(flags)) => return local_cluster::up(*flags, shutdown).await,
         Command::Service(Service::Master(flags)) => return master::master(*flags, shutdown).await,

@@ -1,12 +1,11 @@
 //! `forestay up`: all roles in one process. The store starts first, then the API server, then the others; they stop
-//! in reverse order. With other masters, [`master`] runs the same roles.
+//! in reverse order. With other masters, the code of `forestay master` runs the same roles.
 
 use std::{convert::Infallible, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use files::Durability;
 use forestay_config::{
-    command_flags::{MasterFlags, SupervisionFlags},
     own_keys::{self, make_certificates, node_names, write_kubeconfig},
     roles::Role,
     settings::Settings,
@@ -20,7 +19,6 @@ use forestay_data_dir::{
 use forestay_machine::{calls::apiserver_ready, node_name};
 use forestay_membership::{
     addresses::{follow::ProcessKind, virtual_address},
-    join::{self, options::JoinFlags},
     peer_port,
 };
 use forestay_operations::restart;
@@ -41,7 +39,7 @@ use process_runtime::{
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
-use crate::{async_runtime, hollow::HollowThreads, master, node_roles, reset, role::ProcessContext};
+use crate::{async_runtime, hollow::HollowThreads, node_roles, reset, role::ProcessContext};
 
 /// How long a single master's API server may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -69,28 +67,6 @@ async fn renew_certificates(context: &ProcessContext) -> Infallible {
     }
     let renew = || make_certificates(&context.latest()).and_then(|()| write_kubeconfig(&context.settings));
     own_keys::keep_issued(context.current.subscribe(), &[context.settings.node_name()], renew).await
-}
-
-/// Runs a machine that is both master and node until `shutdown`.
-///
-/// # Errors
-/// Returns an error if it cannot start or join, or if a role exits by itself.
-pub async fn run(settings: Settings, joining: JoinFlags, shutdown: Shutdown) -> Result<()> {
-    // A restore or recovery may be changing the files that decide this.
-    let maintenance = tokio::select! {
-        lock = swap::lock_if_present(&settings.data_dir) => lock?,
-        () = shutdown.triggered() => return Ok(()),
-    };
-    join::machine::check_has_no_other_cluster(&settings.local(), &joining)?;
-    let has_peers = joining.join.is_some() || peer_port::is_needed(&settings.directories());
-    settings.check_up_keeps_node(has_peers)?;
-    drop(maintenance);
-    if !has_peers {
-        return up(settings, shutdown).await;
-    }
-    let supervision = SupervisionFlags { supervised: false };
-    let flags = MasterFlags { settings, init: false, joining, peer_store: None, supervision };
-    master::run_as(Machine::UpWithPeers, flags, shutdown).await
 }
 
 /// Runs the only master of a cluster and its node until `shutdown`, without a peer port.

@@ -25,7 +25,9 @@ impl Settings {
     pub(crate) fn other_layout(&self) -> Option<Directories> {
         let own = self.directories();
         let outer = own.root.parent().map(Directories::below).filter(|outer| outer.node_beside_master() == own);
-        let other = outer.into_iter().chain([own.node_beside_master()]).find(has_run_kubelet)?;
+        // A sandboxed master can create a link here. As in a reset, it counts only if it leads to a joined node.
+        let beside = Some(own.node_beside_master()).filter(|it| !it.root.is_symlink() || it.known_masters().exists());
+        let other = outer.into_iter().chain(beside).find(has_run_kubelet)?;
         (self.runtime != RuntimeChoice::None && !has_run_kubelet(&own)).then_some(other)
     }
 

@@ -71,7 +71,7 @@ fn of_node(node: &Node) -> Vec<Problem> {
     let lack = |(feature, remedy)| warning(format!("node {name} lacks {feature}"), remedy);
     let mut problems: Vec<Problem> = lacks(node).map(lack).collect();
     if !is_ready(node) {
-        let program = if has_stock_kubelet(node) { "its kubelet" } else { "`forestay node`" };
+        let program = if has_stock_kubelet(node) { "its kubelet" } else { "`forestay node` (or `forestay up`)" };
         let remedy = format!(
             "start {program} and its container runtime on the node, or run `stay why node {name}` for details; if the node is permanently lost, run `stay delete node {name}`"
         );

@@ -14,13 +14,16 @@ use crate::{
     flow::Flow,
     headers,
     limits::{BACKEND_WINDOW_BYTES, BUFFER_BYTES, WAITING_BYTES},
-    pool::{self, Lease, RequestBody, Stream},
+    pool::{self, ConnectTimeout, Lease, RequestBody, Stream},
     state::Worker,
     upload::{self, MIRROR_FRAMES_MAX, Progress, Upload},
 };
 
 const ATTEMPTS_MAX: usize = 4;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Applies to the TCP handshake while another endpoint is available.
+const SKIP_TIMEOUT: Duration = Duration::from_millis(500);
+const SKIPS_MAX: usize = 4;
 /// A request that cannot be repeated avoids connections that the backend may be about to close as idle.
 const RECENTLY_USED: Duration = Duration::from_millis(900);
 const MIRROR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,6 +35,8 @@ pub struct Attempts<'a> {
     backend: Arc<Backend>,
     policy: &'a Policy,
     tried: Vec<SocketAddr>,
+    /// Endpoints that were left after [`SKIP_TIMEOUT`]. They do not count as tried.
+    skips: usize,
     /// The endpoint to prefer, and afterwards the one that was used.
     pub endpoint_id: Option<u64>,
     pub address: Option<SocketAddr>,
@@ -39,7 +44,7 @@ pub struct Attempts<'a> {
 
 impl<'a> Attempts<'a> {
     pub fn new(worker: &'a Worker, payer: &'a Arc<Payer>, backend: Arc<Backend>, policy: &'a Policy) -> Self {
-        Self { worker, payer, backend, policy, tried: Vec::new(), endpoint_id: None, address: None }
+        Self { worker, payer, backend, policy, tried: Vec::new(), skips: 0, endpoint_id: None, address: None }
     }
 
     /// A request is repeated if it was not written at all, or if it is idempotent and has no body.
@@ -106,11 +111,12 @@ impl<'a> Attempts<'a> {
     /// `None` asks for another attempt.
     async fn connect(&mut self, address: SocketAddr, deadline: Option<Instant>) -> Result<Option<Lease>, Failure> {
         let meter = self.worker.shared.meters.open(self.payer);
+        let (started, limit) = (Instant::now(), self.connect_timeout());
         let result = tokio::select! {
-            result = self.worker.pool.connect(&self.backend, address, meter, self.connect_timeout()) => result,
+            result = self.worker.pool.connect(&self.backend, address, meter, limit) => result,
             () = expiry(deadline, None, None) => return Err(Failure::Timeout),
         };
-        result.map(Some).or_else(|failure| self.retry_elsewhere(failure).map(|()| None))
+        result.map(Some).or_else(|failure| self.retry_elsewhere(failure, started, limit).map(|()| None))
     }
 
     /// Connects for a TCP or TLS route.
@@ -118,15 +124,24 @@ impl<'a> Attempts<'a> {
         loop {
             let address = self.choose()?;
             let meter = self.worker.shared.meters.open(self.payer);
-            match pool::dial(&self.backend, address, &meter, self.connect_timeout(), pool::configure).await {
+            let (started, limit) = (Instant::now(), self.connect_timeout());
+            match pool::dial(&self.backend, address, &meter, limit).await {
                 Ok(stream) => return Ok(stream),
-                Err(failure) => self.retry_elsewhere(failure)?,
+                Err(failure) => self.retry_elsewhere(failure, started, limit)?,
             }
         }
     }
 
-    fn connect_timeout(&self) -> Duration {
-        self.policy.connect_timeout.unwrap_or(CONNECT_TIMEOUT)
+    fn connect_timeout(&self) -> ConnectTimeout {
+        let total = self.policy.connect_timeout.unwrap_or(CONNECT_TIMEOUT);
+        // One lost packet must not move a session.
+        let may_skip = self.policy.affinity.is_none() && self.skips < SKIPS_MAX && self.has_alternative();
+        ConnectTimeout { tcp: if may_skip { SKIP_TIMEOUT.min(total) } else { total }, total }
+    }
+
+    fn has_alternative(&self) -> bool {
+        let mut others = self.backend.endpoints.iter().filter(|endpoint| Some(endpoint.address) != self.address);
+        others.any(|endpoint| !endpoint.is_failed() && !self.tried.contains(&endpoint.address))
     }
 
     fn choose(&mut self) -> Result<SocketAddr, Failure> {
@@ -135,11 +150,23 @@ impl<'a> Attempts<'a> {
         Ok(endpoint.address)
     }
 
-    fn retry_elsewhere(&mut self, failure: Failure) -> Result<(), Failure> {
+    fn retry_elsewhere(&mut self, failure: Failure, started: Instant, limit: ConnectTimeout) -> Result<(), Failure> {
         if let Some(endpoint) = self.endpoint_id.and_then(|id| self.backend.endpoint(id)) {
             endpoint.record_failure();
         }
-        self.retry(failure)
+        let waited = started.elapsed();
+        if limit.tcp < limit.total && waited >= limit.tcp {
+            self.skips += 1;
+            self.worker.shared.metrics.retries.add(1);
+            return Ok(());
+        }
+        self.retry(failure.clone())?;
+        // A backend whose accept queue is full deserves another wait, but a failed machine does not.
+        let liveness = &self.worker.shared.liveness;
+        let may_succeed = waited < SKIP_TIMEOUT
+            || self.has_alternative()
+            || self.backend.endpoints.iter().any(|endpoint| liveness.is_responsive(endpoint.address));
+        if may_succeed { Ok(()) } else { Err(failure) }
     }
 
     /// Prepares another attempt with the latest endpoints, or returns `failure`.

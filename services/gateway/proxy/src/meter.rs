@@ -2,9 +2,10 @@
 
 use std::{
     io::{self, IoSlice},
-    os::fd::{AsRawFd, RawFd},
+    net::SocketAddr,
+    os::fd::{AsRawFd, BorrowedFd, RawFd},
     pin::Pin,
-    sync::{Arc, Weak, atomic::Ordering::Relaxed},
+    sync::{Arc, OnceLock, Weak, atomic::Ordering::Relaxed},
     task::{Context, Poll},
 };
 
@@ -28,6 +29,8 @@ pub struct Meters(Mutex<Vec<Weak<Meter>>>);
 
 pub struct Meter {
     budget: Arc<Budget>,
+    /// Set for a connection to a backend.
+    pub endpoint: OnceLock<SocketAddr>,
     state: Mutex<State>,
 }
 
@@ -54,16 +57,22 @@ pub struct Metered {
 impl Meters {
     pub fn open(&self, payer: &Arc<Payer>) -> Arc<Meter> {
         payer.budget.sockets.fetch_add(1, Relaxed);
-        let meter = Arc::new(Meter { budget: payer.budget.clone(), state: Mutex::default() });
+        let meter =
+            Arc::new(Meter { budget: payer.budget.clone(), endpoint: OnceLock::new(), state: Mutex::default() });
         meter.assign(Some(payer));
         self.0.lock().push(Arc::downgrade(&meter));
         meter
     }
 
-    /// Adds the kernel's queues to the totals of their connections, and returns their sum.
-    pub fn measure_queues(&self) -> u64 {
+    /// Oldest first.
+    pub fn all(&self) -> Vec<Arc<Meter>> {
         let mut open = Vec::new();
         self.0.lock().retain(|meter| meter.upgrade().map(|meter| open.push(meter)).is_some());
+        open
+    }
+
+    /// Adds the kernel's queues to the totals of their connections, and returns their sum.
+    pub fn measure_queues(&self) -> u64 {
         let measure = |meter: Arc<Meter>| {
             let state = meter.state.lock();
             let bytes = state.descriptor.map_or(0, queued_bytes);
@@ -72,7 +81,7 @@ impl Meters {
             }
             bytes
         };
-        open.into_iter().map(measure).sum()
+        self.all().into_iter().map(measure).sum()
     }
 }
 
@@ -91,6 +100,18 @@ impl Meter {
     pub fn attach(self: &Arc<Self>, stream: TcpStream) -> Metered {
         self.state.lock().descriptor = Some(stream.as_raw_fd());
         Metered { stream, meter: self.clone() }
+    }
+
+    /// Returns `None` if the socket is not open.
+    #[allow(unsafe_code, reason = "`Metered` clears the descriptor under this lock before it closes the socket")]
+    pub fn with_socket<T>(&self, action: fn(BorrowedFd<'_>) -> T) -> Option<T> {
+        let state = self.state.lock();
+        state.descriptor.map(|descriptor| action(unsafe { BorrowedFd::borrow_raw(descriptor) }))
+    }
+
+    pub fn is_tunnel(&self) -> bool {
+        let state = self.state.lock();
+        !state.is_shared && state.reservation.as_ref().is_some_and(|held| held.payer.totals.is_tunnel.load(Relaxed))
     }
 
     pub fn assign(&self, payer: Option<&Arc<Payer>>) {

@@ -35,7 +35,7 @@ use crate::{
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The kernel would grow it to megabytes, which stay in use when a fast client stops reading.
 const RECEIVE_BUFFER_BYTES: usize = 128 * 1024;
-/// How long an HTTP backend may leave data or a ping unacknowledged.
+/// How long an HTTP/2 backend may leave a ping unacknowledged.
 const ACKNOWLEDGMENT_TIMEOUT: Duration = Duration::from_mins(1);
 /// gRPC servers close a connection that pings more often than every five minutes.
 const PING_INTERVAL: Duration = Duration::from_mins(6);
@@ -44,6 +44,13 @@ pub type RequestBody = UnsyncBoxBody<Bytes, Failure>;
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+#[derive(Clone, Copy)]
+pub struct ConnectTimeout {
+    pub tcp: Duration,
+    /// Includes the TLS handshake.
+    pub total: Duration,
+}
 
 pub struct Pool {
     entries: Mutex<Entries>,
@@ -125,10 +132,10 @@ impl Pool {
         backend: &Backend,
         address: SocketAddr,
         meter: Arc<Meter>,
-        timeout: Duration,
+        timeout: ConnectTimeout,
     ) -> Result<Lease, Failure> {
         let key = Key::new(backend, address);
-        let stream = TokioIo::new(dial(backend, address, &meter, timeout, configure_http).await?);
+        let stream = TokioIo::new(dial(backend, address, &meter, timeout).await?);
         if !key.is_http2 {
             let handshake = http1::Builder::new().max_buf_size(BUFFER_BYTES).handshake(stream);
             let (sender, connection) = handshake.await.map_err(|error| Failure::backend(&error))?;
@@ -210,11 +217,11 @@ pub async fn dial(
     backend: &Backend,
     address: SocketAddr,
     meter: &Arc<Meter>,
-    timeout: Duration,
-    configure: fn(&SockRef<'_>) -> io::Result<()>,
+    timeout: ConnectTimeout,
 ) -> Result<Box<dyn Stream>, Failure> {
     let connect = async {
-        let stream = TcpStream::connect(address).await?;
+        let stream = tokio::time::timeout(timeout.tcp, TcpStream::connect(address)).await??;
+        meter.endpoint.get_or_init(|| address);
         configure(&SockRef::from(&stream))?;
         SockRef::from(&stream).set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
         let stream = meter.attach(stream);
@@ -226,7 +233,7 @@ pub async fn dial(
         Ok(Box::new(stream))
     };
     let connected =
-        tokio::time::timeout(timeout, connect).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        tokio::time::timeout(timeout.total, connect).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     connected.map_err(|error| Failure::backend(&error))
 }
 
@@ -236,11 +243,4 @@ pub fn configure(socket: &SockRef<'_>) -> io::Result<()> {
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_notsent_lowat(32 * 1024)?;
     socket.set_tcp_keepalive(&keepalive)
-}
-
-/// Keepalive does not apply while data is being retransmitted, so a request to a failed node would wait for 15 minutes.
-/// TCP and TLS routes have no such timeout, because it also ends a connection whose backend pauses reading.
-fn configure_http(socket: &SockRef<'_>) -> io::Result<()> {
-    configure(socket)?;
-    socket.set_tcp_user_timeout(Some(ACKNOWLEDGMENT_TIMEOUT))
 }

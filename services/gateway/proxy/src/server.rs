@@ -41,6 +41,7 @@ use crate::{
     error::Error,
     frontend,
     limits::{OWN_FILES, Options},
+    liveness::Liveness,
     meter::Meters,
     metrics::{Metrics, Samples, escape},
     pool::{self, Pool},
@@ -103,6 +104,7 @@ pub fn serve(options: Options, control: UnixListener, log: File, stop: impl Futu
         options,
         budget,
         meters: Meters::default(),
+        liveness: Liveness::default(),
         metrics: Metrics::default(),
         log: AccessLog::default(),
         is_draining: AtomicBool::new(false),
@@ -293,6 +295,9 @@ impl Server {
             let shortfall = capacity.update(budget, resident_bytes(), queued);
             let evicted = self.connections.sweep(&options.timeouts, shortfall, is_draining.load(Relaxed));
             budget.remove_unused_accounts();
+            if let Some((worker, _)) = self.workers.first() {
+                self.shared.liveness.check(meters, &worker.config.read());
+            }
             // With many connections, sweeps must leave time for accepting.
             let pause = (4 * started.elapsed()).clamp(PAUSE, SWEEP_INTERVAL);
             metrics.evictions.add(evicted as u64);

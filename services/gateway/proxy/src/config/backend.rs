@@ -6,19 +6,15 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
 };
 
 use gateway_table::{self as table, BackendProtocol};
-use parking_lot::Mutex;
 
 use super::{Invalid, tls::BackendTls};
-use crate::limits::Options;
+use crate::{limits::Options, recovery};
 
-/// How long other endpoints are preferred after a connection attempt failed.
-const AVOIDANCE: Duration = Duration::from_secs(5);
 /// Cloud metadata services outside the link-local ranges: AWS, Google Cloud, Alibaba Cloud and Azure.
 const METADATA: [IpAddr; 4] = [
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
@@ -31,7 +27,7 @@ pub struct Backend {
     pub name: Arc<str>,
     pub is_http2: bool,
     pub tls: Option<Arc<BackendTls>>,
-    endpoints: Vec<Endpoint>,
+    pub endpoints: Vec<Endpoint>,
     next: AtomicUsize,
 }
 
@@ -39,7 +35,8 @@ pub struct Endpoint {
     pub address: SocketAddr,
     /// The value of affinity cookies, equal on all nodes.
     pub id: u64,
-    failed: Mutex<Option<Instant>>,
+    /// Shared with the versions of this endpoint in other tables.
+    is_failed: Arc<AtomicBool>,
 }
 
 impl Backend {
@@ -52,8 +49,7 @@ impl Backend {
     ) -> Result<Self, Invalid> {
         let is_http2 = BackendProtocol::try_from(source.protocol)? == BackendProtocol::Http2;
         let known = old.iter().flat_map(|old| &old.endpoints);
-        let failures: HashMap<_, _> =
-            known.filter_map(|endpoint| endpoint.failed.lock().map(|time| (endpoint.address, time))).collect();
+        let failures: HashMap<_, _> = known.map(|endpoint| (endpoint.address, &endpoint.is_failed)).collect();
         let mut endpoints = Vec::with_capacity(source.endpoints.len());
         for text in &source.endpoints {
             match text.parse::<SocketAddr>() {
@@ -64,7 +60,7 @@ impl Backend {
                     endpoints.push(Endpoint {
                         address,
                         id: hasher.finish(),
-                        failed: Mutex::new(failures.get(&address).copied()),
+                        is_failed: failures.get(&address).copied().cloned().unwrap_or_default(),
                     });
                 }
                 _ => {
@@ -86,7 +82,7 @@ impl Backend {
         self.endpoints.iter().find(|endpoint| endpoint.id == id)
     }
 
-    /// The preferred endpoint or the next in turn. Avoids those that were `tried` or failed recently, if possible.
+    /// The preferred endpoint or the next in turn. Avoids those that were `tried` or have failed, if possible.
     pub fn choose(&self, preferred: Option<u64>, tried: &[SocketAddr]) -> Option<&Endpoint> {
         if self.endpoints.len() < 2 {
             return self.endpoints.first();
@@ -95,15 +91,20 @@ impl Backend {
         let preferred = preferred.and_then(|id| self.endpoint(id));
         let mut untried =
             preferred.into_iter().chain(after).chain(before).filter(|endpoint| !tried.contains(&endpoint.address));
-        let healthy =
-            untried.clone().find(|endpoint| endpoint.failed.lock().is_none_or(|time| time.elapsed() > AVOIDANCE));
+        let healthy = untried.clone().find(|endpoint| !endpoint.is_failed());
         healthy.or_else(|| untried.next()).or(after.first())
     }
 }
 
 impl Endpoint {
+    pub fn is_failed(&self) -> bool {
+        self.is_failed.load(Relaxed)
+    }
+
     pub fn record_failure(&self) {
-        *self.failed.lock() = Some(Instant::now());
+        if !self.is_failed.swap(true, Relaxed) {
+            tokio::spawn(recovery::probe(self.address, Arc::downgrade(&self.is_failed)));
+        }
     }
 }
 

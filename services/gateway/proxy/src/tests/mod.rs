@@ -1,6 +1,7 @@
 //! Tests of a whole proxy, with clients and backends on loopback.
 
 mod changes;
+mod failover;
 mod harness;
 mod limits;
 mod ownership;

@@ -8,6 +8,7 @@ use std::{
 
 use api_client::events::ProbeType;
 use files::file_tree::{self, UntrustedFile};
+use objects::condition::{self, DISRUPTION_TARGET};
 use proto::k8s::{
     core::v1::{Container as ContainerSpec, Pod},
     meta::v1::{DeleteOptions, Preconditions},
@@ -27,6 +28,9 @@ use crate::{
 /// The shortest time between the stop signal and SIGKILL, even with a grace period of zero. Follows `killContainer`.
 const GRACE_MIN: Duration = Duration::from_secs(plan::GRACE_SECONDS_MIN.unsigned_abs());
 
+/// How long an evicted container keeps serving, while proxies learn that its endpoint is terminating.
+const EVICTION_DELAY: Duration = Duration::from_secs(3);
+
 /// How a container is stopped.
 #[derive(Clone, Copy)]
 pub(super) struct Stop {
@@ -38,6 +42,13 @@ pub(super) struct Stop {
 
 fn duration(seconds: i64) -> Duration {
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
+}
+
+/// Whether this is a long-running pod that is being evicted through the API, as in a drain.
+fn is_evicted_server(pod: &Pod) -> bool {
+    let target = condition::find(&objects::pod::status(pod).conditions, DISRUPTION_TARGET);
+    spec(pod).restart_policy == "Always"
+        && target.is_some_and(|found| found.status == condition::TRUE && found.reason == "EvictionByEvictionAPI")
 }
 
 impl PodExecutor {
@@ -74,6 +85,14 @@ impl PodExecutor {
             _ => None,
         };
         self.events.killing(pod, &container, failed_probe, &message);
+        if matches!(reason, StopReason::Deleted)
+            && !is_hook_due
+            && !is_init
+            && grace_seconds > 0
+            && is_evicted_server(pod)
+        {
+            tokio::time::sleep(EVICTION_DELAY.min(duration(grace_seconds))).await;
+        }
         let grace = match is_hook_due {
             true => self.pre_stop(pod, name, id, grace_seconds, ip).await,
             false => duration(grace_seconds),
@@ -224,5 +243,23 @@ impl PodExecutor {
             }
         }
         String::from_utf8_lossy(&tail).into_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_evicted_servers_get_a_delayed_stop_signal() {
+        let is_delayed = |policy: &str, reason: &str| {
+            let mut pod = Pod::default();
+            pod.spec.get_or_insert_default().restart_policy = policy.into();
+            objects::disruption::mark_target(&mut pod, reason, "", Default::default());
+            is_evicted_server(&pod)
+        };
+        assert!(is_delayed("Always", "EvictionByEvictionAPI"));
+        assert!(!is_delayed("Never", "EvictionByEvictionAPI"));
+        assert!(!is_delayed("Always", "PreemptionByScheduler"));
     }
 }

@@ -1,6 +1,6 @@
 //! Health checks for load balancers, over plain HTTP, with the same responses as kube-proxy: `/healthz` and `/livez`
 //! for the proxy, and a port for each Service with `externalTrafficPolicy: Local`, which tells whether this node has
-//! endpoints. Programs on the node can also ask for the proxy mode.
+//! endpoints. `/healthz/gateway` covers the built-in gateway. Programs on the node can also ask for the proxy mode.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +27,7 @@ use axum::{
 use hyper::server::conn::http1;
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use jiff::Timestamp;
-use objects::ip_family::Family;
+use objects::{gateway::SHARED_NAMESPACE, ip_family::Family, label::EXCLUDE_FROM_EXTERNAL_LOAD_BALANCERS};
 use process_runtime::{
     connection_limit::ClientLimiter,
     grpc::PlainHttp,
@@ -42,7 +42,7 @@ use tokio::{net::TcpListener, sync::watch, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info, warn};
 
-use crate::{reconciler::SyncStatus, rules::ServiceKey};
+use crate::{gateways::Proxies, reconciler::SyncStatus, rules::ServiceKey};
 
 /// Limits slow clients: anybody may connect.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,6 +72,7 @@ pub type HealthChecks = BTreeMap<u16, HealthCheck>;
 #[derive(Clone)]
 pub struct HealthState {
     pub checks: watch::Receiver<HealthChecks>,
+    pub proxies: Option<watch::Receiver<Proxies>>,
     pub sync_status: watch::Receiver<SyncStatus>,
     pub nodes: Cache<Node>,
     pub services: Cache<Service>,
@@ -87,7 +88,10 @@ pub struct HealthState {
 pub async fn serve(address: SocketAddr, health: HealthState, tasks: &Tasks, shutdown: &Shutdown) -> anyhow::Result<()> {
     let listener =
         TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address} for health checks"))?;
-    let routes = Router::new().route("/healthz", get(node_health)).route("/livez", get(proxy_health));
+    let routes = Router::new()
+        .route("/healthz", get(node_health))
+        .route("/livez", get(proxy_health))
+        .route("/healthz/gateway", get(gateway_health));
     let own = serve_http(listener, routes.with_state(health.clone()));
     let shutdown = shutdown.clone();
     tasks.spawn("proxy health checks", async move {
@@ -194,11 +198,37 @@ async fn service_health(port: u16, health: HealthState) -> Response {
 /// Whether the node should get new external connections.
 async fn node_health(State(health): State<HealthState>) -> Response {
     let node = health.nodes.get("", &health.node_name);
-    let is_leaving = node.is_none_or(|node| {
-        let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
-        node.meta().deletion_timestamp.is_some() || taints.iter().any(|taint| taint.key == AUTOSCALER_TAINT)
-    });
-    health.answer(!is_leaving)
+    health.answer(node.is_some_and(|node| !is_leaving(&node)))
+}
+
+fn is_leaving(node: &Node) -> bool {
+    let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
+    node.meta().deletion_timestamp.is_some() || taints.iter().any(|taint| taint.key == AUTOSCALER_TAINT)
+}
+
+/// Whether the node should get new connections for published hosts.
+async fn gateway_health(State(health): State<HealthState>) -> Response {
+    let is_healthy = is_proxy_healthy(*health.sync_status.borrow(), Instant::now());
+    let proxies = health.proxies.as_ref().map(|proxies| proxies.borrow().clone()).unwrap_or_default();
+    let problem = match health.nodes.get("", &health.node_name) {
+        Some(node) if is_healthy => gateway_problem(&node, &proxies),
+        _ => Some("the service proxy is not ready"),
+    };
+    response(problem.is_none(), &json!({"healthy": problem.is_none(), "reason": problem}))
+}
+
+fn gateway_problem(node: &Node, proxies: &Proxies) -> Option<&'static str> {
+    if is_leaving(node)
+        || node.spec.as_ref().is_some_and(|spec| spec.unschedulable)
+        || node.meta().labels.contains_key(EXCLUDE_FROM_EXTERNAL_LOAD_BALANCERS)
+    {
+        return Some("the node is cordoned or excluded from load balancers");
+    }
+    // A tenant's Gateway must neither hide a failure of the shared one, nor take the node out of service.
+    let has_shared = proxies.values().any(|proxy| proxy.namespace == SHARED_NAMESPACE);
+    let mut relevant = proxies.values().filter(|proxy| !has_shared || proxy.namespace == SHARED_NAMESPACE);
+    let is_serving = relevant.any(|proxy| proxy.error.is_empty() && !proxy.sockets.is_empty());
+    (!is_serving).then_some("the gateway proxy is not running on this node")
 }
 
 /// Whether the proxy itself works, even if its node will be deleted.
@@ -247,6 +277,22 @@ mod tests {
     };
 
     use super::*;
+    use crate::gateways::Proxy;
+
+    #[test]
+    fn gateway_is_healthy_while_the_shared_proxy_runs_on_an_uncordoned_node() {
+        let proxy = |namespace: &str, error: &str| {
+            let sockets = vec![(80, SocketAddr::from(([192, 0, 2, 1], 80)))];
+            (namespace.to_owned(), Proxy { namespace: namespace.into(), sockets, error: error.into() })
+        };
+        let (mut node, serving) =
+            (Node::default(), Proxies::from([proxy(SHARED_NAMESPACE, ""), proxy("shop", "failed")]));
+        assert_eq!(gateway_problem(&node, &serving), None);
+        assert!(gateway_problem(&node, &Proxies::new()).is_some());
+        assert!(gateway_problem(&node, &[proxy(SHARED_NAMESPACE, "failed"), proxy("shop", "")].into()).is_some());
+        node.spec.get_or_insert_default().unschedulable = true;
+        assert!(gateway_problem(&node, &serving).is_some());
+    }
 
     #[test]
     fn proxy_is_unhealthy_before_its_first_rules_and_after_a_minute_of_failures() {

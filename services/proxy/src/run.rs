@@ -89,6 +89,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
     if let Some(address) = options.health {
         let health = HealthState {
             checks: checks.subscribe(),
+            proxies: options.node_addresses.as_ref().map(|own| own.proxies.clone()),
             sync_status: sync_status.subscribe(),
             nodes: reflector.cache(),
             services: reflector.cache(),

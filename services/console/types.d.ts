@@ -364,6 +364,11 @@ declare namespace Why {
     deletedPods?: { name: string; uid: string; deleted: number; cause: string }[];
   }
 
+  interface WeakPoint {
+    what: string;
+    remedy: Diagnosis["remedies"][number];
+  }
+
   interface Survey {
     problems: Diagnosis[];
     unreadable: string[];

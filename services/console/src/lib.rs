@@ -61,6 +61,7 @@ pub fn router(callers: Callers) -> Router {
         .route("/ui/api/plan", post(delegate))
         .route("/ui/api/undo", get(delegate).post(delegate))
         .route("/ui/api/undo/wait", post(delegate))
+        .route("/ui/api/weak-points", get(delegate))
         .route("/ui/api/why", get(delegate))
         .with_state(children)
         .merge(node_history::router(clients.clone()))
@@ -79,6 +80,7 @@ fn child_router(client: Client) -> Router {
         .route("/ui/api/plan", post(plan::serve))
         .route("/ui/api/undo", get(history::plan).post(history::undo))
         .route("/ui/api/undo/wait", post(history::wait))
+        .route("/ui/api/weak-points", get(why::weak_points))
         .route("/ui/api/why", get(why::serve))
         .with_state(client)
 }

@@ -8,6 +8,7 @@ use axum::{
     extract::{Query, State},
     response::Response,
 };
+use diagnosis::impact::{self, Voters};
 use http::{Extensions, HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -47,6 +48,12 @@ pub async fn serve(State(client): State<Client>, Query(subject): Query<Subject>)
         Ok(found)
     };
     answer(found.await)
+}
+
+/// `/ui/api/weak-points`: the single points of failure.
+pub async fn weak_points(State(client): State<Client>) -> Response {
+    let found = impact::weak_points(diagnosis::Source::from(&client), Voters::new()).await;
+    answer(Ok(found))
 }
 
 /// Answers with JSON.

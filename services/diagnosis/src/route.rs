@@ -1,6 +1,7 @@
 //! Why a Gateway API route does not work: its Gateways, backends, DNS records and certificates.
 
 mod address;
+pub(crate) mod sites;
 
 use api_client::{DynamicObject, Target};
 use objects::{

@@ -166,6 +166,8 @@ fn insert<K: Kind>(table: &mut Table<K>, object: &Object) -> Result<(), ObjectEr
 pub struct Snapshot {
     /// Seconds since 1970.
     pub now: i64,
+    /// The voters of the store by name, each with whether it responds. Empty if they are not known.
+    pub voters: BTreeMap<String, bool>,
     tables: Tables,
     /// Objects of all other kinds, by group, resource, namespace and name.
     others: BTreeMap<[String; 4], Arc<DynamicObject>>,
@@ -308,6 +310,7 @@ impl Snapshot {
     pub fn copy(&self) -> Self {
         Self {
             now: self.now,
+            voters: self.voters.clone(),
             tables: self.tables.clone(),
             others: self.others.clone(),
             resources: self.resources.clone(),

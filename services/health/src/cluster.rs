@@ -25,6 +25,7 @@ mod remote_nodes;
 mod resources;
 mod second_cluster;
 mod store;
+mod stuck_pods;
 mod unchecked;
 mod upgrades;
 mod volumes;
@@ -206,6 +207,13 @@ impl Cluster {
             Some(_) => "learns",
             None => "-",
         }
+    }
+
+    /// The voting masters and the witness by name, each with whether it responds.
+    pub fn voters(&self) -> BTreeMap<String, bool> {
+        let masters = self.masters.iter().filter(|(name, _)| matches!(self.part_of(name), "leads" | "votes"));
+        let witness = self.witness().filter(|it| it.votes).map(|it| (it.name.clone(), it.silence.is_empty()));
+        masters.map(|(name, status)| (name.clone(), status.is_ok())).chain(witness).collect()
     }
 
     /// Log entries between a master's applied index and the newest index of any master.

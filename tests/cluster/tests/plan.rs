@@ -47,6 +47,8 @@ async fn plans_follow_the_schedulers_profiles_and_come_true() {
         .says("stay plan drain hollow-0", &[stuck, "service/web in default: would have no ready pod", "[exit 1]"])
         .await;
     shell.says("stay plan lose --zone a", &[stuck, "[exit 1]"]).await;
+    shell.says("stay plan lose hollow-0 -o json", &["availability", "unschedulable", "[exit 1]"]).await;
+    shell.says("stay get --raw /ui/api/weak-points", &["if hollow-0 fails, deployment/web in default"]).await;
     shell.says("stay plan lose --zone b", &["no nodes found in \"b\"", "[exit 1]"]).await;
     shell.says("stay plan drain nothing", &["NotFound", "[exit 1]"]).await;
     shell.says("stay plan drain hollow-0 --as ann", &["forbidden", "[exit 1]"]).await;

@@ -1,7 +1,8 @@
 //! `stay plan drain`, `lose` and `delete`.
 
 use anyhow::ensure;
-use diagnosis::impact::{Disruption, impact};
+use diagnosis::impact::{Disruption, Voters, impact};
+use health::Cluster;
 use proto::{Kind as _, k8s::core::v1::Node};
 
 use crate::{
@@ -61,7 +62,11 @@ impl Disrupt {
                 Disruption::Deletion(targets.collect::<anyhow::Result<_>>()?)
             }
         };
-        let impact = impact(session.diagnosis_source()?, &disruption).await?;
+        let voters = match disruption {
+            Disruption::Loss(_) => Box::pin(Cluster::observe(&session.health_source()?)).await.voters(),
+            _ => Voters::new(),
+        };
+        let impact = impact(session.diagnosis_source()?, &disruption, voters).await?;
         output::print_result(streams.out, format, &impact)?;
         // What is not known may be a problem.
         Ok(u8::from(impact.is_problem() || !impact.unreadable.is_empty()))

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use objects::{
     job,
-    label::CONTROL_PLANE_ROLE,
-    node::{effect, tolerates},
+    node::effect,
     pod::spec,
     taint::{OUT_OF_SERVICE, UNREACHABLE},
     zone::{self, NodeCounts},
@@ -21,18 +20,22 @@ use proto::{
 };
 
 use super::{
+    availability::{Availability, Outcome},
+    forecast, images,
+    quorum::Quorum,
     successor::{controller, is_controlled_by_kind},
+    timing,
     trial::{Trial, is_of_node, taint},
     users,
 };
 use crate::{node, remedies::template_owner, report::ObjectRef, snapshot::Snapshot};
 
-pub fn run(trial: &mut Trial<'_>, lost: &[String]) {
+pub fn run(trial: &mut Trial<'_>, lost: &[String]) -> Availability {
     trial.change_nodes(lost, |node| {
         let taints = [effect::NO_SCHEDULE, effect::NO_EXECUTE].map(|effect| taint(UNREACHABLE, effect));
         node.spec.get_or_insert_default().taints.extend(taints);
     });
-    note_control_plane(trial, lost);
+    let api = note_control_plane(trial, lost);
     users::of_local_volumes(trial, lost);
     let pods = trial.pods_on(lost);
     trial.down.extend(pods.iter().map(|pod| ObjectRef::of(*pod)));
@@ -40,7 +43,7 @@ pub fn run(trial: &mut Trial<'_>, lost: &[String]) {
     let mut replaced = Vec::new();
     for pod in trial.pods_on(&evicted).into_iter().filter(|pod| !is_of_node(pod)) {
         let node = &spec(pod).node_name;
-        if stays_for_good(pod) {
+        if timing::eviction_seconds(trial.before, pod).is_none() {
             trial.add(
                 template_owner(pod),
                 true,
@@ -63,12 +66,8 @@ pub fn run(trial: &mut Trial<'_>, lost: &[String]) {
         }
     }
     trial.replace(replaced);
-}
-
-fn stays_for_good(pod: &Pod) -> bool {
-    let unreachable = taint(UNREACHABLE, effect::NO_EXECUTE);
-    let first = spec(pod).tolerations.iter().find(|toleration| tolerates(toleration, &unreachable));
-    first.is_some_and(|toleration| toleration.toleration_seconds.is_none())
+    images::check_replacements(trial);
+    forecast::of(trial, api)
 }
 
 /// Whether its controller creates no other pod while this one exists.
@@ -104,20 +103,20 @@ fn evicted_nodes(trial: &mut Trial<'_>, lost: &[String]) -> Vec<String> {
     evicted
 }
 
-fn note_control_plane(trial: &mut Trial<'_>, lost: &[String]) {
-    let mut masters = trial.before.list::<Node>("").unwrap_or_default();
-    masters.retain(|one| one.meta().labels.contains_key(CONTROL_PLANE_ROLE));
-    let is_lost = |one: &Node| lost.contains(&one.meta().name);
-    let (left, all) = (masters.iter().filter(|one| node::is_ready(one) && !is_lost(one)).count(), masters.len());
-    let has_majority = left * 2 > all;
-    let then = match has_majority {
-        true => "",
-        false => {
+fn note_control_plane(trial: &mut Trial<'_>, lost: &[String]) -> Outcome {
+    let quorum = Quorum::of(trial.before);
+    let (left, all, survives) = (quorum.remaining(lost), quorum.voters.len(), quorum.survives(lost));
+    let members = if quorum.is_inferred { "nodes" } else { "voters" };
+    let then = match (survives, quorum.is_inferred) {
+        (true, _) => "",
+        (false, false) => ". The API would become unavailable and no pods would be replaced",
+        (false, true) => {
             ". Unless masters that are not nodes form a majority, the API would become unavailable and no pods would be replaced"
         }
     };
-    for one in masters.into_iter().filter(|one| is_lost(one)) {
-        let finding = format!("is part of the control plane, which would be left with {left} of {all} nodes{then}");
-        trial.add(ObjectRef::of(&**one), !has_majority, finding);
+    for name in lost.iter().filter(|name| quorum.voters.contains_key(*name)) {
+        let finding = format!("is part of the control plane, which would be left with {left} of {all} {members}{then}");
+        trial.add(ObjectRef::named::<Node>("", name), !survives, finding);
     }
+    if survives { Outcome::Up } else { Outcome::Down }
 }

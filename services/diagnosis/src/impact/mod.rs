@@ -1,17 +1,27 @@
 //! What a drain, the loss of nodes, or a deletion would do to the cluster as it is now. Changes nothing.
 
+pub mod availability;
 mod deletion;
 mod drain;
+mod forecast;
+mod images;
 mod loss;
+mod quorum;
 mod report;
 mod successor;
+mod timing;
 mod trial;
 mod users;
+mod weak_points;
+
+use std::time::Duration;
 
 use api_client::{Error, Target};
 use proto::k8s::core::v1::Secret;
 
+pub use quorum::Voters;
 pub use report::{Impact, Replacement};
+pub use weak_points::{WeakPoint, weak_points_of};
 
 use crate::{
     history::{SECRETS_NOT_KEPT, keeps_secret_values},
@@ -20,6 +30,8 @@ use crate::{
     snapshot::Snapshot,
 };
 use trial::Trial;
+
+const WEAK_POINTS_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug)]
 pub enum Disruption {
@@ -35,8 +47,9 @@ pub enum Disruption {
 ///
 /// # Errors
 /// An answer of the server cannot be decoded. What cannot be read is in [`Impact::unreadable`].
-pub async fn impact(source: impl Into<Source>, disruption: &Disruption) -> Result<Impact, Error> {
+pub async fn impact(source: impl Into<Source>, disruption: &Disruption, voters: Voters) -> Result<Impact, Error> {
     let mut snapshot = Snapshot::unread(read::now());
+    snapshot.voters = voters;
     let source = source.into();
     let mut found = read::complete(&source, &mut snapshot, |snapshot| of_snapshot(snapshot, disruption)).await?;
     let is_secret = |object: &&ObjectRef| **object == ObjectRef::named::<Secret>(&object.namespace, &object.name);
@@ -54,12 +67,26 @@ pub async fn impact(source: impl Into<Source>, disruption: &Disruption) -> Resul
     Ok(Impact { unreadable: snapshot.unreadable(), ..found })
 }
 
+/// Lists the single points of failure. If the check is incomplete, the last entry says why.
+pub async fn weak_points(source: Source, voters: Voters) -> Vec<WeakPoint> {
+    let mut snapshot = Snapshot::unread(read::now());
+    snapshot.voters = voters;
+    let reading = Box::pin(read::complete(&source, &mut snapshot, weak_points_of));
+    let mut found = match tokio::time::timeout(WEAK_POINTS_TIMEOUT, reading).await {
+        Ok(Ok(found)) => found,
+        Ok(Err(error)) => return vec![WeakPoint::incomplete(&error.to_string())],
+        Err(_) => return vec![WeakPoint::incomplete("the check timed out")],
+    };
+    found.extend(snapshot.unreadable().first().map(|what| WeakPoint::incomplete(&format!("cannot read {what}"))));
+    found
+}
+
 /// As [`impact`]. Pure.
 pub fn of_snapshot(snapshot: &Snapshot, disruption: &Disruption) -> Impact {
     let mut trial = Trial::new(snapshot);
     match disruption {
         Disruption::Drain(nodes) => drain::run(&mut trial, nodes),
-        Disruption::Loss(nodes) => loss::run(&mut trial, nodes),
+        Disruption::Loss(nodes) => trial.impact.availability = Some(loss::run(&mut trial, nodes)),
         Disruption::Deletion(targets) => deletion::run(&mut trial, targets),
     }
     users::of_services(&mut trial);

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
+use super::availability::{Availability, Outcome};
 use crate::{
     plan::PodPlan,
     report::{ObjectRef, Step},
@@ -18,6 +19,9 @@ pub struct Impact {
     pub deleted: Vec<ObjectRef>,
     pub replacements: Vec<Replacement>,
     pub findings: Vec<Step>,
+    /// Set for the loss of nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub availability: Option<Availability>,
     /// What the user may not read.
     pub unreadable: Vec<String>,
 }
@@ -36,6 +40,7 @@ impl Impact {
     /// Whether a pod would not run again or evict another, data or a Service would be lost, or a drain would not end.
     pub fn is_problem(&self) -> bool {
         self.findings.iter().any(|found| found.is_problem)
+            || self.availability.iter().flat_map(|all| &all.hosts).any(|host| host.forecast.outcome != Outcome::Up)
             || self.unplaced() > 0
             || self.replacements.iter().any(|one| !one.pod.evicts.is_empty())
     }
@@ -97,6 +102,9 @@ impl fmt::Display for Impact {
         }
         if !(self.deleted.is_empty() && self.replacements.is_empty() && self.findings.is_empty()) {
             writeln!(out)?;
+        }
+        if let Some(text) = self.availability.as_ref().map(ToString::to_string).filter(|text| !text.is_empty()) {
+            writeln!(out, "{text}")?;
         }
         if !self.deleted.is_empty() {
             write!(out, "{} would be deleted. ", counted(self.deleted.len(), "object"))?;

@@ -38,6 +38,8 @@ pub struct Trial<'a> {
     pub down: BTreeSet<ObjectRef>,
     /// The nodes that are drained, lost or deleted.
     pub nodes: Vec<String>,
+    /// The claims whose volumes only those nodes can access.
+    pub lost_claims: BTreeSet<ObjectRef>,
     /// The pods that have ended, by their Jobs.
     failed: BTreeMap<ObjectRef, BTreeSet<&'a str>>,
     pub impact: Impact,
@@ -59,6 +61,7 @@ impl<'a> Trial<'a> {
             after: before.copy(),
             down: BTreeSet::new(),
             nodes: Vec::new(),
+            lost_claims: BTreeSet::new(),
             failed: BTreeMap::new(),
             impact: Impact::default(),
         }

@@ -7,7 +7,7 @@ use super::{Cluster, target, value};
 use crate::impact::{Disruption, Impact, of_snapshot};
 
 /// Nodes n1, n2 and n3 with 2, 4 and 1 CPUs, and ready pods: "NAME NODE CPU OWNER", labelled by the name before the dash.
-fn cluster(pods: &[&str], more: &str) -> Cluster {
+pub fn cluster(pods: &[&str], more: &str) -> Cluster {
     let mut objects = json!({});
     for pod in pods {
         let words: Vec<&str> = pod.split(' ').collect();
@@ -29,6 +29,8 @@ fn cluster(pods: &[&str], more: &str) -> Cluster {
 fn check(cluster: &Cluster, disruption: &Disruption, expected: Expect) {
     let impact = of_snapshot(&cluster.snapshot, disruption);
     assert_eq!(serde_json::from_str::<Impact>(&serde_json::to_string(&impact).unwrap()).unwrap(), impact);
+    // Forecasts have their own tests.
+    let impact = Impact { availability: None, ..impact };
     let text = impact.to_string();
     assert_eq!(impact.is_problem(), text.lines().any(|line| line.starts_with('!')), "{text}");
     expected.assert_eq(&text);

@@ -331,4 +331,14 @@ export class Cluster {
   problems(namespace) {
     return this.get("ui/api/why", { namespace }, PROBLEMS_MS);
   }
+
+  /**
+   * The cluster's single points of failure.
+   *
+   * @param {number} lifetime
+   * @returns {Document<Why.WeakPoint[]>}
+   */
+  weakPoints(lifetime) {
+    return this.get("ui/api/weak-points", {}, lifetime);
+  }
 }

@@ -17,6 +17,7 @@ import { remembered } from "../view/table.js";
 const MEASURED_NODES = 50;
 const MASTERS_MS = 60_000;
 const CHANGES_MS = 30_000;
+const WEAK_POINTS_MS = 120_000;
 const RECENT_CHANGES = 3;
 /** The share of its quota from which on a store is nearly full. */
 const STORE_NEARLY_FULL = 0.8;
@@ -71,10 +72,20 @@ export function overviewPage(app) {
         isIdle && firstSteps(app),
         graphs(app, app.namespace ? "pods" : "nodes", { namespace: app.namespace }),
         recentChanges(app),
+        nodes.items.length > 1 && weakPoints(app),
         disks.unmeasured > 0 && h("p", { class: "quiet" }, `The disks of ${count(disks.unmeasured, "node")} were not measured: no warning will appear until pods are evicted.`),
       ];
     },
   };
+}
+
+/** @param {App} app */
+function weakPoints(app) {
+  if (!app.cluster.may("list", PODS, "")) return false;
+  const entries = (app.cluster.weakPoints(WEAK_POINTS_MS).value ?? []).map(({ what, remedy }) =>
+    h("details", { key: what }, h("summary", null, `${what.charAt(0).toUpperCase()}${what.slice(1)}.`), h("p", null, remedy.text), remedy.command && commandLine(remedy.command)),
+  );
+  return entries.length > 0 && section("Single points of failure", entries);
 }
 
 /** @param {App} app */

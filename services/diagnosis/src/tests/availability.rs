@@ -1,0 +1,88 @@
+//! Forecasts for lost nodes, and the single points of failure that follow from them.
+
+use proto::k8s::core::v1::Node;
+use serde_json::{Value, json};
+
+use super::{Cluster, impact::cluster};
+use crate::impact::{Disruption, of_snapshot, weak_points_of};
+
+const REPLICATED: [&str; 2] = ["web-1 n1 0 ReplicaSet/web", "web-2 n2 0 ReplicaSet/web"];
+
+fn lose(cluster: &Cluster, node: &str) -> Value {
+    json!(of_snapshot(&cluster.snapshot, &Disruption::Loss(vec![node.to_owned()])).availability)
+}
+
+fn weak_points(cluster: &Cluster) -> Vec<String> {
+    weak_points_of(&cluster.snapshot).into_iter().map(|found| found.what).collect()
+}
+
+fn site(pods: &[&str], addresses: &str) -> Cluster {
+    let objects = "
+Node/n1: {status: {addresses: [{type: InternalIP, address: 192.0.2.1}]}}
+Service/web: {spec: {selector: {app: web}}}
+Ingress/web:
+  spec: {rules: [{host: shop.test, http: {paths: [{backend: {service: {name: web}}}]}}]}
+  status: {loadBalancer: {ingress: ADDRESSES}}
+";
+    cluster(pods, &objects.replace("ADDRESSES", addresses))
+}
+
+#[test]
+fn each_cause_of_an_outage_is_named() {
+    let pods = [
+        "big-1 n2 3 ReplicaSet/big",
+        "built-1 n2 0 ReplicaSet/built",
+        "one-1 n2 0 ReplicaSet/one",
+        "db-0 n2 0 StatefulSet/db",
+        "queue-0 n2 0 StatefulSet/queue",
+    ];
+    let more = "
+Node/n2: {status: {images: [{names: ['docker.io/library/built:1']}, {names: ['one@sha256:1', 'one:1']}]}}
+Pod/built-1: {spec: {containers: [{name: c, image: 'built:1'}]}}
+Pod/one-1: {spec: {containers: [{name: c, image: 'one:1'}], tolerations: [{key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 300}]}}
+Pod/db-0: {spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}
+PersistentVolume/data:
+  spec:
+    claimRef: {namespace: shop, name: data}
+    nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [n2]}]}]}}
+";
+    assert_eq!(
+        weak_points(&cluster(&[&pods[..], &REPLICATED[..]].concat(), more)),
+        [
+            "if n2 fails, replicaset/big in shop would be down: its pods fit on no other node",
+            "if n2 fails, replicaset/built in shop would be down: no other node has its imported image",
+            "if n2 fails, replicaset/one in shop would be interrupted for about 340 s, plus the startup time of a new pod",
+            "if n2 fails, statefulset/db in shop would be down: no other node can access its volume",
+            "if n2 fails, statefulset/queue in shop would be down: its pods would not be replaced automatically",
+        ]
+    );
+}
+
+#[test]
+fn host_stays_up_only_with_a_floating_address_and_another_replica() {
+    let (fixed, floating) = (site(&REPLICATED, "[{ip: 192.0.2.1}]"), "[{ip: 192.0.2.100}, {ip: 192.0.2.1}]");
+    let down = json!([{"host": "shop.test", "lostAddresses": ["192.0.2.1"], "outcome": "down", "reason": "address"}]);
+    assert_eq!(lose(&fixed, "n1")["hosts"], down);
+    assert_eq!(weak_points(&fixed).len(), 1);
+    assert_eq!(lose(&site(&REPLICATED[..1], floating), "n1")["hosts"][0]["outcome"], "interrupted");
+    assert_eq!(lose(&site(&REPLICATED, floating), "n1")["hosts"][0]["outcome"], "up");
+    assert!(weak_points(&site(&REPLICATED, floating)).is_empty());
+}
+
+#[test]
+fn pods_are_replaced_only_with_a_quorum() {
+    let mut cluster = cluster(&REPLICATED[..1], "{}");
+    cluster.snapshot.voters = ["n1", "n2"].map(|name| (name.to_owned(), true)).into();
+    assert_eq!(lose(&cluster, "n1")["workloads"][0]["reason"], "quorum");
+    assert_eq!(weak_points(&cluster)[0], "if any of n1, n2 fails, the API would be down");
+    cluster.snapshot.voters.insert("witness".to_owned(), true);
+    assert_eq!(lose(&cluster, "n1")["workloads"][0]["outcome"], "interrupted");
+}
+
+#[test]
+fn one_node_has_no_weak_points() {
+    let mut cluster = cluster(&REPLICATED[..1], "{}");
+    cluster.snapshot.remove::<Node>("", "n2");
+    cluster.snapshot.remove::<Node>("", "n3");
+    assert!(weak_points(&cluster).is_empty());
+}

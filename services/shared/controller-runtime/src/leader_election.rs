@@ -2,13 +2,15 @@
 //!
 //! The lease is short, so that a dead leader is replaced soon. An overloaded leader would lose it again and again, and each new term
 //! adds load. So after a late renewal it takes longer leases for a while, about as long as those of client-go.
+//! Candidates for a fenced lease ignore that extension if the holder's machine stops answering.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use api_client::{Client, Error, Fence};
 use jiff::Timestamp;
 use objects::{annotation, fencing};
 use process_runtime::{
+    machine_probe::is_silent,
     shutdown::{Shutdown, Tasks},
     tick,
 };
@@ -28,6 +30,8 @@ use crate::{
 const EXTENSION_FACTOR: u32 = 3;
 /// Leases are short again after this many renewal periods without a late renewal.
 const EXTENSION_PERIODS: u32 = 150;
+/// Long enough for one retransmission.
+const PROBE_DURATION: Duration = Duration::from_millis(1500);
 
 /// The lease, the candidate's identity, and the timing.
 #[derive(Clone, Debug)]
@@ -126,6 +130,10 @@ pub struct Elector {
     /// While it leads with a lease that is fenced.
     token_renewal: Option<TokenRenewal>,
     annotation: Option<(&'static str, Option<String>)>,
+    /// The address of the last holder of an extended lease, and whether its machine answered at first. A firewall may hide it.
+    probed: Option<(SocketAddr, bool)>,
+    /// The value of `seen`'s time when the holder's machine was found to be down.
+    abandoned: Option<Instant>,
 }
 
 impl Elector {
@@ -140,6 +148,8 @@ impl Elector {
             is_leading: false,
             token_renewal: None,
             annotation: None,
+            probed: None,
+            abandoned: None,
         }
     }
 
@@ -157,7 +167,7 @@ impl Elector {
             let asked = Instant::now();
             match tokio::time::timeout(self.extended(self.options.renew_deadline), self.acquire_or_renew()).await {
                 Ok(Ok(true)) => break asked,
-                Ok(Ok(false)) => {}
+                Ok(Ok(false)) => self.probe_holder().await,
                 Ok(Err(error)) => debug!(lease = self.options.name, %error, "cannot acquire the lease"),
                 Err(_) => {
                     debug!(lease = self.options.name, "timed out acquiring the lease");
@@ -237,6 +247,22 @@ impl Elector {
         }
     }
 
+    /// Checks whether the holder of an extended lease is down rather than slow. Fencing makes a wrong result harmless.
+    async fn probe_holder(&mut self) {
+        let Some((lease, since)) = &self.seen else { return };
+        let is_extended = lease_duration(&self.options, lease) > self.options.lease_duration;
+        let is_fenced = fencing::fenced_lease(&self.options.namespace, &self.options.name).is_some();
+        let Some(address) = holder_address(lease).filter(|_| is_extended && is_fenced) else { return };
+        if self.probed.is_none_or(|(probed, _)| probed != address) {
+            self.probed = Some((address, !is_silent(address, PROBE_DURATION).await));
+        } else if self.probed == Some((address, true))
+            && since.elapsed() + PROBE_DURATION >= self.options.lease_duration
+            && is_silent(address, PROBE_DURATION).await
+        {
+            self.abandoned = Some(*since);
+        }
+    }
+
     async fn new_token_is_due(&self) {
         match &self.token_renewal {
             Some(renewal) => renewal.due().await,
@@ -286,7 +312,8 @@ impl Elector {
             self.late_at = Some(Instant::now());
         }
         let duration = lease_duration(&self.options, &present);
-        let is_expired = self.seen.as_ref().is_some_and(|(_, since)| since.elapsed() >= duration);
+        let is_expired =
+            self.seen.as_ref().is_some_and(|(_, since)| since.elapsed() >= duration || self.abandoned == Some(*since));
         if holder.is_empty() || holder == identity || is_expired {
             return self.written(self.client.update(&self.with_holder(present)).await);
         }
@@ -364,6 +391,11 @@ fn lease_duration(options: &Options, lease: &Lease) -> Duration {
 
 fn holder(lease: &Lease) -> &str {
     lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default()
+}
+
+/// The identities of Forestay's scheduler and controllers have the form `NAME_ADDRESS:PORT`.
+fn holder_address(lease: &Lease) -> Option<SocketAddr> {
+    holder(lease).rsplit_once('_')?.1.parse().ok()
 }
 
 /// The current time in the format of leases.

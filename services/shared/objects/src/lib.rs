@@ -15,6 +15,7 @@ pub mod cron;
 pub mod custom_resource;
 pub mod daemon_placement;
 pub mod disruption;
+pub mod failover;
 pub mod fencing;
 pub mod finalizer;
 pub mod gateway;

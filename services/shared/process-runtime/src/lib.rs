@@ -18,6 +18,7 @@ mod handshake_budget;
 pub mod hpack;
 mod log_fields;
 pub mod long_running;
+pub mod machine_probe;
 pub mod memory_limit;
 pub mod message_size;
 pub mod name_service;

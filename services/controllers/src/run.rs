@@ -34,7 +34,10 @@ use crate::{
     catalog::Catalog,
     discovery::{self, ResourceChanges},
     explain_service,
-    node::DeferredRenewals,
+    node::{
+        DeferredRenewals,
+        failover::{Failover, FailoverOptions},
+    },
     podgc,
     resourceclaim::{taint_rules::DeviceTaintRuleStatuses, taints::DeviceTaintEviction},
 };
@@ -66,6 +69,8 @@ pub struct Options {
     pub deferred_renewals: DeferredRenewals,
     /// A pod on a node that is not ready is moved after this long, where it does not say itself how long it tolerates it.
     pub eviction_after: Duration,
+    /// Enables fast failover.
+    pub failover: Option<FailoverOptions>,
     /// The content of a deleted namespace is left alone for this long, so that a client which deletes it one by one finds it.
     pub namespace_deletion_grace: Duration,
     /// The authority of the API's certificate, given to every namespace as a ConfigMap.
@@ -97,6 +102,7 @@ impl Default for Options {
             node_monitor_grace: Duration::from_secs(40),
             deferred_renewals: Arc::new(|_| None),
             eviction_after: Duration::from_secs(300),
+            failover: None,
             namespace_deletion_grace: Duration::from_secs(5),
             root_ca_pem: String::new(),
             authority: None,
@@ -134,7 +140,11 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             None => Some(Term::endless(&shutdown)),
             Some(identity) => {
                 let lease = leader_election::Options::new("kube-system", COMPONENT, identity);
-                Elector::new(client.clone(), lease).lead(&tasks, shutdown.clone()).await
+                let failover = options.failover.as_ref().map(|_| true.to_string());
+                Elector::new(client.clone(), lease)
+                    .with_annotation(objects::failover::ANNOTATION, failover)
+                    .lead(&tasks, shutdown.clone())
+                    .await
             }
         };
         let Some(term) = term.map(Arc::new) else { break };
@@ -254,7 +264,9 @@ pub(crate) fn manager(
         .with_client(publisher.clone(), ServingBundle::new(publisher, options.root_ca_pem.clone()))
         .with_client(account("podcertificaterequestcleaner")?, PodCertificateCleaner)
         .with_client(account("generic-garbage-collector")?, Garbage::new(catalog.clone()));
-    Ok(all)
+    let Some(failover) = options.failover.clone() else { return Ok(all) };
+    let failover = Failover::new(client.clone(), failover, options.deferred_renewals.clone());
+    Ok(all.with_client(account("node-controller")?, failover))
 }
 
 /// Asks the server for its resources until it answers; none once shut down.

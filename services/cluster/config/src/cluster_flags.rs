@@ -47,11 +47,18 @@ impl Settings {
         if self.store_election_timeout != Timing::default().election_max {
             flags.push(format!("--store-election-timeout={}ms", self.store_election_timeout.as_millis()));
         }
+        flags.extend(self.fast_failover.map(|value| format!("--fast-failover={value}")));
         flags.extend(self.remote.wireguard.then(|| "--wireguard=true".to_owned()));
         flags.extend(self.addresses.to_flags());
         flags.extend(self.authentication.to_flags());
         flags.extend(self.gateways.to_flags());
         flags
+    }
+
+    /// Whether `--node-grace-seconds` and `--eviction-seconds` allow fast failover.
+    pub fn has_default_node_timers(&self) -> bool {
+        self.node_grace_seconds == objects::failover::DEFAULT_GRACE.as_secs()
+            && self.eviction_seconds == objects::failover::DEFAULT_TOLERATION.as_secs()
     }
 
     /// The cluster-wide flags as their file has them: one per line.
@@ -75,6 +82,9 @@ impl Settings {
                 "--cluster-domain" => set(&mut self.cluster_domain, Some(value.to_owned())),
                 "--node-grace-seconds" => set(&mut self.node_grace_seconds, value.parse().ok()),
                 "--eviction-seconds" => set(&mut self.eviction_seconds, value.parse().ok()),
+                "--fast-failover" => {
+                    set(&mut self.fast_failover, (!value.is_empty()).then(|| value.parse()).transpose().ok())
+                }
                 "--store-election-timeout" => set(&mut self.store_election_timeout, election_timeout(value).ok()),
                 "--wireguard" => set(&mut self.remote.wireguard, value.parse().ok()),
                 "--cluster-dns" => {
@@ -109,6 +119,7 @@ impl Settings {
     pub fn set_defaults_if_new(&mut self) {
         let is_simulated = self.runtime == RuntimeChoice::Fake || self.proxy_mode == ProxyChoice::Recording;
         if !is_simulated && !has_store(&self.data_dir) && !self.directories().cluster_flags().exists() {
+            self.fast_failover = self.fast_failover.or(self.has_default_node_timers().then_some(true));
             self.gateways.node_load_balancer.get_or_insert(true);
             self.gateways.gateway.get_or_insert(true);
         }
@@ -134,6 +145,8 @@ impl Settings {
             text => text.with_context(|| format!("cannot read {}", path.display()))?,
         };
         self.gateways.inherit(&text);
+        let saved_failover = text.lines().find_map(|line| line.strip_prefix("--fast-failover=")?.parse::<bool>().ok());
+        self.fast_failover = self.fast_failover.or(saved_failover);
         // A restore leaves no kubeconfig; the first start writes it.
         let is_restored = self.directories().known_stores().exists() && !self.directories().admin_kubeconfig().exists();
         let (given, defaults, mut applied) = (self.cluster_flags(), default_flags(), Vec::new());

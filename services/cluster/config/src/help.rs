@@ -62,7 +62,7 @@ pub fn used_by(command: &str) -> Vec<String> {
             names("tls-san virtual-address"),
             names("store-peer-port store-election-timeout wireguard"),
             names(UPGRADE_FLAGS),
-            names("manifests-dir"),
+            names("manifests-dir fast-failover"),
             names("secrets-encryption no-secrets-encryption"),
             names(AUTHORITY_FLAGS),
             flags_of(ScheduleFlags::augment_args),

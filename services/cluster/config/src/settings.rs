@@ -164,6 +164,12 @@ pub struct Settings {
     #[arg(long, value_name = "SECONDS", value_parser = duration::seconds::<u64>, default_value_t = 300)]
     pub eviction_seconds: u64,
 
+    /// Replace the stateless pods of a machine that no longer answers within seconds. Requires the default values of
+    /// --node-grace-seconds and --eviction-seconds [default: true for a new cluster of `up` or `master`, which saves the
+    /// value; otherwise false]
+    #[arg(long, value_name = "BOOL")]
+    pub fast_failover: Option<bool>,
+
     /// KubeSchedulerConfiguration file, as used by kube-scheduler. Set this on every master
     #[arg(long, value_name = "PATH", value_parser = absolute())]
     pub scheduler_config: Option<PathBuf>,

@@ -3,6 +3,7 @@
 mod classes;
 mod confirmation;
 mod eviction;
+pub mod failover;
 mod health;
 mod plan;
 mod timers;

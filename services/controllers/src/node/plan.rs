@@ -186,7 +186,7 @@ pub fn ready_status(node: &Node) -> Option<&str> {
 }
 
 /// The node with everything it reported made unknown; none where that is so already.
-fn unknown(node: &Arc<Node>, now: Timestamp) -> Option<Arc<Node>> {
+pub fn unknown(node: &Arc<Node>, now: Timestamp) -> Option<Arc<Node>> {
     let mut unknown = Node::clone(node);
     let conditions = &mut unknown.status.get_or_insert_default().conditions;
     let mut is_news = false;

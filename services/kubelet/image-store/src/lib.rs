@@ -17,6 +17,7 @@ mod load;
 mod minimum_rate;
 mod pull;
 mod registry;
+mod save;
 mod sources;
 mod store;
 mod tar_reader;

@@ -731,6 +731,14 @@ pub trait Runtime: Send + Sync + 'static {
     fn reusable_layers(&self) -> BTreeSet<String> {
         BTreeSet::new()
     }
+    /// Full names of the images that are known to be imported. A runtime that other software also uses reports none.
+    fn imported_names(&self) -> BTreeSet<String> {
+        BTreeSet::new()
+    }
+    /// Writes one of the [`Runtime::imported_names`] as an archive for [`Runtime::load_images`].
+    async fn save_image(&self, name: &str, _target: std::fs::File) -> Result<(), Error> {
+        Err(Error::Refused(format!("this runtime cannot save image {name}")))
+    }
     /// Pulls an image, anonymously without credentials. Reports how far it is, if that takes long.
     async fn pull_image(
         &self,

@@ -37,6 +37,8 @@ pub struct ImagePulls {
     pub credentials_file: PathBuf,
     /// Plugins that give more credentials of the node.
     pub providers: Arc<CredentialProviders>,
+    /// Notified when images were imported.
+    pub arrived: Arc<tokio::sync::Notify>,
 }
 
 /// A CRI runtime may start its error with a more specific reason.

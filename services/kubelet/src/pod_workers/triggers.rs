@@ -10,6 +10,8 @@ pub enum Trigger {
     RuntimeChanged,
     /// A ConfigMap or Secret of the pod changed, or a token is due.
     ConfigChanged,
+    /// Images were imported.
+    ImagesArrived,
     /// The periodic check of the pod's volumes is due.
     Resync,
 }

@@ -532,6 +532,15 @@ impl Worker {
         }
     }
 
+    /// Ends the back-off of containers that wait for an image.
+    fn retry_after_import(&mut self) {
+        for failure in self.failures.values_mut() {
+            if failure.reason.is_pull() || failure.reason == FailureReason::ImageNeverPull {
+                failure.count = 0;
+            }
+        }
+    }
+
     fn start(&mut self, action: Action) {
         let Some(target) = action.target() else { return };
         self.busy.insert(target.clone());
@@ -624,6 +633,7 @@ impl Worker {
                     self.retry_after_config_change();
                     self.needs_refresh = true;
                 }
+                Trigger::ImagesArrived => self.retry_after_import(),
                 Trigger::Resync => self.needs_refresh = true,
             },
             Some(update) = self.probe_updates.recv() => self.handle_probe_update(*update),

@@ -8,6 +8,7 @@ use proto::forestay::node::v1::{
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{NodeService, to_status};
+use crate::image::imported::Scope;
 
 #[tonic::async_trait]
 impl Images for NodeService {
@@ -36,9 +37,14 @@ impl Images for NodeService {
         let first = input.message().await?.unwrap_or_default();
         // A client that goes away leaves half an archive, which the runtime refuses.
         let rest = input.filter_map(async |request| request.ok().map(|request| request.chunk));
-        let archive = stream::iter([first.chunk]).chain(rest).filter(|chunk| std::future::ready(!chunk.is_empty()));
-        let names = self.runtime.load_images(archive.boxed()).await.map_err(|error| to_status(&error))?;
-        Ok(Response::new(LoadImagesResponse { names }))
+        let archive =
+            stream::iter([first.chunk]).chain(rest).filter(|chunk| std::future::ready(!chunk.is_empty())).boxed();
+        if let Some(images) = &self.imported_images {
+            let scope = if first.all_nodes { Scope::AllNodes } else { Scope::ThisNode };
+            return images.import(archive, scope).await.map(Response::new).map_err(|error| to_status(&error));
+        }
+        let names = self.runtime.load_images(archive).await.map_err(|error| to_status(&error))?;
+        Ok(Response::new(LoadImagesResponse { names, ..LoadImagesResponse::default() }))
     }
 
     async fn remove(&self, request: Request<RemoveImageRequest>) -> Result<Response<RemoveImageResponse>, Status> {

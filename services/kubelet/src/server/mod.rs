@@ -8,6 +8,7 @@ mod direct_clients;
 pub mod ephemeral_usage;
 mod history;
 pub mod http_api;
+mod image_archives;
 mod images;
 mod logs;
 mod metrics;
@@ -45,6 +46,7 @@ use proto::{
     forestay::node::v1::{
         Container as Target, ImportImageRequest, ImportImageResponse, LogsRequest, LogsResponse, PortForwardRequest,
         PortForwardResponse, StatsRequest, StatsResponse, StreamRequest, StreamResponse,
+        image_archives_server::ImageArchivesServer,
         images_server::ImagesServer,
         network_server::NetworkServer,
         node_history_server::NodeHistoryServer,
@@ -66,6 +68,7 @@ use tracing::info;
 use crate::{
     ServerTls,
     eviction::Threshold,
+    image::imported::ImportedImages,
     pod::{
         dns::ClusterDns,
         runtime_config::NodeConfig,
@@ -103,6 +106,7 @@ pub struct NodeService {
     dns: ClusterDns,
     volumes: Option<(VolumeData, Arc<UsageMeter>, Vec<Threshold>)>,
     history: Option<(Arc<DeletedPods>, Arc<Mutex<UsageHistory>>)>,
+    imported_images: Option<Arc<ImportedImages>>,
     /// False only in tests without TLS.
     requires_administrator: bool,
 }
@@ -124,6 +128,7 @@ impl NodeService {
             dns: ClusterDns::default(),
             volumes: None,
             history: None,
+            imported_images: None,
             requires_administrator,
         }
     }
@@ -165,6 +170,7 @@ impl NodeService {
         health.set_serving::<NetworkServer<Self>>().await;
         let reflection = process_runtime::reflection::Reflection::new(proto::DESCRIPTORS);
         routes.add_service(health_server).add_service(reflection);
+        routes.add_service(ImageArchivesServer::new(self.clone()));
         routes.add_service(ImagesServer::new(self.clone())).add_service(NetworkServer::new(self.clone()));
         if let Some((data, meter, thresholds)) = self.volumes.clone() {
             let directories =

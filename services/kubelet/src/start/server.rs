@@ -11,6 +11,7 @@ use super::Context;
 use crate::{
     Options,
     executor::PodExecutor,
+    image::imported::ImportedImages,
     server::{
         NodeService,
         claim_usage::ClaimMeter,
@@ -43,6 +44,9 @@ pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, p
         NodeService::new(runtime.clone(), executor.node_config.clone(), pods.clone(), options.tls.is_some())
             .with_volumes(data, meter.clone(), options.eviction.thresholds.clone())
             .with_dns(options.dns());
+    let (thresholds, arrived) = (options.eviction.thresholds.clone(), executor.image_pulls.arrived.clone());
+    service =
+        service.with_imported_images(ImportedImages::open(&options.root_dir, runtime.clone(), thresholds, arrived));
     if let Some(deleted_pods) = executor.deleted_pods.clone() {
         let sampler = UsageSampler {
             node: options.node_name.clone(),

@@ -291,6 +291,16 @@ impl Runtime for Builtin {
         names.iter().try_for_each(|name| self.0.docker.release(name)).map(|()| names)
     }
 
+    fn imported_names(&self) -> BTreeSet<String> {
+        let images = self.0.store.images().into_iter().map(|image| self.0.describe(image));
+        images.filter(|image| image.digests.is_empty() && !image.is_copy).flat_map(|image| image.names).collect()
+    }
+
+    async fn save_image(&self, name: &str, target: std::fs::File) -> Result<(), Error> {
+        let image = self.0.image(name)?;
+        self.0.store.save(image, name.to_owned(), target).await.map_err(images::refused)
+    }
+
     fn reusable_layers(&self) -> BTreeSet<String> {
         self.0.store.images().iter().flat_map(|image| &image.layers).map(ToString::to_string).collect()
     }

@@ -290,7 +290,7 @@ impl Images for FakeNode {
         let manifest = archive.entries().unwrap().next().unwrap().unwrap();
         let manifest: serde_json::Value = serde_json::from_reader(manifest).unwrap();
         let name = manifest[0]["RepoTags"][0].as_str().unwrap().to_owned();
-        Ok(Response::new(node_api::LoadImagesResponse { names: vec![name] }))
+        Ok(Response::new(node_api::LoadImagesResponse { names: vec![name], ..Default::default() }))
     }
 
     async fn remove(

@@ -13,7 +13,7 @@ use api_client::{Error, Selection};
 use futures::StreamExt as _;
 use proto::{
     Kind as _,
-    forestay::node::v1::{ListImagesRequest, LoadImagesRequest, RemoveImageRequest},
+    forestay::node::v1::{ListImagesRequest, LoadImagesRequest, LoadImagesResponse, RemoveImageRequest},
     k8s::core::v1::Node,
 };
 use tokio::sync::mpsc;
@@ -162,8 +162,11 @@ impl ImportImages {
             };
             let archive = archive.with_context(|| format!("cannot read {}", file.display()))?;
             for node in &nodes {
-                match import(session, &archive, node).await {
-                    Ok(names) => {
+                match import(session, &archive, node, self.nodes.nodes.is_empty()).await {
+                    Ok(LoadImagesResponse { names, warning, .. }) => {
+                        if !warning.is_empty() {
+                            writeln!(streams.err, "Warning: node {}: {warning}", node.meta().name)?;
+                        }
                         for name in names {
                             writeln!(streams.out, "{name} imported to node {}", node.meta().name)?;
                         }
@@ -203,7 +206,12 @@ fn open(path: &Path, name: Option<String>) -> anyhow::Result<Archive> {
 }
 
 /// Sends an archive to one node, in the form for its processor.
-async fn import(session: &Session, archive: &Archive, node: &Node) -> anyhow::Result<Vec<String>> {
+async fn import(
+    session: &Session,
+    archive: &Archive,
+    node: &Node,
+    all_nodes: bool,
+) -> anyhow::Result<LoadImagesResponse> {
     let name = node.meta().name.clone();
     let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
     let architecture = info.map(|info| info.architecture.clone()).unwrap_or_default();
@@ -211,19 +219,21 @@ async fn import(session: &Session, archive: &Archive, node: &Node) -> anyhow::Re
     let source = archive.source(&architecture)?;
     // Listing needs a separate permission. Without it, all layers are sent.
     let listed = session.images_client()?.list(ListImagesRequest { node: name.clone() }).await;
-    let present = listed.into_iter().flat_map(|answer| answer.into_inner().reusable_layers).collect();
+    // An archive that is kept for future nodes must be complete.
+    let present =
+        listed.into_iter().filter(|_| !all_nodes).flat_map(|answer| answer.into_inner().reusable_layers).collect();
     let writing = tokio::task::spawn_blocking(move || {
         let mut writer = BufWriter::with_capacity(CHUNK_BYTES, ChannelWriter(sender));
         source.write_missing(&present, &mut writer)?;
         writer.flush().map_err(anyhow::Error::from)
     });
-    let first = LoadImagesRequest { node: name.clone(), ..Default::default() };
+    let first = LoadImagesRequest { node: name.clone(), all_nodes, ..Default::default() };
     let rest = ReceiverStream::new(chunks).map(|chunk| LoadImagesRequest { chunk, ..Default::default() });
     let requests = futures::stream::iter([first]).chain(rest);
     let answer = session.images_client()?.load(requests).await;
     let written = writing.await?;
     match answer {
-        Ok(answer) => written.map(|()| answer.into_inner().names),
+        Ok(answer) => written.map(|()| answer.into_inner()),
         Err(status) => Err(of_node(status, &name)),
     }
 }
@@ -234,7 +244,11 @@ impl RemoveImages {
         for node in self.nodes.read(session).await? {
             let name = &node.meta().name;
             for image in &self.images {
-                let request = RemoveImageRequest { node: name.clone(), image: image.clone() };
+                let request = RemoveImageRequest {
+                    node: name.clone(),
+                    image: image.clone(),
+                    all_nodes: self.nodes.nodes.is_empty(),
+                };
                 match session.images_client()?.remove(request).await {
                     Ok(_) => writeln!(streams.out, "{image} removed from node {name}")?,
                     // Only a node that was named must have it.

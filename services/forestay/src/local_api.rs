@@ -16,6 +16,10 @@ impl LocalApi {
         *self.0.write() = Some(server);
     }
 
+    pub(crate) fn api(&self) -> Option<Arc<apiserver::Api>> {
+        self.0.read().as_ref().and_then(WeakServer::upgrade).map(|server| server.api().clone())
+    }
+
     /// Makes `client` call that server as the subject of its certificate. Without a server it keeps its connection.
     pub(crate) fn attach(&self, client: Client, subject: Option<Peer>) -> Client {
         let Some(server) = self.0.read().as_ref().and_then(WeakServer::upgrade) else { return client };

@@ -1,7 +1,9 @@
 //! Runs each role of the server, with the state that the roles of a process share.
 
 mod control_plane;
+mod failover;
 mod gateways;
+mod images;
 mod options;
 mod realistic_load;
 
@@ -272,6 +274,7 @@ impl ProcessContext {
         let served = tokio::select! {
             served = server.serve(listener, tls, shutdown) => served,
             never = self.signal_bootstrap(&server) => match never {},
+            never = Box::pin(images::distribute_while_leading(self, &api)) => match never {},
             never = upgrades.run() => match never {},
             never = Box::pin(self.heartbeats.run(&api.objects)) => match never {},
             never = answer_other_servers(self.store.as_ref(), &self.heartbeats) => match never {},
@@ -326,6 +329,7 @@ impl ProcessContext {
             terms: self.gateways.terms.clone(),
             node_monitor_grace: Duration::from_secs(settings.node_grace_seconds),
             eviction_after: Duration::from_secs(settings.eviction_seconds),
+            failover: failover::options(self),
             root_ca_pem: self.certificates().cluster_ca()?,
             authority: self.certificates().cluster_authority()?.map(Arc::new),
             listen: Some(settings.local().listen(settings.ports.controllers_port)),

@@ -15,6 +15,7 @@ mod doctor;
 mod growth;
 mod history;
 mod idle;
+mod imported_images;
 mod install;
 mod keys;
 mod kubernetes_service;

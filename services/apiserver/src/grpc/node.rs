@@ -68,6 +68,12 @@ pub async fn authorize_node(api: &Api, state: &RequestState, verb: Verb, name: &
     api.authorize(state, verb, &Target { resource, namespace: "", name, subresource }).await.map(drop)
 }
 
+/// Requires a permission for `nodes/proxy` that is not limited to named nodes.
+pub async fn authorize_all_nodes(api: &Api, state: &RequestState, verb: Verb) -> Result<()> {
+    let resource = api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?;
+    api.authorize(state, verb, &Target { resource, namespace: "", name: "", subresource: "proxy" }).await.map(drop)
+}
+
 #[tonic::async_trait]
 impl wire::node_server::Node for NodeService {
     type LogsStream = RpcStream<wire::LogsResponse>;

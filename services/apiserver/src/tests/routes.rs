@@ -224,7 +224,8 @@ fn methods() -> BTreeSet<String> {
     let mut methods = BTreeSet::new();
     let files = FileDescriptorSet::decode(proto::DESCRIPTORS).unwrap().file;
     for file in files.iter().filter(|file| matches!(file.package(), "forestay.api.v1" | "forestay.node.v1")) {
-        for service in &file.service {
+        // Only kubelets serve ImageArchives.
+        for service in file.service.iter().filter(|service| service.name() != "ImageArchives") {
             let path = |method: &str| format!("{}.{}/{method}", file.package(), service.name());
             methods.extend(service.method.iter().map(|method| path(method.name())));
         }

@@ -23,6 +23,7 @@ mod events;
 pub mod eviction;
 mod executor;
 pub mod image;
+mod imported_images;
 pub mod inspection;
 mod lease_client;
 mod metrics;

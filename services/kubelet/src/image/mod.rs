@@ -4,7 +4,6 @@ pub mod collector;
 pub mod credential_provider;
 mod docker_config;
 pub mod gc_policy;
-pub(crate) mod imported;
 pub mod pull_credentials;
 pub mod pull_records;
 pub(crate) mod pull_slots;

@@ -10,7 +10,7 @@ use proto::forestay::node::v1::{
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use super::NodeService;
-use crate::image::imported::{ImportedImages, until_error};
+use crate::imported_images::{ImportedImages, until_error};
 
 impl NodeService {
     /// Shares imported images with other nodes.

@@ -8,7 +8,7 @@ use proto::forestay::node::v1::{
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{NodeService, to_status};
-use crate::image::imported::Scope;
+use crate::imported_images::Scope;
 
 #[tonic::async_trait]
 impl Images for NodeService {

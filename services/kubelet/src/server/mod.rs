@@ -68,7 +68,7 @@ use tracing::info;
 use crate::{
     ServerTls,
     eviction::Threshold,
-    image::imported::ImportedImages,
+    imported_images::ImportedImages,
     pod::{
         dns::ClusterDns,
         runtime_config::NodeConfig,

@@ -11,7 +11,7 @@ use super::Context;
 use crate::{
     Options,
     executor::PodExecutor,
-    image::imported::ImportedImages,
+    imported_images::ImportedImages,
     server::{
         NodeService,
         claim_usage::ClaimMeter,

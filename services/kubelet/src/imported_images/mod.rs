@@ -25,9 +25,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::reference::Reference;
 use crate::{
     eviction::Threshold,
+    image::reference::Reference,
     runtime::{Error, Runtime},
 };
 

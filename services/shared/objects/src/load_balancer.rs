@@ -19,6 +19,13 @@ pub use crate::condition::LOAD_BALANCER_ADDRESS_ALLOCATED as ALLOCATED;
 pub const ON_NODES: &str = "forestay.dev/NodeAddressesAssigned";
 /// The condition of a Gateway's Service that tells whether any node runs the Gateway's proxy.
 pub const GATEWAY_READY: &str = "forestay.dev/GatewayProxyReady";
+/// The reason of [`ON_NODES`] after a pool was set. The message lists the addresses and ports that the nodes still serve.
+pub const RETAINED: &str = "Retained";
+/// The condition of the default Gateway's Service whose message lists the cluster's virtual addresses. They are not in the load
+/// balancer's status, where version 0.4 would mistake them for the addresses of another load balancer.
+pub const VIRTUAL_ADDRESS: &str = "forestay.dev/VirtualAddressAssigned";
+/// On a Node: present if its service proxy can forward the virtual address to a Gateway.
+pub const VIRTUAL_ADDRESS_ANNOTATION: &str = "forestay.dev/serves-virtual-address";
 /// The reason of a condition that is true for only some nodes or ports.
 pub const DEGRADED: &str = "Degraded";
 /// The `error` of a port in the load balancer's status that the Service did not get.
@@ -38,6 +45,19 @@ pub const FALLBACK_GATEWAY_NODES: usize = 3;
 /// Returns the Service's condition of this type.
 pub fn find_condition<'a>(service: &'a Service, kind: &str) -> Option<&'a Condition> {
     service.status.as_ref()?.conditions.iter().find(|found| found.r#type == kind)
+}
+
+/// The cluster's virtual addresses, if the Service is served on them. The current one is first.
+pub fn virtual_addresses(service: &Service) -> impl Iterator<Item = IpAddr> {
+    let is_system = service.metadata.as_ref().is_some_and(|meta| meta.namespace == "kube-system");
+    let found = find_condition(service, VIRTUAL_ADDRESS).filter(|_| is_system);
+    found.into_iter().flat_map(|found| found.message.split(' ')).filter_map(|word| word.parse().ok())
+}
+
+/// The node addresses and the ports, such as `80/TCP`, that the Service has kept since a pool was set.
+pub fn retained(service: &Service) -> Option<(Vec<&str>, Vec<&str>)> {
+    let found = find_condition(service, ON_NODES).filter(|found| found.reason == RETAINED)?;
+    Some(found.message.split(' ').partition(|word| !word.contains('/')))
 }
 
 /// Explains why the Service lacks an address, a port or a Gateway proxy on some or all nodes.

@@ -164,8 +164,20 @@ def test_settings_enable_move_and_disable_the_gateway(start_cluster: StartCluste
             assert status(client, cluster.address) == 302
         change("load-balancer-addresses=192.0.2.240")
         eventually(lambda: status(client, "192.0.2.240") == 302)
+        assert status(client, cluster.address) == 302
     change("gateway=false")
     eventually(lambda: not proxies(cluster))
+
+
+def test_virtual_address_serves_the_gateway_and_old_addresses_remain(start_cluster: StartCluster) -> None:
+    cluster = start_cluster(*ENABLED, "--virtual-address=192.0.2.230")
+    eventually(lambda: cluster.apply(ROUTE))
+    with cluster.client() as client:
+        eventually(lambda: status(client, "192.0.2.230") == status(client, cluster.address) == 302)
+        changes = ["virtual-address=192.0.2.231", "load-balancer-addresses=192.0.2.240"]
+        cluster.forestay("settings", "set", *changes, "--data-dir", cluster.data_dir)
+        eventually(lambda: status(client, "192.0.2.231") == status(client, "192.0.2.240") == 302)
+        assert status(client, "192.0.2.230") == status(client, cluster.address) == 302
 
 
 class Process:

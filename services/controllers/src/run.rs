@@ -56,7 +56,11 @@ pub struct Options {
     pub node_prefix: u8,
     /// Services of type LoadBalancer get their addresses from these; empty: from another load balancer.
     pub load_balancer_addresses: Vec<AddressRange>,
-    /// Without a pool, whether these Services get the nodes' own addresses.
+    /// Services keep their addresses from these ranges in addition to those from the pool.
+    pub previous_load_balancer_addresses: Vec<AddressRange>,
+    /// The addresses at which the masters serve the default Gateway, beginning with the current one.
+    pub virtual_addresses: Vec<IpAddr>,
+    /// Without a pool, whether these Services get the nodes' own addresses. With one, whether they keep them.
     pub node_load_balancer: bool,
     pub node_ports: RangeInclusive<i32>,
     /// Receives each term of leadership, for controllers in other crates. They must drop a term when it is over.
@@ -95,6 +99,8 @@ impl Default for Options {
             pod_cidr: Ipv4Net::new_assert([10, 244, 0, 0].into(), 16).into(),
             node_prefix: 24,
             load_balancer_addresses: Vec::new(),
+            previous_load_balancer_addresses: Vec::new(),
+            virtual_addresses: Vec::new(),
             node_load_balancer: false,
             node_ports: 30000..=32767,
             terms: watch::Sender::new(None),
@@ -230,13 +236,20 @@ pub(crate) fn manager(
             account("service-controller")?,
             LoadBalancers {
                 pool: options.load_balancer_addresses.as_slice().into(),
+                retained: crate::loadbalancer::Retained {
+                    ranges: options.previous_load_balancer_addresses.as_slice().into(),
+                    node_addresses: options.node_load_balancer,
+                },
                 control_plane: options.control_plane_addresses.clone(),
                 uses_nodes: options.node_load_balancer && options.load_balancer_addresses.is_empty(),
                 node_ports: options.node_ports.clone(),
                 changed: Arc::default(),
             },
         )
-        .with_client(account("gateway-controller")?, GatewayEndpoints)
+        .with_client(
+            account("gateway-controller")?,
+            GatewayEndpoints { virtual_addresses: options.virtual_addresses.clone() },
+        )
         .with_client(account("persistent-volume-binder")?, Claims)
         .with_client(account("persistent-volume-binder")?, Volumes)
         .with_client(account("ephemeral-volume-controller")?, EphemeralClaims)

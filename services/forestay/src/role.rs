@@ -303,9 +303,13 @@ impl ProcessContext {
                 }
             };
             let (moved, stop) = (self.settings.local().until_moved(), shutdown.child());
+            let reconfigured = self.until_changed(|now| {
+                let pools = [now.load_balancer_addresses.clone(), now.previous_load_balancer_addresses.clone()];
+                (pools, now.addresses.virtual_addresses(), now.gateways.node_load_balancer, now.node_cidr_mask_size)
+            });
             let reserved = control_plane::in_pool(self);
             let moved = select(Box::pin(moved), Box::pin(control_plane::until_changed_in_pool(self, &reserved)));
-            let outdated = select(Box::pin(rotated), moved);
+            let outdated = select(Box::pin(rotated), select(moved, reconfigured));
             let running = self.run_controllers(reserved.iter().copied().collect(), stop.clone());
             if run_until(outdated, &stop, running).await?.is_break() {
                 break;
@@ -315,7 +319,7 @@ impl ProcessContext {
     }
 
     async fn run_controllers(&self, control_plane_addresses: Vec<IpAddr>, shutdown: Shutdown) -> Result<()> {
-        let settings = &self.settings;
+        let settings = self.latest();
         let heartbeats = self.heartbeats.clone();
         let node_ports = settings.service_node_port_range.ports();
         let options = controllers::Options {
@@ -323,6 +327,8 @@ impl ProcessContext {
             pod_cidr: settings.pod_cidr,
             node_prefix: settings.node_cidr_mask_size,
             load_balancer_addresses: settings.load_balancer_addresses.clone(),
+            previous_load_balancer_addresses: settings.previous_load_balancer_addresses.clone(),
+            virtual_addresses: settings.addresses.virtual_addresses(),
             control_plane_addresses,
             node_load_balancer: settings.gateways.node_load_balancer == Some(true),
             node_ports: i32::from(*node_ports.start())..=i32::from(*node_ports.end()),

@@ -253,8 +253,12 @@ async fn run_others(
         stop.trigger();
         ended
     };
-    let holding =
-        virtual_address::hold(&local, context.current.subscribe(), |now| now.addresses.virtual_address, &stop);
+    let holding = virtual_address::hold(
+        &local,
+        context.current.subscribe(),
+        |now| (now.addresses.virtual_addresses(), now.ports.proxy_health_port),
+        &stop,
+    );
     tokio::join!(running, holding).0
 }
 

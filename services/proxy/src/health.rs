@@ -77,6 +77,8 @@ pub struct HealthState {
     pub nodes: Cache<Node>,
     pub services: Cache<Service>,
     pub families: Vec<Family>,
+    /// Served beside `/healthz`.
+    pub other_routes: Router,
     pub recorder: Recorder,
     pub node_name: String,
 }
@@ -92,7 +94,7 @@ pub async fn serve(address: SocketAddr, health: HealthState, tasks: &Tasks, shut
         .route("/healthz", get(node_health))
         .route("/livez", get(proxy_health))
         .route("/healthz/gateway", get(gateway_health));
-    let own = serve_http(listener, routes.with_state(health.clone()));
+    let own = serve_http(listener, health.other_routes.clone().merge(routes.with_state::<()>(health.clone())));
     let shutdown = shutdown.clone();
     tasks.spawn("proxy health checks", async move {
         tokio::select! {

@@ -336,7 +336,8 @@ fn external_addresses(service: &Service, spec: &ServiceSpec) -> BTreeMap<IpAddr,
         objects::load_balancer::ingress(service).iter().filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"));
     let external =
         spec.external_ips.iter().filter_map(|address| Some((address.parse().ok()?, (Origin::ExternalIp, None))));
-    let ingress = ingress.filter_map(|ingress| ingress.ip.parse().ok());
+    let ingress = ingress.filter_map(|ingress| ingress.ip.parse::<IpAddr>().ok());
+    let ingress = ingress.chain(objects::load_balancer::virtual_addresses(service));
     let ingress = ingress.map(|address| (address, (Origin::LoadBalancer, source_ranges(spec, Family::of(address)))));
     external.chain(ingress).filter(|(address, _)| !is_of_each_node(*address)).collect()
 }

@@ -20,7 +20,7 @@ use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
 use crate::{
-    announce::{self, Announcer},
+    announce::{self, Announcer, FitnessMonitor},
     budget::Budget,
     control_plane::{self, Reserved},
     dataplane::{CHECK_INTERVAL, Dataplane},
@@ -86,6 +86,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
     };
     grpc::serve(&options, service, &tasks, &shutdown).await?;
     let recorder = Recorder::start(client.clone(), "kube-proxy", &options.node_name, &tasks, shutdown.clone());
+    let fitness = watch::Sender::new(None);
     if let Some(address) = options.health {
         let health = HealthState {
             checks: checks.subscribe(),
@@ -94,6 +95,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             nodes: reflector.cache(),
             services: reflector.cache(),
             families: options.service_cidr.families().collect(),
+            other_routes: announce::fitness_route(fitness.subscribe()),
             recorder: recorder.clone(),
             node_name: options.node_name.clone(),
         };
@@ -128,7 +130,22 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
                 },
                 reflector: reflector.clone(),
                 sync_status: sync_status.subscribe(),
+                fitness: fitness.subscribe(),
+                is_contender: watch::Sender::new(false),
             };
+            // IPVS would capture the API port of the virtual address too.
+            let own = options.node_addresses.as_ref().filter(|_| !is_ipvs);
+            let monitor = FitnessMonitor {
+                client: client.clone(),
+                node_name: options.node_name.clone(),
+                node_ip,
+                reflector: reflector.clone(),
+                sync_status: sync_status.subscribe(),
+                proxies: own.map_or_else(|| watch::Sender::default().subscribe(), |own| own.proxies.clone()),
+                is_contender: announcer.is_contender.subscribe(),
+                fitness: fitness.clone(),
+            };
+            tasks.spawn("address fitness", monitor.run(tasks.clone(), shutdown.clone()));
             tasks.spawn("load balancer addresses", announcer.run(shutdown.clone()));
         }
         let rebuild_due = Arc::new(Notify::new());

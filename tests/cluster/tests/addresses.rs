@@ -354,6 +354,8 @@ fn the_virtual_address_leaves_a_master_that_is_cut_off_or_killed() {
         api_at(bed, "10.88.1.1").await;
         forestay(bed, "m1", "settings set virtual-address=10.88.1.4").await;
         until_doctor_names(bed, "cannot reach the API at the virtual address 10.88.1.4").await;
+        api_at(bed, VIRTUAL).await;
+        forestay(bed, "m1", "settings unset previous-virtual-addresses").await;
         eventually("no master holds one", || ready(holders(bed).is_empty().then_some(()))).await;
     });
 }

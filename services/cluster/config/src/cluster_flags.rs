@@ -44,6 +44,11 @@ impl Settings {
             let ranges: Vec<String> = self.load_balancer_addresses.iter().map(AddressRange::to_string).collect();
             flags.push(format!("--load-balancer-addresses={}", ranges.join(",")));
         }
+        if !self.previous_load_balancer_addresses.is_empty() {
+            let ranges: Vec<String> =
+                self.previous_load_balancer_addresses.iter().map(AddressRange::to_string).collect();
+            flags.push(format!("--previous-load-balancer-addresses={}", ranges.join(",")));
+        }
         if self.store_election_timeout != Timing::default().election_max {
             flags.push(format!("--store-election-timeout={}ms", self.store_election_timeout.as_millis()));
         }
@@ -94,6 +99,14 @@ impl Settings {
                 "--load-balancer-addresses" => {
                     let ranges: Result<Vec<AddressRange>, _> = value.split_terminator(',').map(str::parse).collect();
                     set(&mut self.load_balancer_addresses, ranges.ok())
+                }
+                "--previous-load-balancer-addresses" => {
+                    let ranges: Result<Vec<AddressRange>, _> = value.split_terminator(',').map(str::parse).collect();
+                    set(&mut self.previous_load_balancer_addresses, ranges.ok())
+                }
+                "--previous-virtual-addresses" => {
+                    let addresses: Result<Vec<IpAddr>, _> = value.split_terminator(',').map(unicast_address).collect();
+                    set(&mut self.addresses.previous_virtual_addresses, addresses.ok())
                 }
                 "--tls-san" => {
                     let names: Result<Vec<String>, _> = value.split_terminator(',').map(alternative_name).collect();

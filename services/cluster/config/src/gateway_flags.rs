@@ -14,8 +14,9 @@ const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Load balancers and gateways")]
 pub struct GatewayFlags {
-    /// Serve LoadBalancer Services on the nodes' own addresses if --load-balancer-addresses is not set [default: true
-    /// for a new cluster of `up` or `master`, which saves the value; otherwise false]
+    /// Serve LoadBalancer Services on the nodes' own addresses if --load-balancer-addresses is not set. Otherwise,
+    /// Services keep the node addresses that they have [default: true for a new
+    /// cluster of `up` or `master`, which saves the value; otherwise false]
     #[arg(long, value_name = "BOOL")]
     pub node_load_balancer: Option<bool>,
 

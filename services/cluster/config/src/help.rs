@@ -59,7 +59,7 @@ pub fn used_by(command: &str) -> Vec<String> {
         "up" => vec![roles(&["master", "node"], "server behind-nat")],
         "master" => vec![
             roles(&["raft-store", "apiserver", "controllers", "scheduler"], "server store store-port"),
-            names("tls-san virtual-address"),
+            names("tls-san virtual-address previous-virtual-addresses"),
             names("store-peer-port store-election-timeout wireguard"),
             names(UPGRADE_FLAGS),
             names("manifests-dir fast-failover"),
@@ -91,6 +91,7 @@ pub fn used_by(command: &str) -> Vec<String> {
             ),
             names("service-node-port-range node-load-balancer gateway max-gateways"),
             names("acme-accept-terms acme-email acme-directory acme-ca-file"),
+            names("previous-load-balancer-addresses"),
         ],
         "scheduler" => vec![machine, client, names("scheduler-port scheduler-config")],
         "kubelet" => vec![

@@ -44,7 +44,7 @@ impl Settings {
     }
 
     pub fn cluster_ranges(&self) -> ClusterRanges {
-        let pool = self.load_balancer_addresses.clone();
+        let pool = [self.load_balancer_addresses.as_slice(), self.previous_load_balancer_addresses.as_slice()].concat();
         ClusterRanges {
             service_cidr: self.service_cidr,
             pod_cidr: self.pod_cidr,

@@ -103,6 +103,11 @@ pub struct Settings {
     #[arg(long, value_name = "RANGES", value_delimiter = ',')]
     pub load_balancer_addresses: Vec<AddressRange>,
 
+    /// Earlier pools, whose addresses Services keep in addition to their new ones. `forestay settings set` adds the ranges
+    /// that it replaces
+    #[arg(long, value_name = "RANGES", value_delimiter = ',')]
+    pub previous_load_balancer_addresses: Vec<AddressRange>,
+
     /// Cluster domain, the suffix of all Service names
     #[arg(long, value_name = "DOMAIN", default_value = ports_and_paths::CLUSTER_DOMAIN)]
     pub cluster_domain: String,
@@ -451,18 +456,21 @@ impl Settings {
                 );
             }
         }
-        if let Some(address) = self.addresses.virtual_address {
+        for address in self.addresses.virtual_addresses() {
+            let is_current = self.addresses.virtual_address == Some(address);
+            let flag = if is_current { "--virtual-address" } else { "--previous-virtual-addresses" };
             let owners = [
                 ("--service-cidr", services.contains(address)),
                 ("--pod-cidr", pods.contains(address)),
                 ("--load-balancer-addresses", self.load_balancer_addresses.iter().any(|range| range.contains(address))),
+                (
+                    "--previous-load-balancer-addresses",
+                    self.previous_load_balancer_addresses.iter().any(|range| range.contains(address)),
+                ),
                 ("this machine", self.local().advertise_addresses().contains(&address)),
             ];
             for (owner, has_it) in owners {
-                ensure!(
-                    !has_it,
-                    "--virtual-address {address} belongs to {owner}: choose a free address on the masters' network"
-                );
+                ensure!(!has_it, "{flag} {address} belongs to {owner}: choose a free address on the masters' network");
             }
         }
         let problems = objects::validate::dns_subdomain(&self.cluster_domain);

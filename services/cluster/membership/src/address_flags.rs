@@ -11,22 +11,35 @@ pub struct AddressFlags {
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = alternative_name)]
     pub tls_san: Vec<String>,
 
-    /// Unused address on the masters' network segment at which one running master serves the API. Requires nft,
-    /// CAP_NET_RAW and CAP_NET_ADMIN on the masters
+    /// Unused address on the masters' network segment at which one running master serves the API and the default
+    /// gateway. Requires nft, CAP_NET_RAW and CAP_NET_ADMIN on the masters
     #[arg(long, value_name = "ADDRESS", value_parser = unicast_address)]
     pub virtual_address: Option<IpAddr>,
+
+    /// Earlier virtual addresses that are still served. `forestay settings set` adds the address that it replaces
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', value_parser = unicast_address)]
+    pub previous_virtual_addresses: Vec<IpAddr>,
 }
 
 impl AddressFlags {
     pub fn to_flags(&self) -> Vec<String> {
         let names = (!self.tls_san.is_empty()).then(|| format!("--tls-san={}", self.tls_san.join(",")));
-        names.into_iter().chain(self.virtual_address.map(|address| format!("--virtual-address={address}"))).collect()
+        let current = self.virtual_address.map(|address| format!("--virtual-address={address}"));
+        let previous: Vec<String> = self.previous_virtual_addresses.iter().map(IpAddr::to_string).collect();
+        let previous = (!previous.is_empty()).then(|| format!("--previous-virtual-addresses={}", previous.join(",")));
+        names.into_iter().chain(current).chain(previous).collect()
+    }
+
+    /// All virtual addresses that are served, beginning with the current one.
+    pub fn virtual_addresses(&self) -> Vec<IpAddr> {
+        let previous = self.previous_virtual_addresses.iter().copied().filter(|it| Some(*it) != self.virtual_address);
+        self.virtual_address.into_iter().chain(previous).collect()
     }
 
     /// What these flags add to the API's certificate.
     pub fn api_names(&self) -> Vec<String> {
         let mut names = self.tls_san.clone();
-        names.extend(self.virtual_address.map(|address| address.to_string()));
+        names.extend(self.virtual_addresses().iter().map(IpAddr::to_string));
         names.sort();
         names.dedup();
         names

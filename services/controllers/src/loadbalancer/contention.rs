@@ -176,6 +176,7 @@ mod tests {
         for pool in ["10.0.0.1-10.0.0.6", ""] {
             let controller = LoadBalancers {
                 pool: pool.split_whitespace().map(|range| range.parse::<AddressRange>().unwrap()).collect(),
+                retained: Default::default(),
                 control_plane: Vec::new(),
                 uses_nodes: pool.is_empty(),
                 node_ports: 30000..=32767,

@@ -3,15 +3,16 @@
 //! The endpoints are the gateway nodes with the Service's node ports. Other nodes forward the Service's traffic there, and load
 //! balancers select nodes by them. A gateway node replaces them with its own proxy.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::{
+    gateway,
     ip_family::Family,
     label,
-    load_balancer::{GATEWAY_LABEL, GATEWAY_NODE_LABEL, GATEWAY_READY},
+    load_balancer::{GATEWAY_LABEL, GATEWAY_NODE_LABEL, GATEWAY_READY, VIRTUAL_ADDRESS},
     meta::{controlled_by, controller_of, is_deleting},
 };
 use proto::{
@@ -37,13 +38,19 @@ const GATEWAYS: &str = "gateways";
 /// The index of this controller's slices by "namespace/uid" of their Service.
 const BY_OWNER: &str = "gateway service";
 
-pub struct GatewayEndpoints;
+/// The namespace and name of the Gateway that gets the virtual addresses.
+const DEFAULT_GATEWAY: (&str, &str) = (gateway::SHARED_NAMESPACE, gateway::SHARED_NAME);
+
+pub struct GatewayEndpoints {
+    pub virtual_addresses: Vec<IpAddr>,
+}
 
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     service: Arc<Service>,
     slices: Vec<Arc<EndpointSlice>>,
     nodes: Vec<Candidate>,
+    virtual_addresses: Vec<IpAddr>,
     now: Timestamp,
 }
 
@@ -78,10 +85,10 @@ impl Controller for GatewayEndpoints {
         let slices = slices.iter().map(|slice| slice.unpack()).collect();
         let (all, names) = (caches.cache::<Node>(), gateway_nodes(caches));
         let nodes = names.iter().filter_map(|name| all.get("", name)).map(|node| Candidate::of(&node)).collect();
-        Some(Snapshot { service, slices, nodes, now })
+        Some(Snapshot { service, slices, nodes, virtual_addresses: self.virtual_addresses.clone(), now })
     }
 
-    fn plan(Snapshot { service, slices, nodes, now }: &Snapshot) -> Vec<Action> {
+    fn plan(Snapshot { service, slices, nodes, virtual_addresses, now }: &Snapshot) -> Vec<Action> {
         let (mut actions, mut surplus, mut updated) = (Vec::new(), slices.clone(), Service::clone(service));
         let mut warning = None;
         if let Some(uid) = uid(&**service) {
@@ -100,6 +107,7 @@ impl Controller for GatewayEndpoints {
         } else if let Some(status) = &mut updated.status {
             status.conditions.retain(|condition| condition.r#type != GATEWAY_READY);
         }
+        assign_virtual_addresses(&mut updated, virtual_addresses, nodes, *now);
         actions.extend(surplus.iter().map(|slice| Action::delete(&**slice)));
         actions.extend((updated != **service).then(|| Action::update_status(&updated)));
         actions.extend(warning);
@@ -109,6 +117,21 @@ impl Controller for GatewayEndpoints {
 
 fn uid(object: &impl Kind) -> Option<&String> {
     object.meta().labels.get(GATEWAY_LABEL)
+}
+
+/// Only masters hold the virtual addresses, so one of them must be a gateway node.
+fn assign_virtual_addresses(service: &mut Service, addresses: &[IpAddr], nodes: &[Candidate], now: Timestamp) {
+    let (meta, families) = (service.meta(), families(service));
+    let is_default =
+        controller_of(meta).is_some_and(|it| (meta.namespace.as_str(), it.name.as_str()) == DEFAULT_GATEWAY);
+    let usable = addresses.iter().filter(|address| families.contains(&Family::of(**address)));
+    let summary = usable.map(IpAddr::to_string).collect::<Vec<_>>().join(" ");
+    if is_default && !summary.is_empty() && nodes.iter().any(|node| node.serves_virtual_address) {
+        Outcome { condition: VIRTUAL_ADDRESS, is_served: true, problems: Vec::new(), failure: "", summary }
+            .record(service, now);
+    } else if let Some(status) = &mut service.status {
+        status.conditions.retain(|condition| condition.r#type != VIRTUAL_ADDRESS);
+    }
 }
 
 fn readiness(uid: &str, nodes: &[Candidate]) -> Outcome {

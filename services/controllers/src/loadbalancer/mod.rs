@@ -63,11 +63,19 @@ const IN_CLOUD: &str = "cloud";
 #[derive(Clone)]
 pub struct LoadBalancers {
     pub pool: Arc<[AddressRange]>,
+    pub retained: Retained,
     pub control_plane: Vec<IpAddr>,
     /// Whether Services get the nodes' addresses instead of addresses from the pool.
     pub uses_nodes: bool,
     pub node_ports: RangeInclusive<i32>,
     pub changed: Arc<Mutex<Changed>>,
+}
+
+/// The addresses that Services keep after a change of the pool, and that no other Service gets.
+#[derive(Clone, Debug, Default)]
+pub struct Retained {
+    pub ranges: Arc<[AddressRange]>,
+    pub node_addresses: bool,
 }
 
 /// The tags whose Services have to be planned; see [`contention`].
@@ -84,6 +92,7 @@ type Unsettled = Arc<Mutex<BTreeSet<String>>>;
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub pool: Arc<[AddressRange]>,
+    pub retained: Retained,
     /// The changed Services, and all that compete with them for an address or a port.
     pub services: Vec<Arc<Service>>,
     /// The addresses of all Services, including those that are not in `services`.
@@ -215,6 +224,7 @@ impl LoadBalancers {
         let on_nodes = self.uses_nodes.then(|| self.observe_nodes(caches, &services));
         Some(Snapshot {
             pool: self.pool.clone(),
+            retained: self.retained.clone(),
             services,
             used: caches.aggregate(|used: &UsedAddresses| used.0.clone()),
             machines: control_plane.chain(nodes).collect(),

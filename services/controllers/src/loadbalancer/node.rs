@@ -6,7 +6,7 @@ use objects::{
     condition,
     ip_family::Family,
     label,
-    load_balancer::{GATEWAYS_ANNOTATION, PORTS_ANNOTATION},
+    load_balancer::{GATEWAYS_ANNOTATION, PORTS_ANNOTATION, VIRTUAL_ADDRESS_ANNOTATION},
     meta::is_deleting,
     taint,
 };
@@ -22,6 +22,8 @@ pub struct Candidate {
     pub external: Vec<IpAddr>,
     pub is_ready: bool,
     pub is_excluded: bool,
+    /// Whether the node is on a master's machine, and can forward the virtual address to a Gateway.
+    pub serves_virtual_address: bool,
     /// The holder of each requested port, such as `80/TCP`; empty if the port is free. The other keys are those of
     /// [`Candidate::exceeded_limit`].
     pub ports: BTreeMap<String, String>,
@@ -56,6 +58,8 @@ impl Candidate {
             external: addresses("ExternalIP"),
             is_ready: node.status.as_ref().is_some_and(|it| condition::is_true(&it.conditions, condition::READY)),
             is_excluded: meta.labels.contains_key(label::EXCLUDE_FROM_EXTERNAL_LOAD_BALANCERS) || is_deleting(meta),
+            serves_virtual_address: meta.labels.contains_key(label::CONTROL_PLANE_ROLE)
+                && meta.annotations.contains_key(VIRTUAL_ADDRESS_ANNOTATION),
             ports: report(PORTS_ANNOTATION),
             gateways: report(GATEWAYS_ANNOTATION),
         }

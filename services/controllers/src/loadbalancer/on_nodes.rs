@@ -97,6 +97,10 @@ impl Cluster {
         for service in &own {
             hold(&mut holders, service, granted(load_balancer::ingress(service)));
         }
+        for service in all {
+            let (_, ports) = load_balancer::retained(service).unwrap_or_default();
+            hold(&mut holders, service, ports.into_iter().map(str::to_owned));
+        }
         for service in all.iter().filter(|service| self.has_node_as_external_ip(service)) {
             hold(&mut holders, service, ports(service).iter().map(|port| port_name(port.port, &port.protocol)));
         }
@@ -222,6 +226,23 @@ pub fn release(service: &Service) -> Action {
     }
     status.conditions.retain(|condition| condition.r#type != ON_NODES);
     Action::update_status(&released).remark("released")
+}
+
+/// Moves the node addresses from the load balancer's status to the condition, where nodes serve them but never announce them.
+pub fn retain(service: &Service) -> Action {
+    if !has_node_addresses(service) {
+        return release(service);
+    }
+    let ingress = load_balancer::ingress(service);
+    let ports: BTreeSet<String> = granted(ingress).collect();
+    let words: Vec<String> = ingress.iter().map(|entry| entry.ip.clone()).chain(ports).collect();
+    let mut retained = service.clone();
+    let status = retained.status.get_or_insert_default();
+    status.load_balancer = Some(LoadBalancerStatus::default());
+    for condition in status.conditions.iter_mut().filter(|condition| condition.r#type == ON_NODES) {
+        (condition.reason, condition.message) = (load_balancer::RETAINED.to_owned(), words.join(" "));
+    }
+    Action::update_status(&retained).remark("retained the node addresses")
 }
 
 pub fn port_name(port: i32, protocol: &str) -> String {

@@ -6,7 +6,7 @@ use proto::k8s::{
 
 use super::*;
 use crate::{
-    loadbalancer::{Snapshot, plan::plan},
+    loadbalancer::{Retained, Snapshot, plan::plan},
     testing::{FakeObjects, acting, ago, labels, named, now},
 };
 
@@ -45,11 +45,16 @@ fn cluster() -> Cluster {
 }
 
 fn settle_with_pool(cluster: Option<&Cluster>, pool: &str, objects: &mut FakeObjects) {
+    settle_retaining(cluster, pool, &Retained::default(), objects);
+}
+
+fn settle_retaining(cluster: Option<&Cluster>, pool: &str, retained: &Retained, objects: &mut FakeObjects) {
     for _ in 0..5 {
         let pool = pool.split_whitespace().map(|range| range.parse().unwrap()).collect();
         let on_nodes = cluster.cloned();
         let actions = plan(&Snapshot {
             pool,
+            retained: retained.clone(),
             services: objects.list(),
             machines: BTreeMap::new(),
             used: Default::default(),
@@ -131,6 +136,26 @@ fn other_load_balancers_take_precedence() {
     }
     let mut objects = FakeObjects::default().with([service("a", &[80])]);
     assert_eq!([&cluster(), &cloud, &metallb].map(|cluster| settle(cluster, &mut objects, "a").0), [BOTH, BOTH, ""]);
+}
+
+#[test]
+fn old_addresses_are_retained_until_they_are_withdrawn() {
+    let mut objects = FakeObjects::default().with([service("a", &[80])]);
+    settle(&cluster(), &mut objects, "a");
+    for (pool, previous, node_addresses, expected) in [
+        ("10.0.0.1", "", true, "10.0.0.1"),
+        ("10.0.0.2", "10.0.0.1", true, "10.0.0.2 10.0.0.1"),
+        ("10.0.0.1", "10.0.0.2", false, "10.0.0.1 10.0.0.2"),
+        ("10.0.0.1", "", false, "10.0.0.1"),
+    ] {
+        let ranges = previous.split_whitespace().map(|range| range.parse().unwrap()).collect();
+        settle_retaining(None, pool, &Retained { ranges, node_addresses }, &mut objects);
+        let service = objects.get::<Service>("a").unwrap();
+        let announced: Vec<String> = load_balancer::announced_addresses(&service).map(|it| it.to_string()).collect();
+        assert_eq!(announced.join(" "), expected);
+        let on_nodes = node_addresses.then(|| (vec!["192.0.2.1", "192.0.2.2"], vec!["80/TCP"]));
+        assert_eq!(load_balancer::retained(&service), on_nodes);
+    }
 }
 
 #[test]

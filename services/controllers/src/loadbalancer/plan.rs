@@ -43,10 +43,16 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     let cluster = snapshot.on_nodes.as_ref();
     let (served, others): (Vec<_>, Vec<_>) =
         snapshot.services.iter().partition(|service| cluster.is_some_and(|cluster| cluster.serves(service)));
-    let (leaving, others): (Vec<_>, Vec<_>) = others
-        .into_iter()
-        .partition(|service| load_balancer::find_condition(service, load_balancer::ON_NODES).is_some());
-    let mut actions: Vec<Action> = leaving.into_iter().map(|service| on_nodes::release(service)).collect();
+    let may_retain = |service: &Service| snapshot.retained.node_addresses && load_balancer::is_own(service);
+    let (leaving, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|service| {
+        let is_retained = may_retain(service) && load_balancer::retained(service).is_some();
+        !is_retained && load_balancer::find_condition(service, load_balancer::ON_NODES).is_some()
+    });
+    let leave = |service: &Arc<Service>| match may_retain(service) && !snapshot.pool.is_empty() {
+        true => on_nodes::retain(service),
+        false => on_nodes::release(service),
+    };
+    let mut actions: Vec<Action> = leaving.into_iter().map(leave).collect();
     if let Some(cluster) = cluster {
         actions.extend(cluster.plan(served, &snapshot.services, snapshot.now));
     }
@@ -70,11 +76,13 @@ fn plan_pool<'a>(snapshot: &'a Snapshot, services: Vec<&'a Arc<Service>>) -> Vec
     }
     own.sort_by_key(|service| (created_at(service), &service.meta().namespace, &service.meta().name));
 
+    let is_in = |ranges: &[AddressRange], address: IpAddr| ranges.iter().any(|range| range.contains(address));
     let mut allocation = Allocation::new(snapshot);
     let (mut requests, mut pending) = (Vec::new(), Vec::new());
     for service in own {
         for family in allocation.families(service) {
-            let present = load_balancer::addresses(service).find(|address| Family::of(*address) == family);
+            let present = load_balancer::addresses(service)
+                .find(|address| Family::of(*address) == family && is_in(&snapshot.pool, *address));
             match present.filter(|address| allocation.may_keep(service, *address)) {
                 Some(address) => allocation.take(address, service),
                 None => pending.push(requests.len()),
@@ -97,7 +105,10 @@ fn plan_pool<'a>(snapshot: &'a Snapshot, services: Vec<&'a Arc<Service>>) -> Vec
         }
     }
     for of_service in requests.chunk_by(|one, next| Arc::ptr_eq(one.service, next.service)) {
-        let outcomes = of_service.iter().map(|request| request.outcome.as_ref());
+        let retained: Vec<IpAddr> = load_balancer::announced_addresses(of_service[0].service)
+            .filter(|address| is_in(&snapshot.retained.ranges, *address) && !is_in(&snapshot.pool, *address))
+            .collect();
+        let outcomes = of_service.iter().map(|request| request.outcome.as_ref()).chain(retained.iter().map(Ok));
         actions.extend(report(of_service[0].service, outcomes, snapshot.now));
     }
     actions

@@ -50,6 +50,7 @@ fn pool(ranges: &str) -> Arc<[AddressRange]> {
 fn snapshot(ranges: &str, fake_objects: &FakeObjects) -> Snapshot {
     Snapshot {
         pool: pool(ranges),
+        retained: Default::default(),
         services: fake_objects.list(),
         machines: BTreeMap::new(),
         used: Default::default(),

@@ -5,7 +5,10 @@ use std::{fmt::Write as _, time::Duration};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, Subcommand};
 use forestay_machine::calls::status_text;
-use forestay_rollouts::{shared_settings::values::Values, table::table};
+use forestay_rollouts::{
+    shared_settings::{previous_addresses, values::Values},
+    table::table,
+};
 use proto::forestay::cluster::v1::{
     ChangeSettingsRequest, ListSettingsRequest, SharedSetting, configuration_client::ConfigurationClient,
     shared_setting::Effect,
@@ -104,6 +107,10 @@ async fn change(caller: Caller, values: Values) -> Result<String> {
     let mut text = String::new();
     for SharedSetting { name, value, .. } in &changed {
         writeln!(text, "{name} is {}", if value.is_empty() { "unset" } else { value })?;
+    }
+    let reported: Values = changed.iter().map(|setting| (setting.name.clone(), setting.value.clone())).collect();
+    for notice in previous_addresses::notices(&reported) {
+        writeln!(text, "{notice}")?;
     }
     if changed.iter().any(|setting| setting.effect() != Effect::Live) {
         text.push_str(

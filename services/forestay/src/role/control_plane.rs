@@ -47,7 +47,8 @@ pub(crate) async fn follow(
 
 /// The control plane's addresses that are in the load balancer pool.
 pub(crate) fn in_pool(context: &ProcessContext) -> BTreeSet<IpAddr> {
-    let pool = &context.settings.load_balancer_addresses;
+    let settings = context.latest();
+    let pool = &settings.load_balancer_addresses;
     if pool.is_empty() {
         return BTreeSet::new();
     }
@@ -58,7 +59,7 @@ pub(crate) fn in_pool(context: &ProcessContext) -> BTreeSet<IpAddr> {
 
 /// Completes when [`in_pool`] differs from `known`.
 pub(crate) async fn until_changed_in_pool(context: &ProcessContext, known: &BTreeSet<IpAddr>) {
-    if context.settings.load_balancer_addresses.is_empty() {
+    if context.latest().load_balancer_addresses.is_empty() {
         return std::future::pending().await;
     }
     while in_pool(context) == *known {
@@ -72,7 +73,13 @@ fn hosts(context: &ProcessContext) -> Hosts {
     let parse = |urls: &[String]| tls::endpoints(urls).unwrap_or_default();
     let mut hosts =
         Hosts::from_iter(context.servers.as_ref().map_or_else(|| parse(&settings.servers), tls::Servers::all));
-    hosts.extend(settings.addresses.virtual_address.map(|address| (address.to_string(), settings.ports.api_port)));
+    hosts.extend(
+        settings
+            .addresses
+            .virtual_addresses()
+            .into_iter()
+            .map(|address| (address.to_string(), settings.ports.api_port)),
+    );
     if let Some(store) = &context.store {
         let peers = store.members().unwrap_or_default().into_iter().flat_map(|member| member.peer_ur_ls);
         for (host, peer_port) in peers.chain([settings.local().peer_url()]).flat_map(|url| parse(&[url])) {

@@ -6,6 +6,7 @@ use anyhow::Result;
 use api_client::{Client, events::Recorder};
 use controller_runtime::leader_election::Term;
 use forestay_config::roles::Role;
+use futures::FutureExt as _;
 use gateway_controller::{Outputs, Tables};
 use gateway_node::{Supervisor, service};
 use gateway_table::managed::Wanted;
@@ -18,7 +19,7 @@ use proto::forestay::cluster::v1::gateways_server::GatewaysServer;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::ProcessContext;
+use super::{ProcessContext, run_until};
 
 const ACCOUNT: &str = "system:serviceaccount:kube-system:gateway-controller";
 
@@ -69,17 +70,25 @@ async fn issue_certificates(
     client: Client,
     wanted: watch::Receiver<Option<Wanted>>,
 ) -> Infallible {
-    let (flags, mut terms) = (&context.settings.gateways, context.gateways.terms.subscribe());
+    let mut terms = context.gateways.terms.subscribe();
     loop {
         let term = terms.borrow_and_update().clone();
         if let Some(term) = term {
+            let reconfigured = context.until_changed(|now| {
+                let flags = now.gateways.clone();
+                (flags.acme_accept_terms, flags.acme_email, flags.acme_directory, flags.acme_ca_file)
+            });
+            let (flags, stop) = (context.latest().gateways.clone(), term.over().child());
             let options = gateway_certificates::Options {
                 accept_terms: flags.acme_accept_terms,
                 email: flags.acme_email.clone(),
                 directory: flags.acme_directory.clone(),
                 ca_file: flags.acme_ca_file.clone(),
             };
-            gateway_certificates::run(options, term.fenced(client.clone()), wanted.clone(), term.over().child()).await;
+            let issuing = gateway_certificates::run(options, term.fenced(client.clone()), wanted.clone(), stop.clone());
+            if run_until(reconfigured, &stop, issuing.map(Ok)).await.is_ok_and(|flow| flow.is_continue()) {
+                continue;
+            }
         }
         if terms.changed().await.is_err() {
             return pending().await;

@@ -23,6 +23,7 @@ use forestay_rollouts::{
     keys::master::KeyOptions,
     upgrade::{AgentOptions, Finalization},
 };
+use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 
 use super::ProcessContext;
@@ -35,6 +36,23 @@ impl ProcessContext {
             // Release the lock before `read`, which may do I/O.
             let settings = current.borrow().clone();
             read(&settings)
+        })
+    }
+
+    /// Completes when the result of `read` differs from its result at the time of this call.
+    pub(super) fn until_changed<T: PartialEq + Send + 'static>(
+        &self,
+        read: fn(&Settings) -> T,
+    ) -> BoxFuture<'static, ()> {
+        let mut current = self.current.subscribe();
+        let known = read(&current.borrow_and_update());
+        Box::pin(async move {
+            while current.changed().await.is_ok() {
+                if read(&current.borrow_and_update()) != known {
+                    return;
+                }
+            }
+            std::future::pending().await
         })
     }
 

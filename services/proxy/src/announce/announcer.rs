@@ -24,15 +24,18 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::{
-    claim::{Claim, Reaction, Step},
+    claim::{Claim, Reaction},
     election::{NodeSummary, Standing, endpoint_nodes},
     filter::{self, Filter, Rules},
+    fitness::{Bid, Fitness, with_bid},
     packet::{self, Message},
+    relay,
     segment::{Interface, Segment},
 };
 use crate::{
     control_plane::{self, ControlPlane},
     handover,
+    node_addresses::publish,
     reconciler::{BY_SERVICE, SyncStatus, service_of},
 };
 
@@ -43,6 +46,8 @@ pub const ANNOUNCED: &str = "announced";
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The caches are current if they have been for this long without a gap.
 const CURRENT_FOR: Duration = Duration::from_millis(10);
+/// How long a stopping holder waits for a standby to take over.
+const HANDOVER_DELAY: Duration = Duration::from_secs(1);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The index value of a Service with announced addresses.
@@ -66,6 +71,9 @@ pub struct Announcer {
     pub reflector: Reflector,
     /// Addresses are announced only while the node has their rules.
     pub sync_status: watch::Receiver<SyncStatus>,
+    /// Measured while `is_contender` is true.
+    pub fitness: watch::Receiver<Option<Fitness>>,
+    pub is_contender: watch::Sender<bool>,
 }
 
 impl Announcer {
@@ -97,7 +105,13 @@ impl Announcer {
         tokio::select! {
             () = shutdown.triggered() => {}
             () = nodes.synced() => {
+                let (relay_rules, scripts) = watch::channel(String::new());
+                tokio::spawn(relay::install(relay::POOL_TABLE, scripts));
                 let mut announcing = Announcing {
+                    fitness: self.fitness.clone(),
+                    is_contender: &self.is_contender,
+                    relays: Vec::new(),
+                    relay_rules,
                     node_name: &self.node_name,
                     node_ip: &self.node_ip,
                     control_plane: &self.control_plane,
@@ -116,7 +130,10 @@ impl Announcer {
                 announcing.run(changes, nodes.changes(), &mut self.sync_status, &shutdown).await;
                 if handover::has_begun() {
                     announcing.send_restart_notices();
+                } else {
+                    announcing.hand_over().await;
                 }
+                publish(&self.is_contender, false);
             }
         }
         if self.filter.is_some()
@@ -156,6 +173,11 @@ struct Announcing<'a> {
     known_nodes: BTreeMap<String, Arc<NodeSummary>>,
     /// The Services and EndpointSlices that the last election read, as "namespace/name".
     inputs: BTreeSet<String>,
+    fitness: watch::Receiver<Option<Fitness>>,
+    is_contender: &'a watch::Sender<bool>,
+    relays: Vec<(IpAddr, relay::Relay)>,
+    /// The script for `relays`.
+    relay_rules: watch::Sender<String>,
 }
 
 impl Announcing<'_> {
@@ -204,6 +226,7 @@ impl Announcing<'_> {
                     } else if !was_current || sync_status.borrow().is_in_force != is_in_force {
                         break;
                     },
+                    Ok(()) = self.fitness.changed() => break,
                     messages = receive(self.segment.as_ref()) => match messages {
                         Ok(messages) => messages.into_iter().for_each(|message| self.hear(message)),
                         Err(error) => {
@@ -278,6 +301,8 @@ impl Announcing<'_> {
     /// Finds this node's place among the candidates for each address. It is none while it cannot serve.
     fn elect(&mut self, can_serve: bool) {
         let (now, is_current) = (Instant::now(), self.is_current());
+        let (fitness, machine) = (*self.fitness.borrow_and_update(), *self.node_ip.borrow());
+        let bid = fitness.map(|fitness| Bid { fitness: Fitness { serves_gateway: false, ..fitness }, machine });
         self.inputs.clear();
         let mut services: BTreeMap<IpAddr, Vec<Arc<Service>>> = BTreeMap::new();
         for service in self.services.by_index(ANNOUNCED, "") {
@@ -312,6 +337,7 @@ impl Announcing<'_> {
                 known.claim.set_endpoints(endpoints.contains(self.node_name), has_others, now);
             }
             let was_held = known.claim.is_held();
+            known.claim.set_bid(bid, now);
             known.claim.set_rank(rank, is_current, now);
             if was_held && !known.claim.is_held() {
                 info!(%address, "no longer announcing an address: another node was elected, or no node can serve it");
@@ -337,24 +363,39 @@ impl Announcing<'_> {
 
     fn send_due(&mut self) {
         let Some(segment) = &self.segment else { return };
-        let (now, own, mut taken) = (Instant::now(), segment.interface().mac, Vec::new());
+        let (now, mut taken) = (Instant::now(), Vec::new());
         for (address, known) in &mut self.addresses {
             let was_held = known.claim.is_held();
-            for step in known.claim.next_steps(now) {
-                match step {
-                    Step::Announce => {
-                        packet::announcement(*address, own).iter().for_each(|frame| segment.send(*address, frame));
-                    }
-                    Step::Probe(target) => segment.send(*address, &packet::probe(*address, own, target)),
-                }
-            }
+            segment.send_due(*address, &mut known.claim, now);
             if !was_held && known.claim.is_held() {
                 taken.push(*address);
             }
         }
+        let relays = self.addresses.iter().filter_map(|(address, known)| Some((*address, known.claim.relay(now)?)));
+        let relays: Vec<_> = relays.collect();
+        if relays != self.relays {
+            let script = relay::script(relay::POOL_TABLE, &segment.interface().name, relays.iter().copied());
+            self.relay_rules.send_replace(script);
+            self.relays = relays;
+        }
+        let is_contender = self.addresses.values().any(|known| known.claim.is_contender());
+        publish(self.is_contender, is_contender && self.known_nodes.len() > 1);
         if !taken.is_empty() {
             taken.into_iter().for_each(|address| self.report_takeover(address));
             self.follow_held();
+        }
+    }
+
+    /// Asks the standbys to take over while this machine still forwards.
+    async fn hand_over(&mut self) {
+        self.addresses.retain(|_, known| known.claim.is_held() && known.standing.rank().1);
+        let bid = Bid { fitness: Fitness::default(), machine: *self.node_ip.borrow() };
+        for known in self.addresses.values_mut() {
+            known.claim.set_bid(Some(bid), Instant::now());
+        }
+        if !self.addresses.is_empty() {
+            self.send_due();
+            tokio::time::sleep(HANDOVER_DELAY).await;
         }
     }
 
@@ -384,7 +425,7 @@ impl Announcing<'_> {
                 let Some(known) = self.addresses.get_mut(&query.address).filter(|known| known.claim.is_held()) else {
                     return;
                 };
-                segment.send(query.address, &packet::answer(&query, own));
+                segment.send(query.address, &with_bid(packet::answer(&query, own), known.claim.bid()));
                 match query.sender {
                     None if query.is_broadcast => known.claim.hear_probe(now),
                     None => known.claim.hear_standby(query.sender_mac),
@@ -396,10 +437,10 @@ impl Announcing<'_> {
                     known.claim.hear_restart();
                 }
             }
-            Message::Claim(address, machine) if machine != own && self.addresses.contains_key(&address) => {
+            Message::Claim(address, machine, bid) if machine != own && self.addresses.contains_key(&address) => {
                 let is_current = self.is_current();
                 let Some(known) = self.addresses.get_mut(&address) else { return };
-                match known.claim.hear_claim(machine, is_current, now) {
+                match known.claim.hear_claim(machine, bid, is_current, now) {
                     Reaction::None => {}
                     Reaction::Yielded => {
                         info!(%address, %machine, "no longer announcing an address: another node took it over");

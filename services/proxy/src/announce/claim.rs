@@ -2,14 +2,14 @@
 //!
 //! All nodes rank the candidates for an address in the same order. The first one holds it. The others ask whether
 //! somebody has it, in the same way as any neighbor would, and take over when no answer comes. So the API takes no part
-//! in a takeover.
+//! in a takeover. A standby also takes over from a holder that stays less fit than itself.
 
 use std::{
     collections::BTreeSet,
     time::{Duration, Instant},
 };
 
-use super::packet::Mac;
+use super::{fitness::Bid, packet::Mac, relay::Relay};
 
 /// These standbys ask the holder often, and take over at once.
 const STANDBYS: usize = 2;
@@ -40,6 +40,10 @@ const PEERS_MAX: usize = 128;
 const CONFLICT_AFTER: Duration = Duration::from_secs(20);
 /// Claims with more time between them are not one conflict.
 const CONFLICT_PAUSE_MAX: Duration = Duration::from_secs(600);
+/// Separates the takeovers of standbys that would otherwise act at the same time.
+const STAGGER: Duration = Duration::from_millis(250);
+/// How long the previous holder keeps its connections.
+const RELAY_FOR: Duration = Duration::from_secs(30);
 
 /// A packet to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +86,19 @@ pub struct Claim {
     peers: BTreeSet<Mac>,
     /// Until then this node takes the address only if nobody answers for it.
     preempt_at: Instant,
+    /// Set for an address without a preferred holder: this machine's position among the standbys.
+    place: Option<usize>,
+    /// Absent while this node's fitness is unknown.
+    bid: Option<Bid>,
+    /// The bid in the last claim of `holder`.
+    holder_bid: Option<Bid>,
+    /// Since when every claim of the holder has shown it to be less fit.
+    fitter_since: Option<Instant>,
+    /// When to take the address from that holder.
+    challenge_at: Option<Instant>,
+    /// Silence does not lead to a takeover before this time.
+    patient_until: Instant,
+    relay_until: Instant,
 }
 
 impl Claim {
@@ -99,12 +116,55 @@ impl Claim {
             contested_at: None,
             peers: BTreeSet::new(),
             preempt_at: now,
+            place: None,
+            bid: None,
+            holder_bid: None,
+            fitter_since: None,
+            challenge_at: None,
+            patient_until: now,
+            relay_until: now,
         }
     }
 
     /// Whether this node answers for the address.
     pub fn is_held(&self) -> bool {
         self.is_held
+    }
+
+    /// Whether this node is the holder or one of the standbys that take over at once.
+    pub fn is_contender(&self) -> bool {
+        self.is_held || self.rank.is_some_and(|rank| rank <= STANDBYS)
+    }
+
+    pub fn bid(&self) -> Option<Bid> {
+        self.bid
+    }
+
+    /// Sets this node's fitness. A holder announces a decrease at once.
+    pub fn set_bid(&mut self, bid: Option<Bid>, now: Instant) {
+        if std::mem::replace(&mut self.bid, bid) > bid {
+            (self.fitter_since, self.challenge_at) = (None, None);
+            self.announce_at = now;
+        }
+    }
+
+    /// The machine that may have connections to the address: the holder, or for a while the previous one.
+    pub fn relay(&self, now: Instant) -> Option<Relay> {
+        let is_needed = if self.is_held { now < self.relay_until } else { self.is_contender() };
+        is_needed.then_some(Relay { machine: self.holder_bid?.machine, mac: self.holder? })
+    }
+
+    /// Replaces [`Claim::set_rank`] for an address that stays with its holder when an equally fit machine returns.
+    pub fn set_place(&mut self, place: Option<usize>, now: Instant) {
+        self.place = place;
+        self.set_rank(place.map(|_| 1), true, now);
+    }
+
+    /// Gives the holder time to answer if this process was too late to ask.
+    pub fn discount_pause(&mut self, now: Instant) {
+        if self.probed_at.is_some_and(|at| at <= self.heard_at && at + PROBE_INTERVAL * 2 < now) {
+            self.patient_until = now + PROBE_INTERVAL * 2;
+        }
     }
 
     /// Notes whether this node has endpoints, and whether other candidates have, where only those can serve the address.
@@ -126,21 +186,30 @@ impl Claim {
         }
         let is_delayed = rank == Some(0) && !self.is_held && now < self.preempt_at;
         self.rank = if is_delayed { Some(STANDBYS) } else { rank };
+        let is_fit = self.bid.map(|bid| bid.fitness) >= self.holder_bid.map(|bid| bid.fitness);
         match self.rank {
-            None => self.is_held = false,
-            Some(0) if is_current && !self.is_held => self.take(now),
+            None => (self.is_held, self.fitter_since, self.challenge_at) = (false, None, None),
+            Some(0) if is_current && is_fit && !self.is_held => self.take(now),
             Some(_) => {}
         }
     }
 
     /// Another machine says that it has the address.
-    pub fn hear_claim(&mut self, machine: Mac, is_current: bool, now: Instant) -> Reaction {
+    pub fn hear_claim(&mut self, machine: Mac, bid: Option<Bid>, is_current: bool, now: Instant) -> Reaction {
         let quiet_for = now.duration_since(std::mem::replace(&mut self.heard_at, now));
-        (self.holder, self.holder_restarts) = (Some(machine), false);
+        if self.holder != Some(machine) {
+            (self.fitter_since, self.challenge_at) = (None, None);
+        }
+        (self.holder, self.holder_bid, self.holder_restarts) = (Some(machine), bid, false);
         if !self.is_held {
+            self.compare_with_holder(now);
             return Reaction::None;
         }
-        if self.rank != Some(0) || !is_current {
+        let wins = match self.bid.zip(bid) {
+            Some((own, other)) if own.fitness != other.fitness || self.place.is_some() => own > other,
+            _ => self.rank == Some(0) && is_current,
+        };
+        if !wins {
             self.is_held = false;
             return Reaction::Yielded;
         }
@@ -148,7 +217,7 @@ impl Claim {
         if quiet_for > CONFLICT_PAUSE_MAX {
             self.contested_at = None;
         }
-        if self.peers.contains(&machine) {
+        if bid.is_some() || self.peers.contains(&machine) {
             return Reaction::None;
         }
         let contested_at = *self.contested_at.get_or_insert(now);
@@ -230,11 +299,37 @@ impl Claim {
     fn take_over_at(&self, rank: usize) -> Instant {
         let head_start = if rank == STANDBYS { PROBE_INTERVAL } else { Duration::ZERO };
         let grace = if self.holder_restarts { RESTART_GRACE } else { Duration::ZERO };
-        self.heard_at + grace + probe_interval(rank) * MISSING_ANSWERS + head_start
+        let silence = probe_interval(rank) * MISSING_ANSWERS;
+        // Standbys whose gateway is serving go first.
+        let [serves, served] = [self.bid, self.holder_bid].map(|bid| bid.is_some_and(|it| it.fitness.serves_gateway));
+        let deference = if served && !serves { silence } else { Duration::ZERO };
+        let delay = grace + silence + head_start + deference + stagger(self.place);
+        let after_silence = self.patient_until.max(self.heard_at + delay);
+        self.challenge_at.map_or(after_silence, |at| at.min(after_silence))
+    }
+
+    /// Only a fresh claim starts a takeover, so an outdated bid cannot cause one.
+    fn compare_with_holder(&mut self, now: Instant) {
+        match self.bid.zip(self.holder_bid) {
+            Some((own, holder)) if own.fitness > holder.fitness && self.is_contender() => {
+                let since = *self.fitter_since.get_or_insert(now);
+                if self.challenge_at.is_none() && since + own.fitness.hold_down(holder.fitness) <= now {
+                    let defers =
+                        !holder.fitness.is_running && holder.fitness.serves_gateway && !own.fitness.serves_gateway;
+                    let deference = if defers { PROBE_INTERVAL * MISSING_ANSWERS } else { Duration::ZERO };
+                    self.challenge_at = Some(now + deference + stagger(self.place.or(self.rank)));
+                }
+            }
+            _ => (self.fitter_since, self.challenge_at) = (None, None),
+        }
     }
 
     fn take(&mut self, now: Instant) {
         (self.is_held, self.holder_restarts, self.contested_at) = (true, false, None);
+        (self.fitter_since, self.challenge_at) = (None, None);
+        // The clients of a failed holder recover sooner if their connections are reset.
+        let is_alive = now < self.heard_at + PROBE_INTERVAL * MISSING_ANSWERS;
+        self.relay_until = if is_alive { now + RELAY_FOR } else { now };
         self.announce_again(now);
     }
 
@@ -242,6 +337,10 @@ impl Claim {
         let earliest = self.announced_at.map_or(now, |at| now.max(at + DEFEND_INTERVAL));
         self.announce_at = self.announce_at.min(earliest);
     }
+}
+
+fn stagger(position: Option<usize>) -> Duration {
+    STAGGER * u32::try_from(position.unwrap_or_default().min(RANK_MAX)).unwrap_or_default()
 }
 
 fn probe_interval(rank: usize) -> Duration {

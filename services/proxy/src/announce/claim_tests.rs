@@ -1,6 +1,10 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::announce::{
+    fitness::{Fitness, with_bid},
+    packet::{self, Message},
+};
 
 /// The shortest time between two packets.
 const TICK: Duration = Duration::from_millis(10);
@@ -97,25 +101,120 @@ impl Segment {
     }
 
     fn deliver(&mut self, from: usize, step: Step) {
-        let now = self.now;
+        let (now, bid) = (self.now, self.nodes[from].claim.bid());
         for at in (0..self.nodes.len()).filter(|at| *at != from) {
             let node = &mut self.nodes[at];
             if !node.is_reachable() {
                 continue;
             }
             match step {
-                Step::Announce => _ = node.claim.hear_claim(mac(from), node.is_current, now),
+                Step::Announce => _ = node.claim.hear_claim(mac(from), bid, node.is_current, now),
                 Step::Probe(target) if target.is_none_or(|target| target == mac(at)) && node.claim.is_held() => {
                     if target.is_none() {
                         node.claim.hear_probe(now);
                     }
+                    let answer = node.claim.bid();
                     let asking = &mut self.nodes[from];
-                    asking.claim.hear_claim(mac(at), asking.is_current, now);
+                    asking.claim.hear_claim(mac(at), answer, asking.is_current, now);
                 }
                 Step::Probe(_) => {}
             }
         }
     }
+}
+
+const FIT: Fitness =
+    Fitness { is_running: true, serves_gateway: true, reachable_nodes: 3, is_schedulable: true, has_quorum: true };
+
+impl Segment {
+    /// Three masters with a virtual address, which the first one holds.
+    fn of_masters() -> Self {
+        let mut segment = Self::new(3);
+        (0..3).for_each(|at| segment.start_master(at, FIT));
+        assert_eq!(segment.holders_after(10.0), [0]);
+        segment
+    }
+
+    fn start_master(&mut self, at: usize, fitness: Fitness) {
+        self.nodes[at].claim = Claim::new(self.now);
+        self.nodes[at].is_on = true;
+        self.nodes[at].claim.set_place(Some(at), self.now);
+        self.set_fitness(at, fitness);
+    }
+
+    fn set_fitness(&mut self, at: usize, fitness: Fitness) {
+        let machine = std::net::IpAddr::from([10, 0, 0, mac(at).0[5]]);
+        self.nodes[at].claim.set_bid(Some(Bid { fitness, machine }), self.now);
+    }
+
+    fn holders_after(&mut self, time: f64) -> Vec<usize> {
+        self.run(seconds(time));
+        self.holders()
+    }
+}
+
+#[test]
+fn claims_carry_their_bid() {
+    for address in ["192.0.2.7", "2001:db8::7"].map(|address| address.parse::<std::net::IpAddr>().unwrap()) {
+        let bid = Some(Bid { fitness: Fitness { is_schedulable: false, ..FIT }, machine: address });
+        for frame in packet::announcement(address, mac(1)) {
+            assert_eq!(packet::read(&with_bid(frame, bid)), [Message::Claim(address, mac(1), bid)]);
+        }
+    }
+}
+
+#[test]
+fn virtual_address_fails_over_to_a_serving_gateway_and_stays_there() {
+    let mut segment = Segment::of_masters();
+    segment.set_fitness(1, Fitness { serves_gateway: false, ..FIT });
+    segment.nodes[0].is_on = false;
+    assert_eq!(segment.holders_after(2.1), [2]);
+    assert_eq!(segment.nodes[2].claim.relay(segment.now), None);
+    segment.start_master(0, FIT);
+    assert_eq!(segment.holders_after(60.0), [2]);
+}
+
+#[test]
+fn drained_or_stopping_holder_hands_over_and_keeps_its_connections() {
+    for fitness in [Fitness { is_schedulable: false, ..FIT }, Fitness { is_running: false, ..FIT }] {
+        let mut segment = Segment::of_masters();
+        segment.set_fitness(0, fitness);
+        assert_eq!((segment.holders_after(1.0), segment.without), (vec![1], Duration::ZERO));
+        assert_eq!(segment.nodes[1].claim.relay(segment.now).map(|relay| relay.mac), Some(mac(0)));
+        assert_eq!(segment.nodes[1].claim.relay(segment.now + RELAY_FOR), None);
+    }
+}
+
+#[test]
+fn fault_that_affects_all_masters_does_not_move_the_address() {
+    let mut segment = Segment::of_masters();
+    for at in 0..3 {
+        segment.set_fitness(at, Fitness { reachable_nodes: 2, has_quorum: false, ..FIT });
+        segment.run(seconds(0.6));
+    }
+    assert_eq!(segment.holders_after(60.0), [0]);
+}
+
+#[test]
+fn pool_address_avoids_a_broken_link_until_it_is_repaired() {
+    let mut segment = Segment::new(3);
+    for (at, reachable_nodes) in [(0, 2), (1, 2), (2, 3)] {
+        segment.set_fitness(at, Fitness { reachable_nodes, ..FIT });
+    }
+    assert_eq!(segment.holders_after(3.0), [2]);
+    segment.rank();
+    assert_eq!(segment.holders(), [2]);
+    segment.set_fitness(0, FIT);
+    segment.rank();
+    assert_eq!(segment.holders_after(1.0), [0]);
+}
+
+#[test]
+fn paused_standby_probes_before_it_takes_over() {
+    let mut segment = Segment::of_masters();
+    let (claim, later) = (&mut segment.nodes[1].claim, segment.now + seconds(5.0));
+    claim.discount_pause(later);
+    assert_eq!(claim.next_steps(later), [Step::Probe(Some(mac(0)))]);
 }
 
 fn seconds(seconds: f64) -> Duration {
@@ -210,10 +309,10 @@ fn a_machine_that_is_no_node_is_reported_and_not_given_way() {
     let mut claim = Claim::new(start);
     claim.set_rank(Some(0), true, start);
     let reactions: Vec<Reaction> =
-        (0..3).map(|at| claim.hear_claim(mac(9), true, start + seconds(15.0) * at)).collect();
+        (0..3).map(|at| claim.hear_claim(mac(9), None, true, start + seconds(15.0) * at)).collect();
     assert_eq!(reactions, [Reaction::None, Reaction::None, Reaction::Conflict]);
     assert!(claim.is_held());
-    assert_eq!(claim.hear_claim(mac(9), true, start + seconds(3600.0)), Reaction::None, "that was long ago");
+    assert_eq!(claim.hear_claim(mac(9), None, true, start + seconds(3600.0)), Reaction::None, "that was long ago");
 }
 
 /// As when the holder is short of CPU time, and answers late.
@@ -224,10 +323,10 @@ fn a_standby_that_takes_over_again_and_again_is_no_conflict() {
     claim.set_rank(Some(0), true, start);
     claim.hear_standby(mac(1));
     for at in 0..4 {
-        assert_eq!(claim.hear_claim(mac(1), true, start + seconds(15.0) * at), Reaction::None);
+        assert_eq!(claim.hear_claim(mac(1), None, true, start + seconds(15.0) * at), Reaction::None);
     }
-    assert_eq!(claim.hear_claim(mac(9), true, start + seconds(60.0)), Reaction::None);
-    assert_eq!(claim.hear_claim(mac(9), true, start + seconds(90.0)), Reaction::Conflict);
+    assert_eq!(claim.hear_claim(mac(9), None, true, start + seconds(60.0)), Reaction::None);
+    assert_eq!(claim.hear_claim(mac(9), None, true, start + seconds(90.0)), Reaction::Conflict);
 }
 
 /// Three nodes, just after the first one's pod was replaced.

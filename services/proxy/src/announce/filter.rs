@@ -65,11 +65,12 @@ impl Filter {
     }
 }
 
-/// Removes the table.
+/// Removes the tables of the filter and the relay.
 ///
 /// # Errors
 /// Where it exists and cannot be removed.
 pub async fn remove() -> anyhow::Result<()> {
+    netfilter::remove_table(super::relay::POOL_TABLE).await?;
     netfilter::remove_table(TABLE).await
 }
 
@@ -116,10 +117,11 @@ impl Rules {
  }}
 "
             ),
-            // After load balancing, a packet of a Service has the address of an endpoint.
+            // After load balancing, a packet of a Service has the address of an endpoint. Relayed packets are untracked.
             Self::RefuseOtherPorts => format!(
                 " chain guard {{
   {ip} daddr != {{ {addresses} }} return
+  ct state untracked return
   meta l4proto tcp reject with tcp reset
   reject
  }}
@@ -165,6 +167,7 @@ mod tests {
             table ip forestay_announce {
              chain guard {
               ip daddr != { 192.0.2.7, 192.0.2.8 } return
+              ct state untracked return
               meta l4proto tcp reject with tcp reset
               reject
              }

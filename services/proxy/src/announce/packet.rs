@@ -11,6 +11,8 @@ use etherparse::{
     icmpv6::{Icmpv6PayloadSlice, NdpOptionSlice, NeighborAdvertisementHeader},
 };
 
+use super::fitness::Bid;
+
 /// Packets with another hop limit have passed a router.
 const HOP_LIMIT: u8 = 255;
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
@@ -57,7 +59,7 @@ impl fmt::Debug for Mac {
 pub enum Message {
     Query(Query),
     /// The machine with this hardware address has the IP address.
-    Claim(IpAddr, Mac),
+    Claim(IpAddr, Mac, Option<Bid>),
     /// The holder of the address restarts its process, and keeps forwarding. It follows that holder's claim.
     Restart(IpAddr),
 }
@@ -76,7 +78,10 @@ pub struct Query {
 /// Reads an Ethernet frame. An ARP request both asks for an address and claims that of its sender.
 pub fn read(frame: &[u8]) -> Vec<Message> {
     let mut messages = read_packet(frame);
-    if let [Message::Claim(address, _)] = messages[..]
+    if let [Message::Claim(_, _, bid)] = &mut messages[..] {
+        *bid = Bid::read(frame);
+    }
+    if let [Message::Claim(address, ..)] = messages[..]
         && frame.ends_with(RESTART_MARK)
     {
         messages.push(Message::Restart(address));
@@ -109,7 +114,8 @@ fn read_packet(frame: &[u8]) -> Vec<Message> {
 fn read_arp(arp: &ArpEthIpv4Packet, is_broadcast: bool) -> Vec<Message> {
     let (sender, target, sender_mac) = (arp.sender_ipv4_addr(), arp.target_ipv4_addr(), Mac(arp.sender_mac));
     let sender = Some(IpAddr::V4(sender)).filter(|sender| !sender.is_unspecified());
-    let mut messages: Vec<Message> = sender.map(|sender| Message::Claim(sender, sender_mac)).into_iter().collect();
+    let mut messages: Vec<Message> =
+        sender.map(|sender| Message::Claim(sender, sender_mac, None)).into_iter().collect();
     if arp.operation == ArpOperation::REQUEST && sender != Some(target.into()) {
         messages.push(Message::Query(Query { address: target.into(), sender, sender_mac, is_broadcast }));
     }
@@ -138,7 +144,7 @@ fn read_neighbor_discovery(
                 Ok(NdpOptionSlice::TargetLinkLayerAddress(option)) => option.link_layer_address().try_into().ok(),
                 _ => None,
             });
-            Some(Message::Claim(said.target_address().into(), named.map_or(source_mac, Mac)))
+            Some(Message::Claim(said.target_address().into(), named.map_or(source_mac, Mac), None))
         }
         _ => None,
     }
@@ -261,7 +267,7 @@ mod tests {
             &[192, 0, 2, 7, 0, 0, 0, 0, 0, 0, 192, 0, 2, 7],
         ];
         assert_eq!(frames[0], expected.concat());
-        assert!(frames.iter().all(|frame| read(frame) == [Message::Claim(address("192.0.2.7"), OWN)]));
+        assert!(frames.iter().all(|frame| read(frame) == [Message::Claim(address("192.0.2.7"), OWN, None)]));
     }
 
     #[test]
@@ -270,7 +276,7 @@ mod tests {
             let asked = address(text);
             assert_eq!(read(&probe(asked, OTHER, None)), [Message::Query(query(asked, None, true))]);
             assert_eq!(read(&probe(asked, OTHER, Some(OWN))), [Message::Query(query(asked, None, false))]);
-            assert_eq!(read(&answer(&query(asked, None, true), OWN)), [Message::Claim(asked, OWN)]);
+            assert_eq!(read(&answer(&query(asked, None, true), OWN)), [Message::Claim(asked, OWN, None)]);
         }
     }
 
@@ -278,7 +284,7 @@ mod tests {
     fn a_restart_notice_is_a_claim_too() {
         for held in ["192.0.2.7", "2001:db8::7"].map(address) {
             for frame in restart_notice(held, OWN) {
-                assert_eq!(read(&frame), [Message::Claim(held, OWN), Message::Restart(held)]);
+                assert_eq!(read(&frame), [Message::Claim(held, OWN, None), Message::Restart(held)]);
                 assert!(frame.len() >= 60, "Ethernet would pad it");
             }
         }
@@ -320,7 +326,7 @@ mod tests {
             let frame = answer(&asked, OWN);
             prop_assert_eq!(&frame[..12], &[OTHER.0, OWN.0].concat()[..]);
             if !address(target).is_unspecified() {
-                prop_assert_eq!(read(&frame), [Message::Claim(asked.address, OWN)]);
+                prop_assert_eq!(read(&frame), [Message::Claim(asked.address, OWN, None)]);
             }
         }
     }

@@ -5,6 +5,7 @@ use std::{
     io::{self, Read as _},
     net::{IpAddr, Ipv6Addr},
     os::fd::AsRawFd as _,
+    time::Instant,
 };
 
 use anyhow::{Context as _, ensure};
@@ -18,7 +19,11 @@ use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use tokio::io::unix::AsyncFd;
 use tracing::debug;
 
-use super::packet::{self, Mac, Message};
+use super::{
+    claim::{Claim, Step},
+    fitness::with_bid,
+    packet::{self, Mac, Message},
+};
 
 /// Longer frames are none of address resolution.
 const FRAME_BYTES_MAX: usize = 256;
@@ -125,6 +130,21 @@ impl Segment {
         let socket = if address.is_ipv4() { &self.arp } else { &self.neighbor_discovery };
         if let Err(error) = socket.get_ref().send(frame) {
             debug!(interface = self.interface.name, %address, %error, "cannot send an ARP or NDP packet");
+        }
+    }
+
+    /// Sends the packets that are due for an address.
+    pub fn send_due(&self, address: IpAddr, claim: &mut Claim, now: Instant) {
+        claim.discount_pause(now);
+        for step in claim.next_steps(now) {
+            match step {
+                Step::Announce => {
+                    for frame in packet::announcement(address, self.interface.mac) {
+                        self.send(address, &with_bid(frame, claim.bid()));
+                    }
+                }
+                Step::Probe(target) => self.send(address, &packet::probe(address, self.interface.mac, target)),
+            }
         }
     }
 

@@ -36,7 +36,7 @@ use crate::{
     rules::{Frontend, Protocol, ServiceKey, is_of_each_node},
 };
 
-/// An index of Services, with the values [`ON_NODES`] and [`GATEWAY_LABEL`].
+/// An index of Services, with the values [`ON_NODES`], [`GATEWAY_LABEL`] and [`load_balancer::VIRTUAL_ADDRESS`].
 pub(crate) const INDEX: &str = "node addresses";
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 /// Used after [`SETTLE_DELAY`] without changes, if no port is contested and the [`Guard`] protects new listeners.
@@ -71,7 +71,8 @@ pub struct Options {
 pub(crate) fn index(service: &Service) -> Vec<String> {
     let on_nodes = load_balancer::find_condition(service, ON_NODES).map(|_| ON_NODES);
     let gateway = service.meta().labels.get(GATEWAY_LABEL).map(|_| GATEWAY_LABEL);
-    on_nodes.into_iter().chain(gateway).map(str::to_owned).collect()
+    let floating = load_balancer::virtual_addresses(service).next().map(|_| load_balancer::VIRTUAL_ADDRESS);
+    on_nodes.into_iter().chain(gateway).chain(floating).map(str::to_owned).collect()
 }
 
 /// Follows the Services and the host's sockets.
@@ -112,8 +113,13 @@ impl Monitor {
 
     pub async fn run(mut self, shutdown: Shutdown) {
         // Separate, so that an unreachable API server does not delay the scans.
-        let reporting =
-            report(self.options.clone(), self.node_name.clone(), self.reflector.clone(), self.report.subscribe());
+        let reporting = report(
+            self.options.clone(),
+            self.node_name.clone(),
+            self.reflector.clone(),
+            self.report.subscribe(),
+            !self.forwards_loopback,
+        );
         tokio::select! {
             () = shutdown.triggered() => {}
             () = reporting => {}
@@ -238,11 +244,18 @@ impl Monitor {
         let is_own = |ip: &str| node.status.iter().flat_map(|status| &status.addresses).any(|own| own.address == ip);
         let entries = load_balancer::ingress(service).iter().filter(|entry| is_own(&entry.ip));
         let granted = entries.flat_map(|entry| &entry.ports).filter(|status| status.error.is_none());
+        let mut granted: Vec<Port> = granted.filter_map(|status| parse_port(&status.protocol, status.port)).collect();
+        if let Some((nodes, ports)) = load_balancer::retained(service)
+            && nodes.into_iter().any(is_own)
+        {
+            let ports = ports.into_iter().filter_map(|port| port.split_once('/'));
+            granted.extend(ports.filter_map(|(port, protocol)| parse_port(protocol, port.parse().ok()?)));
+        }
         // Local programs trust the loopback address, so tenants' Services never get it.
         let loopback =
             (is_system_gateway(service) && self.forwards_loopback).then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let mut frontends = BTreeSet::new();
-        for (protocol, port) in granted.filter_map(|status| parse_port(&status.protocol, status.port)) {
+        for (protocol, port) in granted {
             if holders.get(&(protocol, port)).is_some_and(String::is_empty) {
                 let loopback =
                     loopback.filter(|address| listener_on(listeners, (protocol, port), &[*address]).is_none());
@@ -260,15 +273,18 @@ async fn report(
     name: String,
     reflector: Reflector,
     mut ports: watch::Receiver<BTreeMap<String, String>>,
+    is_ipvs: bool,
 ) {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let mut changes = reflector.changes();
     loop {
         let gateways: BTreeMap<String, String> =
             options.proxies.borrow_and_update().iter().map(|(uid, proxy)| (uid.clone(), proxy.error.clone())).collect();
+        let serves_virtual_address = !is_ipvs && !gateways.is_empty();
         let reports = [(PORTS_ANNOTATION, ports.borrow_and_update().clone()), (GATEWAYS_ANNOTATION, gateways)];
-        let wanted =
+        let mut wanted =
             BTreeMap::from(reports.map(|(key, report)| (key, (!report.is_empty()).then(|| json!(report).to_string()))));
+        wanted.insert(load_balancer::VIRTUAL_ADDRESS_ANNOTATION, serves_virtual_address.then(|| true.to_string()));
         let node = reflector.cache::<Node>().get("", &name);
         if node
             .is_some_and(|node| wanted.iter().any(|(key, value)| node.meta().annotations.get(*key) != value.as_ref()))
@@ -290,7 +306,7 @@ async fn report(
     }
 }
 
-fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+pub(crate) fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     sender.send_if_modified(|sent| std::mem::replace(sent, value) != *sent);
 }
 

@@ -1,8 +1,9 @@
-//! `--virtual-address`: of the masters that serve the API, one answers for it.
+//! `--virtual-address`: the master that can best serve the API and the gateway answers for it.
 
 use std::{
     convert::Infallible,
-    net::{IpAddr, SocketAddr},
+    io::ErrorKind,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     time::Duration,
 };
 
@@ -18,7 +19,7 @@ use proto::{
     Kind as _,
     k8s::core::v1::{Namespace, Node},
 };
-use proxy::virtual_address::{Candidate, release};
+use proxy::virtual_address::{Candidacy, Candidate, Fitness, Translations, node_fitness, release};
 use raft_store::Member;
 use tokio::sync::watch;
 use tracing::warn;
@@ -30,39 +31,71 @@ use crate::master_list::NAMESPACE;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Shorter than the time for which `stay` waits for the status.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+/// How often a master asks the service proxy on its machine for the node's fitness.
+const FITNESS_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a stopping holder waits for a standby to take over.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(2500);
+/// How long it then waits for requests in flight.
+const LINGER: Duration = Duration::from_secs(1);
 
-/// Takes part in holding the address that the settings name, until `shutdown`. A fault does not stop the master.
+/// Takes part in holding the addresses that the settings name, and hands them over at `shutdown`. `addresses_in` also returns
+/// the service proxy's health port. A fault does not stop the master.
 pub async fn hold<T>(
     local: &LocalMachine,
     mut current: watch::Receiver<T>,
-    address_in: fn(&T) -> Option<IpAddr>,
+    addresses_in: fn(&T) -> (Vec<IpAddr>, u16),
     shutdown: &Shutdown,
 ) {
     let Some(store) = &local.store else { return };
     while !shutdown.is_triggered() {
-        let address = address_in(&current.borrow_and_update());
-        let changed = async { drop(current.wait_for(|now| address_in(now) != address).await) };
+        let (addresses, health_port) = addresses_in(&current.borrow_and_update());
+        let fitness = Fitness { is_running: true, ..Fitness::default() };
+        let candidacy = watch::Sender::new(Candidacy { fitness, ..Candidacy::default() });
+        let held = watch::Sender::new(Translations::new());
+        // Other changes apply in place, so that an address that remains is not interrupted.
+        let families_changed = async {
+            loop {
+                let (wanted, _) = addresses_in(&current.borrow_and_update());
+                let usable: Translations = wanted.iter().filter_map(|it| Some((*it, server(local, *it)?))).collect();
+                if wanted.first().map(IpAddr::is_ipv4) != addresses.first().map(IpAddr::is_ipv4) {
+                    break;
+                }
+                candidacy.send_modify(|candidacy| candidacy.addresses = usable);
+                if current.changed().await.is_err() {
+                    std::future::pending::<()>().await;
+                }
+            }
+        };
+        let standing_by = async {
+            let usable = addresses.iter().find(|address| server(local, **address).is_some());
+            let Some(address) = usable.or(addresses.first()) else { return std::future::pending::<Infallible>().await };
+            tokio::select! {
+                never = stand_by(local, *address, &candidacy, &held) => never,
+                never = follow_store(store, &candidacy) => never,
+                never = follow_node(local.listen(health_port), &candidacy, shutdown) => never,
+            }
+        };
         tokio::select! {
-            () = shutdown.triggered() => {}
-            () = changed => {}
+            () = hand_over(store, &candidacy, held.subscribe(), shutdown) => {}
+            () = families_changed => {}
             () = local.until_moved() => {}
-            never = stand_by(local, store, address) => match never {},
+            never = standing_by => match never {},
         }
-        if address.is_some() {
+        if !addresses.is_empty() {
             give_up().await;
         }
     }
 }
 
-async fn stand_by(local: &LocalMachine, store: &Member, address: Option<IpAddr>) -> Infallible {
-    let Some(address) = address else { return std::future::pending().await };
+async fn stand_by(
+    local: &LocalMachine,
+    address: IpAddr,
+    candidacy: &watch::Sender<Candidacy>,
+    held: &watch::Sender<Translations>,
+) -> Infallible {
     let mut logged = String::new();
     loop {
-        let rank = watch::Sender::new(None);
-        let ended = tokio::select! {
-            ended = async { candidate(local, address).await?.run(rank.subscribe()).await } => ended,
-            never = follow_rank(store, &rank) => match never {},
-        };
+        let ended = async { candidate(local, address).await?.run(candidacy.subscribe(), held.clone()).await }.await;
         let reason = ended.err().map(|error| format!("{error:#}")).unwrap_or_default();
         if reason != logged {
             warn!(%address, reason, "this master cannot hold the virtual address");
@@ -73,20 +106,64 @@ async fn stand_by(local: &LocalMachine, store: &Member, address: Option<IpAddr>)
     }
 }
 
-async fn candidate(local: &LocalMachine, address: IpAddr) -> Result<Candidate> {
-    ensure!(!local.is_supervised, "masters started by `up --masters` share one machine");
-    let own = local.advertise_addresses().into_iter().find(|own| own.is_ipv4() == address.is_ipv4());
-    let own = own.context("the master does not advertise an address in this IP family")?;
-    Candidate::new(address, SocketAddr::new(own, local.api_port)).await
+/// Completes after `shutdown`, once another master has taken over or none is going to.
+async fn hand_over(
+    store: &Member,
+    candidacy: &watch::Sender<Candidacy>,
+    mut held: watch::Receiver<Translations>,
+    shutdown: &Shutdown,
+) {
+    shutdown.triggered().await;
+    candidacy.send_modify(|candidacy| candidacy.fitness.is_running = false);
+    if held.borrow().is_empty() || store.members().unwrap_or_default().len() < 2 {
+        return;
+    }
+    let released = async { drop(held.wait_for(Translations::is_empty).await) };
+    if tokio::time::timeout(HANDOVER_TIMEOUT, released).await.is_ok() {
+        tokio::time::sleep(LINGER).await;
+    }
 }
 
-/// A master without a quorum is no candidate. The others stand by in the order of their ids.
-async fn follow_rank(store: &Member, rank: &watch::Sender<Option<usize>>) -> Infallible {
+fn server(local: &LocalMachine, address: IpAddr) -> Option<SocketAddr> {
+    let own = local.advertise_addresses().into_iter().find(|own| own.is_ipv4() == address.is_ipv4())?;
+    Some(SocketAddr::new(own, local.api_port))
+}
+
+async fn candidate(local: &LocalMachine, address: IpAddr) -> Result<Candidate> {
+    ensure!(!local.is_supervised, "masters started by `up --masters` share one machine");
+    let server = server(local, address).context("the master does not advertise an address in this IP family")?;
+    Candidate::new(address, server).await
+}
+
+/// Masters stand by in the order of their ids. One without a quorum remains a candidate, because its gateway still serves.
+async fn follow_store(store: &Member, candidacy: &watch::Sender<Candidacy>) -> Infallible {
     loop {
         let place = store.members().unwrap_or_default().iter().position(|member| member.id == store.member_id());
         let can_serve = has_quorum(store).await;
-        rank.send_replace(place.filter(|_| can_serve));
+        candidacy.send_modify(|candidacy| (candidacy.place, candidacy.fitness.has_quorum) = (place, can_serve));
         process_runtime::tick::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// A proxy that answers late or drops the connection is overloaded, and its last answer stays valid.
+async fn follow_node(mut health: SocketAddr, candidacy: &watch::Sender<Candidacy>, shutdown: &Shutdown) -> Infallible {
+    if health.ip().is_unspecified() {
+        health.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    loop {
+        let answer = match tokio::time::timeout(ANSWER_TIMEOUT, node_fitness(health)).await {
+            Ok(Ok(fitness)) => Some(fitness.unwrap_or_default()),
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Some(Fitness::default()),
+            _ => None,
+        };
+        if let Some(node) = answer.filter(|_| !shutdown.is_triggered()) {
+            candidacy.send_if_modified(|Candidacy { fitness, .. }| {
+                let new = Fitness { is_running: fitness.is_running, has_quorum: fitness.has_quorum, ..node };
+                std::mem::replace(fitness, new) != new
+            });
+        }
+        let is_measured = answer.is_some_and(|node| node.is_running);
+        tokio::time::sleep(if is_measured { FITNESS_INTERVAL } else { FITNESS_INTERVAL * 4 }).await;
     }
 }
 

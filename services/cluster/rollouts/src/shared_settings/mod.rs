@@ -6,6 +6,7 @@
 mod follower;
 mod on_master;
 mod on_node;
+pub mod previous_addresses;
 mod saved;
 mod service;
 pub mod values;

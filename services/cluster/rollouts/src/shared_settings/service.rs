@@ -1,10 +1,10 @@
 //! The gRPC service `forestay.cluster.v1.Configuration` of one master.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use apiserver_auth::revocation::NODE_USER;
 use forestay_machine::local_machine::LocalMachine;
-use forestay_membership::addresses::virtual_address;
+use forestay_membership::{address_flags::unicast_address, addresses::virtual_address};
 use forestay_operations::{
     Error,
     store_records::{Changes, Records},
@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::{
-    Machine,
+    Machine, previous_addresses,
     values::{self, SharedFlags},
 };
 use crate::{
@@ -118,16 +118,24 @@ impl<F: SharedFlags> Configuration for ConfigurationService<F> {
         let changes = F::normalized(request.into_inner().values);
         let running = self.current.borrow().clone();
         running.check_request(&changes).map_err(invalid)?;
+        let new_addresses: Vec<IpAddr> = ["virtual-address", "previous-virtual-addresses"]
+            .into_iter()
+            .filter_map(|name| changes.get(name))
+            .flat_map(|value| value.split(','))
+            .filter_map(|address| unicast_address(address).ok())
+            .collect();
         loop {
             let view = engine.admit(&SettingsChange).await?;
             let mut changed = plan::changed(&view)?;
+            let (before, mut changes) = (self.settings_with(&changed)?, changes.clone());
+            let after = before.applied(&changes).map_err(invalid)?;
+            previous_addresses::retain(&before.values(), &after.values(), &mut changes);
             // Also for the same values: machines that did not start with them try again.
             changed.generation += 1;
             changed.values.extend(changes.clone());
             let wanted = self.settings_with(&changed)?;
             wanted.check_start(Machine::Master).map_err(invalid)?;
-            let address = wanted.values().get("virtual-address").and_then(|address| address.parse().ok());
-            if let Some(address) = address.filter(|_| changes.contains_key("virtual-address")) {
+            for &address in &new_addresses {
                 virtual_address::check_is_free(&self.local, address).await.map_err(invalid)?;
             }
             match engine.start(&view, &SettingsChange, None, plan::first_step(&changed)).await {
@@ -136,7 +144,7 @@ impl<F: SharedFlags> Configuration for ConfigurationService<F> {
             }
             info!(user, ?changes, "changed the cluster's settings");
             let mut settings = describe(&wanted, &changed);
-            settings.retain(|setting| changes.contains_key(&setting.name));
+            settings.retain(|setting| previous_addresses::is_reported(&setting.name, &changes));
             return Ok(Response::new(wire::ChangeSettingsResponse { settings }));
         }
     }

@@ -12,7 +12,19 @@ pub type Values = BTreeMap<String, String>;
 
 /// The cluster-wide flags that roles follow while they run, as in `"--name"`. A change of any other
 /// restarts the process.
-pub const LIVE_FLAGS: &[&str] = &["--tls-san", "--virtual-address"];
+pub const LIVE_FLAGS: &[&str] = &[
+    "--tls-san",
+    "--virtual-address",
+    "--previous-virtual-addresses",
+    "--load-balancer-addresses",
+    "--previous-load-balancer-addresses",
+    "--node-load-balancer",
+    "--node-cidr-mask-size",
+    "--acme-accept-terms",
+    "--acme-email",
+    "--acme-directory",
+    "--acme-ca-file",
+];
 
 /// What cannot change, and why.
 pub const FIXED: [(&str, &str); 3] = [

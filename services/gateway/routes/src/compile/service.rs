@@ -107,11 +107,18 @@ pub fn observe(resolver: &Resolver<'_>, key: &Key, requested: Option<IpAddr>) ->
     };
     let points = load_balancer::ingress(service);
     let matching = points.iter().filter(|point| requested.is_none() || point.ip.parse().ok() == requested);
-    let addresses: Vec<String> = matching
+    let mut addresses: Vec<String> = matching
         .map(|point| if point.ip.is_empty() { &point.hostname } else { &point.ip })
         .take(ADDRESSES_MAX)
         .cloned()
         .collect();
+    // The other addresses keep serving, but DNS should point to the one that fails over.
+    if let Some(address) = load_balancer::virtual_addresses(service).find(|it| requested.is_none_or(|only| only == *it))
+    {
+        addresses.retain(|other| other.parse::<IpAddr>().is_ok_and(|other| other.is_ipv4() != address.is_ipv4()));
+        addresses.insert(0, address.to_string());
+        addresses.truncate(ADDRESSES_MAX);
+    }
     let has_proxy =
         load_balancer::find_condition(service, GATEWAY_READY).is_some_and(|found| found.status == condition::TRUE);
     let cause = load_balancer::problem(service);

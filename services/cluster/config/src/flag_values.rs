@@ -19,6 +19,11 @@ pub(crate) fn check(flag: &Arg, value: &str) -> Result<(), String> {
     })
 }
 
+/// Checks a value without producing an error that quotes it.
+pub fn accepts(flag: &Arg, value: &str) -> bool {
+    check(flag, value).is_ok()
+}
+
 fn choices(flag: &Arg) -> Vec<String> {
     let values = flag.get_value_parser().possible_values();
     values.into_iter().flatten().map(|value| value.get_name().to_owned()).collect()

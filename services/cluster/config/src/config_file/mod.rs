@@ -5,12 +5,14 @@
 mod changes;
 mod entries;
 pub mod handover;
+mod services;
 mod show;
 #[cfg(test)]
 mod tests;
 pub mod upgrade;
 
 use std::{
+    cell::LazyCell,
     collections::BTreeMap,
     env,
     ffi::OsString,
@@ -25,9 +27,15 @@ use clap::{Arg, ArgMatches, Args, Command, parser::ValueSource};
 use user_files::path::{self, Selection};
 
 use self::entries::{Entry, Keys};
-use crate::{flag_values, help};
+use crate::{
+    flag_values, help,
+    service_flags::{Root, list::replaces},
+};
 
-pub use self::show::{ConfigFlags, from_cluster};
+pub use self::{
+    services::parse_service,
+    show::{ConfigFlags, from_cluster},
+};
 
 const DEFAULT_PATH: &str = "/etc/forestay/config.yaml";
 const FILE_BYTES_MAX: u64 = 256 << 10;
@@ -135,12 +143,9 @@ fn missing_entries(grammar: &Command, given: &ArgMatches) -> Result<Vec<Entry>> 
         )
     };
     let given_flags: Vec<&Arg> = command.get_arguments().filter(is_given).collect();
-    // `up --masters` has read the files, and tells its children all that they need.
-    if words.is_empty() || given_flags.iter().any(|flag| flag.get_long() == Some("supervised")) {
-        return Ok(Vec::new());
-    }
-    let paths = files(given.get_one::<PathBuf>("config").map(PathBuf::as_path))?;
-    if paths.is_empty() {
+    // `up --masters` has read the files, and tells its children all that they need. `service` reads them itself.
+    if matches!(words[..], [] | ["service", ..]) || given_flags.iter().any(|flag| flag.get_long() == Some("supervised"))
+    {
         return Ok(Vec::new());
     }
     let name = match words[..] {
@@ -148,13 +153,26 @@ fn missing_entries(grammar: &Command, given: &ArgMatches) -> Result<Vec<Entry>> 
         ["check"] => "up",
         _ => words[0],
     };
-    let (keys, mut latest) = (Keys::new(), BTreeMap::new());
+    let named = given.get_one::<PathBuf>("config");
+    let inherited = if named.is_none() && nix::unistd::geteuid().is_root() {
+        let data_dir = given_flags.iter().find(|flag| flag.get_long() == Some("data-dir"));
+        let data_dir = data_dir.and_then(|flag| matches.get_one::<PathBuf>(flag.get_id().as_str()));
+        services::inherited(&Root("/".into()), command, words[0], name, data_dir.map(PathBuf::as_path))?
+    } else {
+        services::Inherited::default()
+    };
+    let paths = files(named.or(inherited.config.as_ref()).map(PathBuf::as_path))?;
+    let keys = LazyCell::new(Keys::new);
+    let mut latest =
+        BTreeMap::<String, Entry>::from_iter(inherited.last_data_dir.map(|entry| (entry.key.clone(), entry)));
     for path in paths {
         let text = read(&path).with_context(|| {
             format!("cannot read the configuration file {} (use --config to choose another file)", path.display())
         })?;
         latest.extend(keys.entries(&text, &path, name)?.into_iter().map(|entry| (entry.key.clone(), entry)));
     }
+    latest.retain(|key, _| !inherited.entries.keys().any(|saved| replaces(command, saved, key)));
+    latest.extend(inherited.entries);
     let excludes = |one: &Arg, other: &Arg| command.get_arg_conflicts_with(one).contains(&other);
     let is_open =
         |flag: &Arg| !given_flags.iter().any(|given| *given == flag || excludes(given, flag) || excludes(flag, given));

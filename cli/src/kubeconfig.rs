@@ -1,7 +1,7 @@
 //! Locates kubeconfig files as kubectl does, and reads them.
 
 use std::{
-    env,
+    env, fs, io,
     path::{Path, PathBuf},
 };
 
@@ -16,6 +16,11 @@ use process_runtime::{
 };
 
 use crate::flags::Connection;
+
+/// Written by `forestay service start`.
+const DATA_DIR_FILE: &str = "/etc/forestay/data-dir";
+const ROOT_ONLY: &str = "run this command with sudo. To give your user full access to this machine's cluster, run \
+                         `sudo stay config view --raw --flatten | install -D -m 600 /dev/stdin ~/.kube/config`";
 
 /// The lists of a kubeconfig, each with the key of an entry's settings and all settings that it may have.
 const SETTINGS: [(&str, &str, &str); 3] = [
@@ -57,9 +62,14 @@ pub fn load(connection: &Connection) -> anyhow::Result<Access> {
         let namespace = Some(config.namespace.clone()).filter(|namespace| !namespace.is_empty());
         return Ok(Access { config: with_timeout(config, connection), namespace, warnings: Vec::new() });
     }
+    let admin = Directories::below(data_dir()).admin_kubeconfig();
+    if present.contains(&&admin) && is_forbidden(&admin) {
+        bail!("cannot read {}: permission denied; {ROOT_ONLY}", admin.display());
+    }
     if present.is_empty() && connection.server.is_none() {
         let looked: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
         let alternative = match cfg!(target_os = "linux") {
+            true if paths.contains(&admin) && is_forbidden(Path::new(DATA_DIR_FILE)) => ROOT_ONLY,
             true => "start a cluster with `forestay up`",
             false => "copy one from a master; running a cluster requires Linux",
         };
@@ -74,6 +84,7 @@ pub fn load(connection: &Connection) -> anyhow::Result<Access> {
     }
     let files = Kubeconfig::read(&present)?;
     refuse_plugins_in(Path::new(ports_and_paths::DATA_DIR), &files)?;
+    refuse_plugins_in(&data_dir(), &files)?;
     let mut transport = TransportOverrides::default();
     transport.tls_server_name.clone_from(&connection.tls_server_name);
     transport.insecure_skip_tls_verify = connection.insecure_skip_tls_verify;
@@ -84,6 +95,16 @@ pub fn load(connection: &Connection) -> anyhow::Result<Access> {
     }
     let namespace = Some(config.namespace.clone()).filter(|namespace| !namespace.is_empty());
     Ok(Access { config: with_timeout(config, connection), namespace, warnings: unknown_settings(&files) })
+}
+
+/// The data directory of this machine's services.
+pub fn data_dir() -> PathBuf {
+    let recorded = fs::read_to_string(DATA_DIR_FILE).ok().filter(|text| text.starts_with('/'));
+    recorded.as_deref().unwrap_or(ports_and_paths::DATA_DIR).trim_end_matches('\n').into()
+}
+
+fn is_forbidden(path: &Path) -> bool {
+    fs::File::open(path).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
 /// A master can write its kubeconfig, and must not have root run a command outside its sandbox that way.
@@ -174,7 +195,7 @@ fn places(flag: Option<&str>, variable: Option<&str>, home: Option<&str>) -> Vec
         Some(own) if own.exists() => vec![own],
         // Masters run only on Linux, and on Windows any user could create that path.
         own if !cfg!(target_os = "linux") => own.into_iter().collect(),
-        own => own.into_iter().chain([Directories::below(ports_and_paths::DATA_DIR).admin_kubeconfig()]).collect(),
+        own => own.into_iter().chain([Directories::below(data_dir()).admin_kubeconfig()]).collect(),
     }
 }
 
@@ -199,7 +220,7 @@ mod tests {
     fn the_first_place_that_applies_wins() {
         assert_eq!(places(Some("x"), Some("a:b"), Some("/home")), [PathBuf::from("x")]);
         assert_eq!(places(None, Some("a::b"), Some("/home")), [PathBuf::from("a"), PathBuf::from("b")]);
-        let without_any = [PathBuf::from("/home/none/.kube/config"), "/var/lib/forestay/admin.kubeconfig".into()];
+        let without_any = [PathBuf::from("/home/none/.kube/config"), data_dir().join("admin.kubeconfig")];
         assert_eq!(places(None, None, Some("/home/none")), without_any);
     }
 

@@ -171,6 +171,7 @@ impl Files {
     pub(super) fn read_own(connection: &Connection) -> anyhow::Result<Self> {
         let mut paths = kubeconfig::paths(connection);
         paths.retain(|path| !path.starts_with(process_runtime::ports_and_paths::DATA_DIR));
+        paths.retain(|path| !path.starts_with(kubeconfig::data_dir()));
         Self::read_paths(&paths)
     }
 

@@ -13,6 +13,7 @@ usage() {
 Installs or upgrades Forestay: install.sh [OPTION]... [ROLE [FLAG]...]
 
   up                                                    a cluster on this machine alone; the default on a new machine
+  up --join ADDRESS --token TOKEN                       joins a cluster as both master and node
   master --init                                         the first master of a larger cluster
   master | node | witness --join ADDRESS --token TOKEN  joins a cluster
 
@@ -213,9 +214,11 @@ install_archive() { tar -xzf "$work/$package" -C "$work" && "$work/forestay-$ver
 
 # start_services [ROLE FLAG...]
 start_services() {
+    # A D-Bus that was just installed as a dependency is not running yet. The preflight check reports a failure.
+    [ -S /run/dbus/system_bus_socket ] || systemctl start dbus.socket dbus.service 2>/dev/null || true
     if [ $# = 0 ] && [ -z "$enabled" ] && is_new_machine; then set -- up; fi
     if [ $# != 0 ] && is_running "$1"; then
-        [ $# = 1 ] || say "forestay-$1 is already running and keeps its flags; change them with forestay-start"
+        [ $# = 1 ] || say "forestay-$1 is already running and keeps its flags; change them with: forestay service start $1 FLAGS"
         set --
     fi
     restarted=''
@@ -236,7 +239,7 @@ start_services() {
 
 # A former member of a cluster must not become a cluster of its own by default.
 is_new_machine() {
-    for path in /var/lib/forestay/* /etc/forestay/master /etc/forestay/node /etc/forestay/witness; do
+    for path in /var/lib/forestay/* /etc/forestay/data-dir /etc/forestay/master /etc/forestay/node /etc/forestay/witness; do
         [ ! -e "$path" ] || return 1
     done
 }

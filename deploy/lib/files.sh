@@ -30,7 +30,13 @@ place_files() {
         fi
         install -m 755 deploy/forestay-{start,uninstall} "$prefix/bin/"
         install -D -m 644 deploy/lib/files.sh "$prefix/share/forestay/files.sh"
-        install -m 644 deploy/systemd/*.service "$folder/"
+        for name in deploy/systemd/*.service; do
+            if [[ $name = */forestay-* ]] && has_custom_paths "$folder/${name##*/}"; then
+                echo "Kept $folder/${name##*/}, because its paths were edited"
+            else
+                install -m 644 "$name" "$folder/"
+            fi
+        done
     )
     # Flags can have secrets.
     mkdir -p "$etc"
@@ -51,7 +57,13 @@ remove_files() {
     for name in bash-completion/completions bash-completion fish/vendor_completions.d fish man/man1 zsh/site-functions zsh; do
         rmdir "$prefix/share/$name" 2>/dev/null || true
     done
-    for name in "${units[@]}"; do rm -f "$folder/$name.service"; done
+    for name in "${units[@]}"; do
+        if [[ $name = forestay-* ]] && has_custom_paths "$folder/$name.service"; then
+            echo "Kept $folder/$name.service, because its paths were edited"
+        else
+            rm -f "$folder/$name.service"
+        fi
+    done
     rm -rf "$prefix"/{share,libexec}/forestay
     rmdir "$prefix/libexec" 2>/dev/null || true
     # Where earlier builds had the programs.
@@ -61,17 +73,14 @@ remove_files() {
 # remove_settings ETC: takes away the settings that installation and forestay-start have written. Other files are the
 # administrator's: keys of encrypted objects, without which no backup can be read.
 remove_settings() {
-    rm -f "$1"/{up,master,node,witness,raft-store,release.pub}
+    rm -f "$1"/{up,master,node,witness,data-dir,raft-store,release.pub}
     [ ! -d "$1" ] || rmdir "$1" 2>/dev/null || echo "Kept your files: $(printf '%s ' "$1"/*)"
 }
 
-# reset_machine PROGRAM ETC FLAG...: `forestay reset`. Containers bear the name of their node, which flags can have set.
-reset_machine() {
-    local program=$1 etc=$2 name
-    shift 2
-    name=$(cat "$etc"/{node,up,master} 2>/dev/null | grep -o -m 1 -e '--node-name[= ][^ ]*' || true)
-    # shellcheck disable=SC2086 # a flag and its value
-    "$program" reset $name "$@"
+# has_custom_paths UNIT_FILE: replacing such a unit would start its service without its data.
+has_custom_paths() {
+    [ -f "$1" ] && grep -qE -e '--data-dir|--config|FORESTAY_(DATA_DIR|CONFIG)|ReadWritePaths' \
+        <(sed '/^#/d; s|--data-dir /var/lib/forestay/node ||' "$1")
 }
 
 # finish_package_install UNITS: runs after dpkg or rpm has unpacked the files. Starts and restarts nothing.
@@ -93,17 +102,16 @@ finish_package_install() {
             fi
         done
     fi
-    if [ ! -e /var/lib/forestay ]; then
-        echo "To start a single-node cluster: forestay-start up. For several machines: forestay-start --help"
+    if [ ! -e /var/lib/forestay ] && [ ! -e /etc/forestay/data-dir ]; then
+        echo "To start a single-node cluster: forestay service start up"
     fi
 }
 
-# stop_machine PREFIX: stops and disables the services, removes the pods, and keeps all data.
+# stop_machine PREFIX: stops and disables the services, removes the pods, and keeps all data. A failed cleanup must not make
+# a package impossible to remove.
 stop_machine() {
     local unit
     if [ -d /run/systemd/system ]; then systemctl stop "${units[@]}"; fi
-    if [ -e /var/lib/forestay ] && ! reset_machine "$1/bin/forestay" /etc/forestay --keep-data; then
-        echo "Containers, pod network or service rules may remain; see the error above."
-    fi
+    "$1/bin/forestay" service uninstall || echo "Containers, pod network or service rules may remain; see the error above."
     for unit in "${units[@]}"; do rm -f "/etc/systemd/system/multi-user.target.wants/$unit.service"; done
 }

@@ -93,6 +93,9 @@ enum Service {
 enum Command {
     #[command(flatten)]
     Service(Service),
+    /// Start, reconfigure or uninstall this machine's systemd services
+    #[command(name = "service")]
+    Systemd(Box<forestay_service::ServiceFlags>),
     /// Check whether this machine can run Forestay, and print each problem with its fix
     Check(Box<CheckFlags>),
     /// Create, list and delete join tokens
@@ -151,7 +154,7 @@ enum Command {
 
 const HELP: manual::Help = manual::Help {
     groups: &[
-        ("Run a cluster", "up master node witness check sandbox"),
+        ("Run a cluster", "up master node witness service check sandbox"),
         ("Cluster management", "token members config settings reconnect reset"),
         ("Backup and migration", "backup backups restore extract recover import export"),
         ("Keys and certificates", "keys revocations signing-keys"),
@@ -289,6 +292,7 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         Command::Service(Service::Node(flags)) => return node::node(*flags, shutdown).await,
         Command::Service(Service::Witness(flags)) => return witness::witness(*flags, shutdown).await,
         Command::Check(flags) => return Box::pin(check::run(*flags)).await,
+        Command::Systemd(flags) => return Box::pin(forestay_service::run(*flags)).await,
         Command::Token(flags) => return print(token::run(*flags).await),
         Command::Config(flags) => return print(flags.run(line)),
         Command::Settings(flags) => return print(settings::run(*flags).await),
@@ -363,7 +367,8 @@ mod tests {
     #[test]
     fn help_leaves_out_no_shared_flag_and_no_command() {
         let mut all = Vec::new();
-        for command in grammar().get_subcommands().filter(|command| !TestCommand::has_subcommand(command.get_name())) {
+        let has_shared_flags = |name: &str| name != "service" && !TestCommand::has_subcommand(name);
+        for command in grammar().get_subcommands().filter(|command| has_shared_flags(command.get_name())) {
             let action = command.get_subcommands().next().map_or("", |action| action.get_name());
             let flags = shown(format!("{command} {action}").trim_end());
             assert!(flags.iter().any(|flag| flag == "data-dir"), "add `{command}` to help::used_by");

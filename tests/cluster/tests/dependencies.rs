@@ -380,6 +380,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "forestay-service",
+        &[
+            "files",
+            "forestay-config",
+            "forestay-data-dir",
+            "forestay-pki",
+            "forestay-rollouts",
+            "objects",
+            "process-runtime",
+            "proto",
+            "user-time",
+        ],
+    ),
+    (
         "forestay-sandbox",
         &[
             "api-client",

@@ -334,25 +334,24 @@ fn removal_leaves_the_files_of_the_administrator() {
     assert!(output.status.success() && said.ends_with("\nencryption.yaml\n"), "{said}");
 }
 
-/// Runs in a separate mount namespace, with a fake `systemctl` that prints the environment of a unit.
+/// Runs in a separate mount namespace with an empty `/etc` and without systemd, so nothing is started.
 #[test]
-fn an_installed_node_keeps_its_flags_but_not_the_token() {
-    const CHECK: &str = "mkdir -p \"$1/usr/local\" \"$1/bin\"
-        mount --bind \"$1/usr/local\" /usr/local
-        for place in /run /etc; do mount -t tmpfs none $place; done
-        mkdir -p /run/systemd/system /etc/systemd/system
-        printf '#!/bin/sh\\ncase $1 in restart) cat /etc/forestay/node ;; show) echo 0 ;; is-failed) exit 1 ;; esac\\n' \
-            >\"$1/bin/systemctl\"
-        chmod +x \"$1/bin/systemctl\"
-        PATH=$1/bin:$PATH deploy/install node --join m1 --token secret --pod-cidr=10.1.0.0/16
-        cat /etc/forestay/node";
+fn saved_data_directory_survives_other_flags_and_reaches_all_commands() {
+    const CHECK: &str = "for place in /run /etc; do mount -t tmpfs none $place; done
+        unset KUBECONFIG KUBERNETES_SERVICE_HOST FORESTAY_CONFIG FORESTAY_DATA_DIR
+        deploy/forestay-start up --data-dir /run/big
+        if deploy/forestay-start up --backup-intervall 2h 2>/dev/null; then exit 1; fi
+        deploy/forestay-start up --backup-interval 2h
+        cat /etc/forestay/up
+        bin/forestay config up | grep -c ' /etc/forestay/up '
+        HOME=/run bin/stay get nodes 2>&1 | grep -o /run/big/admin.kubeconfig";
     if !nix::unistd::geteuid().is_root() {
-        return skips::skip("root", "the installation of a node is not checked: not root");
+        return skips::skip("root", "saved flags are not checked: not root");
     }
     let folder = tempfile::tempdir().unwrap();
     let (said, is_well) = run_isolated(CHECK, folder.path());
-    let started = "FLAGS=--join m1 --pod-cidr=10.1.0.0/16\nFORESTAY_TOKEN=secret";
-    assert!(is_well && said.join("\n") == format!("{started}\nFLAGS=--pod-cidr=10.1.0.0/16"), "{said:#?}");
+    assert_eq!(said, ["FLAGS=--data-dir=/run/big --backup-interval=2h", "2", "/run/big/admin.kubeconfig"]);
+    assert!(is_well);
 }
 
 /// Runs a script in a separate mount namespace, in the folder of the repository. Returns its output without headings,

@@ -11,6 +11,7 @@ int main(int count, char **arguments) {
                                              " zsh/site-functions/_stay fish/vendor_completions.d/stay.fish;"
                                              " do install -D -m 644 /dev/null $file; done");
     }
+    if (count > 2 && strcmp(arguments[1], "service") == 0) return execv("/usr/bin/mock-service", arguments + 1);
     FILE *calls = fopen("/run/calls", "a");
     if (!calls) return 2;
     fputs("forestay", calls);

@@ -1,6 +1,6 @@
 """A disposable machine: this machine's /usr and /etc under overlays, with empty package databases.
 
-apt, dpkg, rpm, curl and OpenSSL are real. systemctl and dnf are the scripts below.
+apt, dpkg, rpm, curl and OpenSSL are real. systemctl, dnf and `forestay service` are the scripts below.
 """
 
 import subprocess
@@ -48,8 +48,21 @@ case " $* " in
     *" is-enabled "*) [ -e "$link" ] ;;
     " enable "*) touch "$link" ;;
     " restart "*) echo "restart $unit" >>/run/calls; touch "/run/$unit.active" ;;
+    " start dbus"*) touch /run/dbus.started ;;
     " stop "*) for unit; do rm -f "/run/$unit.active"; done ;;
 esac
+"""
+
+# Saves only a final --node-name. The crate forestay-service has the tests of the real command.
+SERVICE = """
+if [ "$1" = uninstall ]; then
+    echo "forestay service uninstall" >>/run/calls
+    exec test ! -e /run/cleanup-fails
+fi
+for flag; do :; done
+case $flag in --node-name=*) echo "FLAGS=$flag" >"/etc/forestay/$2" ;; esac
+systemctl enable "forestay-$2"
+systemctl restart "forestay-$2"
 """
 
 # A system that requires signatures, also of local packages.
@@ -71,6 +84,7 @@ class Sandbox:
         (self.root / "var/lib/dpkg/status").write_text(DPKG_STATUS)
         self.mock("systemctl", SYSTEMCTL)
         self.mock("dnf", DNF)
+        self.mock("mock-service", SERVICE)
 
     def mock(self, name: str, script: str) -> None:
         # In /usr/bin, because package managers reset PATH.

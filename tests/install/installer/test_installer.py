@@ -82,7 +82,7 @@ class Installer(unittest.TestCase):
 
         machine.run("forestay-uninstall")
         self.assertEqual(machine.run(find_harness), "")
-        self.assertEqual(machine.take_calls(), ["forestay reset --node-name=n1 --keep-data"])
+        self.assertEqual(set(machine.take_calls()), {"forestay service uninstall"})
         self.assertEqual(machine.run("find /usr/bin /usr/local /etc/systemd /run -name 'forestay*' -o -name stay"), "")
         self.assertEqual(machine.run("cat /var/lib/forestay/state /etc/forestay/node"), "data\nFLAGS=--node-name=n1\n")
 
@@ -94,6 +94,18 @@ class Installer(unittest.TestCase):
 
     def test_archive_installs_upgrades_and_uninstalls(self) -> None:
         self.assert_lifecycle("ID=arch", "test -x /usr/local/bin/forestay")
+
+    def test_failed_cleanup_keeps_the_binaries(self) -> None:
+        self.machine.run(f"{install(NEW)}; touch /run/cleanup-fails")
+        self.assertIn("still installed", self.machine.run("forestay-uninstall", succeeds=False))
+        self.machine.run("forestay --version; forestay-uninstall --force; test ! -e /usr/local/bin/forestay")
+
+    def test_dbus_starts_before_the_preflight_check(self) -> None:
+        self.machine.run(f"touch /run/preflight-fails; {install(NEW)} || test -e /run/dbus.started")
+
+    def test_upgrade_keeps_a_unit_with_edited_paths(self) -> None:
+        unit = "/etc/systemd/system/forestay-node.service"
+        self.machine.run(f"{install(OLD, JOIN)}; sed -i s,/var/lib/forestay,/srv, {unit}; {install(NEW)}; grep /srv/node {unit}")
 
     def test_upgrade_keeps_the_format(self) -> None:
         machine = Sandbox(RELEASES, "ID=debian")

@@ -15,6 +15,8 @@ create_network() {
 pack_build() {
     local root=$work/$1
     install -D -t "$root/usr/local/bin" deploy/forestay-start
+    # Version 0.4 has no `forestay service`.
+    "$2/forestay" service --help >/dev/null 2>&1 || git show 482589c4:deploy/forestay-start >"$root/usr/local/bin/forestay-start"
     install -D -m 644 -t "$root/etc/systemd/system" deploy/systemd/forestay-node.service
     strip -o "$root/usr/local/bin/forestay" "$2/forestay"
     # Unoptimized builds may link to this machine's RocksDB.

@@ -328,7 +328,9 @@ async fn join_arguments(first: &Machine, role: &str) -> anyhow::Result<String> {
 
 /// Runs a script in `deploy/`. If that starts a service, returns once the service is ready.
 async fn deploy(machine: &Machine, script: &str, arguments: &str) -> anyhow::Result<()> {
-    let line = format!("{INSTALL_DIR}/deploy/{script} {arguments}");
+    // Emulated machines can exceed the default timeout of a start.
+    let patience = if arguments.is_empty() { "" } else { "--timeout=1h" };
+    let line = format!("{INSTALL_DIR}/deploy/{script} {} {patience}", arguments.trim_end());
     let result = tokio::time::timeout(2 * TIMEOUT, machine.shell(&line)).await;
     result.with_context(|| format!("deploy/{script} timed out"))?.map(drop)
 }

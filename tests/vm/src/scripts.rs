@@ -28,6 +28,7 @@ pub(crate) const INSTALLER: &[(&str, &str)] = embed![
     "deploy/lib/files.sh",
     "deploy/systemd/forestay-master.service",
     "deploy/systemd/forestay-node.service",
+    "deploy/systemd/forestay-up.service",
     "deploy/systemd/forestay-witness.service",
 ];
 

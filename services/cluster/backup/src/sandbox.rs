@@ -15,7 +15,7 @@ pub fn check(folder: &Path) -> Result<()> {
     );
     ensure!(
         !statvfs(&nearest).is_ok_and(|disk| disk.flags().contains(FsFlags::ST_RDONLY)),
-        "--backup-dir {folder} is read-only: check its disk; for the forestay-master unit, create the directory outside /home and /root, and add ReadWritePaths={folder} with `systemctl edit`"
+        "--backup-dir {folder} is read-only: check its disk; for the forestay-master unit, create the directory outside /home and /root, and run `forestay service start master`, which adds ReadWritePaths={folder}"
     );
     Ok(())
 }

@@ -4,8 +4,12 @@ mod adopt;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use api_client::{Error, Selection};
-use health::inventory::{Inventory, full_name, size};
+use health::{
+    copies::Copies,
+    inventory::{Inventory, full_name, size},
+};
 use jiff::Timestamp;
+use objects::volume::local;
 use proto::{
     Kind as _,
     forestay::node::v1::{PurgeVolumeDirectoryRequest, VolumeDirectory},
@@ -80,7 +84,9 @@ async fn list(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()
     let (nodes, _) = session.client()?.list::<Node>("", Selection::default()).await?;
     let inventory =
         Inventory::read(&session.client()?, session.volume_directories_client()?, &Vec::from_iter(&nodes)).await?;
-    let mut rows = vec![["NODE", "DIRECTORY", "USED", "STATUS"].map(str::to_owned).to_vec()];
+    let copies = Copies::read(&session.client()?).await;
+    let last_copy = |uid: &str| copies.of(uid).first().map(|copy| copy.to_string());
+    let mut rows = vec![["NODE", "DIRECTORY", "USED", "STATUS", "LAST COPY"].map(str::to_owned).to_vec()];
     for (node, directory) in inventory.directories() {
         let status = match (directory.deleted_seconds, inventory.volume_in(node, directory)) {
             (Some(seconds), _) => format!("Deleted at {}", Timestamp::from_second(seconds).unwrap_or_default()),
@@ -90,7 +96,16 @@ async fn list(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()
                 None => format!("Unbound volume {}", volume.meta().name),
             },
         };
-        rows.push(vec![node.to_owned(), directory.name.clone(), size(directory), status]);
+        let copy = inventory.volume_in(node, directory).and_then(|volume| last_copy(&volume.meta().uid));
+        let copy = copy.unwrap_or_else(|| "<none>".to_owned());
+        rows.push(vec![node.to_owned(), directory.name.clone(), size(directory), status, copy]);
+    }
+    for volume in inventory.volumes.iter().filter(|volume| inventory.directory_of(volume).is_none()) {
+        if let (Some(node), Some(directory), Some(copy)) =
+            (local::node(volume), local::directory(volume), last_copy(&volume.meta().uid))
+        {
+            rows.push([node, directory, "unmeasured", "Unavailable", copy.as_str()].map(str::to_owned).to_vec());
+        }
     }
     columns::print(streams.out, &rows)?;
     let mut failures = Failures::default();

@@ -28,6 +28,7 @@ mod store;
 mod stuck_pods;
 mod unchecked;
 mod upgrades;
+mod volume_copies;
 mod volumes;
 mod witness;
 
@@ -93,7 +94,7 @@ const CHECKS: &[Check] = &[
 const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 
 /// Namespace and name of the ConfigMap that `forestay backup` writes.
-const BACKUP: (&str, &str) = ("kube-system", "last-backup");
+const BACKUP: (&str, &str) = crate::copies::RECORD;
 
 /// A snapshot of the cluster.
 #[derive(Clone, Debug, Default)]

@@ -2,6 +2,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod cluster;
+pub mod copies;
 pub mod inventory;
 mod source;
 mod topic;

@@ -10,16 +10,22 @@ use proto::{
 };
 use shell_command::command;
 
-use super::{Cluster, Problem, warning};
+use super::{
+    Cluster, Problem,
+    volume_copies::{self, BoundVolume},
+    warning,
+};
+use crate::copies::Copies;
 
 const BACKUP_AGE_MAX: SignedDuration = SignedDuration::from_hours(7 * 24);
-const NAMES_MAX: usize = 5;
 /// The length of the uid prefixes in the record.
 const UID_PREFIX_CHARS: usize = 8;
 
 /// What the record of backups says about volumes.
 #[derive(Clone, Debug, Default)]
 pub struct SavedVolumes {
+    pub copies: Copies,
+    /// All that version 0.4 recorded about saved volumes.
     uid_prefixes: BTreeSet<String>,
     /// By uid.
     lost: BTreeMap<String, LostVolume>,
@@ -34,11 +40,11 @@ struct LostVolume {
 
 impl SavedVolumes {
     pub fn of(record: &ConfigMap) -> Self {
-        let mut saved = Self::default();
+        let mut saved = Self { copies: Copies::parse(&record.data), ..Self::default() };
         for (key, value) in &record.data {
             match key.split_once('.').unwrap_or((key, "")) {
                 ("volumes", _) => saved.uid_prefixes.extend(value.split(' ').map(str::to_owned)),
-                ("lost", master) => saved.lost.extend(value.lines().filter_map(|line| {
+                ("lost" | "lost-copies", master) => saved.lost.extend(value.lines().filter_map(|line| {
                     let [uid, claim, copied] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
                     Some((uid.into(), LostVolume { master: master.into(), claim: claim.into(), copied: copied.into() }))
                 })),
@@ -46,6 +52,11 @@ impl SavedVolumes {
             }
         }
         saved
+    }
+
+    /// Whether the volume is in a backup, even if its time and place are unknown.
+    pub fn contains(&self, uid: &str) -> bool {
+        self.uid_prefixes.contains(uid.get(..UID_PREFIX_CHARS).unwrap_or(uid))
     }
 }
 
@@ -94,29 +105,15 @@ fn check_volumes(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let with_claim = |volume: &PersistentVolume| {
         let claim = volume.spec.as_ref()?.claim_ref.as_ref().filter(|claim| claim_uids.contains(&claim.uid))?;
         let has_files = has_finalizer(volume.meta(), local::FOLDER);
-        has_files.then(|| (volume.meta().uid.clone(), format!("{}/{}", claim.namespace, claim.name)))
+        let (uid, node) = (volume.meta().uid.clone(), local::node(volume)?.to_owned());
+        has_files.then(|| BoundVolume { uid, claim: format!("{}/{}", claim.namespace, claim.name), node })
     };
-    let bound: BTreeMap<_, _> = found.volumes.iter().filter_map(with_claim).collect();
-    let is_saved = |uid: &str| saved.uid_prefixes.contains(uid.get(..UID_PREFIX_CHARS).unwrap_or(uid));
-    let unsaved: BTreeSet<_> =
-        bound.iter().filter(|(uid, _)| !is_saved(uid)).map(|(_, claim)| claim.as_str()).collect();
-    let mut problems = Vec::new();
-    if !unsaved.is_empty() {
-        let mut names = unsaved.iter().copied().take(NAMES_MAX).collect::<Vec<_>>().join(", ");
-        if unsaved.len() > NAMES_MAX {
-            names += &format!(" and {} more claims", unsaved.len() - NAMES_MAX);
-        }
-        let master = cluster.answering().next().map_or("a master", |master| &master.name);
-        problems.push(warning(
-            format!("the files of {names} are not in any backup"),
-            format!(
-                "on {master}, run `forestay backup --backup-claims --to /var/lib/forestay-backup-{}`; to include the files in scheduled backups, start a master with --backup-claims",
-                now.strftime("%Y%m%d-%H%M%S")
-            ),
-        ));
-    }
+    let mut bound: Vec<BoundVolume> = found.volumes.iter().filter_map(with_claim).collect();
+    bound.sort_by(|one, other| one.claim.cmp(&other.claim));
+    let mut problems = volume_copies::problems(cluster, &bound, now);
     // A lost volume that still has its claim is reported by the check of volumes.
-    let replaced = saved.lost.iter().filter(|(uid, _)| cluster.examined.is_done && !bound.contains_key(*uid));
+    let replaced =
+        saved.lost.iter().filter(|(uid, _)| cluster.examined.is_done && bound.iter().all(|volume| volume.uid != **uid));
     problems.extend(replaced.map(|(uid, LostVolume { master, claim, copied })| {
         warning(
             format!("the backups hold the last copy of a lost volume for {claim}, saved at {copied}"),

@@ -18,7 +18,7 @@ use proto::{
 };
 use shell_command::{Command, command};
 
-use super::{Cluster, Problem, error, is_ready, warning};
+use super::{Cluster, Problem, error, is_ready, volume_copies::restore_advice, warning};
 use crate::inventory::{Inventory, full_name, size};
 
 /// How many directories are named as the users of a full disk.
@@ -27,7 +27,7 @@ const LARGEST_MAX: usize = 3;
 /// A directory and its node.
 type Located<'a> = (&'a str, &'a VolumeDirectory);
 
-pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
+pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let inventory = &cluster.examined.volumes;
     let mut orphans: Vec<Located> = inventory.directories().collect();
     orphans.retain(|(node, found)| found.deleted_seconds.is_none() && inventory.volume_in(node, found).is_none());
@@ -37,7 +37,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
             Some(volume) => match inventory.directory_of(volume) {
                 Some(directory) => over_size(claim, volume, directory),
                 None if is_deleting(claim.meta()) => None,
-                None => unavailable(cluster, claim, volume, &mut orphans),
+                None => unavailable(cluster, claim, volume, &mut orphans, now),
             },
             None => without_volume(claim),
         });
@@ -75,13 +75,14 @@ fn unavailable(
     claim: &PersistentVolumeClaim,
     volume: &PersistentVolume,
     orphans: &mut Vec<Located>,
+    now: Timestamp,
 ) -> Option<Problem> {
     let (node, directory, name) = (local::node(volume)?, local::directory(volume)?, full_name(claim));
     let (meta, source) = (claim.meta(), volume.meta().annotations.get(RESTORE_VOLUME));
     if !has_finalizer(volume.meta(), local::FOLDER) && source.is_none() {
         return None;
     }
-    let restore = command!("forestay restore --to-time now --claims {}", name);
+    let restore = |flags: Command| restore_advice(cluster, &volume.meta().uid, &name, &flags, now);
     let home = cluster.nodes.iter().find(|found| found.meta().name == node);
     let (what, remedy) = match cluster.examined.volumes.nodes.get(node) {
         Some(Ok(listed)) if listed.directories.iter().any(|deleted| deleted.name == directory) => (
@@ -90,10 +91,11 @@ fn unavailable(
         ),
         Some(Ok(listed)) => {
             let create = command!("mkdir -p -m 777 {}/{}", listed.root, directory);
+            let restore = restore(Command::default());
             (
                 format!("the directory for claim {name} is missing on node {node}"),
                 format!(
-                    "run `{restore}` on a master; to start with an empty volume and let its backups expire, run `{create}` on {node}"
+                    "{restore}; to start with an empty volume and let its backups expire, run `{create}` on {node}"
                 ),
             )
         }
@@ -101,7 +103,7 @@ fn unavailable(
         _ => {
             let state = if home.is_some() { "is not ready" } else { "has left the cluster" };
             let otherwise = match spare_node(cluster) {
-                Some(spare) => format!("run `{}` on a master", command!("{} --to-node {}", restore, spare)),
+                Some(spare) => restore(command!("--to-node {}", spare)),
                 None => "add another node so that the claim can be restored to it from a backup".to_owned(),
             };
             (
@@ -266,11 +268,11 @@ mod tests {
         let cluster = cluster(&[("missing", "w1"), ("lost", "w9"), ("renamed", "w9")], &[("shop_renamed_pv", 1)]);
         expect![[r#"
             error: the directory for claim shop/missing is missing on node w1
-              run `forestay restore --to-time now --claims shop/missing` on a master; to start with an empty volume and let its backups expire, run `mkdir -p -m 777 /v/shop_missing_pv` on w1
+              run `forestay restore --to-time now --claims shop/missing` on a master that has a backup of the claim (none is recorded); to start with an empty volume and let its backups expire, run `mkdir -p -m 777 /v/shop_missing_pv` on w1
             error: the files for claim shop/lost are on node w9, which has left the cluster
-              bring w9 back online; if it is permanently lost, run `forestay restore --to-time now --claims shop/lost --to-node w1` on a master
+              bring w9 back online; if it is permanently lost, run `forestay restore --to-time now --claims shop/lost --to-node w1` on a master that has a backup of the claim (none is recorded)
             error: the files for claim shop/renamed are on node w9, which has left the cluster
-              bring w9 back online; if it is permanently lost, run `forestay restore --to-time now --claims shop/renamed --to-node w1` on a master. Node w1 has a copy; if it is newer than the backup, run `stay volume adopt shop_renamed_pv --node w1 --claim renamed -n shop`
+              bring w9 back online; if it is permanently lost, run `forestay restore --to-time now --claims shop/renamed --to-node w1` on a master that has a backup of the claim (none is recorded). Node w1 has a copy; if it is newer than the backup, run `stay volume adopt shop_renamed_pv --node w1 --claim renamed -n shop`
         "#]].assert_eq(&report(&cluster));
     }
 

@@ -5,6 +5,7 @@ mod machine;
 mod sandbox;
 mod seaweed;
 mod shared_directory;
+mod volume_copies;
 
 use std::{
     fs,

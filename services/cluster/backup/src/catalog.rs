@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 use anyhow::{Context, Result, bail, ensure};
 use forestay_data_dir::shared_directory;
 use forestay_pki::certificates::Holder;
+use health::copies::{Copies, Method};
 use jiff::Timestamp;
 use tracing::warn;
 
@@ -14,6 +15,7 @@ use crate::{
     last_copies::Release,
     manifest::{MANIFEST, Manifest, copy_time},
     options::BackupOptions,
+    recorded,
     remote::{self, Remote},
     report,
     retention::Name,
@@ -29,11 +31,17 @@ const COUNTED_MAX: usize = 100;
 /// # Errors
 /// Where the folder or bucket cannot be read.
 pub async fn list(options: BackupOptions, ListFlags { from, give_up_volume }: ListFlags) -> Result<String> {
+    let shows_volumes = from.is_none();
     let place = from.unwrap_or_else(|| Location::Folder(options.flags.folder(&options.local.data_dir)));
     if let Some(uid) = give_up_volume {
         return give_up(options, place, uid).await;
     }
-    let none = format!("No backups in {place}.\n");
+    // Listing also works on a machine without a cluster.
+    let volumes = match options.local.client_as(&Holder::Admin) {
+        Ok(client) if shows_volumes => recorded::table(Copies::read(&client).await),
+        _ => String::new(),
+    };
+    let none = format!("No backups in {place}.\n{volumes}");
     let entries = blocking(move || {
         let mut entries = entries(&place, &options.flags.s3)?;
         // Listing S3 works without the key.
@@ -60,16 +68,19 @@ pub async fn list(options: BackupOptions, ListFlags { from, give_up_volume }: Li
         let size = format!("{:.1}Mi", bytes as f64 / f64::from(1_u32 << 20));
         table += &line(&name.time.to_string(), &name.master, &name.cluster, &size, &claims, &location.to_string());
     }
-    Ok(table)
+    Ok(table + &volumes)
 }
 
 /// Tells all masters to stop keeping the last copy of a volume.
 async fn give_up(options: BackupOptions, place: Location, uid: String) -> Result<String> {
     let (s3, wanted) = (options.flags.s3.clone(), uid.clone());
-    let copy = blocking(move || {
+    let client = options.local.client_as(&Holder::Admin)?;
+    let copies = Copies::read(&client).await.all;
+    let on_peer = copies.into_iter().find(|copy| copy.method == Method::Peer && copy.volume == uid);
+    let claim = blocking(move || {
         let manifests = entries(&place, &s3)?.into_iter().rev().filter_map(|entry| manifest(&entry.location, &s3).ok());
         let copy = manifests.flat_map(|manifest| manifest.last_copies).find(|copy| copy.volume.uid == wanted);
-        copy.with_context(|| {
+        copy.map(|copy| copy.claim).or(on_peer.map(|copy| copy.claim)).with_context(|| {
             format!(
                 "no backup in {place} retains the last copy of volume {wanted}: run `stay doctor` to list the \
                  retained volumes"
@@ -78,10 +89,9 @@ async fn give_up(options: BackupOptions, place: Location, uid: String) -> Result
     })
     .await?;
     let release = Release { time: copy_time(), copy_time: copy_time(), restored_to: None };
-    report::release(&options.local.client_as(&Holder::Admin)?, &uid, &release).await?;
+    report::release(&client, &uid, &release).await?;
     Ok(format!(
-        "Stopped retaining volume {uid} for claim {}. Its copy will be deleted when the existing backups expire.\n",
-        copy.claim
+        "Stopped retaining volume {uid} for claim {claim}. Its copy will be deleted when the existing backups expire.\n"
     ))
 }
 

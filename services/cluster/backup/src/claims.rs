@@ -35,6 +35,12 @@ const BYTES_PER_SECOND_MIN: u64 = 16 << 10;
 /// Nodes choose their error messages, which end up in the manifest.
 const MESSAGE_CHARS_MAX: usize = 600;
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the volume exceeds the {0} MiB left in its namespace's share of the backup space: delete files, expand the claim, or free space in --backup-dir"
+)]
+pub struct TooLarge(u64);
+
 /// How much of the disk one namespace may take.
 pub enum Share {
     All,
@@ -76,6 +82,21 @@ pub async fn export(
         async move { nodes.export(request).await.map(tonic::Response::into_inner) }.boxed()
     };
     export_from(request, inventory, folder, reserve, share, time_max, manifest).await
+}
+
+/// Copies one volume into a new archive, and returns its checksum.
+pub async fn export_one(
+    local: &LocalMachine,
+    volume: &Volume,
+    archive: &Path,
+    reserve: &Reserve,
+    bytes_max: u64,
+) -> Result<String> {
+    let mut out = File::create_new(archive).await.with_context(|| format!("cannot create {}", archive.display()))?;
+    let mut nodes = VolumesClient::new(local.channel_as(&Holder::Admin)?);
+    let request = ExportVolumeRequest { node: volume.node.clone(), folder: volume.directory.clone() };
+    let answer = timeout(CHUNK_TIMEOUT, nodes.export(request)).await.context("the volume's node is not responding")?;
+    receive(answer.map_err(refused)?.into_inner(), &mut out, reserve, bytes_max).await
 }
 
 /// Each namespace gets an equal part of the remaining time, so the larger ones inherit what the smaller ones left. Claims
@@ -173,11 +194,9 @@ async fn receive(
         let response = response.context("the node stopped sending data, or is sending it too slowly")?;
         let response = response.context("the archive ended unexpectedly")?.map_err(refused)?;
         bytes += response.chunk.len() as u64;
-        ensure!(
-            bytes <= bytes_max,
-            "the volume exceeds the {} MiB left in its namespace's share of the backup space: delete files, expand the claim, or free space in --backup-dir",
-            bytes_max >> 20
-        );
+        if bytes > bytes_max {
+            return Err(TooLarge(bytes_max >> 20).into());
+        }
         reserve.check(response.chunk.len() as u64)?;
         out.write_all(&response.chunk).await?;
         hasher.update(&response.chunk);

@@ -1,4 +1,4 @@
-//! The flags of backups. Each master has its own: none is cluster-wide.
+//! The flags of backups. Each master has its own: only `--volume-copies` is cluster-wide.
 
 use std::{
     fmt,
@@ -49,6 +49,11 @@ pub struct ScheduleFlags {
     /// least 10m; 24h for `forestay backup`]
     #[arg(long, value_name = "DURATION", value_parser = time_limit)]
     pub backup_claims_timeout: Option<Duration>,
+
+    /// On each master without --backup-claims, keep one copy of the other machines' built-in volumes, renewed at every
+    /// --backup-interval [default: true for a new cluster of `up` or `master`, which saves the value; otherwise false]
+    #[arg(long, value_name = "BOOL")]
+    pub volume_copies: Option<bool>,
 
     /// Upload an encrypted copy of each scheduled backup to s3://BUCKET or s3://BUCKET/PREFIX
     #[arg(long, value_name = "URL")]
@@ -130,8 +135,8 @@ pub struct RestoreFlags {
     pub to_time: Option<Timestamp>,
 
     /// Test the backup by restoring it to a temporary directory in --data-dir, starting the store there, and reading
-    /// all its data
-    #[arg(long, conflicts_with = "claims")]
+    /// all its data. With --claims, only verify the copies and show what restoring them would lose
+    #[arg(long)]
     pub dry_run: bool,
 
     /// Restore in place on a stopped master. Its current state is saved in backups/replaced under --data-dir; pods and volumes are

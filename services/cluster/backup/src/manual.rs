@@ -28,9 +28,10 @@ use crate::{
     kubelets,
     manifest::{MANUAL, Manifest, copy_time, publish},
     options::BackupOptions,
+    recorded,
     remote::Remote,
     report,
-    space::Reserve,
+    space::{self, Reserve},
     transfer::blocking,
 };
 
@@ -73,8 +74,12 @@ pub async fn backup(options: &BackupOptions, BackupFlags { to }: BackupFlags) ->
     match source {
         Source::Api => {
             let client = options.local.client_as(&Holder::Admin)?;
-            if let Err(error) = report::edit(&client, |record| report::note_backup(record, &manifest, &location)).await
-            {
+            let storage = space::storage_of(&to, &options.local.data_dir);
+            let noted = report::edit(&client, |record| {
+                report::note_backup(record, &manifest, &location);
+                recorded::add_manual(record, &manifest, &location, storage);
+            });
+            if let Err(error) = noted.await {
                 warn!(
                     error = format!("{error:#}"),
                     "the backup can be restored, but is not recorded in the cluster; if the masters have no quorum, stop this master and back up again to include the writes that it has not applied yet"

@@ -9,16 +9,22 @@ use forestay_pki::certificates::Holder;
 use process_runtime::tls::write_private;
 
 use crate::{
+    flags::Location,
     manifest::Manifest,
+    recorded,
     report::{self, Record},
+    space,
 };
 
 /// In the data directory.
 const FILE: &str = "restored-from.json";
 
-pub fn save(data_dir: &Path, manifest: &Manifest, location: &str) -> Result<()> {
+pub fn save(data_dir: &Path, manifest: &Manifest, backup: &Location, master: String) -> Result<()> {
     let mut record = Record::new();
-    report::note_backup(&mut record, manifest, location);
+    let (location, storage) = (backup.to_string(), space::storage_of(backup, data_dir));
+    report::note_backup(&mut record, manifest, &location);
+    // The location is valid on the restored master, which need not be the one that made the backup.
+    recorded::add_manual(&mut record, &Manifest { master, ..manifest.clone() }, &location, storage);
     Ok(write_private(&data_dir.join(FILE), &serde_json::to_string(&record)?)?)
 }
 

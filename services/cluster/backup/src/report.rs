@@ -10,7 +10,7 @@ use proto::{Kind, k8s::core::v1::ConfigMap};
 
 use crate::{
     last_copies::{Release, Releases},
-    manifest::{MANUAL, Manifest},
+    manifest::{MANUAL, Manifest, VolumeCopy},
 };
 
 /// Without a quorum the record cannot be written.
@@ -74,27 +74,40 @@ pub fn note_backup(record: &mut Record, manifest: &Manifest, location: &str) {
 /// For `stay doctor`: `volumes` and `volumes.MASTER` have uid prefixes of the saved volumes, and `lost.MASTER` has a line
 /// `UID CLAIM TIME` for each lost volume that is neither restored nor given up.
 fn note_volumes(record: &mut Record, manifest: &Manifest) {
-    let (copies, releases) = (manifest.copies(), releases_in(record));
+    let copies = manifest.copies();
     let saved = copies.iter().take(VOLUMES_MAX).filter_map(|copy| copy.volume.uid.get(..UID_PREFIX_CHARS));
     let saved = saved.collect::<Vec<_>>().join(" ");
     if manifest.series == MANUAL {
         record.extend((!saved.is_empty()).then(|| ("volumes".to_owned(), saved)));
         return;
     }
-    let lost = copies.iter().filter(|copy| copy.is_lost && releases.of(copy).is_none()).take(LOST_MAX);
-    let lost: Vec<_> = lost.map(|copy| format!("{} {} {}", copy.volume.uid, copy.claim, copy.time)).collect();
-    for (key, value) in [("volumes", saved), ("lost", lost.join("\n"))] {
-        let key = format!("{key}.{}", manifest.master);
-        record.remove(&key);
-        record.extend((!value.is_empty()).then_some((key, value)));
-    }
+    set(record, format!("volumes.{}", manifest.master), saved);
+    let lost: Vec<VolumeCopy> = copies.into_iter().filter(|copy| copy.is_lost).collect();
+    note_lost(record, format!("lost.{}", manifest.master), &lost);
+}
+
+pub fn note_lost(record: &mut Record, key: String, lost: &[VolumeCopy]) {
+    let releases = releases_in(record);
+    let kept = lost.iter().filter(|copy| releases.of(copy).is_none()).take(LOST_MAX);
+    let lines: Vec<_> = kept.map(|copy| format!("{} {} {}", copy.volume.uid, copy.claim, copy.time)).collect();
+    set(record, key, lines.join("\n"));
+}
+
+/// An empty value removes the key.
+pub fn set(record: &mut Record, key: String, value: String) {
+    record.remove(&key);
+    record.extend((!value.is_empty()).then_some((key, value)));
+}
+
+pub async fn read(client: &Client) -> Result<Record> {
+    Ok(edit(client, |_| {}).await.context("cannot read the backup status")?.data)
 }
 
 pub async fn releases(client: &Client) -> Result<Releases> {
-    Ok(releases_in(&edit(client, |_| {}).await.context("cannot read the backup status")?.data))
+    Ok(releases_in(&read(client).await?))
 }
 
-fn releases_in(record: &Record) -> Releases {
+pub fn releases_in(record: &Record) -> Releases {
     let parse = |(key, value): (&String, &String)| {
         Some((key.strip_prefix(RELEASED)?.into(), serde_json::from_str(value).ok()?))
     };
@@ -110,7 +123,7 @@ pub async fn release(client: &Client, uid: &str, release: &Release) -> Result<()
             record.remove(&format!("{RELEASED}{oldest}"));
         }
         record.insert(format!("{RELEASED}{uid}"), value.clone());
-        for (_, lost) in record.iter_mut().filter(|(key, _)| key.starts_with("lost.")) {
+        for (_, lost) in record.iter_mut().filter(|(key, _)| key.starts_with("lost")) {
             *lost = lost.lines().filter(|line| !line.starts_with(uid)).collect::<Vec<_>>().join("\n");
         }
     };

@@ -17,6 +17,7 @@ use forestay_data_dir::{
 };
 use forestay_machine::{local_machine::LocalMachine, node_name};
 use forestay_pki::{certificates::Certificates, keyring::Keyring};
+use health::copies::age;
 use jiff::Timestamp;
 use process_runtime::{ports_and_paths::Directories, tls::write_private};
 use proto::etcdserverpb::{HashKvRequest, RangeRequest};
@@ -104,6 +105,11 @@ async fn restore_from(
     let reserve = reserve(&options, &flags)?;
     let bytes = verify_checksum(&folder.join(STORE))?;
     reserve.check(bytes)?;
+    eprintln!(
+        "Restoring this backup loses all changes to the cluster's objects since {} ({}). It does not change the files in volumes; one that was moved since then must be adopted again (see `stay doctor`).",
+        manifest.time,
+        age(manifest.time, Timestamp::now())
+    );
     if dry_run {
         let staged = Staged::create(Swap::Restore, &data_dir, scratch)?;
         let trial = LocalMachine { data_dir: staged.directories.root.clone(), ..options.local };
@@ -135,7 +141,7 @@ async fn restore_from(
     if !is_replacing {
         merge_present_keys(&present, &staged.directories)?;
     }
-    origin::save(&staged.directories.root, &manifest, &backup.to_string())?;
+    origin::save(&staged.directories.root, &manifest, backup, options.local.node_name())?;
     let (verified, missing_files) = (staged.verify()?, describe_missing_files(&restored));
     let mut message = if is_replacing { saved_master::save(&options, Some(&lock)).await? } else { String::new() };
     verified.swap(&lock).map_err(|error| anyhow!("{message}{error}"))?;

@@ -12,6 +12,7 @@ use forestay_data_dir::{scratch::Scratch, shared_directory, unfinished::RESTORE_
 use forestay_machine::local_machine::LocalMachine;
 use forestay_pki::certificates::Holder;
 use futures::{StreamExt, stream};
+use health::copies::{Copies, RecordedCopy, age};
 use jiff::Timestamp;
 use proto::forestay::node::v1::{ImportVolumeRequest, volumes_client::VolumesClient};
 use tokio::{fs::File, io::AsyncReadExt, sync::Notify, time::timeout};
@@ -20,6 +21,7 @@ use tracing::warn;
 use crate::{
     catalog,
     claims::{CHUNK_BYTES, refused},
+    contents::cluster_id,
     copy_choice::{self, Choice},
     flags::{Location, RestoreFlags},
     inventory::Inventory,
@@ -27,7 +29,7 @@ use crate::{
     last_copies::Release,
     manifest::{Manifest, VolumeCopy, copy_time},
     options::BackupOptions,
-    relocate,
+    peer_directory, peer_plan, recorded, relocate,
     remote::Remote,
     report,
     space::Reserve,
@@ -38,12 +40,14 @@ use crate::{
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
 const KUBELET_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// The backups to choose from, oldest first.
+/// The backups to choose from. Those in `--from` come last, oldest first.
 #[derive(Default)]
 struct Backups {
     readable: Vec<(Location, Manifest)>,
     /// The newest unreadable one up to `--to-time`, which may have better copies than earlier ones.
     unreadable: Option<(Timestamp, String)>,
+    /// The claims that have a copy in `volume-copies`.
+    peer_claims: BTreeSet<String>,
 }
 
 /// Restores each claim completely or not at all. Returns the message to print.
@@ -58,12 +62,32 @@ pub async fn restore(options: &BackupOptions, flags: RestoreFlags) -> Result<Str
         "--to-node cannot be used with --claims all: specify the claims to move"
     );
     let (own, time) = ((options.clone(), flags.clone()), flags.to_time.unwrap_or(Timestamp::MAX));
-    let backups = blocking(move || Backups::read(&own.0, &own.1)).await?;
+    let mut backups = blocking(move || Backups::read(&own.0, &own.1)).await?;
     let client = options.local.client_as(&Holder::Admin)?;
-    let (inventory, releases) = (Inventory::read(&client).await?, report::releases(&client).await?);
-    let candidates = copy_choice::candidates(&backups.readable, time);
-    let names = if is_all { backups.all_claims(time, &inventory) } else { flags.claims.iter().cloned().collect() };
-    if candidates.is_empty() || names.is_empty() {
+    let (inventory, record) = (Inventory::read(&client).await?, report::read(&client).await?);
+    let (releases, mut known) = (report::releases_in(&record), Copies::parse(&record));
+    known.all.retain(|copy| {
+        let is_named =
+            if is_all { inventory.claims.contains_key(&copy.claim) } else { flags.claims.contains(&copy.claim) };
+        is_named && recorded::is_eligible(copy, &flags)
+    });
+    let (own, cluster) = ((options.clone(), flags.clone(), known.all.clone()), cluster_id(&options.local).await?);
+    let backups = blocking(move || {
+        backups.add_peer_copies(&own.0, &own.1, &cluster)?;
+        backups.add_recorded(&own.0, &own.2, time);
+        Ok(backups)
+    })
+    .await?;
+    let mut candidates = copy_choice::candidates(&backups.readable, time);
+    // The empty volume of a recreated claim is copied before any scheduled backup marks the old one as lost.
+    for copy in candidates.iter_mut().map(|candidate| &mut candidate.copy) {
+        copy.is_lost |= backups.peer_claims.contains(&copy.claim)
+            && !copy.volume.is_unknown()
+            && peer_plan::is_lost(copy, &inventory);
+    }
+    let mut names = if is_all { backups.all_claims(time, &inventory) } else { flags.claims.iter().cloned().collect() };
+    names.extend(known.all.iter().map(|copy| copy.claim.clone()));
+    if known.all.is_empty() && (candidates.is_empty() || names.is_empty()) {
         backups.check_readable_since(Timestamp::MIN)?;
         bail!(
             "found no claim data: only backups made with --backup-claims include it; run `forestay backups` to list \
@@ -74,13 +98,22 @@ pub async fn restore(options: &BackupOptions, flags: RestoreFlags) -> Result<Str
     let (mut restored, mut failed) = (String::new(), String::new());
     let mut by_backup = BTreeMap::<Location, Vec<Choice>>::new();
     for claim in names {
-        let choice = copy_choice::choose(&candidates, &claim, flags.volume.as_deref(), &releases);
+        let choice = recorded::check_newest(&known, &candidates, &claim, &flags).and_then(|warning| {
+            if let Some(warning) = warning {
+                eprintln!("{warning}");
+            }
+            copy_choice::choose(&candidates, &claim, flags.volume.as_deref(), &releases)
+        });
         match choice.and_then(|choice| backups.check_readable_since(choice.chosen.backup_time).map(|()| choice)) {
             Ok(choice) => by_backup.entry(choice.chosen.backup.clone()).or_default().push(choice),
             Err(error) => failed += &format!("{claim}: {error:#}\n"),
         }
     }
     ensure!(is_all || failed.is_empty(), "no claim was restored\n{}", failed.trim_end());
+    for Choice { chosen, .. } in by_backup.values().flatten() {
+        let VolumeCopy { claim, time, .. } = &chosen.copy;
+        eprintln!("Restoring {claim} loses everything written to it since {time} ({}).", age(*time, Timestamp::now()));
+    }
     for (backup, manifest) in backups.readable {
         let Some(choices) = by_backup.remove(&backup) else { continue };
         let scratch = Scratch::create(&options.local.data_dir.join(RESTORE_SCRATCH))?;
@@ -95,6 +128,10 @@ pub async fn restore(options: &BackupOptions, flags: RestoreFlags) -> Result<Str
         };
         for (Choice { chosen, note }, archive) in choices.into_iter().zip(archives) {
             let claim = &chosen.copy.claim;
+            if flags.dry_run {
+                restored += &format!("{claim}: the copy made at {} is intact (dry run){note}\n", chosen.copy.time);
+                continue;
+            }
             match import(&options.local, &flags, &inventory, &chosen.copy, archive).await {
                 Ok(line) => restored += &format!("{claim}: {line}{note}\n"),
                 Err(error) => failed += &format!("{claim}: {error:#}\n"),
@@ -116,6 +153,10 @@ impl Backups {
             return Ok(backups);
         };
         let entries = catalog::candidates(&place, s3)?;
+        let has_peer_copies = matches!(&place, Location::Folder(path) if path.join(peer_directory::DIRECTORY).exists());
+        if entries.is_empty() && (from.is_none() || has_peer_copies) {
+            return Ok(backups);
+        }
         // A later backup can have inherited a copy that is old enough.
         let until = entries.first().map_or(time, |oldest| oldest.name.time.max(time));
         catalog::choose(&entries, until).with_context(|| format!("cannot select a backup from {place}"))?;
@@ -134,6 +175,45 @@ impl Backups {
         Ok(backups)
     }
 
+    /// Blocks.
+    fn add_peer_copies(&mut self, options: &BackupOptions, flags: &RestoreFlags, cluster: &str) -> Result<()> {
+        let directory = match &flags.from {
+            None => options.flags.folder(&options.local.data_dir),
+            Some(Location::Folder(directory)) => directory.clone(),
+            Some(Location::S3(_)) => return Ok(()),
+        };
+        for held in peer_directory::list(&directory, cluster)? {
+            self.peer_claims.insert(held.copy.claim);
+            self.readable.insert(0, (Location::Folder(held.path), held.manifest));
+        }
+        Ok(())
+    }
+
+    /// Adds the recorded backups that have a newer copy of a volume, and that this machine can read. Blocks.
+    fn add_recorded(&mut self, options: &BackupOptions, copies: &[RecordedCopy], until: Timestamp) {
+        let mut tried = BTreeSet::new();
+        for wanted in copies {
+            let has_copy = |manifest: &Manifest| {
+                manifest
+                    .copies()
+                    .iter()
+                    .any(|copy| copy.volume.uid == wanted.volume && (wanted.time..=until).contains(&copy.time))
+            };
+            let Ok(location) = wanted.path.parse::<Location>() else { continue };
+            if self.readable.iter().any(|(_, manifest)| has_copy(manifest))
+                || !tried.insert(&wanted.path)
+                || matches!(&location, Location::Folder(path) if shared_directory::is_foreign(path))
+            {
+                continue;
+            }
+            match catalog::manifest(&location, &options.flags.s3) {
+                Ok(manifest) if has_copy(&manifest) => self.readable.insert(0, (location, manifest)),
+                Ok(_) => {}
+                Err(error) => warn!(error = format!("{error:#}"), "cannot read a recorded backup"),
+            }
+        }
+    }
+
     fn check_readable_since(&self, since: Timestamp) -> Result<()> {
         match &self.unreadable {
             Some((time, error)) if *time > since => {
@@ -147,7 +227,10 @@ impl Backups {
     fn all_claims(&self, time: Timestamp, inventory: &Inventory) -> BTreeSet<String> {
         let manifests = || self.readable.iter().map(|(_, manifest)| manifest);
         let tried = |it: &Manifest| it.claims.keys().chain(it.missing_claims.keys()).cloned().collect::<Vec<_>>();
-        let newest = manifests().filter(|it| it.time <= time).map(tried).rfind(|claims| !claims.is_empty());
+        let newest = manifests()
+            .filter(|it| it.time <= time && it.series != peer_directory::SERIES)
+            .map(tried)
+            .rfind(|claims| !claims.is_empty());
         let saved = manifests().flat_map(Manifest::copies).filter(|copy| copy.time <= time).map(|copy| copy.claim);
         saved.filter(|claim| inventory.claims.contains_key(claim)).chain(newest.unwrap_or_default()).collect()
     }

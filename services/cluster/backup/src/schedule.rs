@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use api_client::events::{Recorder, WARNING};
 use forestay_pki::certificates::Holder;
+use health::copies::{Method, RecordedCopy, Schedule, Storage};
 use jiff::Timestamp;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::core::v1::ConfigMap;
@@ -17,12 +18,12 @@ use crate::{
     inventory::Inventory,
     manifest::Manifest,
     options::BackupOptions,
-    origin,
+    origin, peer_copies, recorded,
     remote::Remote,
     report::{self, Outcome},
     retention::Name,
     series::Series,
-    series_claims,
+    series_claims, space,
     transfer::blocking,
 };
 
@@ -39,9 +40,17 @@ pub async fn run(options: BackupOptions, shutdown: Shutdown) {
     if let Err(error) = Box::pin(origin::record(&options.local)).await {
         warn!(error = format!("{error:#}"), "cannot record the backup from which the cluster was restored");
     }
-    if let Err(error) = Box::pin(keep_backed_up(&options, &shutdown)).await {
-        error!(error = format!("{error:#}"), "scheduled backups are not running on this master");
-    }
+    let backups = async {
+        if let Err(error) = Box::pin(keep_backed_up(&options, &shutdown)).await {
+            error!(error = format!("{error:#}"), "scheduled backups are not running on this master");
+        }
+    };
+    let copies = async {
+        if let Err(error) = Box::pin(peer_copies::run(&options, &shutdown)).await {
+            error!(error = format!("{error:#}"), "this master is not copying the volumes of other machines");
+        }
+    };
+    tokio::join!(backups, copies);
 }
 
 async fn keep_backed_up(options: &BackupOptions, shutdown: &Shutdown) -> Result<()> {
@@ -82,6 +91,10 @@ async fn keep_backed_up(options: &BackupOptions, shutdown: &Shutdown) -> Result<
         let failure = ended.err().map(|error| format!("{error:#}").chars().take(MESSAGE_CHARS_MAX).collect::<String>());
         let recorded = report::edit(&client, |record| {
             record.insert(key.clone(), failure.clone().unwrap_or_else(|| "ok".to_owned()));
+            let interval = if flags.backup_claims { interval } else { Duration::ZERO };
+            for (method, copies) in &run.copies {
+                Schedule { method: *method, master: master.clone(), interval }.write(record, copies);
+            }
             if let Some((manifest, folder)) = &run.backup
                 && (run.is_new || !report::has_backup_since(record, manifest.time))
             {
@@ -119,6 +132,8 @@ struct Run {
     /// The newest good backup, and its folder.
     backup: Option<(Manifest, String)>,
     is_new: bool,
+    /// The volumes in that backup, and in its upload.
+    copies: Vec<(Method, Vec<RecordedCopy>)>,
     /// How much of the interval had passed, if no backup was due yet.
     waited: Duration,
     /// The last backup that this process has read back from S3.
@@ -160,6 +175,17 @@ impl Run {
         };
         let folder = series.path(&series.name(&manifest));
         self.backup = Some((manifest.clone(), folder.display().to_string()));
+        let (name, path, data_dir) =
+            (series.name(&manifest), folder.display().to_string(), options.local.data_dir.clone());
+        let storage = blocking(move || Ok(space::storage(&folder, &data_dir))).await?;
+        let mut uploaded = None;
+        if !manifest.claims_pending {
+            self.copies.push((Method::Scheduled, recorded::entries(Method::Scheduled, &manifest, &path, storage)));
+            uploaded = flags.backup_s3.as_ref().map(|prefix| {
+                let object = prefix.join(&name.to_string()).to_string();
+                (Method::Uploaded, recorded::entries(Method::Uploaded, &manifest, &object, Storage::Remote))
+            });
+        }
         let mut in_s3 = self.in_s3.take();
         let (ended, in_s3) = blocking(move || {
             let pruned = series.prune(&manifest);
@@ -171,6 +197,7 @@ impl Run {
             Ok((copied.and(pruned).and(manifest.check_complete()), in_s3))
         })
         .await?;
+        self.copies.extend(uploaded.filter(|_| in_s3.as_ref() == Some(&name)));
         self.in_s3 = in_s3;
         claims_added.context("the store was backed up, but the claims were not").and(ended)
     }

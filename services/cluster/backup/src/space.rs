@@ -7,12 +7,49 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use nix::sys::statvfs::statvfs;
+use health::copies::Storage;
+use nix::sys::{
+    statfs::{TMPFS_MAGIC, statfs},
+    statvfs::statvfs,
+};
 
-use crate::options::BackupOptions;
+use crate::{flags::Location, options::BackupOptions};
 
 /// Twice the space below which the store refuses writes.
 const STORE_BYTES_MIN: u64 = 256 << 20;
+
+/// The `statfs` types of NFS, CIFS, SMB2 and Ceph.
+const NETWORK_FILE_SYSTEMS: [u32; 4] = [0x6969, 0xFF53_4D42, 0xFE53_4D42, 0x00C3_6400];
+
+/// What kind of storage holds a directory of backups. Blocks.
+pub fn storage(directory: &Path, data_dir: &Path) -> Storage {
+    match statfs(directory).map(|found| found.filesystem_type()) {
+        Ok(kind) if NETWORK_FILE_SYSTEMS.contains(&(kind.0 as u32)) => Storage::Remote,
+        Ok(kind) if kind != TMPFS_MAGIC && !is_same_disk(directory, data_dir) => Storage::OtherDisk,
+        _ => Storage::SameDisk,
+    }
+}
+
+/// Blocks.
+pub fn storage_of(backup: &Location, data_dir: &Path) -> Storage {
+    match backup {
+        Location::Folder(directory) => storage(directory, data_dir),
+        Location::S3(_) => Storage::Remote,
+    }
+}
+
+fn is_same_disk(one: &Path, other: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
+    // Subvolumes of one file system have device numbers of their own, and its size.
+    device(one) == device(other) || capacity(one).ok() == capacity(other).ok()
+}
+
+/// The size of the disk that holds a directory, in bytes.
+pub fn capacity(directory: &Path) -> Result<u64> {
+    let disk =
+        statvfs(directory).with_context(|| format!("cannot find the disk that holds {}", directory.display()))?;
+    Ok(disk.blocks().saturating_mul(disk.fragment_size()))
+}
 
 /// The advice for a failed snapshot, if the store's own disk is nearly full.
 pub fn full_store_advice(store: &Path) -> Option<String> {
@@ -49,12 +86,8 @@ impl Reserve {
     }
 
     fn of(folder: &Path, options: &BackupOptions, share_of: impl Fn(u64) -> Result<u64>) -> Result<Self> {
-        let store = &options.local.directories().store();
-        let disk = statvfs(folder).with_context(|| format!("cannot find the disk that holds {}", folder.display()))?;
-        let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
-        // Subvolumes of one file system have device numbers of their own, and its size.
-        let is_shared = device(folder) == device(store) || statvfs(store).is_ok_and(|it| it.blocks() == disk.blocks());
-        let share = share_of(disk.blocks().saturating_mul(disk.fragment_size()))?;
+        let share = share_of(capacity(folder)?)?;
+        let is_shared = is_same_disk(folder, &options.local.directories().store());
         Ok(Self { folder: folder.to_owned(), bytes: if is_shared { share.max(STORE_BYTES_MIN) } else { share } })
     }
 

@@ -54,6 +54,7 @@ impl Settings {
         }
         flags.extend(self.fast_failover.map(|value| format!("--fast-failover={value}")));
         flags.extend(self.remote.wireguard.then(|| "--wireguard=true".to_owned()));
+        flags.extend(self.backups.volume_copies.map(|value| format!("--volume-copies={value}")));
         flags.extend(self.addresses.to_flags());
         flags.extend(self.authentication.to_flags());
         flags.extend(self.gateways.to_flags());
@@ -92,6 +93,10 @@ impl Settings {
                 }
                 "--store-election-timeout" => set(&mut self.store_election_timeout, election_timeout(value).ok()),
                 "--wireguard" => set(&mut self.remote.wireguard, value.parse().ok()),
+                "--volume-copies" => {
+                    let is_enabled = (!value.is_empty()).then(|| value.parse::<bool>()).transpose();
+                    set(&mut self.backups.volume_copies, is_enabled.ok())
+                }
                 "--cluster-dns" => {
                     let addresses: Result<Vec<IpAddr>, _> = value.split_terminator(',').map(str::parse).collect();
                     set(&mut self.cluster_dns, addresses.ok())
@@ -134,6 +139,7 @@ impl Settings {
         if !is_simulated && !has_store(&self.data_dir) && !self.directories().cluster_flags().exists() {
             self.fast_failover = self.fast_failover.or(self.has_default_node_timers().then_some(true));
             self.gateways.node_load_balancer.get_or_insert(true);
+            self.backups.volume_copies.get_or_insert(true);
             self.gateways.gateway.get_or_insert(true);
         }
     }
@@ -157,6 +163,8 @@ impl Settings {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             text => text.with_context(|| format!("cannot read {}", path.display()))?,
         };
+        let volume_copies = text.lines().find_map(|line| line.strip_prefix("--volume-copies=")?.parse::<bool>().ok());
+        self.backups.volume_copies = self.backups.volume_copies.or(volume_copies);
         self.gateways.inherit(&text);
         let saved_failover = text.lines().find_map(|line| line.strip_prefix("--fast-failover=")?.parse::<bool>().ok());
         self.fast_failover = self.fast_failover.or(saved_failover);
@@ -289,6 +297,20 @@ mod tests {
         let (given, used) = (given.cluster_flags(), used.cluster_flags());
         let expected = [("--pod-cidr=10.2.0.0/16", "--pod-cidr=10.1.0.0/16")];
         assert_eq!(replaced(&given, &default_flags(), &used), expected);
+    }
+
+    #[test]
+    fn only_new_clusters_copy_volumes_by_default() {
+        for (saved, expected) in [(None, Some(true)), (Some(""), None), (Some("--volume-copies=true"), Some(true))] {
+            let directory = tempfile::tempdir().unwrap();
+            let mut started = Settings { data_dir: directory.path().to_owned(), ..settings(&[]) };
+            if let Some(saved) = saved {
+                fs::write(started.directories().cluster_flags(), saved).unwrap();
+            }
+            started.set_defaults_if_new();
+            started.load_fixed_flags().unwrap();
+            assert_eq!(started.backups.volume_copies, expected);
+        }
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl Machine {
     pub fn backups(&self, flags: &str) -> Vec<(String, String)> {
         let table = self.run(&format!("backups {flags}")).unwrap();
         let ends = |row: &str| (row.split(' ').next().unwrap().to_owned(), row.rsplit(' ').next().unwrap().to_owned());
-        table.lines().skip(1).map(ends).collect()
+        table.lines().skip(1).take_while(|row| !row.is_empty()).map(ends).collect()
     }
 
     pub async fn metric(&self, name: &str) -> u64 {

@@ -22,7 +22,7 @@ pub struct Facts {
 pub enum Action {
     /// On the first master.
     Run(String),
-    RestoreClaim(String),
+    RestoreClaim(Name, String),
     ResetMasterAndJoin(Name, String),
     Join(Name, Role),
     Reconnect(Name),
@@ -41,7 +41,9 @@ pub fn action(problem: &Problem, facts: &Facts) -> Option<Action> {
         let adopts_database = |command: &String| {
             facts.database_node.is_some_and(|node| command.contains(&format!("--node {node} --claim data-db-0 ")))
         };
-        if let Some(adopt) = commands().find(adopts_database) {
+        // The operator knows that the directories which a move has set aside are outdated.
+        let is_current = |command: &String| !command.contains(".moved-") && !command.contains(".replaced-");
+        if let Some(adopt) = commands().filter(is_current).find(adopts_database) {
             return Some(Action::Run(adopt));
         }
     }
@@ -51,7 +53,8 @@ pub fn action(problem: &Problem, facts: &Facts) -> Option<Action> {
         return None;
     }
     if let Some(restore) = command("forestay restore").filter(|_| facts.database_node.is_none()) {
-        return Some(Action::RestoreClaim(restore));
+        let named = facts.machines.iter().find(|name| problem.remedy.contains(&format!("`{restore}` on {name},")));
+        return Some(Action::RestoreClaim(named.copied().unwrap_or(super::site::FIRST_MASTER), restore));
     }
     if facts.destroyed.contains(&machine) {
         let delete = command("stay delete node").filter(|_| facts.database_node.is_some());

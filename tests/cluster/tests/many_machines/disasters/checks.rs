@@ -105,9 +105,9 @@ impl Cluster<'_> {
     async fn follow(&mut self, action: &Action) {
         match action {
             Action::Run(command) => _ = self.site.try_run(FIRST_MASTER, command),
-            Action::RestoreClaim(command) => {
+            Action::RestoreClaim(name, command) => {
                 self.site.application.lock().await.volume.roll_back(self.volume_saved);
-                self.site.try_run(FIRST_MASTER, command);
+                self.site.try_run(name, command);
             }
             Action::ResetMasterAndJoin(name, command) => {
                 let includes_node = !command.contains("--master-only") && self.site.is_installed(name, Role::Node);

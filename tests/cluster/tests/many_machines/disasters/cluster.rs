@@ -68,8 +68,8 @@ impl<'testbed> Cluster<'testbed> {
     }
 
     pub async fn join(&mut self, name: Name, role: Role) {
-        let command =
-            self.until_success(&format!("forestay token create --for {} --print-join-command", role.name())).await;
+        let (role, kind) = if self.layout == Layout::Grown { (Role::Master, "machine") } else { (role, role.name()) };
+        let command = self.until_success(&format!("forestay token create --for {kind} --print-join-command")).await;
         let flags = if role == Role::Node { NODE_DATA } else { "" };
         self.site.install(name, role, format!("{} {flags}", command.trim()));
     }

@@ -4,6 +4,7 @@ mod advice;
 mod application;
 mod checks;
 mod cluster;
+mod growth;
 mod ledger;
 mod manual;
 mod procedures;
@@ -19,7 +20,7 @@ use tests::{
 
 use self::{
     cluster::Cluster,
-    scenario::{Cut, Layout, RestoreMethod, Scenario, Step},
+    scenario::{Cut, Layout, RestoreMethod, Scenario, Step, Target},
     site::{FIRST_MASTER, Site},
 };
 
@@ -86,6 +87,12 @@ fn seeded_scenarios_lose_no_records() {
     let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
     let parse = |seed: &str| seed.parse::<u64>().expect("DISASTER_SEEDS is N or FIRST-LAST");
     run_seeds(parse(first)..=parse(last));
+}
+
+#[test]
+fn long_proof_grown_cluster_survives_a_move_and_the_loss_of_a_machine() {
+    let steps = vec![Step::Grow, Step::MoveVolume(Cut::Never), Step::LoseNode, Step::PowerCut(Target::All)];
+    run(&Scenario { layout: Layout::OneMachine, has_short_retention: false, steps });
 }
 
 #[test]

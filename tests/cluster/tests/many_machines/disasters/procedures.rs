@@ -44,6 +44,8 @@ impl Cluster<'_> {
                 self.site.run(node, "forestay reset");
                 self.join_in_all_roles(node).await;
             }
+            Step::Grow => self.grow().await,
+            Step::MoveVolume(cut) => self.move_volume(cut).await,
             Step::RotateCa(cut) => self.run_or_cut("forestay keys rotate-authorities", cut).await,
             Step::RotateEncryption(cut) => self.run_or_cut("forestay keys rotate-encryption", cut).await,
             Step::Upgrade(cut) => {
@@ -98,7 +100,7 @@ impl Cluster<'_> {
     }
 
     /// Runs a command on the first master. It must succeed unless the power is cut.
-    async fn run_or_cut(&mut self, command: &str, cut: Cut) {
+    pub async fn run_or_cut(&mut self, command: &str, cut: Cut) {
         let interrupted = match cut {
             Cut::Never => return drop(self.site.run(FIRST_MASTER, command)),
             Cut::AfterMillis(millis) => format!("timeout --signal=KILL {} {command}", f64::from(millis) / 1000.0),
@@ -162,6 +164,8 @@ impl Cluster<'_> {
         if self.has_short_retention {
             self.volume_saved = Instant::now();
             self.until_scheduled_backup().await;
+        } else if self.layout == Layout::Grown {
+            self.until_default_copy().await;
         } else {
             self.back_up(Cut::Never).await;
         }
@@ -203,7 +207,7 @@ impl Cluster<'_> {
 
     async fn join_in_all_roles(&mut self, name: Name) {
         for (role, names) in [(Role::Master, self.layout.masters()), (Role::Node, self.layout.nodes())] {
-            if names.contains(&name) {
+            if names.contains(&name) && (self.layout, role) != (Layout::Grown, Role::Node) {
                 self.join(name, role).await;
             }
         }

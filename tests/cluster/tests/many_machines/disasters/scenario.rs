@@ -20,6 +20,8 @@ pub enum Layout {
     OneMaster,
     /// The masters m1, m2 and m3, and the nodes m2 and w1.
     ThreeMasters,
+    /// `forestay up` on m1, and `forestay up --join` on m2 and m3, after [`Step::Grow`].
+    Grown,
 }
 
 /// A command is interrupted by a power cut of its machine.
@@ -61,6 +63,9 @@ pub enum Step {
     /// As above, but the operator first lets the application start with an empty claim.
     LoseNodeAndRecreateClaim,
     ResetNodeAndJoin,
+    /// m2 and m3 join the only machine.
+    Grow,
+    MoveVolume(Cut),
     RotateCa(Cut),
     RotateEncryption(Cut),
     Upgrade(Cut),
@@ -73,7 +78,7 @@ impl Layout {
     pub fn masters(self) -> &'static [&'static str] {
         match self {
             Self::OneMachine | Self::OneMaster => &["m1"],
-            Self::ThreeMasters => &["m1", "m2", "m3"],
+            Self::ThreeMasters | Self::Grown => &["m1", "m2", "m3"],
         }
     }
 
@@ -83,6 +88,7 @@ impl Layout {
             Self::OneMachine => &["m1"],
             Self::OneMaster => &["w1", "w2"],
             Self::ThreeMasters => &["m2", "w1"],
+            Self::Grown => &["m1", "m2", "m3"],
         }
     }
 }
@@ -91,8 +97,19 @@ impl Scenario {
     pub fn from_seed(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let layout = *[Layout::OneMachine, Layout::OneMaster, Layout::ThreeMasters].choose(&mut random).unwrap();
-        let steps = (0..STEPS).map(|_| step(layout, &mut random)).collect();
-        Self { layout, has_short_retention: random.random_bool(0.3), steps }
+        let mut steps: Vec<Step> = (0..STEPS).map(|_| step(layout, &mut random)).collect();
+        let has_short_retention = random.random_bool(0.3);
+        if seed.is_multiple_of(2) {
+            let cut =
+                if random.random_bool(0.4) { Cut::AfterMillis(random.random_range(20..5000)) } else { Cut::Never };
+            let mut faults = vec![Step::LoseNode, Step::PowerCut(Target::All), Step::DeleteNamespaceAndUndo];
+            if layout == Layout::OneMachine {
+                steps.push(Step::Grow);
+                faults.extend([Step::LoseMaster, Step::LoseMajority(Cut::Never), Step::Upgrade(Cut::Never)]);
+            }
+            steps.extend([Step::MoveVolume(cut), *faults.choose(&mut random).unwrap()]);
+        }
+        Self { layout, has_short_retention, steps }
     }
 }
 

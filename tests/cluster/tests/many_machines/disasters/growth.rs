@@ -32,7 +32,7 @@ impl Cluster<'_> {
     pub async fn move_volume(&mut self, cut: Cut) {
         let mut nodes = self.layout.nodes().iter().copied();
         let target = nodes.find(|node| *node != FIRST_MASTER && Some(*node) != self.database_node).unwrap();
-        let command = format!("stay volume move data-db-0 -n shop --to-node {target}");
+        let command = format!("stay volume move data-db-0 -n shop --to-node {target} --yes");
         self.run_or_cut(&command, cut).await;
         if cut != Cut::Never {
             self.until_success(&command).await;

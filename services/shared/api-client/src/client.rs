@@ -15,7 +15,10 @@ use proto::{
             self as api, history_client::HistoryClient, objects_client::ObjectsClient, objects_server::Objects,
             transactions_client::TransactionsClient,
         },
-        node::v1::{network_client::NetworkClient, node_client::NodeClient, node_history_client::NodeHistoryClient},
+        node::v1::{
+            network_client::NetworkClient, node_client::NodeClient, node_history_client::NodeHistoryClient,
+            volume_moves_client::VolumeMovesClient,
+        },
     },
     k8s::{
         authentication::v1::{TokenRequest, TokenRequestSpec, TokenRequestStatus},
@@ -197,6 +200,11 @@ impl Client {
     /// A client for logs, commands and ports of pods, on the same connection.
     pub fn nodes(&self) -> NodeClient<Channel> {
         NodeClient::new(self.channel())
+    }
+
+    /// A client for moves of volumes, on the same connection. It does not impersonate.
+    pub fn volume_moves(&self) -> VolumeMovesClient<Channel> {
+        VolumeMovesClient::new(self.channel())
     }
 
     /// A client that tries the network from nodes and pods, on the same connection.

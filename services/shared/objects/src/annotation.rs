@@ -66,6 +66,8 @@ pub const VOLUME_FOLDERS: &str = "forestay.dev/volumes";
 pub const RESTORE_VOLUME: &str = "forestay.dev/restore-volume";
 /// On a built-in volume: the target node of an unfinished `forestay restore --to-node`.
 pub const RESTORING_TO_NODE: &str = "forestay.dev/restoring-to-node";
+/// On a PersistentVolume: the record of `stay volume move`. Also a label and a finalizer while the move lasts.
+pub const VOLUME_MOVE: &str = "forestay.dev/volume-move";
 
 // History
 /// On a Namespace that an undo creates: the uid of the deleted namespace that it restores.

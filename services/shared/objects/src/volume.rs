@@ -1,6 +1,7 @@
 //! PersistentVolumes and their claims: which belong together, which fit, and which nodes reach a volume.
 
 pub mod csi;
+pub mod moves;
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 

@@ -25,7 +25,8 @@ use proto::forestay::{
     api::v1::{history_server::HistoryServer, objects_server::ObjectsServer, transactions_server::TransactionsServer},
     node::v1::{
         images_server::ImagesServer, network_server::NetworkServer, node_history_server::NodeHistoryServer,
-        node_server::NodeServer, volume_directories_server::VolumeDirectoriesServer, volumes_server::VolumesServer,
+        node_server::NodeServer, volume_directories_server::VolumeDirectoriesServer,
+        volume_moves_server::VolumeMovesServer, volumes_server::VolumesServer,
     },
 };
 use tonic::service::Routes;
@@ -51,6 +52,8 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
     let images =
         ImagesServer::new(images::ImagesService { api: api.clone() }).max_decoding_message_size(BODY_BYTES_MAX);
     let volumes = VolumesServer::new(volumes::VolumesService(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
+    let volume_moves =
+        VolumeMovesServer::new(volumes::VolumesService(api.clone())).max_decoding_message_size(BODY_BYTES_MAX);
     let volume_directories = VolumeDirectoriesServer::new(volumes::VolumesService(api.clone()))
         .max_decoding_message_size(OPEN_REQUEST_BYTES_MAX);
     let network = NetworkServer::new(network::NetworkService { api: api.clone() })
@@ -76,6 +79,7 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
         .add_service(images)
         .add_service(volumes)
         .add_service(volume_directories)
+        .add_service(volume_moves)
         .add_service(network);
     routes.add_service(health_service).add_service(process_runtime::reflection::Reflection::new(proto::DESCRIPTORS))
 }

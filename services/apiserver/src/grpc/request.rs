@@ -103,6 +103,9 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
         "node.v1.VolumeDirectories/Purge" => {
             one(|_, sent| Ok(of_node(Verb::Delete, "proxy", decode::<node::PurgeVolumeDirectoryRequest>(sent)?.node)))
         }
+        "node.v1.VolumeMoves/Session" => {
+            stream(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::VolumeMoveRequest>(sent)?.node)))
+        }
         "node.v1.Volumes/Export" => {
             one(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::ExportVolumeRequest>(sent)?.node)))
         }

@@ -1,4 +1,4 @@
-//! `forestay.node.v1.Volumes` and `VolumeDirectories` for the whole cluster: forwards each call to the kubelet of the node that it names.
+//! `forestay.node.v1.Volumes`, `VolumeDirectories` and `VolumeMoves`: forwards each call to the kubelet of the node that it names.
 
 use std::sync::Arc;
 
@@ -7,7 +7,10 @@ use apiserver_verbs::Api;
 use futures::StreamExt;
 use proto::forestay::node::{
     v1 as wire,
-    v1::{volume_directories_client::VolumeDirectoriesClient, volumes_client::VolumesClient},
+    v1::{
+        volume_directories_client::VolumeDirectoriesClient, volume_moves_client::VolumeMovesClient,
+        volumes_client::VolumesClient,
+    },
 };
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
@@ -53,6 +56,20 @@ impl wire::volumes_server::Volumes for VolumesService {
         let mut kubelet = self.kubelet(&state, &first.node).await.map_err(status)?;
         let requests = futures::stream::iter([first]).chain(until_end(requests, self.0.shutdown.clone()));
         kubelet.import(requests).await
+    }
+}
+
+#[tonic::async_trait]
+impl wire::volume_moves_server::VolumeMoves for VolumesService {
+    type SessionStream = Streaming<wire::VolumeMoveResponse>;
+
+    async fn session(&self, request: Request<Streaming<wire::VolumeMoveRequest>>) -> RpcResult<Self::SessionStream> {
+        let state = RequestState::of_extensions(request.extensions());
+        let mut requests = request.into_inner();
+        let first = requests.message().await?.unwrap_or_default();
+        let channel = self.channel(&state, Verb::Create, &first.node).await.map_err(status)?;
+        let requests = futures::stream::iter([first]).chain(until_end(requests, self.0.shutdown.clone()));
+        Ok(Response::new(VolumeMovesClient::new(channel).session(requests).await?.into_inner()))
     }
 }
 

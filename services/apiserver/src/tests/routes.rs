@@ -211,6 +211,7 @@ fn samples(method: &str) -> Vec<(Vec<u8>, &'static str)> {
         "Images/List" | "VolumeDirectories/List" => (of_node, "get - nodes proxy - n1"),
         "Images/Load" | "Volumes/Export" | "Volumes/Import" => (of_node, "create - nodes proxy - n1"),
         "Images/Remove" | "VolumeDirectories/Purge" => (of_node, "delete - nodes proxy - n1"),
+        "VolumeMoves/Session" => (of_node, "create - nodes proxy - n1"),
         "Network/Probe" => {
             let of_pod = framed(&node::ProbeRequest { pod, ..Default::default() });
             return vec![(of_node, "create - nodes proxy - n1"), (of_pod, "create - pods exec default n1")];

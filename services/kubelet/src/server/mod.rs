@@ -21,6 +21,7 @@ mod streaming;
 mod summary;
 pub mod usage_sampler;
 mod volume_directories;
+mod volume_moves;
 mod volumes;
 
 use std::{
@@ -52,6 +53,7 @@ use proto::{
         node_history_server::NodeHistoryServer,
         node_server::{Node, NodeServer},
         volume_directories_server::VolumeDirectoriesServer,
+        volume_moves_server::VolumeMovesServer,
         volumes_server::VolumesServer,
     },
     k8s::core::v1::Pod,
@@ -176,7 +178,9 @@ impl NodeService {
             let directories =
                 volume_directories::VolumeDirectoriesService { node: self.clone(), data: data.clone(), meter };
             routes.add_service(VolumeDirectoriesServer::new(directories));
-            routes.add_service(VolumesServer::new(volumes::VolumesService::start(self.clone(), data, thresholds)));
+            let volumes = volumes::VolumesService::start(self.clone(), data, thresholds);
+            routes.add_service(VolumeMovesServer::new(volume_moves::VolumeMovesService::start(volumes.clone())));
+            routes.add_service(VolumesServer::new(volumes));
         }
         if let Some((deleted_pods, usage)) = self.history.clone() {
             routes.add_service(NodeHistoryServer::new(history::HistoryService {

@@ -28,7 +28,11 @@ impl VolumeDirectories for VolumeDirectoriesService {
         // Otherwise a directory that is about to return would be reported as missing.
         self.data.catch_up().await.map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
         let (path, root) = (self.data.root.clone(), self.data.root.display().to_string());
-        let listed = tasks::blocking(move || volume_data::list(&path)).await.unwrap_or_else(|error| Err(error.into()));
+        let list = move || -> std::io::Result<Vec<Directory>> {
+            let stranded = volume_data::list_stranded(&path).into_iter().map(|(directory, _)| directory);
+            Ok(volume_data::list(&path)?.into_iter().chain(stranded).collect())
+        };
+        let listed = tasks::blocking(list).await.unwrap_or_else(|error| Err(error.into()));
         let listed = listed.map_err(|error| Status::internal(format!("cannot list {root}: {error}")))?;
         let usage = self.meter.usage().await;
         let describe = |directory: Directory| VolumeDirectory {

@@ -45,8 +45,8 @@ const FREE_BYTES_MIN: u64 = 256 << 20;
 
 #[derive(Clone)]
 pub struct VolumesService {
-    node: NodeService,
-    data: VolumeData,
+    pub(super) node: NodeService,
+    pub(super) data: VolumeData,
     thresholds: Vec<Threshold>,
     exports: Arc<Semaphore>,
     imports: Arc<Semaphore>,
@@ -119,7 +119,7 @@ impl VolumesService {
     }
 
     /// Checks that no pod would be evicted for so many more bytes.
-    fn check_room(&self, needed: u64) -> io::Result<()> {
+    pub(super) fn check_room(&self, needed: u64) -> io::Result<()> {
         let disk = statvfs(&self.data.root)?;
         let bytes = headroom::bytes(&self.thresholds, disk.f_blocks.saturating_mul(disk.f_frsize)).max(FREE_BYTES_MIN);
         let inodes = headroom::inodes(&self.thresholds, disk.f_files);

@@ -3,6 +3,8 @@
 //! | Path | Content |
 //! |---|---|
 //! | `NAME` | the files of a volume |
+//! | `NAME.STAGE-ID` | a copy that a move has set aside: see `objects::volume::moves::Stage` |
+//! | `.receiving/` | incomplete copies from other nodes |
 //! | `.deleted/SECONDS-NAME` | the files of a volume that was deleted at this Unix time |
 //! | `.deleted/0-NAME` | a directory that is being removed, and must never be used again |
 

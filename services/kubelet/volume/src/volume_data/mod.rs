@@ -13,17 +13,23 @@
 //! A directory that no PersistentVolume names is an orphan. It stays, because the cluster may have been restored from an
 //! older backup, or may be another cluster.
 
+pub mod copy;
 mod directories;
+mod handover;
 pub mod import;
+mod in_use;
 mod plan;
 mod reconcile;
 mod reset;
+mod stranded;
 #[cfg(test)]
 pub(crate) mod tests;
 mod usage;
 
 pub use directories::{Directory, is_valid_name, list, root};
+pub use handover::Handover;
 pub use plan::is_released;
 pub use reconcile::VolumeData;
 pub use reset::{OnReset, reset, take_over};
+pub use stranded::list_stranded;
 pub use usage::UsageMeter;

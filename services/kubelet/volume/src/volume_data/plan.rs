@@ -9,7 +9,7 @@ use objects::{
     annotation::RESTORE_VOLUME,
     meta::{has_finalizer, is_deleting},
     phase,
-    volume::{VOLUME_PROTECTION, local},
+    volume::{VOLUME_PROTECTION, local, moves::Stage},
 };
 use proto::{Kind, k8s::core::v1::PersistentVolume};
 
@@ -133,6 +133,10 @@ pub fn recover(inventory: &Inventory, volumes: &[PersistentVolume]) -> Vec<Step>
     let (present, missing): (Vec<_>, Vec<_>) = active(volumes).partition(|(_, name)| inventory.has_in_place(name));
     let mut steps = Vec::new();
     for (volume, name) in missing {
+        // The sealed directory is newer than any candidate.
+        if inventory.directories.iter().any(|found| Stage::Moving.original(&found.name) == Some(name)) {
+            continue;
+        }
         let found = inventory.candidates(volume, name).into_iter().find(|found| taken.insert((*found).clone()));
         steps.extend(found.map(|from| Step::Recover { from: from.clone(), to: name.to_owned() }));
     }

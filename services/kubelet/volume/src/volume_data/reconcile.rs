@@ -144,13 +144,16 @@ impl VolumeData {
         .await
     }
 
-    async fn volumes(&self) -> Result<Vec<PersistentVolume>> {
+    pub(super) async fn volumes(&self) -> Result<Vec<PersistentVolume>> {
         let selection = Selection { labels: format!("{}={}", local::NODE, self.node), ..Selection::default() };
         let listed = tokio::time::timeout(LIST_TIMEOUT, self.client.list("", selection)).await;
         Ok(listed.context("the API server is not responding")?.context("cannot list the node's volumes")?.0)
     }
 
-    async fn locked<T: Send + 'static>(&self, work: impl FnOnce(&Path) -> Result<T> + Send + 'static) -> Result<T> {
+    pub(super) async fn locked<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Path) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let root = self.root.clone();
         tasks::blocking(move || {
             let _disk = DISK.lock();
@@ -216,7 +219,7 @@ fn record(root: &Path, from: &str, to: &str) -> Result<()> {
 }
 
 /// Renames a directory before its removal, so that a half-removed one is never recovered.
-fn mark_purged(root: &Path, directory: &Directory) -> Result<()> {
+pub(super) fn mark_purged(root: &Path, directory: &Directory) -> Result<()> {
     let path = directory.path(root);
     check_removable(&path)?;
     info!(directory = %path.display(), "deleting a volume's files");
@@ -228,7 +231,7 @@ fn mark_purged(root: &Path, directory: &Directory) -> Result<()> {
     .with_context(|| format!("cannot delete {}", path.display()))
 }
 
-fn check_removable(path: &Path) -> Result<()> {
+pub(super) fn check_removable(path: &Path) -> Result<()> {
     ensure!(!path.is_symlink(), "{} is a symbolic link: remove it manually", path.display());
     match mounts_below(path)?.first() {
         Some(mounted) => bail!("{} is a mount point: unmount it", mounted.display()),

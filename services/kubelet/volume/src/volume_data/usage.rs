@@ -12,7 +12,10 @@ use kubelet_host::tasks;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::directories::{Directory, list};
+use super::{
+    directories::{Directory, list},
+    stranded::list_stranded,
+};
 
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// Measuring takes at most 1/N of one thread's time, shared equally among the directories.
@@ -48,13 +51,14 @@ impl UsageMeter {
     }
 
     fn refresh(&self) {
-        let directories = list(&self.root).unwrap_or_default();
-        self.measurements.lock().retain(|directory, _| directories.binary_search(directory).is_ok());
+        let own = list(&self.root).unwrap_or_default().into_iter().map(|found| (found.clone(), found.path(&self.root)));
+        let directories: BTreeMap<Directory, PathBuf> = own.chain(list_stranded(&self.root)).collect();
+        self.measurements.lock().retain(|directory, _| directories.contains_key(directory));
         let factor = TIME_SHARE.saturating_mul(directories.len().try_into().unwrap_or(u32::MAX));
-        for directory in directories {
+        for (directory, path) in directories {
             let started = Instant::now();
             let is_due = self.measurements.lock().get(&directory).is_none_or(|(_, due)| *due <= started);
-            if is_due && let Ok(used) = disk_use(&directory.path(&self.root)) {
+            if is_due && let Ok(used) = disk_use(&path) {
                 let due = started + started.elapsed().saturating_mul(factor).max(INTERVAL_MIN);
                 self.measurements.lock().insert(directory, (used, due));
             }

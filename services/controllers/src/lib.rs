@@ -52,6 +52,7 @@ mod tally;
 mod testing;
 mod time;
 mod tokens;
+mod volume_moves;
 mod volumes;
 
 use attachdetach::Attachments;

@@ -162,6 +162,9 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             explain_service.show(running.clone());
             let following = discovery::follow(client.clone(), catalog, running, changes, term.over().clone());
             controllers.spawn("discovery", following.instrument(error_span!("discovery")));
+            if !options.definitions_only {
+                crate::volume_moves::start(term.fenced(client.clone()), &controllers, term.over().clone())?;
+            }
             options.terms.send_replace(Some(term.clone()));
             term.over().triggered().await;
             options.terms.send_replace(None);

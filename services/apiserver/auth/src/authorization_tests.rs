@@ -219,6 +219,7 @@ const CONTROLLERS: &[(&str, &[(&str, &str)])] = &[
         ],
     ),
     ("tokens-controller", &[("get update delete", "secrets"), ("update", "serviceaccounts")]),
+    ("volume-move-controller", &[("get update", "persistentvolumes"), ("get", "nodes"), ("delete list", "pods")]),
     ("volumeattributesclass-protection-controller", &[("update", "volumeattributesclasses.storage.k8s.io")]),
 ];
 

@@ -27,7 +27,7 @@ pub(crate) const ACCOUNTS: &str = "attachdetach-controller bootstrap-signer cert
     persistent-volume-binder pod-garbage-collector podcertificaterequestcleaner replicaset-controller \
     replication-controller resource-claim-controller resourcequota-controller service-account-controller \
     service-cidrs-controller service-controller statefulset-controller storage-version-migrator-controller \
-    tokens-controller volumeattributesclass-protection-controller";
+    tokens-controller volume-move-controller volumeattributesclass-protection-controller";
 
 const OWN_ROLE: DefaultRole = role(CONTROLLER_MANAGER_ROLE, &[on("list watch", "*", "*")]);
 

@@ -399,6 +399,15 @@ pub(super) const OWN_CONTROLLER_ROLES: &[DefaultRole] = &[
     ),
     // It has the Secrets of service accounts filled, and deletes those and bootstrap tokens that have ended.
     role("tokens-controller", &[on("delete get update", "core", "secrets"), on("update", "core", "serviceaccounts")]),
+    role(
+        "volume-move-controller",
+        &[
+            on("get update", "core", "persistentvolumes"),
+            on("get", "core", "nodes"),
+            on("delete list", "core", "pods"),
+            on("create", "core", "nodes/proxy pods/eviction"),
+        ],
+    ),
 ];
 
 /// Owners and finalizers are changed by updates, where Kubernetes patches.

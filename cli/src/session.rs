@@ -19,7 +19,7 @@ use proto::{
         api::v1 as api,
         node::v1::{
             images_client::ImagesClient, network_client::NetworkClient, node_client::NodeClient,
-            volume_directories_client::VolumeDirectoriesClient,
+            volume_directories_client::VolumeDirectoriesClient, volume_moves_client::VolumeMovesClient,
         },
     },
     k8s::apiextensions::v1::CustomResourceDefinition,
@@ -179,6 +179,14 @@ impl Session {
     /// As [`Self::client`].
     pub fn volume_directories_client(&self) -> anyhow::Result<VolumeDirectoriesClient<Channel>> {
         Ok(VolumeDirectoriesClient::new(self.node_channel()?.clone()))
+    }
+
+    /// The client that renames volume directories.
+    ///
+    /// # Errors
+    /// As [`Self::client`].
+    pub fn volume_moves_client(&self) -> anyhow::Result<VolumeMovesClient<Channel>> {
+        Ok(VolumeMovesClient::new(self.node_channel()?.clone()))
     }
 
     /// The client that tries the network from nodes and pods.

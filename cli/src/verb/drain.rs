@@ -1,5 +1,7 @@
 //! `stay drain`: cordons nodes and evicts their pods, within the disruption budgets.
 
+mod volumes;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -54,6 +56,9 @@ pub struct Drain {
     /// Delete the pods instead of evicting them, bypassing disruption budgets
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub disable_eviction: bool,
+    /// First move the pods' built-in volumes to other nodes, as `stay volume move` does
+    #[arg(long, conflicts_with = "grace_period", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    pub move_volumes: bool,
     #[command(flatten)]
     pub patch_flags: PatchFlags,
 }
@@ -112,7 +117,15 @@ impl Drain {
     }
 
     async fn drain(&self, session: &Session, node: &ResourceObject, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        let plan = self.plan(session, &node.meta()?.name).await?;
+        let name = node.meta()?.name;
+        let mut plan = self.plan(session, &name).await?;
+        if self.move_volumes && plan.errors.is_empty() {
+            Box::pin(volumes::move_all(self, session, &name, &plan.evict, streams)).await?;
+            // A StatefulSet's pod now runs elsewhere under the same name.
+            plan = self.plan(session, &name).await?;
+        } else if plan.errors.is_empty() {
+            volumes::warn(session, &name, &plan.evict, streams).await?;
+        }
         if !plan.errors.is_empty() {
             let problem =
                 |(reason, pods): (&String, &Vec<String>)| format!("cannot delete {reason}: {}", pods.join(", "));

@@ -1,6 +1,7 @@
 //! `stay volume`: the directories of built-in volumes on the nodes.
 
 mod adopt;
+pub mod relocate;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use api_client::{Error, Selection};
@@ -10,9 +11,12 @@ use health::{
 };
 use jiff::Timestamp;
 use objects::volume::local;
+use objects::volume::moves::{STRANDED, Stage};
 use proto::{
     Kind as _,
-    forestay::node::v1::{PurgeVolumeDirectoryRequest, VolumeDirectory},
+    forestay::node::v1::{
+        PurgeVolumeDirectoryRequest, VolumeDirectory, VolumeMoveRequest, volume_move_request::Operation,
+    },
     k8s::core::v1::Node,
 };
 
@@ -22,7 +26,7 @@ use crate::{
     session::Session,
 };
 
-/// List, adopt and purge the directories of built-in volumes
+/// List, move, adopt and purge the directories of built-in volumes
 #[derive(Debug, clap::Args)]
 pub struct Volume {
     #[command(subcommand)]
@@ -34,6 +38,7 @@ pub enum VolumeAction {
     /// List the volume directories on all nodes, with their disk usage
     #[command(visible_alias = "ls")]
     List,
+    Move(relocate::MoveClaims),
     Adopt(adopt::Adopt),
     Purge(Purge),
 }
@@ -61,6 +66,7 @@ impl Volume {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         match self.action {
             VolumeAction::List => list(session, streams).await,
+            VolumeAction::Move(claims) => Box::pin(claims.run(session, &session.namespace(), streams)).await,
             VolumeAction::Adopt(adopt) => Box::pin(adopt.run(session, streams)).await,
             VolumeAction::Purge(purge) => purge.run(session, streams).await,
         }
@@ -76,7 +82,28 @@ impl Location {
         let found = listed.directories.iter().find(|found| found.name == *directory);
         let found = found
             .with_context(|| format!("directory {directory:?} not found on node {node}: see `stay volume list`"))?;
+        ensure!(
+            inventory.move_of(found).is_none(),
+            "directory {directory} is being moved: wait, or run `stay volume move --cancel` for its claim"
+        );
         Ok((&listed.root, found))
+    }
+
+    /// Returns the directory's name in the node's own data directory. A stranded one is moved there first.
+    async fn recover(&self, session: &Session) -> anyhow::Result<String> {
+        let Some(name) = self.directory.strip_suffix(STRANDED) else { return Ok(self.directory.clone()) };
+        let id = format!("{:08x}", rand::random::<u32>());
+        let request = VolumeMoveRequest {
+            node: self.node.clone(),
+            id: id.clone(),
+            directories: vec![name.to_owned()],
+            operation: Operation::RecoverStranded.into(),
+            ..VolumeMoveRequest::default()
+        };
+        let opened = session.volume_moves_client()?.session(futures::stream::iter([request])).await;
+        let response = opened.map_err(Error::from)?.into_inner().message().await.map_err(Error::from)?;
+        ensure!(response.is_some(), "node {} did not respond: see `stay volume list`", self.node);
+        Ok(Stage::Found.name(name, &id))
     }
 }
 
@@ -90,7 +117,12 @@ async fn list(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()
     for (node, directory) in inventory.directories() {
         let status = match (directory.deleted_seconds, inventory.volume_in(node, directory)) {
             (Some(seconds), _) => format!("Deleted at {}", Timestamp::from_second(seconds).unwrap_or_default()),
-            (None, None) => "Orphaned".to_owned(),
+            (None, None) => match (inventory.move_of(directory), inventory.moved_claim(directory)) {
+                (Some(record), _) => format!("Moving to {}", record.target),
+                (None, Some(claim)) => format!("Old copy of {}", full_name(claim)),
+                (None, None) if directory.name.ends_with(STRANDED) => "Stranded".to_owned(),
+                (None, None) => "Orphaned".to_owned(),
+            },
             (None, Some(volume)) => match inventory.claim_of(volume) {
                 Some(claim) => format!("Bound to {}", full_name(claim)),
                 None => format!("Unbound volume {}", volume.meta().name),
@@ -135,7 +167,11 @@ impl Purge {
             bail!("directory {name} belongs to volume {}: delete its claim and the volume first", volume.meta().name);
         }
         let deleted_seconds = directory.deleted_seconds;
-        let request = PurgeVolumeDirectoryRequest { node: node.clone(), name: name.clone(), deleted_seconds };
+        let request = PurgeVolumeDirectoryRequest {
+            node: node.clone(),
+            name: self.location.recover(session).await?,
+            deleted_seconds,
+        };
         session.volume_directories_client()?.purge(request).await.map_err(Error::from)?;
         Ok(writeln!(streams.out, "{name} deleted from node {node}")?)
     }

@@ -4,7 +4,13 @@ use std::{collections::BTreeMap, time::Duration};
 
 use api_client::{Client, Error, Selection, error::failure};
 use futures::{StreamExt as _, stream};
-use objects::{node::serves_grpc, volume::local};
+use objects::{
+    node::serves_grpc,
+    volume::{
+        local,
+        moves::{Move, Stage},
+    },
+};
 use proto::{
     Kind as _,
     forestay::node::v1::{
@@ -79,6 +85,25 @@ impl Inventory {
             local::directory(volume) == Some(&directory.name) && local::node(volume).is_none_or(|own| own == node)
         };
         self.volumes.iter().find(uses).filter(|_| directory.deleted_seconds.is_none())
+    }
+
+    /// The moves in progress, each with the volume that holds its record.
+    pub fn moves(&self) -> impl Iterator<Item = (&PersistentVolume, Move)> {
+        let records = self.volumes.iter().filter_map(|volume| Some((volume, Move::read(volume)?)));
+        records.filter(|(_, record)| !record.phase.is_final())
+    }
+
+    /// The move in progress that needs this directory.
+    pub fn move_of(&self, directory: &VolumeDirectory) -> Option<Move> {
+        let name = directory.name.as_str();
+        let name = Stage::Moving.original(name).or_else(|| Stage::Incoming.original(name)).unwrap_or(name);
+        self.moves().map(|(_, record)| record).find(|record| record.members.iter().any(|one| one.directory == name))
+    }
+
+    /// The claim that used this directory until it was moved.
+    pub fn moved_claim(&self, directory: &VolumeDirectory) -> Option<&PersistentVolumeClaim> {
+        let name = Stage::Moved.original(&directory.name)?;
+        self.claim_of(self.volumes.iter().find(|volume| local::directory(volume) == Some(name))?)
     }
 
     pub fn claim_of(&self, volume: &PersistentVolume) -> Option<&PersistentVolumeClaim> {

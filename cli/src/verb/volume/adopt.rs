@@ -23,7 +23,7 @@ use proto::{
 use super::Location;
 use crate::{output::Streams, session::Session};
 
-/// Assign an orphaned or deleted directory to a claim and restart the claim's pods; no files are deleted
+/// Assign an orphaned, stranded or deleted directory to a claim and restart the claim's pods; no files are deleted
 #[derive(Debug, clap::Args)]
 pub struct Adopt {
     #[command(flatten)]
@@ -39,7 +39,7 @@ pub struct Adopt {
 impl Adopt {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let (client, namespace) = (session.client()?, session.namespace());
-        let Location { directory: name, node: node_name } = &self.location;
+        let node_name = &self.location.node;
         let (nodes, _) = client.list::<Node>("", Selection::default()).await?;
         let ready: Vec<&Node> = nodes.iter().filter(|node| is_ready(node)).collect();
         let node = ready.iter().find(|node| node.meta().name == *node_name);
@@ -48,6 +48,7 @@ impl Adopt {
         let (root, directory) = self.location.find(&inventory)?;
         let claim = inventory.claim(&namespace, &self.claim);
         self.check(&inventory, directory, claim)?;
+        let name = self.location.recover(session).await?;
 
         let claim = match claim {
             Some(claim) => claim.clone(),

@@ -7,6 +7,7 @@ mod forecast;
 mod images;
 mod loss;
 mod quorum;
+pub mod relocation;
 mod report;
 mod successor;
 mod timing;

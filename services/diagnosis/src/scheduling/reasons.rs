@@ -319,6 +319,12 @@ fn volumes(snapshot: &Snapshot, pod: &Pod, nodes: &str) -> Judgement {
         let volume = snapshot.get::<PersistentVolume>("", &claim.spec.as_ref()?.volume_name).present()?;
         volume.spec.as_ref()?.node_affinity.as_ref().map(|_| (used.claim, volume))
     });
+    if let Some((claim, _)) = found.as_ref().filter(|(_, volume)| objects::volume::moves::fence_of(volume).is_some()) {
+        return (
+            format!("the volume for its claim {claim:?} is moving to another node"),
+            vec![Remedy::advice("Wait for the move to finish; `stay doctor` reports a blocked move")],
+        );
+    }
     let Some((claim, volume)) = found else {
         return (
             format!("{nodes} cannot reach its volumes"),

@@ -2,6 +2,8 @@
 //!
 //! The first command of each remedy deletes no files.
 
+mod displaced;
+
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use jiff::Timestamp;
@@ -33,6 +35,10 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     orphans.retain(|(node, found)| found.deleted_seconds.is_none() && inventory.volume_in(node, found).is_none());
     let mut problems = Vec::new();
     for claim in &inventory.claims {
+        if let Some(problem) = displaced::check(inventory, claim, &mut orphans) {
+            problems.push(problem);
+            continue;
+        }
         problems.extend(match inventory.volume_of(claim) {
             Some(volume) => match inventory.directory_of(volume) {
                 Some(directory) => over_size(claim, volume, directory),
@@ -42,6 +48,7 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
             None => without_volume(claim),
         });
     }
+    orphans.retain(|(_, found)| inventory.move_of(found).is_none() && inventory.moved_claim(found).is_none());
     let mut proposed = BTreeSet::new();
     problems.extend(orphans.into_iter().map(|orphan| orphaned(inventory, orphan, &mut proposed)));
     problems
@@ -114,11 +121,12 @@ fn unavailable(
     };
     let undone = source.map(|source| local::directory_name(&meta.namespace, &meta.name, source));
     let is_copy = |(_, orphan): &Located| orphan.name == directory || Some(&orphan.name) == undone.as_ref();
-    let Some(copy) = orphans.iter().position(is_copy).map(|index| orphans.remove(index)) else {
+    let former = orphans.iter().position(|(_, orphan)| displaced::is_former(&orphan.name, directory));
+    let Some(copy) = orphans.iter().position(is_copy).or(former).map(|index| orphans.remove(index)) else {
         return Some(error(what, remedy + &deleted_copy(&cluster.examined.volumes, claim, node).unwrap_or_default()));
     };
     let adopt = adopt(copy, &meta.namespace, &meta.name);
-    if copy.0 == node {
+    if copy.0 == node && is_copy(&copy) {
         return Some(error(what, format!("the node still has the files: run `{adopt}`")));
     }
     // Another node's copy may be stale. Adopting it lets newer backups expire, whereas an orphan outlasts a restore.
@@ -254,6 +262,20 @@ mod tests {
             .flatten()
             .map(lines)
             .collect()
+    }
+
+    #[test]
+    fn stranded_files_are_offered_instead_of_a_restore() {
+        let found = report(&cluster(&[("db", "w1")], &[("shop_db_pv.stranded", 1)]));
+        assert!(found.contains("`stay volume adopt shop_db_pv.stranded --node w1 --claim db -n shop`"), "{found}");
+        assert!(!found.contains("restore") && !found.contains("mkdir"), "{found}");
+        let found = report(&cluster(&[("db", "w1")], &[("shop_db_pv", 1), ("shop_db_pv.stranded", 1)]));
+        assert!(found.contains("stranded in") && found.contains("--replace"), "{found}");
+    }
+
+    #[test]
+    fn source_of_a_move_is_not_reported() {
+        assert_eq!(report(&cluster(&[("db", "w1")], &[("shop_db_pv", 1), ("shop_db_pv.moved-1", 1)])), "");
     }
 
     #[test]

@@ -34,6 +34,38 @@ fn claim_keeps_its_files_through_restore_and_node_loss() {
     });
 }
 
+#[test]
+fn long_proof_volume_moves_away_and_back_and_is_adopted_when_stranded() {
+    in_testbed(async |testbed| {
+        testbed.start(&[("m1", 0), ("w1", 0), ("w2", 0)]);
+        let mut cluster = Cluster::start(testbed, &["m1"], &["w1"], &[]).await;
+        start_database(&cluster).await;
+        in_pod(&cluster, "w1", "echo 1 >/data/rows").await;
+        cluster.add_node("w2").await;
+
+        until_stay_says(&cluster, "drain w1 --ignore-daemonsets --dry-run=client", &["--move-volumes"]).await;
+        until_stay_says(&cluster, "drain w1 --ignore-daemonsets --move-volumes", &["moved to node w2"]).await;
+        in_pod(&cluster, "w2", "echo 2 >>/data/rows").await;
+        until_stay_says(&cluster, "volume list", &["Old copy of default/data-db-0"]).await;
+        let back = "volume move -n default data-db-0 --to-node w1 --yes";
+        until_stay_says(&cluster, back, &["pod db-0 would not run"]).await;
+        until_stay_says(&cluster, "uncordon w1", &["uncordoned"]).await;
+        until_stay_says(&cluster, back, &["moved to node w1"]).await;
+        assert_eq!(in_pod(&cluster, "w1", "cat /data/rows").await, "1\n2\n");
+
+        let strand = "cd /var/lib/forestay; mkdir -p node/kubelet/volumes; name=$(ls kubelet/volumes | grep -v moved); \
+                      mv kubelet/volumes/$name node/kubelet/volumes";
+        cluster.testbed.machine("w1").run("sh", &["-c", strand]);
+        let listed = until_stay_says(&cluster, "volume list", &["Stranded"]).await;
+        let directory = listed.split_whitespace().find(|word| word.ends_with(".stranded")).unwrap();
+        let adopt = format!("volume adopt {directory} --node w1 --claim data-db-0 -n default");
+        until_stay_says(&cluster, &adopt, &["PIDs"]).await;
+        until_stay_says(&cluster, "delete pod -n default db-0", &["deleted"]).await;
+        follow_doctor(&cluster, "stranded in another data directory", "stay volume adopt").await;
+        assert_eq!(in_pod(&cluster, "w1", "cat /data/rows").await, "1\n2\n");
+    });
+}
+
 async fn start_database(cluster: &Cluster<'_>) {
     let (web, labels) = (web().containers.remove(0), json!({"app": "db"}));
     let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": {

@@ -43,7 +43,8 @@ pub fn steps(phase: Phase) -> &'static [Step] {
         Phase::Copying => &[Step::CheckSpace, Step::CopyLive],
         Phase::Stopping => &[Step::Fence, Step::StopPods, Step::Seal],
         Phase::CopyingChanges => &[Step::CopyChanges],
-        Phase::Switching => &[Step::Install, Step::Switch, Step::DeleteLatePods, Step::Retire],
+        // A restored store may replay a rollback, so the source retires before the target accepts writes.
+        Phase::Switching => &[Step::Retire, Step::Install, Step::Switch, Step::DeleteLatePods],
         // Without the fence, the source rejects a delayed seal.
         Phase::RollingBack => &[Step::Unfence, Step::Unseal, Step::Discard],
         Phase::Pending | Phase::Succeeded | Phase::Failed => &[],

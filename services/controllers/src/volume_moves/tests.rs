@@ -38,6 +38,7 @@ impl World {
             Step::Discard => self.incoming = None,
         }
         assert!(self.live.contains(&None), "both copies can be mounted: {self:?}");
+        assert!(self.sealed.is_none() || self.live[TARGET].is_none(), "stale files can be unsealed: {self:?}");
         if self.pod.is_none() && !self.is_fenced && self.live[self.location].is_some() {
             self.pod = Some(self.location);
         }

@@ -3,17 +3,17 @@
 //!
 //! Workers do not block each other. Dropping a worker does not affect containers.
 
+mod actions;
+mod inspect;
+mod probes;
+
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
 
-use api_client::{
-    Backoff,
-    panics::{Panic, contain_async},
-};
-use futures::future::BoxFuture;
+use api_client::{Backoff, panics::contain_async};
 use jiff::{SignedDuration, Timestamp};
 use kubelet_host::{retry::Retry, tasks};
 use kubelet_pod::spans::pod_span;
@@ -32,7 +32,6 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{Instrument, debug, warn};
 
 use super::{
     refresh::VolumeRefresh,
@@ -48,26 +47,18 @@ use crate::{
         phase,
         plan::{self, Action},
         resize::{self, PendingResize},
-        snapshot::{
-            self, Failure, FailureReason, NodeIdentity, ProbeResult, ProbeResults, Snapshot, Target, restart_policy_of,
-        },
-        start_order, status,
+        snapshot::{self, Failure, FailureReason, NodeIdentity, ProbeResults, Snapshot, Target},
+        status,
         status_change::{StatusChange, is_current, status_change},
     },
-    probe::{ProbeKind, ProbeTarget, ProbeUpdate},
-    runtime::{self, Container, PodState, Resources},
+    probe::{ProbeKind, ProbeUpdate},
+    runtime::{PodState, Resources},
     volume::payload::uses_pod_fields,
 };
 
-/// Delays the first status update, so that a quick start needs only one. Not more: network policies need the pod's address.
-const FIRST_STATUS_DELAY: Duration = Duration::from_millis(30);
-/// The same while the sandbox is being made, when there is little to report.
-const SANDBOX_STATUS_DELAY: Duration = Duration::from_millis(500);
 /// Delay before a failed call to the runtime or the API is retried.
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
-/// Timeout for reading one pod's state from the runtime.
-const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A worker that panics after this time is replaced as quickly as the first one.
 const PANICS_FORGOTTEN: Duration = Duration::from_secs(600);
 const FAILED_SYNC: &str = "FailedSync";
@@ -404,125 +395,6 @@ impl Worker {
         }
     }
 
-    /// Reads the pod's state from the runtime.
-    async fn inspect(&mut self) {
-        self.needs_inspect = false;
-        let uid = self.pod.meta().uid.clone();
-        match tokio::time::timeout(INSPECT_TIMEOUT, self.executor.runtime.pod(&uid)).await {
-            Ok(Ok(state)) => {
-                self.set_state(state);
-                for container in self.state.containers.iter_mut().filter(|container| container.is_running()) {
-                    container.resources =
-                        self.before_resize.get(&container.name).copied().unwrap_or(container.resources);
-                }
-                if std::mem::replace(&mut self.is_stale, false) {
-                    self.retry_after_outage();
-                }
-                self.inspect_retry.reset();
-                self.inspect_failures = 0;
-                self.inspected_at = Some(self.executor.now());
-                let exists = |id: &String| {
-                    let mut containers = self.state.containers.iter().map(|container| &container.id);
-                    containers.any(|known| known == id) || self.state.sandboxes.iter().any(|sandbox| sandbox.id == *id)
-                };
-                self.failures.retain(|id, failure| failure.reason != FailureReason::Stop || exists(id));
-                self.restarting.retain(|id| exists(id) || self.history.contains(id));
-                self.pre_stopped.retain(exists);
-            }
-            Ok(Err(error)) => return self.retry_inspect(&error),
-            Err(_) => {
-                return self.retry_inspect(&runtime::Error::Timeout {
-                    what: "the runtime's response",
-                    limit: INSPECT_TIMEOUT,
-                });
-            }
-        }
-        if !self.has_restored_probes {
-            self.has_restored_probes = true;
-            self.probes = status::known_probe_results(&self.pod, &self.state);
-            // A pod that ran before this kubelet: its ConfigMaps may have changed since, and its tokens must be
-            // renewed.
-            self.needs_refresh |= self.state.live_sandbox().is_some();
-        }
-        if let Err(error) = self.tend_network().await {
-            if self.network_retry.should_log(&error) {
-                warn!(%error, "cannot restore or release the pod's network, retrying");
-            }
-            self.retry_at = Some(Instant::now() + self.network_retry.wait());
-        }
-        self.messages.retain(|id, _| {
-            self.history.contains(id) || self.state.containers.iter().any(|container| container.id == *id)
-        });
-        let new_dead: Vec<Container> = self
-            .state
-            .containers
-            .iter()
-            .filter(|container| container.is_dead() && !self.messages.contains_key(&container.id))
-            .cloned()
-            .collect();
-        for dead in new_dead {
-            self.executor.terminations.add(&self.pod, &dead);
-            let message = self.executor.termination_message(&self.pod, &dead).await;
-            self.messages.insert(dead.id, message);
-        }
-    }
-
-    /// Replaces the runtime's state, and keeps the containers that have disappeared in the history.
-    fn set_state(&mut self, state: PodState) {
-        let (before, now) = (std::mem::replace(&mut self.state, state), self.executor.now());
-        if self.inspected_at.is_some() {
-            return self.history.update(before.containers, &self.state, now);
-        }
-        self.holds_resources =
-            snapshot::status(&self.pod).start_time.is_some() && !objects::pod::is_terminal(&self.pod);
-        // The simulated containers of a hollow node end with its process, which must not count as their failure.
-        if self.executor.volumes.is_some() || phase::is_finished(&self.snapshot(now)) {
-            self.history = History::restore(&self.pod, &self.state, now);
-        }
-    }
-
-    /// Restores the network of a sandbox that ran before this kubelet, and releases that of one that has ended by itself: a
-    /// pod that has finished gets no next one.
-    async fn tend_network(&mut self) -> Result<(), String> {
-        if !self.is_network_restored {
-            self.executor.restore_network(&self.pod, &self.state).await?;
-            self.is_network_restored = true;
-        }
-        let is_quiet =
-            !self.busy.contains(&Target::Sandbox) && !self.state.containers.iter().any(Container::is_running);
-        let ended =
-            self.state.sandboxes.first().filter(|newest| is_quiet && !newest.running).map(|newest| newest.id.clone());
-        if ended.is_some() && ended != self.released_sandbox {
-            self.executor.release_ended_sandboxes(&self.state).await?;
-            self.released_sandbox = ended;
-        }
-        Ok(())
-    }
-
-    fn retry_inspect(&mut self, error: &runtime::Error) {
-        self.is_stale = true;
-        // An unavailable runtime is logged once for the whole node.
-        let is_outage = matches!(error, runtime::Error::Unavailable(_));
-        if self.inspect_retry.should_log(error) && !is_outage {
-            warn!(%error, "cannot read the pod's state from the runtime, retrying");
-        }
-        // One failure may be a race. Report the third, and repeat the Event about every five minutes.
-        self.inspect_failures = (self.inspect_failures + 1) % 30;
-        let is_unstarted = snapshot::status(&self.pod).start_time.is_none();
-        if self.inspect_failures == 3 && !self.orphaned && (is_unstarted || !is_outage) {
-            self.executor.events.warning(&self.pod, FAILED_SYNC, &format!("error determining status: {error}"));
-        }
-        self.retry_at = Some(Instant::now() + self.inspect_retry.wait());
-    }
-
-    /// Actions that failed during a runtime outage are retried without back-off.
-    fn retry_after_outage(&mut self) {
-        let since = self.inspected_at;
-        for failure in self.failures.values_mut().filter(|failure| since.is_none_or(|since| failure.at >= since)) {
-            failure.count = 0;
-        }
-    }
-
     /// Ends the back-off of actions that may have failed because a ConfigMap, a Secret or one of their keys was missing.
     fn retry_after_config_change(&mut self) {
         for failure in self.failures.values_mut() {
@@ -539,79 +411,6 @@ impl Worker {
                 failure.count = 0;
             }
         }
-    }
-
-    fn start(&mut self, action: Action) {
-        let Some(target) = action.target() else { return };
-        self.busy.insert(target.clone());
-        match &action {
-            Action::StartContainer { name, .. } => _ = self.starting.insert(name.clone()),
-            Action::ResizeContainer { name, .. } => {
-                self.before_resize.insert(name.clone(), self.state.newest(name).and_then(|newest| newest.resources));
-            }
-            Action::StartSandbox { .. } => self.holds_resources = true,
-            // The exit may be seen before the action ends, and must not finish the pod.
-            Action::StopContainer { name, id, reason, .. } => {
-                let spec = snapshot::spec(&self.pod);
-                if snapshot::container(spec, name).is_some_and(|it| reason.restarts(restart_policy_of(spec, &it))) {
-                    self.restarting.insert(id.clone());
-                }
-            }
-            Action::RunPreStopHook { id, .. } => _ = self.pre_stopped.insert(id.clone()),
-            _ => {}
-        }
-        let (executor, pod, state, orphaned) =
-            (self.executor.clone(), self.pod.clone(), self.state.clone(), self.orphaned);
-        let deleted = self.deleted.clone();
-        let retained = (action == Action::RemovePod && executor.deleted_pods.is_some()).then(|| {
-            let status = Some(status::status(&self.snapshot(executor.now())));
-            let before = self.before_deletion.as_ref().and_then(|pod| pod.status.clone());
-            Box::new((Pod { status, ..Pod::clone(&pod) }, before))
-        });
-        self.spawn(Box::pin(async move {
-            if let Some(retained) = retained {
-                let retaining = Box::pin(executor.retain(retained.0, retained.1, &state));
-                let _ = contain_async(panics::ACTION, snapshot::key(&pod), retaining).await;
-            }
-            let performed = Box::pin(executor.perform(&pod, &state, orphaned, &action, &deleted));
-            let outcome = contain_async(panics::ACTION, snapshot::key(&pod), performed).await;
-            match outcome {
-                Ok(outcome) => Finished::Action(target, action, outcome),
-                Err(Panic { .. }) => Finished::Panicked(Some(target)),
-            }
-        }));
-    }
-
-    fn spawn(&mut self, task: BoxFuture<'static, Finished>) {
-        self.tasks.spawn(task.in_current_span());
-    }
-
-    fn publish(&mut self, wanted: PodStatus, change: StatusChange) {
-        let now = Instant::now();
-        let delay = if self.state.live_sandbox().is_some() { FIRST_STATUS_DELAY } else { SANDBOX_STATUS_DELAY };
-        let starting_since = self.unreported_since.filter(|_| !self.busy.is_empty());
-        self.first_status_at = starting_since.map(|since| since + delay).filter(|at| *at > now);
-        if self.first_status_at.is_some() || self.publish_at.is_some_and(|at| at > now) {
-            return;
-        }
-        if change == StatusChange::Overwritten {
-            if self.overwrite_retry_at.is_some_and(|at| at > now) {
-                return;
-            }
-            self.overwrite_retry_at = Some(now + self.overwrite_backoff.wait());
-        } else {
-            self.overwrite_backoff.reset();
-        }
-        (self.unreported_since, self.publish_at) = (None, None);
-        self.is_publishing = true;
-        // The API keeps the stored spec, and would only spend time on reading this one.
-        let pod = Pod { metadata: self.pod.metadata.clone(), spec: None, status: Some(wanted.clone()) };
-        self.sent = Some((wanted, String::new()));
-        let executor = self.executor.clone();
-        self.spawn(Box::pin(async move {
-            let written = contain_async(panics::ACTION, snapshot::key(&pod), executor.write_status(&pod)).await;
-            written.map_or(Finished::Panicked(None), |answer| Finished::Published(Box::new(answer)))
-        }));
     }
 
     /// Waits for the next reason to plan. True if the worker is done.
@@ -761,176 +560,6 @@ impl Worker {
         match &self.refresh {
             Some(refresh) => refresh.request(inputs),
             None => self.refresh = Some(VolumeRefresh::start(self.executor.clone(), inputs)),
-        }
-    }
-
-    /// The action with this target has ended.
-    fn release(&mut self, target: &Target) {
-        self.busy.remove(target);
-        if let Target::Container(name) = target {
-            self.starting.remove(name);
-            self.before_resize.remove(name);
-            // The next back-off gets an Event even if the container exits before it is seen running.
-            self.backoffs.remove(name);
-        }
-    }
-
-    fn handle_finished(&mut self, finished: Finished) -> bool {
-        match finished {
-            Finished::Action(target, action, outcome) => {
-                self.release(&target);
-                self.needs_inspect = true;
-                let resized = match &action {
-                    Action::ResizeContainer { name, .. } => resize::failure_key(name),
-                    _ => String::new(),
-                };
-                let name = match (&target, &action) {
-                    _ if !resized.is_empty() => resized.as_str(),
-                    (_, action) if action.stopped_id().is_some() => action.stopped_id().unwrap_or_default(),
-                    (Target::Container(name), _) => name.as_str(),
-                    (_, Action::StartSandbox { .. }) => plan::SANDBOX,
-                    _ => plan::REMOVAL,
-                };
-                let name = name.to_owned();
-                match outcome {
-                    Ok(()) if action == Action::RemovePod => return true,
-                    Ok(()) => {
-                        self.panic_retry.reset();
-                        self.holds_resources &= action != Action::StopSandbox;
-                        self.failures.remove(&name);
-                    }
-                    Err(ActionError { reason: FailureReason::AttachLimit, message }) => {
-                        let reason = "VolumeAttachmentLimitExceeded".to_owned();
-                        self.executor.events.warning(&self.pod, &reason, &message);
-                        self.rejection.get_or_insert(Rejection { reason, message, ..Rejection::default() });
-                    }
-                    Err(failed) => self.record_failure(name, failed),
-                }
-            }
-            Finished::Panicked(Some(target)) => {
-                self.release(&target);
-                let message = "Internal error in the kubelet, retrying. See the node's log for details.";
-                self.executor.events.warning(&self.pod, FAILED_SYNC, message);
-                // It may have done half of its work. Start over from the runtime's state after a pause.
-                self.is_stale = true;
-                self.retry_at = Some(Instant::now() + self.panic_retry.wait());
-            }
-            Finished::Panicked(None) => {
-                (self.is_publishing, self.sent) = (false, None);
-                self.publish_at = Some(Instant::now() + self.publish_retry.wait());
-            }
-            Finished::Published(answer) => {
-                self.is_publishing = false;
-                match *answer {
-                    Ok(mut pod) => {
-                        // As in the cache. The next update keeps the stored ones.
-                        pod.meta_mut().managed_fields = Vec::new();
-                        self.publish_retry.reset();
-                        if let Some((_, version)) = &mut self.sent {
-                            version.clone_from(&pod.meta().resource_version);
-                        }
-                        // The same version from the watch is kept: the cache has it, too.
-                        if !is_current(&self.pod, &pod) {
-                            // The API's spec may have resources that the pod was not given.
-                            self.pod = Arc::new(Pod { spec: self.pod.spec.clone(), ..pod });
-                        }
-                    }
-                    Err(error) => {
-                        self.sent = None;
-                        self.publish_at = Some(Instant::now() + self.publish_retry.wait());
-                        if error.is_not_found() {
-                            // The watch will report the deletion, too.
-                            debug!("the pod was deleted from the API");
-                        } else if !error.is_conflict() && self.publish_retry.should_log(&error) {
-                            warn!(%error, "cannot update the pod's status, retrying");
-                        }
-                    }
-                }
-            }
-        }
-        false
-    }
-
-    fn record_failure(&mut self, name: String, failed: ActionError) {
-        let before = self.failures.get(&name);
-        let count = before.map_or(1, |before| before.count.saturating_add(1));
-        let is_new = before.is_none_or(|before| before.message != failed.message);
-        if is_new && failed.reason == FailureReason::Resize {
-            let message = resize::event_message(&self.pod, "error", &failed.message);
-            self.executor.events.warning(&self.pod, "ResizeError", &message);
-        }
-        if failed.reason == FailureReason::Stop && self.kill_at.is_some() {
-            self.executor.events.warning(&self.pod, "FailedKillPod", &format!("error killing pod: {}", failed.message));
-        }
-        // Failed starts have Events; failed stops and removals are logged.
-        if is_new && (failed.reason == FailureReason::Stop || name == plan::REMOVAL) {
-            warn!(error = failed.message, "cannot stop or remove one of the pod's containers, retrying");
-        } else {
-            debug!(container = name, error = failed.message, "pod action failed");
-        }
-        let failure = Failure { reason: failed.reason, message: failed.message, at: self.executor.now(), count };
-        self.failures.insert(name, failure);
-    }
-
-    /// Starts missing probes, and stops those whose container has ended.
-    fn sync_probes(&mut self) {
-        let running: HashMap<&str, &Container> =
-            self.state.containers.iter().filter(|c| c.is_running()).map(|c| (c.id.as_str(), c)).collect();
-        let is_ending = self.kill_at.is_some();
-        self.probe_tasks.retain(|(id, kind), task| {
-            // Containers that are being stopped may fail their probes. Only readiness still matters.
-            let is_needed = running.contains_key(id.as_str()) && (!is_ending || *kind == ProbeKind::Readiness);
-            if !is_needed {
-                task.abort();
-            }
-            is_needed
-        });
-        self.probes.retain(|id, _| running.contains_key(id.as_str()));
-        let ip = self.state.live_sandbox().and_then(|sandbox| sandbox.ips.first().copied());
-        for (id, container) in running {
-            let Some(spec) = snapshot::container(snapshot::spec(&self.pod), &container.name) else { continue };
-            let is_started = spec.startup_probe.is_none()
-                || self.probes.get(id).is_some_and(|results| results.startup == ProbeResult::Success);
-            let spec = &*spec;
-            let wanted =
-                if is_started { &[ProbeKind::Liveness, ProbeKind::Readiness][..] } else { &[ProbeKind::Startup][..] };
-            let is_in_post_start = status::has_post_start(spec) && self.starting.contains(&spec.name);
-            let may_stop = !is_ending && !start_order::is_other_starting(&self.pod, &self.starting, &spec.name);
-            let is_enabled = |kind: &ProbeKind| kind.of(spec).is_some() && (may_stop || *kind == ProbeKind::Readiness);
-            for kind in wanted.iter().copied().filter(|kind| !is_in_post_start && is_enabled(kind)) {
-                self.probe_tasks.entry((id.to_owned(), kind)).or_insert_with(|| {
-                    let subject = ProbeTarget {
-                        container: spec.clone(),
-                        id: id.to_owned(),
-                        ip,
-                        started_at: container.started_at,
-                        pod_changed: self.pod_changed.clone(),
-                    };
-                    let (pod, prober) = (snapshot::key(&self.pod), self.executor.prober.clone());
-                    tasks::spawn(prober.keep_running(pod, kind, subject, self.probe_sender.clone())).abort_handle()
-                });
-            }
-        }
-    }
-
-    fn handle_probe_update(&mut self, update: ProbeUpdate) {
-        let ProbeUpdate { container_id, container, kind, result, is_unknown, message, failure } = update;
-        if !message.is_empty()
-            && let Some(spec) = snapshot::container(snapshot::spec(&self.pod), &container)
-        {
-            if is_unknown {
-                self.executor.events.probe_error(&self.pod, &spec, kind.into(), &message);
-            } else {
-                self.executor.events.probe(&self.pod, &spec, kind.into(), failure, &message);
-            }
-        }
-        if let Some(result) = result {
-            let results = self.probes.entry(container_id).or_default();
-            match kind {
-                ProbeKind::Startup => results.startup = result,
-                ProbeKind::Liveness => results.liveness = result,
-                ProbeKind::Readiness => results.readiness = result,
-            }
         }
     }
 }

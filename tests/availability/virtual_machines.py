@@ -1,0 +1,88 @@
+"""Emulated machines with systemd, on the image of tests/vm."""
+
+import functools
+import os
+import shlex
+import socket
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+
+from harness import Result, eventually
+from harness.process import Host
+from machines import HERE, ROUTER, Machine, ip
+
+SHELL_PORT = 2323
+# The image starts /opt/vm-agent. This one serves a shell on the test's private network.
+AGENT = f"#!/bin/sh\nexec busybox nc -ll -p {SHELL_PORT} -e /bin/sh\n"
+# tests/vm/src/machine.rs explains these.
+QEMU = "qemu-system-x86_64 -machine q35 -accel tcg,tb-size=768 -cpu Westmere,-cx16 -m 1536 -nodefaults -no-reboot -display none"
+KERNEL_PARAMETERS = (
+    "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off norandmaps net.ifnames=0 tsc_early_khz=1000000"
+    " systemd.show_status=0 systemd.journald.forward_to_console=1"
+    " systemd.mask=docker.service systemd.mask=docker.socket systemd.mask=containerd.service"
+)
+
+
+@functools.cache
+def guest_image() -> list[str]:
+    """The kernel, the initramfs and the shared disk. The first call may need the host's network."""
+    return Host().run(HERE / "../vm/image/build", Path(os.environ["CARGO_TARGET_DIR"], "vm"), timeout=3600).out.splitlines()
+
+
+@functools.cache
+def programs_disk(directory: Path) -> Path:
+    agent, disk = directory / "vm-agent", directory / "programs"
+    agent.write_text(AGENT)
+    agent.chmod(0o755)
+    files = [f"{os.environ['FORESTAY_BIN']}/{name}=forestay/bin/{name}" for name in ("forestay", "stay")]
+    files += [f"{agent}=vm-agent", f"{HERE}/../../deploy=forestay/deploy", f"{directory}/images.tar=forestay/images.tar"]
+    Host().run("truncate", "--size=1G", disk)
+    Host().run(HERE / "../vm/image/programs", disk, *files)
+    return disk
+
+
+class VirtualMachine(Machine):
+    slowness = 8
+
+    def execute(self, script: str) -> Result:
+        line = (
+            f"cd /opt/forestay; HOME=/root sh -ec {shlex.quote(script)} </dev/null 2>/run/errors.$$;"
+            " printf '\\000%s\\000' $?; cat /run/errors.$$; exit\n"
+        )
+        with socket.create_connection((self.address, SHELL_PORT), timeout=900) as shell:
+            shell.sendall(line.encode())
+            parts = shell.makefile(errors="replace").read().rsplit("\0", 2)
+        assert len(parts) == 3, f"{self.name} closed the connection during `{script}`"
+        return Result(int(parts[1]), parts[0], parts[2])
+
+    def boot(self) -> None:
+        kernel, initramfs, shared = guest_image()
+        ip(f"tuntap add {self.name} mode tap", f"link set {self.name} up master switch")
+        identity = f"machine.name={self.name} machine.address={self.address} machine.router={ROUTER}"
+        argv = ["setpriv", "--pdeathsig", "KILL", *QEMU.split(), "-kernel", kernel, "-initrd", initramfs]
+        argv += ["-append", f"{KERNEL_PARAMETERS} {identity}", "-device", "virtio-rng-pci", "-serial", "stdio"]
+        argv += ["-nic", f"tap,ifname={self.name},script=no,downscript=no,model=virtio-net-pci,mac={self.mac}"]
+        for drive in (f"{shared},readonly=on", f"{programs_disk(self.directory)},readonly=on", f"{self.disk},cache=unsafe"):
+            argv += ["-drive", f"if=virtio,format=raw,file={drive}"]
+        with self.log.open("a") as log:
+            self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        # The image has Docker, and emulated machines pause for longer than the default election timeout.
+        config = "runtime: builtin\nstore-election-timeout: 3s"
+        write = f"mkdir -p /etc/forestay; cd /etc/forestay; [ -s config.yaml ] || echo '{config}' >config.yaml; sync"
+        eventually(lambda: self.run(write), timeout=600)
+
+    def cut_power(self) -> None:
+        assert self.process
+        self.process.kill()
+        self.process.wait()
+        self.process = None
+        ip(f"link delete {self.name}")
+
+    def reboot(self) -> None:
+        assert self.process
+        with suppress(AssertionError, OSError):
+            self.run("systemctl reboot")
+        self.process.wait(timeout=600)
+        self.cut_power()
+        self.power_on()

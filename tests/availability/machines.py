@@ -30,11 +30,14 @@ def ip(*lines: str) -> str:
 
 @contextmanager
 def testbed() -> Iterator[Path]:
-    """Moves this thread into a new network with a switch, and yields a directory. All is removed even if this process is killed."""
+    """Moves this thread into a new network with a switch, and yields a directory. They are removed even after a crash."""
     directory = Path(os.environ.get("TMPDIR", "/var/tmp"), f"forestay-site-{secrets.token_hex(3)}")
     (directory / "disks").mkdir(parents=True)
     remover = ["sh", str(SCRIPTS / "clear.sh"), directory.name, str(directory)]
-    with subprocess.Popen(remover, stdin=subprocess.PIPE, start_new_session=True), enter_network(Path("/proc/thread-self/ns/net")):
+    with (
+        subprocess.Popen(remover, stdin=subprocess.PIPE, start_new_session=True),
+        enter_network(Path("/proc/thread-self/ns/net")),
+    ):
         if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), "cannot create a network namespace")
         ip("link set lo up", "link add switch up address 02:00:00:00:00:fe type bridge", f"address add {ROUTER}/24 dev switch")

@@ -1,9 +1,11 @@
 """The judge: each machine in turn fails or is maintained, while a client counts failed requests and lost records."""
 
+import math
 import os
 import re
 import time
 from contextlib import ExitStack
+from datetime import datetime
 
 import pytest
 from harness import consistently
@@ -103,14 +105,17 @@ def test_broken_links(site):
 
 def test_reboots(site):
     for machine in site.each_machine():
-        check_return(site, f"drain and reboot of {machine.name}", lambda machine=machine: site.follow("Reboot a machine", machine))
+        check_return(
+            site, f"drain and reboot of {machine.name}", lambda machine=machine: site.follow("Reboot a machine", machine)
+        )
 
 
 def test_replacements(site):
     """Each machine is destroyed with its disk. Only records that are newer than the volume's stated copy may be lost."""
     for machine in site.each_machine():
         has_volume = site.nodes_of("ledger") == [machine.name]
-        copied_at = site.await_copy()
+        site.until(lambda: not re.search("^warning: .*data-ledger-0", site.doctor(), re.M))
+        copied_at = math.inf
         limits = limits_without(site, machine)
         with site.judging(f"replacement of {machine.name}") as scores:
             machine.cut_power()
@@ -118,14 +123,15 @@ def test_replacements(site):
             machine.disk.unlink()
             site.until(lambda name=machine.name: "NotReady" in site.desk.run(f"stay get node {name}").out)
             if has_volume:
-                site.follow_doctor("forestay restore")
+                stated = re.search(r"\d{4}-\d\d-\d\d.\d\d:\d\d:\d\d", site.follow_doctor("forestay restore"))
+                copied_at = datetime.fromisoformat(f"{stated[0]}Z").timestamp()
             machine.power_on()
             site.follow("Replace a lost machine", machine)
             site.settle()
         check_gaps(scores, limits, site.slowness)
         lost = site.client.lost_records()
         print(f"{len(lost)} records were lost")
-        assert all(has_volume and record.end >= copied_at and record.start <= destroyed_at for record in lost)
+        assert all(record.end >= copied_at and record.start <= destroyed_at for record in lost)
         for record in lost:
             site.client.requests.remove(record)
         # The new machine has the imported images.

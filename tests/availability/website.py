@@ -96,7 +96,11 @@ class Site:
         return self.until(lambda: self.desk.run(f"stay get {what} -o json")).json()
 
     def containers(self) -> set[str]:
-        return {status.get("containerID") for pod in self.get("pods")["items"] for status in pod["status"].get("containerStatuses", [])}
+        return {
+            status.get("containerID")
+            for pod in self.get("pods")["items"]
+            for status in pod["status"].get("containerStatuses", [])
+        }
 
     def nodes_of(self, workload: str) -> list[str]:
         return [pod["spec"].get("nodeName") for pod in self.get(f"pods -l app={workload}")["items"]]
@@ -126,11 +130,27 @@ class Site:
         """Restarts the single replica on this machine, without tying it to the machine."""
         if self.nodes_of("solo") != [machine.name]:
             term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [machine.name]}]}
-            affinity = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "preference": term}]}}
+            affinity = {
+                "nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "preference": term}]}
+            }
             template = {"metadata": {"annotations": {"placed": str(time.time())}}, "spec": {"affinity": affinity}}
             self.desk.run(f"stay patch deployment/solo -p '{json.dumps({'spec': {'template': template}})}'")
             self.until(lambda: self.nodes_of("solo") == [machine.name])
             self.await_answers("solo")
+
+    def predict_loss(self, machine: Machine) -> dict[str, str]:
+        """The outcome that `stay plan lose` predicts for each published host, by workload."""
+        plan = self.desk.run(f"stay plan lose {machine.name} -o json", check=False).json()["availability"]
+        return {host["host"].removesuffix(".internal"): host["outcome"] for host in plan["hosts"]}
+
+    def doctor(self) -> str:
+        return self.desk.run("stay doctor", check=False).text
+
+    def follow_doctor(self, prefix: str) -> str:
+        """Runs the command with this prefix on the machine that doctor names, and returns the advice."""
+        advice = self.until(lambda: re.search(rf".*`({prefix} [^`]*)` on (m\d).*", self.doctor()))
+        print(advice[0], self.machines[advice[2]].run(advice[1]).text, sep="\n")
+        return advice[0]
 
     def await_answers(self, *workloads: str) -> None:
         since = time.time()

@@ -25,6 +25,7 @@ use forestay_machine::{
 };
 use forestay_membership::{
     addresses::{follow::ProcessKind, problems, reconnect},
+    api_failover,
     join::{self, options::JoinFlags},
     members, peer_port, replaced, witness,
 };
@@ -230,7 +231,7 @@ async fn run(
             failure = store.stopped() => return Err(store_failed(failure)),
             never = witness::on_master::maintain(&witness, store) => match never {},
             never = members::follow_peers(store, &known_stores) => match never {},
-            never = members::follow_api_servers(local, store, context.node_servers.as_ref()) => match never {},
+            never = api_failover::follow(local, store, context.node_servers.as_ref()) => match never {},
             never = local.on_each_address(|| store.move_to(vec![local.peer_url()])) => match never {},
             never = store.follow_moves(|| reconnect::peer_urls(local, store)) => match never {},
             () = store.until_removed() => {

@@ -5,6 +5,7 @@
 
 pub mod address_flags;
 pub mod addresses;
+pub mod api_failover;
 pub mod cluster_service;
 pub mod join;
 pub mod known_masters;

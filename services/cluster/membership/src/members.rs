@@ -9,10 +9,7 @@ use forestay_machine::{
     local_machine::LocalMachine,
 };
 use futures::{StreamExt, stream::FuturesUnordered};
-use process_runtime::{
-    ports_and_paths,
-    tls::{Servers, endpoints, write_private},
-};
+use process_runtime::{ports_and_paths, tls::write_private};
 use raft_store::{Member, StoredMember, membership_requests};
 use tonic::Code;
 use tracing::{info, warn};
@@ -47,21 +44,6 @@ pub async fn follow_peers(store: &Member, known_stores: &Path) -> Infallible {
                 }
             }
         }
-        process_runtime::tick::sleep(PEER_CHECK_INTERVAL).await;
-    }
-}
-
-/// Keeps `servers` at this machine's API server, followed by those of the other voters. The list comes from the store, so it
-/// is available without a quorum, and never has a master from before a recovery.
-pub async fn follow_api_servers(local: &LocalMachine, store: &Member, servers: Option<&Servers>) -> Infallible {
-    let Some(servers) = servers else { return std::future::pending().await };
-    let own = servers.all();
-    loop {
-        let members = store.members().unwrap_or_default().into_iter();
-        let others = members.filter(|member| member.id != store.member_id() && !member.is_learner);
-        let hosts = others.flat_map(|member| endpoints(&member.peer_ur_ls).unwrap_or_default());
-        let others = hosts.map(|(host, _)| (host, local.api_port)).filter(|server| !own.contains(server));
-        servers.set(own.iter().cloned().chain(others).collect());
         process_runtime::tick::sleep(PEER_CHECK_INTERVAL).await;
     }
 }

@@ -1,11 +1,11 @@
 //! Starts `forestay up` alone, or as one of several masters.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use forestay_config::{
     command_flags::{MasterFlags, SupervisionFlags},
     settings::Settings,
 };
-use forestay_data_dir::swap;
+use forestay_data_dir::{master_state::has_store, swap, unfinished};
 use forestay_membership::{
     join::{self, options::JoinFlags},
     peer_port,
@@ -28,6 +28,14 @@ pub async fn run(settings: Settings, joining: JoinFlags, shutdown: Shutdown) -> 
     join::machine::check_has_no_other_cluster(&settings.local(), &joining)?;
     let has_peers = joining.join.is_some() || peer_port::is_needed(&settings.directories());
     settings.check_up_keeps_node(has_peers)?;
+    if has_peers && joining.join.is_none() && !has_store(&settings.data_dir) {
+        unfinished::check_complete_or_new(&settings.data_dir)?;
+        bail!(
+            "this machine's master was reset: to rejoin with its pods and volumes, use the command that `forestay token \
+                 create --for machine --print-join-command` prints on another machine; to create a new cluster, run \
+                 `forestay reset` first"
+        );
+    }
     drop(maintenance);
     if !has_peers {
         return up(settings, shutdown).await;

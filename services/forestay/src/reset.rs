@@ -24,7 +24,7 @@ use forestay_data_dir::{
 };
 use forestay_membership::{
     members::{self, Copies},
-    replaced,
+    peer_port, replaced,
 };
 use kubelet::{
     UnreachableRuntime,
@@ -191,7 +191,12 @@ async fn reset_master(settings: &Settings, force: bool) -> Result<()> {
     save_master(settings, membership).await?;
     let _maintenance = swap::lock(data_dir).await?;
     unfinished::begin(data_dir, Operation::MasterReset)?;
+    let had_peers = peer_port::is_recorded(&settings.directories());
     master_state::remove(&settings.data_dir)?;
+    if had_peers {
+        // Otherwise a reboot before the next join would create an empty cluster, which stops this machine's pods.
+        peer_port::record(&settings.directories())?;
+    }
     unfinished::finish(data_dir, Operation::MasterReset)?;
     info!(directory = %data_dir.display(), "removed the master");
     if settings.directories().kubelet().exists() {

@@ -6,6 +6,7 @@ use api_client::Client;
 use jiff::Timestamp;
 use proto::k8s::coordination::v1::Lease;
 use tests::{
+    builds::Build,
     cluster::{Process, admin_client, fake_node_settings, role_arguments, up_arguments},
     eventually,
     load::config_map,
@@ -92,4 +93,93 @@ async fn node_beside_a_master_continues_the_node_of_up() {
         Process::forestay(&role_arguments("node", &beside, &[&join, &token]), &directory.path().join("node.log"));
     until_renewed(&client, "a", stopped).await;
     assert!(!beside.directories().kubelet().exists());
+}
+
+/// Starts the stopped `machine` again, joins it through `through`, and waits for its node.
+async fn rejoin(machine: &mut Master, through: &Master) {
+    let [join, token] = through.join_flags("machine");
+    machine.process = Process::forestay(&up_arguments(&machine.settings, &[&join, &token]), &machine.log);
+    until_running(machine).await;
+}
+
+async fn until_running(machine: &Master) {
+    let client = admin_client(&machine.settings).await;
+    until_renewed(&client, &machine.settings.node_name(), Timestamp::now().as_second()).await;
+}
+
+async fn add_machine(directory: &Path, name: &str, through: &Master, voters: usize) -> Master {
+    let [join, token] = through.join_flags("machine");
+    let machine = start(directory, name, &[&join, &token]);
+    until_voters(&machine, voters).await;
+    until_running(&machine).await;
+    machine
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_proof_joined_machines_change_settings_keys_and_builds_with_a_witness() {
+    let directory = tempfile::tempdir().unwrap();
+    let a = create_cluster(directory.path()).await;
+    let b = add_machine(directory.path(), "b", &a, 2).await;
+    let ([join, token], settings) = (a.join_flags("witness"), fake_node_settings(&directory.path().join("w"), &[]));
+    let _witness =
+        Process::forestay(&role_arguments("witness", &settings, &[&join, &token]), &directory.path().join("w.log"));
+    until_voters(&a, 3).await;
+
+    a.run(&["keys", "rotate-authorities"]);
+    let build = Build::sound("sound");
+    let (output, code) = b.stay(&["upgrade", &build.archive, "--min-ready=0s"]);
+    assert!(code == Some(0) && output.contains("master/a") && !output.contains("node/"), "{output}");
+
+    eventually("the change is accepted", || async {
+        b.command(&["settings", "set", "node-grace-seconds=16"]).status().unwrap().success().then_some(())
+    })
+    .await;
+    for machine in [&a, &b] {
+        eventually("the machine restarts with the setting", || async {
+            let flags = fs::read_to_string(machine.settings.directories().cluster_flags()).unwrap();
+            flags.contains("--node-grace-seconds=16").then_some(())
+        })
+        .await;
+        until_running(machine).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_proof_joined_machines_are_replaced_recovered_and_restored() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut a = create_cluster(directory.path()).await;
+    let mut b = add_machine(directory.path(), "b", &a, 2).await;
+    let mut c = add_machine(directory.path(), "c", &a, 3).await;
+
+    a.process.kill();
+    fs::remove_dir_all(&a.settings.data_dir).unwrap();
+    eventually("the first machine is removed", || async {
+        b.command(&["members", "--remove=a"]).status().unwrap().success().then_some(())
+    })
+    .await;
+    assert_eq!(b.stay(&["delete", "node", "a"]).1, Some(0));
+    rejoin(&mut a, &b).await;
+    until_voters(&b, 3).await;
+
+    a.process.kill();
+    c.process.kill();
+    eventually("the survivor recovers", || async {
+        b.command(&["recover", "--powered-off=a,c"]).status().unwrap().success().then_some(())
+    })
+    .await;
+    until_running(&b).await;
+
+    let backup = directory.path().join("backup");
+    b.run(&["backup", &format!("--to={}", backup.display())]);
+    assert_eq!(b.process.terminate(), Some(0));
+    b.run(&["restore", &format!("--from={}", backup.display()), "--replace"]);
+    b.process = Process::forestay(&up_arguments(&b.settings, &[]), &b.log);
+    until_running(&b).await;
+
+    c.run(&["reset", "--master-only", "--force"]);
+    c.process = Process::forestay(&up_arguments(&c.settings, &[]), &c.log);
+    eventually("a start without --join fails", || ready((!c.process.is_running()).then_some(()))).await;
+    assert!(c.log_text().contains("master was reset"), "{}", c.log_text());
+    rejoin(&mut c, &b).await;
+    until_voters(&b, 2).await;
 }

@@ -148,7 +148,7 @@ async fn restore_from(
     message += &format!(
         "Restored as revision {revision}. Start this master as before (`forestay-start up` or `forestay-start master` \
          for the systemd service). To rejoin any other masters, use the command printed by `forestay token create \
-         --for master --print-join-command`.\n{missing_files}"
+         --for master --print-join-command` (`--for machine` for `forestay up`).\n{missing_files}"
     );
     if !manifest.copies().is_empty() {
         message += "Once the nodes are running, run `forestay restore --claims all --from` with this backup to \

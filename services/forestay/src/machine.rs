@@ -32,8 +32,8 @@ pub async fn run(settings: Settings, joining: JoinFlags, shutdown: Shutdown) -> 
         unfinished::check_complete_or_new(&settings.data_dir)?;
         bail!(
             "this machine's master was reset: to rejoin with its pods and volumes, use the command that `forestay token \
-                 create --for machine --print-join-command` prints on another machine; to create a new cluster, run \
-                 `forestay reset` first"
+             create --for machine --print-join-command` prints on another machine; to create a new cluster, run \
+             `forestay reset` first"
         );
     }
     drop(maintenance);

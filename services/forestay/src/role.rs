@@ -260,7 +260,7 @@ impl ProcessContext {
             Routes::new(cluster)
                 .add_service(revoking)
                 .add_service(tunnels::service::server(api.clone()))
-                .add_service(gateways::server(self, api.shutdown.clone())?)
+                .add_service(gateways::server(self, &api)?)
                 .add_service(upgrades.server())
                 .add_service(keys::service::server(local.clone()))
                 .add_service(shared_settings::server(local.clone(), self.current.subscribe()))

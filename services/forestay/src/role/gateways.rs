@@ -31,10 +31,15 @@ pub(super) struct Channels {
 }
 
 /// Streams tables to nodes. If the gateway is disabled, nodes stop their proxies.
-pub(super) fn server(context: &ProcessContext, shutdown: Shutdown) -> Result<GatewaysServer<service::Service>> {
+pub(super) fn server(context: &ProcessContext, api: &apiserver::Api) -> Result<GatewaysServer<service::Service>> {
     let client =
         (context.settings.gateways.gateway == Some(true)).then(|| context.client(&Role::Controllers)).transpose()?;
-    Ok(service::server(client, context.gateways.tables.subscribe(), shutdown))
+    let watch_cache = api.watch_cache.clone();
+    let store_lost: service::StoreLost = Box::new(move || {
+        let watch_cache = watch_cache.clone();
+        async move { watch_cache.store_lost().await }.boxed()
+    });
+    Ok(service::server(client, context.gateways.tables.subscribe(), store_lost, api.shutdown.clone()))
 }
 
 /// Runs `role` beside the gateway's controllers. A master runs them once, with its other controllers. A separate API server

@@ -6,6 +6,7 @@ use std::{
 };
 
 use api_client::{Client, Reflector};
+use futures::future::BoxFuture;
 use gateway_controller::Tables;
 use gateway_table::Message;
 use objects::load_balancer::gateway_nodes;
@@ -26,12 +27,15 @@ type Placement = watch::Receiver<Option<BTreeSet<String>>>;
 /// The version of each table that a node has, by the uid of its Gateway.
 type Versions = BTreeMap<String, u64>;
 type Sender = mpsc::Sender<Result<WatchGatewaysResponse, Status>>;
+/// Completes once this master's tables may be outdated. Its streams end then, so that nodes use another master.
+pub type StoreLost = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 pub struct Service {
     client: Option<Client>,
     tables: watch::Receiver<Option<Tables>>,
     /// Nodes are watched from the first call on.
     placement: OnceLock<Placement>,
+    store_lost: StoreLost,
     shutdown: Shutdown,
 }
 
@@ -39,9 +43,10 @@ pub struct Service {
 pub fn server(
     client: Option<Client>,
     tables: watch::Receiver<Option<Tables>>,
+    store_lost: StoreLost,
     shutdown: Shutdown,
 ) -> GatewaysServer<Service> {
-    GatewaysServer::new(Service { client, tables, placement: OnceLock::new(), shutdown })
+    GatewaysServer::new(Service { client, tables, placement: OnceLock::new(), store_lost, shutdown })
         .max_decoding_message_size(4096)
 }
 
@@ -61,11 +66,13 @@ impl Gateways for Service {
             ));
         }
         let placement = self.placement.get_or_init(|| follow_nodes(self.client.clone(), self.shutdown.clone())).clone();
-        let (tables, shutdown) = (self.tables.clone(), self.shutdown.clone());
+        let (tables, store_lost, shutdown) = (self.tables.clone(), (self.store_lost)(), self.shutdown.clone());
         // A slow node skips versions instead of queueing them.
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             tokio::select! {
+                biased;
+                () = store_lost => {}
                 () = shutdown.triggered() => {}
                 () = sender.closed() => {}
                 _ = stream(&node, placement, tables, &sender) => {}

@@ -79,10 +79,18 @@ impl<'a> Attempts<'a> {
                 },
             };
             let copy = is_repeatable.then(|| head.clone());
+            let can_leave = || self.tried.len() + 1 < ATTEMPTS_MAX && self.has_alternative();
             let result = tokio::select! {
                 biased;
-                result = lease.send(Request::from_parts(head, body)) => result,
+                result = lease.send(Request::from_parts(head, body)) => Some(result),
                 () = expiry(deadline, read_timeout, upload) => return Err(Failure::Timeout),
+                () = self.worker.shared.liveness.until_silent(address, can_leave), if is_repeatable => None,
+            };
+            let Some(result) = result else {
+                lease.abandon();
+                (head, body) = (copy.ok_or(Failure::Timeout)?, upload::empty());
+                self.retry(Failure::Timeout)?;
+                continue;
             };
             let mut error = match result {
                 Ok(response) => {
@@ -154,19 +162,12 @@ impl<'a> Attempts<'a> {
         if let Some(endpoint) = self.endpoint_id.and_then(|id| self.backend.endpoint(id)) {
             endpoint.record_failure();
         }
-        let waited = started.elapsed();
-        if limit.tcp < limit.total && waited >= limit.tcp {
+        if limit.tcp < limit.total && started.elapsed() >= limit.tcp {
             self.skips += 1;
             self.worker.shared.metrics.retries.add(1);
             return Ok(());
         }
-        self.retry(failure.clone())?;
-        // A backend whose accept queue is full deserves another wait, but a failed machine does not.
-        let liveness = &self.worker.shared.liveness;
-        let may_succeed = waited < SKIP_TIMEOUT
-            || self.has_alternative()
-            || self.backend.endpoints.iter().any(|endpoint| liveness.is_responsive(endpoint.address));
-        if may_succeed { Ok(()) } else { Err(failure) }
+        self.retry(failure)
     }
 
     /// Prepares another attempt with the latest endpoints, or returns `failure`.

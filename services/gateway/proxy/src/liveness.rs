@@ -12,6 +12,7 @@ use std::{
 
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
+use tokio::sync::watch;
 
 use crate::{
     config::Config,
@@ -23,16 +24,17 @@ const INTERVAL_MIN: Duration = Duration::from_millis(400);
 /// How many connections to a quiet endpoint send keepalive probes.
 const PROBING_MAX: usize = 4;
 const UNANSWERED_MIN: u8 = 3;
+/// After this time, requests that can use another endpoint do so.
 const ENDPOINT_SILENCE: Duration = Duration::from_secs(2);
-/// A tunnel cannot be retried, so it waits for a brief outage to end.
-const TUNNEL_SILENCE: Duration = Duration::from_secs(15);
+/// All other requests, and tunnels, wait for a brief outage to end.
+const RESET_SILENCE: Duration = Duration::from_secs(15);
 /// For one connection to an endpoint whose other connections work.
 const CONNECTION_SILENCE: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
 pub struct Liveness {
     checked: Mutex<Option<Instant>>,
-    responsive: Mutex<HashSet<SocketAddr>>,
+    silent: watch::Sender<HashSet<SocketAddr>>,
 }
 
 /// The kernel's view of an established connection.
@@ -56,9 +58,15 @@ impl Sample {
 }
 
 impl Liveness {
-    /// Whether the endpoint had a working connection at the last check.
-    pub fn is_responsive(&self, address: SocketAddr) -> bool {
-        self.responsive.lock().contains(&address)
+    /// Completes when the endpoint is silent, and `can_leave` is true.
+    pub async fn until_silent(&self, address: SocketAddr, can_leave: impl Fn() -> bool) {
+        let mut silent = self.silent.subscribe();
+        loop {
+            let is_silent = silent.borrow_and_update().contains(&address);
+            if (is_silent && can_leave()) || silent.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     pub fn check(&self, meters: &Meters, config: &Config) {
@@ -74,28 +82,28 @@ impl Liveness {
                 endpoints.entry(address).or_default().push((meter, found));
             }
         }
-        let (mut responsive, mut silent, mut broken) = (HashSet::new(), HashSet::new(), Vec::new());
+        let (mut silent, mut broken) = (HashSet::new(), Vec::new());
         for (address, connections) in endpoints {
             let Some(all) = connections.iter().map(|(_, own)| *own).reduce(Sample::merge) else { continue };
-            let group = if all.exceeds(ENDPOINT_SILENCE) { &mut silent } else { &mut responsive };
-            group.insert(address);
+            if all.exceeds(ENDPOINT_SILENCE) {
+                silent.insert(address);
+            }
             for (index, (meter, own)) in connections.into_iter().enumerate() {
-                let limit = if meter.is_tunnel() { TUNNEL_SILENCE } else { ENDPOINT_SILENCE };
-                if all.exceeds(limit) || own.exceeds(CONNECTION_SILENCE) {
+                if all.exceeds(RESET_SILENCE) || own.exceeds(CONNECTION_SILENCE) {
                     broken.push(meter);
                 } else if index < PROBING_MAX && all.silence >= INTERVAL_MIN {
                     meter.with_socket(probe);
                 }
             }
         }
-        *self.responsive.lock() = responsive;
-        // This precedes the resets, so that retries avoid the machine's other endpoints too.
+        // This comes first, so that retries avoid the machine's other endpoints too.
         if !silent.is_empty() {
             let all = config.backends.values().flat_map(|backend| &backend.endpoints);
             for endpoint in all.filter(|endpoint| silent.contains(&endpoint.address)) {
                 endpoint.record_failure();
             }
         }
+        self.silent.send_if_modified(|known| std::mem::replace(known, silent) != *known);
         for meter in broken {
             meter.with_socket(reset);
         }
@@ -110,8 +118,10 @@ fn sample(socket: BorrowedFd<'_>) -> Option<Sample> {
     let mut length = size_of_val(&words) as libc::socklen_t;
     let buffer = words.as_mut_ptr().cast();
     unsafe { libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, buffer, &raw mut length) };
-    let [first, .., last_data_ms, last_ack_ms] = words;
+    let [first, .., last_sent_ms, _, last_data_ms, last_ack_ms] = words;
     let [state, _, retransmits, probes] = first.to_ne_bytes();
+    // A peer that is short of memory discards retransmissions, but answers them.
+    let retransmits = if last_sent_ms < last_ack_ms { retransmits } else { 0 };
     let silence = Duration::from_millis(last_data_ms.min(last_ack_ms).into());
     (state == ESTABLISHED).then_some(Sample { silence, unanswered: retransmits.saturating_add(probes) })
 }
@@ -124,6 +134,6 @@ fn probe(socket: BorrowedFd<'_>) {
 }
 
 /// Unlike `shutdown`, this discards unsent data, and cannot be mistaken for the end of a response.
-fn reset(socket: BorrowedFd<'_>) {
+pub fn reset(socket: BorrowedFd<'_>) {
     let _ = rustix::net::connect_unspec(socket);
 }

@@ -109,11 +109,6 @@ impl Meter {
         state.descriptor.map(|descriptor| action(unsafe { BorrowedFd::borrow_raw(descriptor) }))
     }
 
-    pub fn is_tunnel(&self) -> bool {
-        let state = self.state.lock();
-        !state.is_shared && state.reservation.as_ref().is_some_and(|held| held.payer.totals.is_tunnel.load(Relaxed))
-    }
-
     pub fn assign(&self, payer: Option<&Arc<Payer>>) {
         let mut state = self.state.lock();
         (state.reservation, state.undelivered) = (payer.map(|payer| payer.reserve(0)), 0);

@@ -29,6 +29,7 @@ use crate::{
     config::backend::Backend,
     failure::Failure,
     limits::{BACKEND_WINDOW_BYTES, BUFFER_BYTES, HEAD_BYTES_MAX, HTTP2_BYTES, STREAMS_MAX, TLS_BYTES},
+    liveness,
     meter::Meter,
 };
 
@@ -198,6 +199,13 @@ impl Pool {
 }
 
 impl Lease {
+    /// With HTTP/1, this keeps the kernel from delivering the request after it was repeated elsewhere.
+    pub fn abandon(self) {
+        if let Sender::Http1(_, meter) = &self.sender {
+            meter.with_socket(liveness::reset);
+        }
+    }
+
     pub fn send(
         &mut self,
         request: Request<RequestBody>,

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, os::fd::AsFd};
 use gateway_table::{Backend, BackendProtocol};
 use socket2::{SockFilter, SockRef};
 use tokio::{
-    io::AsyncWriteExt,
+    io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
 };
 
@@ -55,7 +55,6 @@ async fn waiting_requests_leave_a_failed_machine_but_not_a_slow_backend() {
         tokio::join!(interrupt("GET /", BackendProtocol::Http1), interrupt("GET /", BackendProtocol::Http2));
     has(first, &["<other>"]);
     has(second, &["<other>"]);
-    has(interrupt("POST /", BackendProtocol::Http1).await, &["502 Bad"]);
     slow.write_all(OK).await.unwrap();
     has(read_all(patient).await, &["200 OK"]);
 }
@@ -89,4 +88,49 @@ async fn failed_endpoint_gets_no_requests_until_a_probe_succeeds() {
     tokio::spawn(run_echo(server, "recovered"));
     let recovery = async { while !proxy.get("/").await.contains("<recovered>") {} };
     tokio::time::timeout(eventually::TIMEOUT, recovery).await.unwrap();
+}
+
+#[tokio::test]
+async fn brief_outage_cuts_nothing_that_cannot_be_retried() {
+    let (server, address) = listen().await;
+    let alone = start(&[address], BackendProtocol::Http1).await;
+    let replicated = start(&[address, spawn_echo("other").await], BackendProtocol::Http1).await;
+    let mut socket =
+        alone.connect("GET / HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n").await;
+    let (mut upgraded, _) = server.accept().await.unwrap();
+    read_until(&mut upgraded, "\r\n\r\n").await;
+    upgraded
+        .write_all(b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+        .await
+        .unwrap();
+    has(read_until(&mut socket, "\r\n\r\n").await, &["101"]);
+    let waiting =
+        [(socket, upgraded), deliver(&alone, &server, "GET /").await, deliver(&replicated, &server, "POST /").await];
+    for (_, accepted) in &waiting {
+        cut_power(accepted);
+    }
+    // The outage lasts twice as long as its detection.
+    for _ in 0..2 {
+        has(interrupt("GET /", BackendProtocol::Http1).await, &["<other>"]);
+    }
+    for (mut client, mut accepted) in waiting {
+        SockRef::from(&accepted).detach_filter().unwrap();
+        accepted.write_all(OK).await.unwrap();
+        has(read_until(&mut client, "\r\n\r\nok").await, &["200 OK"]);
+    }
+}
+
+#[tokio::test]
+async fn long_proof_post_fails_on_a_failed_machine_but_an_unread_upload_waits() {
+    const BYTES: usize = 8 << 20;
+    let (server, address) = listen().await;
+    let proxy = start(&[address], BackendProtocol::Http1).await;
+    let mut client = proxy.connect(&request("POST /", "x", &format!("Content-Length: {BYTES}\r\n"))).await;
+    let upload = tokio::spawn(async move { client.write_all(&vec![0; BYTES]).await.map(|()| client) });
+    let (mut slow, _) = server.accept().await.unwrap();
+    read_until(&mut slow, "\r\n\r\n").await;
+    has(interrupt("POST /", BackendProtocol::Http1).await, &["502 Bad"]);
+    slow.read_exact(&mut vec![0; BYTES]).await.unwrap();
+    slow.write_all(OK).await.unwrap();
+    has(read_all(upload.await.unwrap().unwrap()).await, &["200 OK"]);
 }

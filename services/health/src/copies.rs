@@ -11,7 +11,7 @@ use proto::k8s::core::v1::ConfigMap;
 use shell_command::{Command, command};
 
 /// Namespace and name of the ConfigMap.
-pub(crate) const RECORD: (&str, &str) = ("kube-system", "last-backup");
+pub const RECORD: (&str, &str) = ("kube-system", "last-backup");
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// These limits keep the record below the size limit of a ConfigMap.
 const LIST_BYTES_MAX: usize = 150 << 10;

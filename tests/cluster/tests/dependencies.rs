@@ -159,7 +159,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "diagnosis",
-        &["api-client", "model", "objects", "process-runtime", "proto", "scheduler", "shell-command", "user-time"],
+        &[
+            "api-client",
+            "health",
+            "model",
+            "objects",
+            "process-runtime",
+            "proto",
+            "scheduler",
+            "shell-command",
+            "user-time",
+        ],
     ),
     ("console", &["api-client", "diagnosis", "objects", "proto", "subprocess"]),
     ("controllers", &["api-client", "controller-runtime", "objects", "process-runtime", "proto"]),

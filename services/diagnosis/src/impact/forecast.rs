@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use objects::{
     annotation::CONFIG_MIRROR,
-    load_balancer::gateway_nodes,
+    label::CONTROL_PLANE_ROLE,
+    load_balancer::{VIRTUAL_ADDRESS_ANNOTATION, gateway_nodes, virtual_addresses},
     pod::{is_live, is_ready},
     selector::Labels,
     volume::claims_of,
@@ -88,22 +89,32 @@ fn of_service(snapshot: &Snapshot, service: &ObjectRef, pods: &Pods<'_>) -> Opti
 
 fn of_hosts(trial: &Trial<'_>, pods: &Pods<'_>) -> Vec<Host> {
     // One list replaces a request for each backend.
-    let _ = trial.before.list::<Service>("");
+    let all = trial.before.list::<Service>("").unwrap_or_default();
+    let floating: Vec<String> =
+        all.into_iter().flat_map(|service| virtual_addresses(service)).map(|ip| ip.to_string()).collect();
     let nodes = trial.before.list::<Node>("").unwrap_or_default();
     let gateways = gateway_nodes(nodes.iter().map(|one| one.meta()));
-    let (mut of_nodes, mut lost, mut has_gateway) = (BTreeSet::<&str>::new(), BTreeSet::<&str>::new(), false);
+    let (mut fixed, mut lost) = (BTreeSet::<&str>::new(), BTreeSet::<&str>::new());
+    let (mut has_gateway, mut has_holder) = (false, false);
     for one in nodes {
         let addresses = one.status.iter().flat_map(|status| &status.addresses).map(|found| found.address.as_str());
-        of_nodes.extend(addresses.clone());
+        fixed.extend(addresses.clone());
         if trial.nodes.contains(&one.meta().name) {
             lost.extend(addresses);
-        } else {
-            has_gateway |= node::is_ready(one) && gateways.contains(&one.meta().name);
+        } else if node::is_ready(one) && gateways.contains(&one.meta().name) {
+            has_gateway = true;
+            has_holder |= one.meta().labels.contains_key(CONTROL_PLANE_ROLE)
+                && one.meta().annotations.contains_key(VIRTUAL_ADDRESS_ANNOTATION);
         }
+    }
+    // A virtual address serves sites only on a master that is also a gateway node.
+    if !has_holder {
+        fixed.extend(floating.iter().map(String::as_str));
+        lost.extend(floating.iter().map(String::as_str));
     }
     let mut hosts = BTreeMap::<String, Host>::new();
     for Site { names, mut addresses, services, is_built_in } in sites::all(trial.before) {
-        let has_floating_address = addresses.iter().any(|address| !of_nodes.contains(address.as_str()));
+        let has_floating_address = addresses.iter().any(|address| !fixed.contains(address.as_str()));
         let entrance = if is_built_in && !has_gateway {
             Some(Reason::Gateway)
         } else {

@@ -13,6 +13,7 @@ mod successor;
 mod timing;
 mod trial;
 mod users;
+mod volumes;
 mod weak_points;
 
 use std::time::Duration;
@@ -86,8 +87,14 @@ pub async fn weak_points(source: Source, voters: Voters) -> Vec<WeakPoint> {
 pub fn of_snapshot(snapshot: &Snapshot, disruption: &Disruption) -> Impact {
     let mut trial = Trial::new(snapshot);
     match disruption {
-        Disruption::Drain(nodes) => drain::run(&mut trial, nodes),
-        Disruption::Loss(nodes) => trial.impact.availability = Some(loss::run(&mut trial, nodes)),
+        Disruption::Drain(nodes) => {
+            drain::run(&mut trial, nodes);
+            volumes::note_moves(&mut trial, nodes);
+        }
+        Disruption::Loss(nodes) => {
+            trial.impact.availability = Some(loss::run(&mut trial, nodes));
+            volumes::note_copies(&mut trial, nodes);
+        }
         Disruption::Deletion(targets) => deletion::run(&mut trial, targets),
     }
     users::of_services(&mut trial);

@@ -121,7 +121,7 @@ fn of_entrance(reason: Reason, machines: &[String], hosts: &str) -> WeakPoint {
         return WeakPoint::new(machines, &format!("no gateway would serve {hosts}"), remedy);
     }
     let remedy = Remedy::new(
-        "Have DNS or a load balancer check http://NODE:10256/healthz/gateway, or point DNS at a virtual address",
+        "Have DNS or a load balancer check http://NODE:10256/healthz/gateway, or point DNS at a virtual address, which needs at least two masters that are gateway nodes",
         "forestay settings set virtual-address=ADDRESS",
     );
     WeakPoint::new(machines, &format!("{hosts} would be down for clients that use the machine's address"), remedy)
@@ -129,10 +129,14 @@ fn of_entrance(reason: Reason, machines: &[String], hosts: &str) -> WeakPoint {
 
 fn of_workload(node: &str, Workload { object, ready_pods, forecast }: &Workload) -> Option<WeakPoint> {
     let remedy = match forecast.reason? {
-        Reason::Volume => Remedy::advice(
-            "Replicate the data in the application, or keep a recent copy of the volume on another machine",
+        Reason::Volume => Remedy::new(
+            "Replicate the data in the application, or use `stay volume move` before maintenance. To see what a restore would lose, run",
+            command!("stay plan lose {}", node),
         ),
-        Reason::Image => Remedy::new("Copy the image to all nodes", "stay image import ARCHIVE"),
+        Reason::Image => Remedy::new(
+            "Imported images are copied to other nodes automatically. If this persists, import the image again",
+            "stay image import ARCHIVE",
+        ),
         Reason::Unschedulable => Remedy::new(
             "Add capacity, or relax the constraints that this plan names",
             command!("stay plan lose {}", node),

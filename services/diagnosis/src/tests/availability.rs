@@ -1,6 +1,13 @@
 //! Forecasts for lost nodes, and the single points of failure that follow from them.
 
-use proto::k8s::core::v1::Node;
+use objects::{label, load_balancer, volume};
+use proto::{
+    Kind,
+    k8s::{
+        core::v1::{ConfigMap, Node, Service},
+        meta::v1::Condition,
+    },
+};
 use serde_json::{Value, json};
 
 use super::{Cluster, impact::cluster};
@@ -85,4 +92,47 @@ fn one_node_has_no_weak_points() {
     cluster.snapshot.remove::<Node>("", "n2");
     cluster.snapshot.remove::<Node>("", "n3");
     assert!(weak_points(&cluster).is_empty());
+}
+
+#[test]
+fn virtual_address_needs_another_master_with_a_gateway() {
+    let (mut cluster, mut service) = (site(&REPLICATED, "[{ip: 192.0.2.100}]"), Service::default());
+    (service.meta_mut().namespace, service.meta_mut().name) = ("kube-system".into(), "gateway".into());
+    let assigned = Condition {
+        r#type: load_balancer::VIRTUAL_ADDRESS.into(),
+        message: "192.0.2.100".into(),
+        ..Condition::default()
+    };
+    service.status.get_or_insert_default().conditions.push(assigned);
+    cluster.snapshot.put(service);
+    for (master, outcome) in [("n1", "down"), ("n2", "up")] {
+        let mut node = cluster.snapshot.get::<Node>("", master).present().unwrap().clone();
+        node.meta_mut().labels.insert(label::CONTROL_PLANE_ROLE.into(), String::new());
+        node.meta_mut().annotations.insert(load_balancer::VIRTUAL_ADDRESS_ANNOTATION.into(), String::new());
+        cluster.snapshot.put(node);
+        assert_eq!(lose(&cluster, "n1")["hosts"][0]["outcome"], outcome);
+    }
+}
+
+#[test]
+fn plans_name_the_surviving_copy_of_a_volume_and_offer_a_move() {
+    let objects = json!({"PersistentVolume/data": {
+        "metadata": {"labels": {(label::NODE): "n2"}, "annotations": {(volume::PROVISIONED_BY): volume::local::PROVISIONER}},
+        "spec": {"claimRef": {"namespace": "shop", "name": "data"}},
+        "status": {"phase": "Bound"},
+    }});
+    let (mut cluster, mut record) =
+        (cluster(&["db-0 n2 3 StatefulSet/db"], &objects.to_string()), ConfigMap::default());
+    (record.meta_mut().namespace, record.meta_mut().name) = ("kube-system".into(), "last-backup".into());
+    let line = "60\npersistentvolume-data\tshop/data\t2026-01-05T11:00:00Z\tsame-disk\t/copies";
+    record.data.insert("copies.peer.n1".into(), line.into());
+    cluster.snapshot.put(record);
+    for (disruption, expected) in [
+        (Disruption::Loss(vec!["n2".into()]), "the copy made at 2026-01-05T11:00:00Z on n1"),
+        (Disruption::Loss(vec!["n1".into(), "n2".into()]), "no recorded copy"),
+        (Disruption::Drain(vec!["n2".into()]), "stay volume move data -n shop"),
+    ] {
+        let text = of_snapshot(&cluster.snapshot, &disruption).to_string();
+        assert!(text.contains(expected), "{text}");
+    }
 }

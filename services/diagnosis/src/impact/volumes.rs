@@ -1,0 +1,63 @@
+//! Built-in volumes on the affected nodes: their copies, and how to move them.
+
+use health::copies::{Copies, RECORD, Storage};
+use objects::volume::local;
+use proto::{
+    Kind,
+    k8s::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim},
+};
+use shell_command::command;
+
+use super::trial::Trial;
+use crate::{
+    report::ObjectRef,
+    snapshot::{Found, Snapshot},
+};
+
+/// Each claim, with the uid of its volume.
+fn claims_on<'a>(snapshot: &'a Snapshot, nodes: &[String]) -> Vec<(ObjectRef, &'a str)> {
+    let mut claims = Vec::new();
+    for volume in snapshot.list::<PersistentVolume>("").unwrap_or_default() {
+        if let Some(claim) = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref())
+            && volume.status.as_ref().is_some_and(|status| status.phase == "Bound")
+            && nodes.iter().any(|node| local::node(volume) == Some(node.as_str()))
+        {
+            let claim = ObjectRef::named::<PersistentVolumeClaim>(&claim.namespace, &claim.name);
+            claims.push((claim, volume.meta().uid.as_str()));
+        }
+    }
+    claims
+}
+
+pub fn note_copies(trial: &mut Trial<'_>, lost: &[String]) {
+    let claims = claims_on(trial.before, lost);
+    if claims.is_empty() {
+        return;
+    }
+    let copies = match trial.before.get::<ConfigMap>(RECORD.0, RECORD.1) {
+        Found::Present(record) => Copies::parse(&record.data),
+        Found::Absent => Copies::default(),
+        Found::Unknown => return,
+    };
+    for (claim, uid) in claims {
+        match copies.of(uid).into_iter().find(|copy| copy.storage == Storage::Remote || !lost.contains(&copy.master)) {
+            Some(copy) => {
+                trial.add(claim, false, format!("a restore would lose the changes since the copy made at {copy}"))
+            }
+            None => trial.add(claim, true, "has no recorded copy on another machine"),
+        }
+    }
+}
+
+/// Suggests moving the volumes if a drain would leave pods pending.
+pub fn note_moves(trial: &mut Trial<'_>, drained: &[String]) {
+    if trial.impact.replacements.iter().all(|one| one.pod.problem.is_empty())
+        || trial.before.list::<Node>("").is_none_or(|nodes| nodes.len() <= drained.len())
+    {
+        return;
+    }
+    for (claim, _) in claims_on(trial.before, drained) {
+        let command = command!("stay volume move {} -n {} --to-node NODE", &claim.name, &claim.namespace);
+        trial.add(claim, false, format!("stays on its node, unless you drain with --move-volumes or run `{command}`"));
+    }
+}

@@ -399,7 +399,11 @@ test("the overview warns of a disk or a store that is nearly full, and says what
   const status = { conditions: [{ type: "DiskPressure", status: "True" }] };
   await cluster.stayWith(JSON.stringify({ apiVersion: "v1", kind: "Node", metadata: { name: "full" }, status }), "create", "-f", "-");
   await warning("Node full").getByText("rejects new pods").waitFor();
+  // With a second node, the overview also lists what depends on the first.
+  const weakPoints = page.getByRole("region", { name: "Single points of failure" });
+  await weakPoints.getByText("If n1 fails, deployment/guestbook in default would be down").waitFor();
   await cluster.stay("delete", "node", "full");
+  await weakPoints.waitFor({ state: "detached" });
   await warning("Node full").waitFor({ state: "detached" });
   await page.reload();
   await heading("Overview");

@@ -1,7 +1,7 @@
 //! Deletes stale UDP flows from connection tracking (conntrack). A flow keeps its backend for as long as packets
 //! arrive, even if the backend is gone.
 //!
-//! TCP needs no such thing: a connection to a missing backend fails, and the next one gets another.
+//! A TCP connection to a missing backend fails by itself, unless the backend's machine is down.
 
 use std::{
     collections::BTreeSet,
@@ -85,7 +85,7 @@ pub async fn stale_flows(rules: &RuleSet, services: IpNet) -> BTreeSet<Flow> {
 
 /// Reads all flows of this machine, possibly very many, and keeps only stale ones.
 async fn list_flows(rules: &RuleSet, services: IpNet) -> io::Result<BTreeSet<Flow>> {
-    let mut child = conntrack(Family::of_network(services), "--dump").stdout(Stdio::piped()).spawn()?;
+    let mut child = conntrack(Family::of_network(services), "udp", "--dump").stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(child.stdout.take().expect("its output is piped")).lines();
     let mut flows = BTreeSet::new();
     while let Some(line) = lines.next_line().await? {
@@ -135,7 +135,7 @@ fn bounded(flows: BTreeSet<Flow>) -> BTreeSet<Flow> {
 /// Deletes flows of an IP family with the `conntrack` command. Without it they expire when no packets arrive.
 pub async fn delete_flows(flows: &BTreeSet<Flow>, family: Family) {
     for flow in flows {
-        let mut command = conntrack(family, "--delete");
+        let mut command = conntrack(family, "udp", "--delete");
         command.args(["--orig-port-dst", &flow.port.to_string()]);
         if let Some(address) = flow.address {
             command.args(["--orig-dst", &address.to_string()]);
@@ -153,10 +153,17 @@ pub async fn delete_flows(flows: &BTreeSet<Flow>, family: Family) {
     }
 }
 
-/// The command for UDP flows of an IP family.
-fn conntrack(family: Family, verb: &str) -> Command {
+/// Deletes the TCP flows from a Service address to a pod. The next packet of each reaches another backend, which resets it.
+pub(crate) async fn delete_connections(service: IpAddr, pod: IpAddr) {
+    let mut command = conntrack(Family::of(service), "tcp", "--delete");
+    command.args(["--orig-dst", &service.to_string(), "--reply-src", &pod.to_string()]);
+    let status = run_tool(command.status()).await;
+    debug!(%service, %pod, ?status, "conntrack entries deleted");
+}
+
+fn conntrack(family: Family, protocol: &str, verb: &str) -> Command {
     let mut command = Command::new("conntrack");
-    command.args([verb, "--family", &family.name().to_lowercase(), "--proto", "udp"]);
+    command.args([verb, "--family", &family.name().to_lowercase(), "--proto", protocol]);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
     command
 }

@@ -23,6 +23,7 @@ pub mod handover;
 mod health;
 pub mod iptables;
 pub mod ipvs;
+mod lost_endpoints;
 pub mod nftables;
 pub mod node_addresses;
 mod nodes;

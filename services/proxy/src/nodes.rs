@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 use api_client::{Cache, Client, Entry, Error, Reflector, Selection};
 use ipnet::IpNet;
-use objects::{ip_family::nth_address, load_balancer::GATEWAYS_ANNOTATION};
+use objects::{ip_family::nth_address, load_balancer::GATEWAYS_ANNOTATION, taint::UNREACHABLE};
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::{
     Object,
@@ -19,6 +19,7 @@ pub struct NodeSummary {
     /// Its internal addresses, and the first of each pod range, which it uses in tunnels.
     pub addresses: Vec<IpAddr>,
     pub reports_proxies: bool,
+    pub is_unreachable: bool,
 }
 
 impl NodeSummary {
@@ -38,6 +39,7 @@ impl Entry for NodeSummary {
             meta: ObjectMeta { name, uid, labels, creation_timestamp, ..ObjectMeta::default() },
             addresses: internal.filter_map(|it| it.address.parse().ok()).chain(tunnels).collect(),
             reports_proxies: annotations.contains_key(GATEWAYS_ANNOTATION),
+            is_unreachable: spec.iter().flat_map(|spec| &spec.taints).any(|taint| taint.key == UNREACHABLE),
         })
     }
 

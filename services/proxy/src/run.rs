@@ -32,6 +32,7 @@ use crate::{
     health::{self, HealthChecks, HealthState},
     iptables::{self, Iptables},
     ipvs::{self, Ipvs},
+    lost_endpoints,
     nftables::{self, Nftables, Ranges},
     node_addresses::{self, Monitor},
     nodes::OtherNodes,
@@ -67,6 +68,7 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
         .index::<Service>(node_addresses::INDEX, node_addresses::index)
         .watch::<EndpointSlice>(Selection::default())
         .index::<EndpointSlice>(BY_SERVICE, service_of)
+        .index::<EndpointSlice>(lost_endpoints::INDEX, lost_endpoints::index)
         .watch::<Node>(own);
     let builder = if options.dns.is_some() { dns::watch(builder) } else { builder };
     let reflector = builder.start(&tasks, shutdown.clone());
@@ -147,6 +149,9 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
             };
             tasks.spawn("address fitness", monitor.run(tasks.clone(), shutdown.clone()));
             tasks.spawn("load balancer addresses", announcer.run(shutdown.clone()));
+        }
+        if host_network.is_some() && !is_ipvs {
+            lost_endpoints::start(client.clone(), reflector.clone(), &tasks, &shutdown);
         }
         let rebuild_due = Arc::new(Notify::new());
         let (on_node, proxies) = serve_node_addresses(&options, &reflector, is_ipvs, &tasks, &shutdown).await;

@@ -1,7 +1,7 @@
 //! Built-in volumes on the affected nodes: their copies, and how to move them.
 
 use health::copies::{Copies, RECORD, Storage};
-use objects::volume::local;
+use objects::{phase, volume::local};
 use proto::{
     Kind,
     k8s::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim},
@@ -19,7 +19,7 @@ fn claims_on<'a>(snapshot: &'a Snapshot, nodes: &[String]) -> Vec<(ObjectRef, &'
     let mut claims = Vec::new();
     for volume in snapshot.list::<PersistentVolume>("").unwrap_or_default() {
         if let Some(claim) = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref())
-            && volume.status.as_ref().is_some_and(|status| status.phase == "Bound")
+            && volume.status.as_ref().is_some_and(|status| status.phase == phase::volume::BOUND)
             && nodes.iter().any(|node| local::node(volume) == Some(node.as_str()))
         {
             let claim = ObjectRef::named::<PersistentVolumeClaim>(&claim.namespace, &claim.name);

@@ -33,7 +33,7 @@ impl Cluster<'_> {
             remedy: text(&value["remedy"]),
         };
         match serde_json::from_str::<Vec<Value>>(&output.stdout) {
-            Ok(problems) => problems.iter().map(problem).collect(),
+            Ok(problems) => problems.iter().filter(|value| value["severity"] != "note").map(problem).collect(),
             Err(_) => vec![Problem { is_error: true, what: output.stderr, remedy: String::new() }],
         }
     }

@@ -104,7 +104,7 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
             one(|_, sent| Ok(of_node(Verb::Delete, "proxy", decode::<node::PurgeVolumeDirectoryRequest>(sent)?.node)))
         }
         "node.v1.VolumeMoves/Session" => {
-            stream(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::VolumeMoveRequest>(sent)?.node)))
+            stream(|_, sent| Ok(of_node(Verb::Create, "volumes", decode::<node::VolumeMoveRequest>(sent)?.node)))
         }
         "node.v1.Volumes/Export" => {
             one(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::ExportVolumeRequest>(sent)?.node)))

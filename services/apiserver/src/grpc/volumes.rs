@@ -67,7 +67,9 @@ impl wire::volume_moves_server::VolumeMoves for VolumesService {
         let state = RequestState::of_extensions(request.extensions());
         let mut requests = request.into_inner();
         let first = requests.message().await?.unwrap_or_default();
-        let channel = self.channel(&state, Verb::Create, &first.node).await.map_err(status)?;
+        // With `nodes/proxy`, the controller could also replace images.
+        authorize_node(&self.0, &state, Verb::Create, &first.node, "volumes").await.map_err(status)?;
+        let channel = self.0.kubelet_channel(&first.node).await.map_err(status)?;
         let requests = futures::stream::iter([first]).chain(until_end(requests, self.0.shutdown.clone()));
         Ok(Response::new(VolumeMovesClient::new(channel).session(requests).await?.into_inner()))
     }

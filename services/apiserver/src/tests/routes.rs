@@ -211,7 +211,7 @@ fn samples(method: &str) -> Vec<(Vec<u8>, &'static str)> {
         "Images/List" | "VolumeDirectories/List" => (of_node, "get - nodes proxy - n1"),
         "Images/Load" | "Volumes/Export" | "Volumes/Import" => (of_node, "create - nodes proxy - n1"),
         "Images/Remove" | "VolumeDirectories/Purge" => (of_node, "delete - nodes proxy - n1"),
-        "VolumeMoves/Session" => (of_node, "create - nodes proxy - n1"),
+        "VolumeMoves/Session" => (of_node, "create - nodes volumes - n1"),
         "Network/Probe" => {
             let of_pod = framed(&node::ProbeRequest { pod, ..Default::default() });
             return vec![(of_node, "create - nodes proxy - n1"), (of_pod, "create - pods exec default n1")];
@@ -334,7 +334,8 @@ async fn each_user_gets_through_where_the_table_says_and_all_is_audited() {
     let mut audited = Audited::start().await;
     apiserver_verbs::controllers::default_roles::create_default_roles(audited.cluster.api()).await.unwrap();
     define_bindings(&audited.cluster).await;
-    let roles: BTreeSet<&str> = audited.cluster.api().resources().flat_map(subresources).chain(["stats"]).collect();
+    let roles: BTreeSet<&str> =
+        audited.cluster.api().resources().flat_map(subresources).chain(["stats", "volumes"]).collect();
     for role in &roles {
         grant(&audited.cluster, &format!("role-on-{role}"), "*", &format!("*/{role}")).await;
     }

@@ -405,7 +405,7 @@ pub(super) const OWN_CONTROLLER_ROLES: &[DefaultRole] = &[
             on("get update", "core", "persistentvolumes"),
             on("get", "core", "nodes"),
             on("delete list", "core", "pods"),
-            on("create", "core", "nodes/proxy pods/eviction"),
+            on("create", "core", "nodes/volumes pods/eviction"),
         ],
     ),
 ];

@@ -24,7 +24,7 @@ use proto::{
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use plan::Event;
+use plan::{Event, Permanent};
 use steps::{Executor, Progress, Sessions, edit, find};
 
 /// Of progress reports and retries.
@@ -65,7 +65,7 @@ async fn attend(client: Client, name: String) -> String {
     name
 }
 
-/// No step runs after a write of the record has failed, because that write may have been stored.
+/// No step runs after a write of a phase has failed, because that write may have been stored.
 async fn drive(client: &Client, name: &str) -> Result<()> {
     let volume = find::<PersistentVolume>(client, name).await?;
     let Some(mut record) = volume.as_ref().and_then(Move::read) else { return Ok(()) };
@@ -87,16 +87,20 @@ async fn drive(client: &Client, name: &str) -> Result<()> {
         }
         let executor = Executor { client, record: &record, progress: &progress };
         event = tokio::select! {
-            done = run_phase(&executor, &mut sessions) => done.unwrap_or_else(|error| Event::Failed(format!("{error:#}"))),
+            done = run_phase(&executor, &mut sessions) => done.unwrap_or_else(failure),
             failed = supervise(&executor, name), if record.phase.can_roll_back() => failed?,
         };
     }
 }
 
+fn failure(error: anyhow::Error) -> Event {
+    error.downcast::<Permanent>().map_or_else(|error| Event::Failed(format!("{error:#}")), Event::Abandoned)
+}
+
 async fn run_phase(executor: &Executor<'_>, sessions: &mut Sessions) -> Result<Event> {
     let record = executor.record;
     if record.phase == Phase::Switching && find::<Node>(executor.client, &record.target).await?.is_none() {
-        return Ok(Event::TargetDeleted);
+        return Ok(Event::Abandoned(Permanent(format!("node {} was deleted during the switch", record.target))));
     }
     for step in plan::steps(record.phase) {
         Box::pin(executor.run(*step, sessions)).await?;
@@ -106,18 +110,30 @@ async fn run_phase(executor: &Executor<'_>, sessions: &mut Sessions) -> Result<E
 
 /// Reports progress until a node fails. Returns an error if the move was canceled.
 async fn supervise(executor: &Executor<'_>, name: &str) -> Result<Event> {
-    let Executor { client, record, progress } = *executor;
     loop {
         sleep(INTERVAL).await;
-        for node in [&record.source, &record.target] {
-            let status = find::<Node>(client, node).await?.and_then(|node| node.status);
-            if !status.is_some_and(|status| condition::is_true(&status.conditions, condition::READY)) {
-                return Ok(Event::Failed(format!("node {node} is not ready")));
+        match report(executor, name).await {
+            Ok(Some(failed)) => return Ok(failed),
+            // An election must not restart a long copy.
+            Err(error) if !error.downcast_ref::<api_client::Error>().is_some_and(api_client::Error::is_transient) => {
+                return Err(error);
             }
+            _ => {}
         }
-        let (copied_bytes, total_bytes) = (progress.copied_bytes.load(Relaxed), progress.total_bytes.load(Relaxed));
-        save(client, name, record, &Move { copied_bytes, total_bytes, ..record.clone() }).await?;
     }
+}
+
+async fn report(executor: &Executor<'_>, name: &str) -> Result<Option<Event>> {
+    let Executor { client, record, progress } = *executor;
+    for node in [&record.source, &record.target] {
+        let status = find::<Node>(client, node).await?.and_then(|node| node.status);
+        if !status.is_some_and(|status| condition::is_true(&status.conditions, condition::READY)) {
+            return Ok(Some(Event::Failed(format!("node {node} is not ready"))));
+        }
+    }
+    let (copied_bytes, total_bytes) = (progress.copied_bytes.load(Relaxed), progress.total_bytes.load(Relaxed));
+    save(client, name, record, &Move { copied_bytes, total_bytes, ..record.clone() }).await?;
+    Ok(None)
 }
 
 async fn save(client: &Client, name: &str, expected: &Move, next: &Move) -> Result<()> {

@@ -35,8 +35,13 @@ pub enum Event {
     Failed(String),
     /// The record was read after a restart, so the sessions with the nodes are gone.
     Resumed,
-    TargetDeleted,
+    Abandoned(Permanent),
 }
+
+/// Why a switch can never succeed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Permanent(pub String);
 
 pub fn steps(phase: Phase) -> &'static [Step] {
     match phase {
@@ -69,13 +74,12 @@ pub fn next(record: &Move, event: Event) -> Move {
         (Phase::RollingBack, Event::Completed) if record.error.is_empty() => enter(Phase::Pending),
         (Phase::RollingBack, Event::Completed) => enter(Phase::Failed),
         // Pods may have written to the target, so only an operator may return to the source.
-        (Phase::Switching, Event::TargetDeleted) => {
-            let error = format!("node {} was deleted during the switch: run `stay doctor`", record.target);
-            Move { error, ..enter(Phase::Failed) }
+        (Phase::Switching, Event::Abandoned(why)) => {
+            Move { error: format!("{why}: run `stay doctor`"), ..enter(Phase::Failed) }
         }
         (Phase::Switching | Phase::RollingBack, Event::Failed(waiting)) => Move { waiting, ..record.clone() },
         (Phase::Switching | Phase::RollingBack, _) => record.clone(),
         (_, Event::Failed(error)) => Move { error, ..enter(Phase::RollingBack) },
-        (_, Event::Resumed | Event::TargetDeleted) => enter(Phase::RollingBack),
+        (_, Event::Resumed | Event::Abandoned(_)) => enter(Phase::RollingBack),
     }
 }

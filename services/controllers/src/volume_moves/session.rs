@@ -9,6 +9,8 @@ use proto::forestay::node::v1::{VolumeMoveRequest, VolumeMoveResponse, volume_mo
 use tokio::{sync::mpsc, time::timeout};
 use tonic::{Code, Request, Status, Streaming, metadata::MetadataValue};
 
+use super::plan::Permanent;
+
 pub const ACCOUNT: &str = "system:serviceaccount:kube-system:volume-move-controller";
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 /// A sync or a measurement of a large volume takes minutes.
@@ -62,6 +64,7 @@ fn failure(node: &str, status: &Status) -> anyhow::Error {
         Code::Unimplemented => {
             anyhow!("the masters and node {node} must run Forestay 0.5 or later: run `stay upgrade`")
         }
+        Code::DataLoss => Permanent(format!("node {node}: {}", status.message())).into(),
         _ => anyhow!("node {node}: {}", status.message()),
     }
 }

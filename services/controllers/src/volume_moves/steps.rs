@@ -27,7 +27,7 @@ use proto::{
 use tracing::warn;
 
 use super::{
-    plan::Step,
+    plan::{Permanent, Step},
     session::{Session, request},
 };
 
@@ -145,7 +145,16 @@ impl Executor<'_> {
         self.edit_fenced(&|volume, member| {
             local::set_location(volume, &node, format!("{root}/{}", member.directory));
         })
-        .await
+        .await?;
+        // An undo, a restore or an adoption may have removed the fence.
+        for Member { volume: name, directory, .. } in &self.record.members {
+            let has_moved = find::<PersistentVolume>(self.client, name).await?.is_none_or(|volume| {
+                local::node(&volume) == Some(self.record.target.as_str())
+                    && local::directory(&volume) == Some(directory.as_str())
+            });
+            ensure!(has_moved, Permanent(format!("volume {name} was changed during the switch")));
+        }
+        Ok(())
     }
 
     /// Changes the volumes that still have this attempt's fence.

@@ -2,7 +2,7 @@
 
 use objects::volume::moves::{Move, Phase};
 
-use super::plan::{Event, Step, next, steps};
+use super::plan::{Event, Permanent, Step, next, steps};
 
 const SOURCE: usize = 0;
 const TARGET: usize = 1;
@@ -99,4 +99,11 @@ fn crashes_at_any_two_points_lose_no_write_and_leave_the_application_running() {
 #[test]
 fn repeated_interruptions_end_the_move() {
     assert_eq!(run(&[(1, Crash::Master), (2, Crash::Master), (3, Crash::Master)]), Phase::Failed);
+}
+
+#[test]
+fn only_a_permanent_error_ends_a_switch() {
+    let record = Move { phase: Phase::Switching, ..Move::default() };
+    assert_eq!(next(&record, super::failure(anyhow::anyhow!("unreachable"))).phase, Phase::Switching);
+    assert_eq!(next(&record, super::failure(Permanent("no copy".to_owned()).into())).phase, Phase::Failed);
 }

@@ -13,11 +13,11 @@ use tokio::{
     time::timeout,
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::volumes::VolumesService;
 use crate::volume_data::{
-    Handover,
+    CopyMissing, Handover,
     copy::{Pass, Receiver, Sender, remove_unfinished},
     is_valid_name,
 };
@@ -68,8 +68,9 @@ impl VolumeMoves for VolumeMovesService {
         tokio::task::spawn_blocking(move || {
             let _permit = permit;
             if let Err(error) = session.serve(first) {
+                let code = if error.is::<CopyMissing>() { Code::DataLoss } else { Code::FailedPrecondition };
                 // The client may be gone.
-                let _ = session.peer.send(Err(Status::failed_precondition(format!("{error:#}"))));
+                let _ = session.peer.send(Err(Status::new(code, format!("{error:#}"))));
             }
         });
         Ok(Response::new(ReceiverStream::new(queue)))

@@ -2,7 +2,7 @@
 
 use objects::volume::{
     local,
-    moves::{STRANDED, Stage},
+    moves::{STRANDED, Stage, fence_of},
 };
 use proto::{Kind as _, k8s::core::v1::PersistentVolumeClaim};
 use shell_command::command;
@@ -54,15 +54,66 @@ pub(super) fn check(
         });
     }
     let has_left = orphans.iter().any(|(node, found)| *node == home && is_former(&found.name, directory));
-    let newer = orphans.iter().position(|(_, found)| is_missing && has_left && found.name == directory)?;
-    let newer = orphans.remove(newer);
+    let run = |copy: Located| format!("run `{}`", adopt(copy, &meta.namespace, &meta.name));
+    if let Some(index) = orphans.iter().position(|(_, found)| is_missing && has_left && found.name == directory) {
+        let newer = orphans.remove(index);
+        let what =
+            format!("the files for claim {name} were moved to node {}, but its volume refers to {home}", newer.0);
+        return Some(error(what, run(newer)));
+    }
+    let (what, fence) = (format!("an unfinished move keeps pods from using claim {name}"), fence_of(volume));
+    if let Some(own) = inventory.directory_of(volume) {
+        return fence.map(|_| error(what, run((home, own))));
+    }
+    let retired = fence.map(|id| Stage::Moved.name(directory, id));
+    let index = orphans.iter().position(|(node, found)| {
+        *node == home
+            && (Stage::Moving.original(&found.name) == Some(directory) || retired.as_ref() == Some(&found.name))
+    })?;
     Some(error(
-        format!("the files for claim {name} were moved to node {}, but its volume refers to {home}", newer.0),
-        format!("run `{}`", adopt(newer, &meta.namespace, &meta.name)),
+        what,
+        format!(
+            "node {home} has the files as the pods left them. Unless the pods have run on another node since, {}",
+            run(orphans.remove(index))
+        ),
     ))
 }
 
 /// Whether `name` is the source of a move of `directory`.
 pub(super) fn is_former(name: &str, directory: &str) -> bool {
     [Stage::Moving, Stage::Moved].iter().any(|stage| stage.original(name) == Some(directory))
+}
+
+#[cfg(test)]
+mod tests {
+    use objects::volume::{PROVISIONED_BY, moves::set_fence};
+    use proto::{
+        forestay::node::v1::{ListVolumeDirectoriesResponse, VolumeDirectory},
+        k8s::core::v1::{Node, ObjectReference, PersistentVolume},
+    };
+
+    use super::*;
+
+    fn remedy(fence: Option<&str>, names: &[&str]) -> String {
+        let mut volume = PersistentVolume::default();
+        local::set_location(&mut volume, &Node::default(), "/v".to_owned());
+        set_fence(&mut volume, fence);
+        volume.meta_mut().annotations.insert(PROVISIONED_BY.into(), local::PROVISIONER.into());
+        volume.spec.as_mut().unwrap().claim_ref = Some(ObjectReference::default());
+        let directories = names.iter().map(|name| VolumeDirectory { name: (*name).to_owned(), ..Default::default() });
+        let listed = ListVolumeDirectoriesResponse { root: String::new(), directories: directories.collect() };
+        let nodes = [(String::new(), Ok(listed))].into();
+        let inventory = Inventory { volumes: vec![volume], nodes, ..Inventory::default() };
+        let mut orphans: Vec<Located> = inventory.directories().filter(|(_, found)| found.name != "v").collect();
+        check(&inventory, &PersistentVolumeClaim::default(), &mut orphans).map(|found| found.remedy).unwrap_or_default()
+    }
+
+    #[test]
+    fn unfinished_move_offers_only_its_own_source() {
+        assert!(remedy(Some("2"), &["v.moved-1", "v.moved-2"]).contains("adopt v.moved-2 "));
+        assert!(remedy(None, &["v.moved-1", "v.moving-2"]).contains("adopt v.moving-2 "));
+        assert!(remedy(Some("1"), &["v", "v.moved-1"]).contains("adopt v "));
+        assert_eq!(remedy(None, &["v", "v.moved-1"]), "");
+        assert_eq!(remedy(None, &["v.moved-1"]), "");
+    }
 }

@@ -1,6 +1,6 @@
 //! The renames that hand a volume to another node. Each is durable, and can be repeated.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use files::disk_use::disk_use;
@@ -32,6 +32,11 @@ pub enum Handover {
     RecoverStranded,
 }
 
+/// The target has lost its disk, or the move's record was restored after the files had left.
+#[derive(Debug, thiserror::Error)]
+#[error("the copy of {0} is missing")]
+pub struct CopyMissing(String);
+
 impl VolumeData {
     /// The caller has validated `names` and `id`.
     pub async fn hand_over(&self, step: Handover, names: Vec<String>, id: String) -> Result<()> {
@@ -62,18 +67,23 @@ impl VolumeData {
 fn apply(root: &Path, step: Handover, name: &str, id: &str) -> Result<()> {
     let (live, staged) = (root.join(name), |stage: Stage| root.join(stage.name(name, id)));
     let (sealed, incoming) = (staged(Stage::Moving), staged(Stage::Incoming));
+    // A restored store can repeat an id.
+    let vacant = |stage: Stage| -> PathBuf {
+        let other = format!("{:016x}", rand::random::<u64>());
+        root.join(stage.name(name, if staged(stage).exists() { other.as_str() } else { id }))
+    };
     let put_in_place = |from: &Path| -> Result<()> {
         if live.try_exists()? {
-            rename_unused(&live, &staged(Stage::Replaced))?;
+            rename_unused(&live, &vacant(Stage::Replaced))?;
         }
         Ok(rename(from, &live)?)
     };
     match step {
-        Handover::Seal if !sealed.try_exists()? => rename_unused(&live, &sealed)?,
+        Handover::Seal if live.try_exists()? || !sealed.try_exists()? => rename_unused(&live, &sealed)?,
         Handover::Unseal if sealed.try_exists()? => put_in_place(&sealed)?,
-        Handover::Retire if sealed.try_exists()? => rename(&sealed, &staged(Stage::Moved))?,
+        Handover::Retire if sealed.try_exists()? => rename(&sealed, &vacant(Stage::Moved))?,
         Handover::Install if incoming.try_exists()? => put_in_place(&incoming)?,
-        Handover::Install => ensure!(live.is_dir(), "{} is missing", incoming.display()),
+        Handover::Install => ensure!(live.try_exists()?, CopyMissing(name.to_owned())),
         Handover::Discard if incoming.try_exists()? => {
             mark_purged(root, &Directory::in_place(&Stage::Incoming.name(name, id)))?;
         }
@@ -118,6 +128,17 @@ mod tests {
     fn retired_source_never_returns() {
         assert_eq!(after(&["v"], &[Seal, Unseal]), ["v"]);
         assert_eq!(after(&["v"], &[Seal, Retire, Unseal]), ["v.moved-1"]);
+    }
+
+    #[test]
+    fn repeated_id_neither_reuses_nor_replaces_older_files() {
+        assert_eq!(after(&["v", "v.moved-1"], &[Seal, Retire]).len(), 2);
+        let root = tempfile::tempdir().unwrap();
+        assert!(apply(root.path(), Install, "v", "1").unwrap_err().is::<CopyMissing>());
+        for path in ["v/new", "v.moving-1/old"] {
+            std::fs::create_dir_all(root.path().join(path)).unwrap();
+        }
+        assert!(apply(root.path(), Seal, "v", "1").is_err());
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(crate) mod tests;
 mod usage;
 
 pub use directories::{Directory, is_valid_name, list, root};
-pub use handover::Handover;
+pub use handover::{CopyMissing, Handover};
 pub use plan::is_released;
 pub use reconcile::VolumeData;
 pub use reset::{OnReset, reset, take_over};

@@ -38,6 +38,8 @@ pub struct Receiver {
     root: PathBuf,
     staging: PathBuf,
     current: PathBuf,
+    /// Opened first, because `syncfs` may omit write errors that precede its descriptor.
+    disk: File,
 }
 
 /// Removes in the background the incomplete copies that a crash has left. Call it before the first [`Receiver`] exists.
@@ -61,7 +63,7 @@ impl Receiver {
         for name in [FILES, TREE] {
             DirBuilder::new().recursive(true).mode(0o700).create(staging.join(name))?;
         }
-        Ok(Self { root: root.to_owned(), current: staging.join(TREE), staging })
+        Ok(Self { root: root.to_owned(), current: staging.join(TREE), disk: File::open(&staging)?, staging })
     }
 
     pub fn write(&mut self, changes: Vec<VolumeChange>) -> Result<()> {
@@ -83,7 +85,7 @@ impl Receiver {
     }
 
     pub fn sync(&self) -> io::Result<()> {
-        Ok(syncfs(File::open(&self.staging)?)?)
+        Ok(syncfs(&self.disk)?)
     }
 
     /// Makes the copies durable, under their [`Stage::Incoming`] names.

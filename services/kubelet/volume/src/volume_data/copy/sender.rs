@@ -40,6 +40,8 @@ const FILE_MEMORY_BYTES: usize = 160;
 const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
 /// ext4, XFS and btrfs update the change time at the first write to a mapped page after a sync. tmpfs does not.
 const RELIABLE_TIMES: [i128; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
+/// A write sets the change time when it begins, and may then wait for a busy disk.
+const SETTLE_SECONDS: i64 = 60;
 
 /// The offset of a block, and the start of its SHA-256.
 type Checksum = (u64, [u8; 16]);
@@ -101,8 +103,7 @@ impl Sender {
             if let Pass::Live(now) = pass {
                 syncfs(File::open(path)?)?;
                 let is_reliable = RELIABLE_TIMES.contains(&i128::from(statfs(path.as_path())?.f_type));
-                // File times are coarser than the clock.
-                walk.settled_before = if is_reliable { now - 2 } else { i64::MIN };
+                walk.settled_before = if is_reliable { now - SETTLE_SECONDS } else { i64::MIN };
             }
             walk.visit(&root, Path::new(name), 0)?;
         }

@@ -68,6 +68,33 @@ fn final_pass_sends_only_changes_and_preserves_metadata() {
 }
 
 #[test]
+fn final_pass_finds_changes_that_keep_size_and_modification_time() {
+    let (source, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let at = |name: &str| source.path().join(name);
+    for name in ["same", "edited", "left", "kind"] {
+        fs::write(at(name), name).unwrap();
+    }
+    let (mut sender, mut receiver) = (Sender::default(), Receiver::new(root.path()).unwrap());
+    // All files count as settled.
+    copy(&mut sender, source.path(), Pass::Live(i64::MAX), &mut receiver);
+
+    let file = File::options().write(true).open(at("edited")).unwrap();
+    let changed = || file.metadata().map(|found| (found.ctime(), found.ctime_nsec())).unwrap();
+    let (before, modified) = (changed(), file.metadata().unwrap().modified().unwrap());
+    while changed() == before {
+        file.write_all_at(b"E", 0).unwrap();
+        file.set_modified(modified).unwrap();
+    }
+    fs::rename(at("kind"), at("left")).unwrap();
+    fs::create_dir(at("kind")).unwrap();
+    fs::hard_link(at("edited"), at("kind/link")).unwrap();
+    assert_eq!(copy(&mut sender, source.path(), Pass::Final, &mut receiver), 6);
+    receiver.complete(&["v".to_owned()], "1").unwrap();
+    let read = |name: &str| fs::read_to_string(root.path().join("v.incoming-1").join(name)).unwrap();
+    assert_eq!(["same", "edited", "left", "kind/link"].map(read), ["same", "Edited", "kind", "Edited"]);
+}
+
+#[test]
 fn receiver_stays_in_its_directory_and_removes_incomplete_copies() {
     let root = tempfile::tempdir().unwrap();
     let mut receiver = Receiver::new(root.path()).unwrap();

@@ -56,7 +56,7 @@ pub struct Drain {
     /// Delete the pods instead of evicting them, bypassing disruption budgets
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub disable_eviction: bool,
-    /// First move the pods' built-in volumes to other nodes, as `stay volume move` does
+    /// First move the node's built-in volumes to other nodes, as `stay volume move` does
     #[arg(long, conflicts_with = "grace_period", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub move_volumes: bool,
     #[command(flatten)]
@@ -120,7 +120,7 @@ impl Drain {
         let name = node.meta()?.name;
         let mut plan = self.plan(session, &name).await?;
         if self.move_volumes && plan.errors.is_empty() {
-            Box::pin(volumes::move_all(self, session, &name, &plan.evict, streams)).await?;
+            Box::pin(volumes::move_all(self, session, &name, streams)).await?;
             // A StatefulSet's pod now runs elsewhere under the same name.
             plan = self.plan(session, &name).await?;
         } else if plan.errors.is_empty() {

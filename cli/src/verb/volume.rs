@@ -119,6 +119,11 @@ async fn list(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()
             (Some(seconds), _) => format!("Deleted at {}", Timestamp::from_second(seconds).unwrap_or_default()),
             (None, None) => match (inventory.move_of(directory), inventory.moved_claim(directory)) {
                 (Some(record), _) => format!("Moving to {}", record.target),
+                (None, Some(claim))
+                    if inventory.volume_of(claim).and_then(|own| inventory.directory_of(own)).is_none() =>
+                {
+                    format!("Copy of unavailable {}", full_name(claim))
+                }
                 (None, Some(claim)) => format!("Old copy of {}", full_name(claim)),
                 (None, None) if directory.name.ends_with(STRANDED) => "Stranded".to_owned(),
                 (None, None) => "Orphaned".to_owned(),

@@ -15,12 +15,14 @@ use objects::volume::{
 };
 use proto::{
     Kind as _, Object,
+    forestay::node::v1::{VolumeMoveRequest, volume_move_request::Operation},
     k8s::{
         core::v1::{Node, PersistentVolume, Pod},
         meta::v1::{DeleteOptions, ObjectMeta},
         policy::v1::Eviction,
     },
 };
+use tonic::Code;
 
 use crate::{
     flags::DryRun,
@@ -30,6 +32,7 @@ use crate::{
 use group::{Group, group};
 
 const BUDGET_RETRY_DELAY: Duration = Duration::from_secs(5);
+const SPACE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Move the built-in volumes of claims to another node and restart their pods there; the old files are kept
 #[derive(Debug, Default, clap::Args)]
@@ -37,7 +40,7 @@ pub struct MoveClaims {
     /// Names of the claims. Other built-in volumes of their pods move with them
     #[arg(required = true, value_name = "CLAIM")]
     pub claims: Vec<String>,
-    /// Target node; by default, the node with the least volume data that can run the pods
+    /// Target node; by default, the node with the least volume data that has room for the files and the pods
     #[arg(long, value_name = "NODE")]
     pub to_node: Option<String>,
     /// Do not ask for confirmation
@@ -75,10 +78,12 @@ impl MoveClaims {
                 continue;
             }
             group.check_pods()?;
+            // Claims without pods stay together, because one pod may need them all later.
+            let preferred = handled.last().filter(|_| group.pods.is_empty()).map(|last| last.target.as_str());
             let record = Move {
                 token: format!("{:08x}", rand::random::<u32>()),
                 source: group.source.clone(),
-                target: Box::pin(self.choose_target(session, &inventory, &ready, &group)).await?,
+                target: Box::pin(self.choose_target(session, &inventory, &ready, &group, preferred)).await?,
                 namespace: namespace.to_owned(),
                 members: group.members.clone(),
                 disable_eviction: self.disable_eviction,
@@ -134,6 +139,7 @@ impl MoveClaims {
         inventory: &Inventory,
         ready: &[&Node],
         group: &Group,
+        preferred: Option<&str>,
     ) -> anyhow::Result<String> {
         let source = &group.source;
         for (volume, member) in group.volumes.iter().zip(&group.members) {
@@ -150,8 +156,12 @@ impl MoveClaims {
         });
         candidates.sort_by_cached_key(|node| {
             let own = inventory.directories().filter(|(name, _)| *name == node.meta().name);
-            own.filter_map(|(_, found)| found.used_bytes).fold(0, u64::saturating_add)
+            let used_bytes = own.filter_map(|(_, found)| found.used_bytes).fold(0, u64::saturating_add);
+            let is_tainted = node.spec.as_ref().is_some_and(|spec| !spec.taints.is_empty());
+            (is_tainted, preferred != Some(node.meta().name.as_str()), used_bytes)
         });
+        let sizes = group.volumes.iter().filter_map(|volume| inventory.directory_of(volume)?.used_bytes);
+        let size_bytes = sizes.fold(0, u64::saturating_add);
         let mut reasons = Vec::new();
         for node in candidates {
             let name = &node.meta().name;
@@ -159,6 +169,10 @@ impl MoveClaims {
                 || !node.meta().annotations.contains_key(local::FOLDERS)
             {
                 reasons.push(format!("{name} is unreachable, or does not provide built-in volumes"));
+                continue;
+            }
+            if let Err(why) = check_space(session, name, size_bytes).await {
+                reasons.push(format!("on {name}, {why}"));
                 continue;
             }
             let mut moved = group.volumes.clone();
@@ -196,6 +210,26 @@ impl MoveClaims {
             ensure!(answer.trim().eq_ignore_ascii_case("y"), "the move was not started: answer y, or pass --yes");
         }
         Ok(streams.out.flush()?)
+    }
+}
+
+/// The controller repeats this check, so a user who may not ask the node can still move volumes.
+async fn check_space(session: &Session, node: &str, size_bytes: u64) -> anyhow::Result<()> {
+    let request = VolumeMoveRequest {
+        node: node.to_owned(),
+        id: "check".to_owned(),
+        operation: Operation::CheckSpace.into(),
+        size_bytes,
+        ..VolumeMoveRequest::default()
+    };
+    let mut service = session.volume_moves_client()?;
+    let asking = async { service.session(futures::stream::iter([request])).await?.into_inner().message().await };
+    match tokio::time::timeout(SPACE_TIMEOUT, asking).await.context("the kubelet is not responding")? {
+        Err(status) if status.code() == Code::Unimplemented => {
+            bail!("moves require Forestay 0.5 or later: run `stay upgrade`")
+        }
+        Err(status) if status.code() != Code::PermissionDenied => bail!("{}", status.message()),
+        _ => Ok(()),
     }
 }
 

@@ -63,6 +63,7 @@ impl Receiver {
         for name in [FILES, TREE] {
             DirBuilder::new().recursive(true).mode(0o700).create(staging.join(name))?;
         }
+        // trusted: a private directory, created above
         Ok(Self { root: root.to_owned(), current: staging.join(TREE), disk: File::open(&staging)?, staging })
     }
 

@@ -238,6 +238,10 @@ async fn run() -> Result<()> {
     if let Some((purpose, data_dir)) = purpose(&arguments.command).zip(launcher::data_dir(&line.matches)) {
         launcher::launch(purpose, data_dir, &shutdown).await?;
     }
+    if matches!(arguments.command, Command::Systemd(_)) {
+        // A rollback must finish, even after a signal.
+        return Box::pin(run_command(arguments.command, &line, shutdown)).await;
+    }
     if !is_server(&arguments.command) {
         return one_shot::run(&shutdown, Box::pin(run_command(arguments.command, &line, shutdown.clone()))).await;
     }
@@ -292,7 +296,7 @@ async fn run_command(command: Command, line: &CommandLine, shutdown: Shutdown) -
         Command::Service(Service::Node(flags)) => return node::node(*flags, shutdown).await,
         Command::Service(Service::Witness(flags)) => return witness::witness(*flags, shutdown).await,
         Command::Check(flags) => return Box::pin(check::run(*flags)).await,
-        Command::Systemd(flags) => return Box::pin(forestay_service::run(*flags)).await,
+        Command::Systemd(flags) => return Box::pin(forestay_service::run(*flags, shutdown)).await,
         Command::Token(flags) => return print(token::run(*flags).await),
         Command::Config(flags) => return print(flags.run(line)),
         Command::Settings(flags) => return print(settings::run(*flags).await),

@@ -21,6 +21,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use forestay_config::service_flags::Root;
+use process_runtime::shutdown::Shutdown;
 
 use crate::{
     request::{Request, StartFlags},
@@ -49,7 +50,7 @@ enum Action {
 
 /// # Errors
 /// Returns an error if the flags are invalid, or a service does not become ready or cannot be removed.
-pub async fn run(flags: ServiceFlags) -> Result<()> {
+pub async fn run(flags: ServiceFlags, interrupt: Shutdown) -> Result<()> {
     let is_live = flags.root.is_none();
     let root = Root(flags.root.unwrap_or_else(|| "/".into()));
     let systemd = (is_live && Path::new("/run/systemd/system").is_dir()).then_some(Systemd);
@@ -62,14 +63,14 @@ pub async fn run(flags: ServiceFlags) -> Result<()> {
     };
     match flags.action {
         Action::Start(flags) => {
-            let request = Request::parse(flags)?.with_environment()?;
+            let request = Request::parse(flags, interrupt)?.with_environment()?;
             let _lock = lock()?;
             start::run(&root, systemd.as_ref(), &request).await
         }
         Action::Uninstall(flags) => {
             let _lock = lock()?;
             if is_live {
-                uninstall::stop_and_reset(&root, systemd.as_ref(), &flags)?;
+                uninstall::stop_and_reset(&root, systemd.as_ref(), &flags, &interrupt)?;
             }
             uninstall::disable(&root, systemd.as_ref())
         }

@@ -262,7 +262,7 @@ impl Resolved {
         // Paths never come from the data directory, where a sandboxed master could choose them.
         let (service, backup_dir) = (self.saved.service, Settings::from_arg_matches(&self.matches)?.backups.backup_dir);
         let has_virtual_address = service == Service::Master
-            && self.settings(root).is_ok_and(|settings| settings.addresses.virtual_address.is_some());
+            && self.settings(root).is_ok_and(|settings| !settings.addresses.virtual_addresses().is_empty());
         let text = self.unit.drop_in(service, &self.data_dir, backup_dir.as_deref(), has_virtual_address);
         Ok((drop_in_path(root, service), text))
     }

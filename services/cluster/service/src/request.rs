@@ -9,6 +9,7 @@ use forestay_config::{
     service_flags::{DATA_DIR_VARIABLE, Service, list::FlagList},
 };
 use jiff::SignedDuration;
+use process_runtime::shutdown::Shutdown;
 
 pub const TOKEN_VARIABLE: &str = "FORESTAY_TOKEN";
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -52,11 +53,13 @@ pub struct Request {
     pub flags: FlagList,
     pub unset: Vec<String>,
     pub timeout: Duration,
+    /// Ends the wait as the timeout does.
+    pub interrupt: Shutdown,
     pub allow_empty: bool,
 }
 
 impl Request {
-    pub fn parse(StartFlags { options, words }: StartFlags) -> Result<Self> {
+    pub fn parse(StartFlags { options, words }: StartFlags, interrupt: Shutdown) -> Result<Self> {
         let (role, words) = words.split_first().ok_or_else(|| anyhow!("specify a role"))?;
         let service = Service::from_str(role, false)
             .map_err(|_| anyhow!("the role must be up, master, node or witness, not {role:?}"))?;
@@ -89,6 +92,7 @@ impl Request {
             flags: FlagList(flags),
             unset: options.unset.iter().chain(&after.unset).map(long_name).collect(),
             timeout: timeout.map_or(TIMEOUT, SignedDuration::unsigned_abs),
+            interrupt,
             allow_empty: options.allow_empty || after.allow_empty,
         })
     }

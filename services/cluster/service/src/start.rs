@@ -50,14 +50,25 @@ pub async fn run(root: &Root, manager: Option<&impl ServiceManager>, request: &R
             }
             return Ok(());
         }
+        Outcome::TimedOut(reason) if request.interrupt.is_triggered() => {
+            (format!("interrupted before {unit} was ready: {reason}"), true)
+        }
         Outcome::TimedOut(reason) => (format!("{unit} is not ready after {:?}: {reason}", request.timeout), true),
         Outcome::Failed(reason) => (format!("{unit} failed to start: {reason}"), false),
     };
+    if !(was_member || is_waiting || manager.state(service)?.is_stopped()) {
+        // Each attempt of a failing machine joins and withdraws, so only a stopped one shows whether it is a member.
+        manager.call(&["stop", &unit]).with_context(|| problem.clone())?;
+        if plan.resolved.is_member(root) {
+            manager.restart(service).with_context(|| problem.clone())?;
+        }
+    }
     // The previous settings do not describe new or moved data, and a quorum may need a member that is waiting.
     let is_member = plan.resolved.is_member(root);
     let has_begun_joining = Operation::Join.marker(&root.path(&plan.resolved.data_dir)).exists();
-    if (is_member || has_begun_joining) && (is_waiting || !was_member || plan.changes_data_dir) {
-        if is_member {
+    if (is_member || (has_begun_joining && is_waiting)) && (is_waiting || !was_member || plan.changes_data_dir) {
+        // An unfinished join may have to start again.
+        if !has_begun_joining {
             plan.after_start.apply()?;
         }
         bail!(
@@ -128,7 +139,7 @@ async fn start(
     manager.call(&["enable", &request.service.unit()])?;
     // A power failure must not disable the service again.
     let _ = files::sync_parent(&root.boot_link(request.service));
-    let outcome = wait::restart(root, manager, &plan.resolved, request.timeout).await?;
+    let outcome = wait::restart(root, manager, &plan.resolved, request).await?;
     // A master learns about the cluster's virtual address only by joining.
     let drop_in = plan.resolved.drop_in(root)?;
     if !matches!(outcome, Outcome::Ready) || plan.changes.0.contains(&drop_in) {
@@ -137,7 +148,7 @@ async fn start(
     println!("==> Restarting to update the permissions for the virtual address");
     Changes(vec![drop_in]).apply()?;
     manager.call(&["daemon-reload"])?;
-    wait::restart(root, manager, &plan.resolved, request.timeout).await
+    wait::restart(root, manager, &plan.resolved, request).await
 }
 
 fn roll_back(manager: &impl ServiceManager, requested: Service, before: &[Before], undo: &Changes) -> Result<()> {

@@ -1,6 +1,9 @@
 //! Calls `systemctl` and `journalctl`.
 
-use std::process::{Command, Stdio};
+use std::{
+    os::unix::process::CommandExt as _,
+    process::{Command, Stdio},
+};
 
 use anyhow::{Context, Result, ensure};
 use forestay_config::service_flags::Service;
@@ -42,7 +45,8 @@ impl ServiceManager for Systemd {
 }
 
 fn output(program: &str, arguments: &[&str]) -> Result<String> {
-    let output = Command::new(program).args(arguments).stdin(Stdio::null()).output();
+    // Its own process group keeps Ctrl-C from ending it halfway.
+    let output = Command::new(program).args(arguments).stdin(Stdio::null()).process_group(0).output();
     let output = output.with_context(|| format!("cannot run {program}"))?;
     let problem = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "`{program} {}` failed: {}", arguments.join(" "), problem.trim());
@@ -67,7 +71,11 @@ impl UnitState {
     }
 
     pub fn has_failed(&self) -> bool {
-        self.is_stopped() || self.property("NRestarts").parse::<u32>().is_ok_and(|restarts| restarts > RESTARTS_MAX)
+        self.is_stopped() || self.restarts() > RESTARTS_MAX
+    }
+
+    pub fn restarts(&self) -> u32 {
+        self.property("NRestarts").parse().unwrap_or(0)
     }
 
     fn property(&self, name: &str) -> &str {

@@ -34,11 +34,18 @@ struct Machine {
     creates: Option<&'static str>,
     /// The unit and its environment file at each restart. Stopping a unit removes its entries.
     runs: RefCell<Vec<(Service, String)>>,
+    interrupt: Shutdown,
 }
 
 impl Machine {
     fn new() -> Self {
-        Self { directory: tempfile::tempdir().unwrap(), state: READY, creates: None, runs: RefCell::default() }
+        Self {
+            directory: tempfile::tempdir().unwrap(),
+            state: READY,
+            creates: None,
+            runs: RefCell::default(),
+            interrupt: Shutdown::new(),
+        }
     }
 
     fn root(&self) -> Root {
@@ -64,7 +71,7 @@ impl Machine {
     }
 
     fn start(&self, line: &str) -> Result<()> {
-        let request = Request::parse(Line::try_parse_from(line.split(' '))?.flags)?;
+        let request = Request::parse(Line::try_parse_from(line.split(' '))?.flags, self.interrupt.clone())?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(start::run(&self.root(), Some(self), &request))
     }
@@ -173,6 +180,29 @@ fn only_a_master_that_has_not_joined_is_rolled_back() {
         assert_eq!(machine.is_enabled(Service::Master), creates.is_some());
         assert_eq!(machine.runs.borrow().is_empty(), creates.is_none());
     }
+}
+
+#[test]
+fn unfinished_join_continues_while_it_waits_and_ends_if_it_crashes() {
+    for (state, continues) in [(WAITING, true), (CRASHING, false)] {
+        let machine = Machine { state, ..Machine::new() };
+        let marker = forestay_data_dir::unfinished::Operation::Join.marker(Path::new("/var/lib/forestay"));
+        machine.write(marker.to_str().unwrap(), "");
+        machine.fails(&join("up --timeout 1ms"), "the cause");
+        assert_eq!(machine.flags(Service::Up).contains("--join"), continues);
+        assert_eq!(machine.is_enabled(Service::Up), continues);
+        assert_eq!(machine.runs.borrow().len(), usize::from(continues));
+    }
+}
+
+#[test]
+fn interrupt_keeps_a_waiting_member_and_rolls_back_one_that_has_crashed() {
+    let mut machine = Machine { state: WAITING, creates: Some(STORE), ..Machine::new() };
+    machine.interrupt.trigger();
+    machine.fails("master --init --api-port 7443", "interrupted");
+    machine.state = "ActiveState=activating\nNRestarts=1";
+    machine.fails("master --api-port 1", "previous flags were restored");
+    assert_eq!(machine.flags(Service::Master), "FLAGS=--api-port=7443\n");
 }
 
 #[test]

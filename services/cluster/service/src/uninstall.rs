@@ -5,9 +5,11 @@ use std::{collections::BTreeSet, env, fs, path::PathBuf, process::Command};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use forestay_config::service_flags::{Root, Saved, Service};
-use process_runtime::ports_and_paths::Directories;
+use process_runtime::{ports_and_paths::Directories, shutdown::Shutdown};
 
 use crate::{changes::Changes, plan::Resolved, systemd::ServiceManager, unit::drop_in_path};
+
+const NEXT_STEPS: &str = "try again, or resume with `forestay service start ROLE`";
 
 #[derive(Clone, Debug, Args)]
 pub struct UninstallFlags {
@@ -16,7 +18,12 @@ pub struct UninstallFlags {
     delete_data: bool,
 }
 
-pub fn stop_and_reset(root: &Root, manager: Option<&impl ServiceManager>, flags: &UninstallFlags) -> Result<()> {
+pub fn stop_and_reset(
+    root: &Root,
+    manager: Option<&impl ServiceManager>,
+    flags: &UninstallFlags,
+    interrupt: &Shutdown,
+) -> Result<()> {
     if let Some(manager) = manager {
         for service in Service::ALL.into_iter().rev() {
             if !manager.state(service)?.is_stopped() {
@@ -25,12 +32,13 @@ pub fn stop_and_reset(root: &Root, manager: Option<&impl ServiceManager>, flags:
         }
     }
     for data_dir in data_dirs(root)? {
+        ensure!(!interrupt.is_triggered(), "interrupted after stopping the services: {NEXT_STEPS}");
         // A separate process selects the build that wrote this directory.
         let mut reset = Command::new(env::current_exe()?);
         reset.args(["reset", "--data-dir"]).arg(&data_dir).args((!flags.delete_data).then_some("--keep-data"));
         ensure!(
             reset.status().context("cannot run `forestay reset`")?.success(),
-            "the services were stopped, but pods of {} may still be running: fix the error above and try again",
+            "the services were stopped, but pods of {} may still be running: fix the error above and {NEXT_STEPS}",
             data_dir.display()
         );
         if !flags.delete_data {

@@ -8,9 +8,9 @@ use forestay_pki::certificates::Holder;
 use jiff::Timestamp;
 use objects::condition;
 use proto::k8s::{coordination::v1::Lease, core::v1::Node};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
-use crate::{plan::Resolved, systemd::ServiceManager};
+use crate::{plan::Resolved, request::Request, systemd::ServiceManager};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,15 +27,17 @@ pub async fn restart(
     root: &Root,
     manager: &impl ServiceManager,
     resolved: &Resolved,
-    limit: Duration,
+    request: &Request,
 ) -> Result<Outcome> {
     let (service, began, since) = (resolved.saved.service, Instant::now(), Timestamp::now());
     let old = manager.state(service)?;
     manager.restart(service)?;
     let (mut reported, mut reported_at, mut old_seen_at) = (String::new(), began, since);
     loop {
-        let (now, state) = (Timestamp::now(), manager.state(service)?);
-        if state.has_failed() {
+        let (polled, now, state) = (Instant::now(), Timestamp::now(), manager.state(service)?);
+        let is_late = began.elapsed() >= request.timeout || request.interrupt.is_triggered();
+        // A slow machine does not reach the limit of restarts in time.
+        if state.has_failed() || (is_late && state.restarts() > 0 && !state.is_ready()) {
             let log = manager.log(service, since);
             eprint!("{log}");
             return Ok(Outcome::Failed(most_relevant(&log)));
@@ -50,7 +52,6 @@ pub async fn restart(
                 Err(error) => node_problem = Some(format!("{error:#}")),
             }
         }
-        let is_late = began.elapsed() >= limit;
         if is_late || reported_at.elapsed() >= REPORT_INTERVAL {
             let reason = node_problem.unwrap_or_else(|| most_relevant(&manager.log(service, since)));
             if is_late {
@@ -61,7 +62,9 @@ pub async fn restart(
             }
             (reported, reported_at) = (reason, Instant::now());
         }
-        sleep(POLL_INTERVAL).await;
+        // Polling must leave a slow machine's CPU to the service.
+        let pause = (polled.elapsed() * 4).clamp(POLL_INTERVAL, REPORT_INTERVAL);
+        let _ = timeout(pause, request.interrupt.triggered()).await;
     }
 }
 

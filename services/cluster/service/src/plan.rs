@@ -241,7 +241,11 @@ impl Resolved {
         if self.unit.has_custom_command || service == Service::Witness {
             return Ok(());
         }
-        self.settings(root)?.check(&[])
+        let mut settings = self.settings(root)?;
+        if self.creates_cluster(root) {
+            settings.set_defaults_if_new();
+        }
+        settings.check(&[])
     }
 
     /// The settings of the process, including those that it has received from its cluster.

@@ -21,11 +21,17 @@ use tokio::time::timeout;
 
 use crate::{manifest::VolumeId, transfer::CHUNK_TIMEOUT};
 
+/// An annotation of a PersistentVolume. Changing it makes the masters copy the volume again.
+const RESTORED_AT: &str = "forestay.dev/restored-at";
+
 /// The built-in volume of a claim.
 #[derive(Clone, Default)]
 pub struct Volume {
     pub id: VolumeId,
+    pub name: String,
     pub created: Timestamp,
+    /// When a backup last replaced its files.
+    pub restored: Option<Timestamp>,
     pub node: String,
     pub directory: String,
     /// False until a pod has used the volume.
@@ -67,6 +73,8 @@ impl Inventory {
             let found = Volume {
                 id: VolumeId { uid: meta.uid.clone(), node_uid: node_uids.get(&node).cloned().unwrap_or_default() },
                 created: Timestamp::from_second(meta.creation_timestamp.as_ref()?.seconds).ok()?,
+                name: meta.name.clone(),
+                restored: restored_at(volume),
                 node,
                 directory: local::folder(volume, Path::new(""))?.to_str()?.to_owned(),
                 has_directory: has_finalizer(meta, local::FOLDER),
@@ -86,6 +94,28 @@ impl Inventory {
     pub fn is_bound(&self, claim: &str, uid: &str) -> bool {
         self.claims.get(claim).is_some_and(|volume| volume.id.uid == uid)
     }
+}
+
+pub fn restored_at(volume: &PersistentVolume) -> Option<Timestamp> {
+    volume.meta().annotations.get(RESTORED_AT)?.parse().ok()
+}
+
+pub fn set_restored(volume: &mut PersistentVolume) {
+    volume.meta_mut().annotations.insert(RESTORED_AT.to_owned(), Timestamp::now().to_string());
+}
+
+pub async fn record_restore(client: &Client, name: &str) -> Result<()> {
+    let updating = async {
+        loop {
+            let mut volume = client.get::<PersistentVolume>("", name).await?;
+            set_restored(&mut volume);
+            match client.update(&volume).await {
+                Err(error) if error.is_conflict() => {}
+                updated => return anyhow::Ok(updated?),
+            }
+        }
+    };
+    timeout(CHUNK_TIMEOUT, updating).await.context("the API is not responding")?.map(drop)
 }
 
 fn is_ready(node: &Node) -> bool {

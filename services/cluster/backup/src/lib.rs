@@ -23,6 +23,7 @@ mod origin;
 mod peer_copies;
 mod peer_directory;
 mod peer_plan;
+mod peer_space;
 mod powered_off;
 mod pruning;
 mod reapply;
@@ -48,6 +49,7 @@ pub mod schedule;
 mod series;
 mod series_claims;
 mod space;
+mod stale_records;
 mod transfer;
 
 pub use self::{catalog::list, extract::extract, report::metrics_text};

@@ -3,15 +3,18 @@
 //! A copy is deleted only after its successor is verified and durable. A failure affects only one volume.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::PathBuf,
     time::{Duration, SystemTime},
 };
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use api_client::{Client, Reflector, Selection};
-use forestay_data_dir::{scratch::Scratch, shared_directory::PrivateDirectory};
+use forestay_data_dir::{
+    scratch::Scratch,
+    shared_directory::{self, PrivateDirectory},
+};
 use forestay_pki::certificates::Holder;
 use futures::FutureExt;
 use health::copies::{Copies, Method, Schedule};
@@ -24,14 +27,14 @@ use tracing::{info, warn};
 use crate::{
     claims::{self, TooLarge},
     contents::cluster_id,
-    inventory::{Inventory, Volume},
+    inventory::{Inventory, Volume, restored_at},
     manifest::{Manifest, publish},
     options::BackupOptions,
     peer_directory::{self, DIRECTORY, HeldCopy, SERIES},
     peer_plan::{self, fingerprint, seconds},
-    recorded, report, sandbox,
+    peer_space, recorded, report, sandbox,
     space::{self, Reserve},
-    transfer::blocking,
+    transfer::{CHUNK_TIMEOUT, blocking},
 };
 
 /// The delay after the start, and after a change of a volume.
@@ -96,7 +99,10 @@ pub async fn run(options: &BackupOptions, shutdown: &Shutdown) -> Result<()> {
             warn!(error = format!("{error:#}"), "cannot update the copies of volumes; retrying");
             RETRY_DELAY
         });
-        let has_changed = timeout(delay, changes.recv()).await.map(|change| change.is_some());
+        let has_changed = tokio::select! {
+            change = timeout(delay, changes.recv()) => change.map(|change| change.is_some()),
+            () = peer_space::until_full(options) => continue,
+        };
         match has_changed {
             Ok(true) => sleep(settle_time).await,
             Ok(false) => return Ok(()),
@@ -134,7 +140,7 @@ impl Copier {
         queue.sort_by_key(|(due, _, volume)| (*due, volume.requested_bytes));
         for (_, claim, volume) in queue {
             let (attempted, previous) = (Instant::now(), failures.remove(&fingerprint(&volume)));
-            match self.copy(&cluster, &claim, &volume, &held).await {
+            match self.copy(client, &cluster, &claim, &volume, &held).await {
                 Ok(now_held) => held = now_held,
                 Err(error) => {
                     let reason: String =
@@ -156,7 +162,7 @@ impl Copier {
         Ok(delay)
     }
 
-    /// Returns the copies that remain. The record is updated first, so that it never names a deleted copy.
+    /// Returns the copies that remain. Unless the disk is full, a copy leaves the record before it is deleted.
     async fn prune_and_record(
         &self,
         client: &Client,
@@ -167,10 +173,14 @@ impl Copier {
         let (own, id) = (self.clone(), cluster.to_owned());
         let (all, storage) =
             blocking(move || Ok((own.list(&id)?, space::storage(&own.backups, &own.options.local.data_dir)))).await?;
+        let all = peer_space::make_room(&self.options, inventory, all).await?;
         let record = report::read(client).await?;
         let (releases, copies, now) = (report::releases_in(&record), Copies::parse(&record), Timestamp::now());
         let (expired, held): (Vec<HeldCopy>, Vec<HeldCopy>) = all.iter().cloned().partition(|one| {
-            let is_unwanted = inventory.claims.get(&one.copy.claim).is_some_and(|volume| !self.wants(volume));
+            let is_unwanted = inventory
+                .claims
+                .get(&one.copy.claim)
+                .is_some_and(|volume| !self.wants(volume) && !peer_plan::is_freshly_restored(volume, now));
             // The volume has moved to this machine, or was restored into a volume here, and has a newer copy since.
             let (uid, since) = match releases.of(&one.copy) {
                 Some(release) => (release.restored_to.as_deref().unwrap_or_default(), release.time),
@@ -183,8 +193,12 @@ impl Copier {
         let interval = if inventory.claims.is_empty() { Duration::ZERO } else { self.interval };
         let schedule = Schedule { method: Method::Peer, master: self.master.clone(), interval };
         let (mut entries, mut lost, mut seen) = (Vec::new(), Vec::new(), Vec::<PathBuf>::new());
+        let mut uids = BTreeSet::new();
         for HeldCopy { path, manifest, copy, .. } in &held {
             entries.extend(recorded::entries(Method::Peer, manifest, &path.display().to_string(), storage));
+            if !uids.insert(copy.volume.uid.clone()) {
+                continue;
+            }
             lost.extend(peer_plan::is_lost(copy, inventory).then(|| copy.clone()));
             seen.extend(peer_plan::has_volume(copy, inventory).then(|| path.clone()));
         }
@@ -214,7 +228,14 @@ impl Copier {
     }
 
     /// Returns the newest copy of each volume afterwards.
-    async fn copy(&self, cluster: &str, claim: &str, volume: &Volume, held: &[HeldCopy]) -> Result<Vec<HeldCopy>> {
+    async fn copy(
+        &self,
+        client: &Client,
+        cluster: &str,
+        claim: &str,
+        volume: &Volume,
+        held: &[HeldCopy],
+    ) -> Result<Vec<HeldCopy>> {
         let own = self.clone();
         let scratch = blocking(move || own.scratch()).await?;
         let (directory, unfinished) = (self.backups.join(DIRECTORY), scratch.path().join("copy"));
@@ -237,6 +258,11 @@ impl Copier {
             ),
             false => error,
         })?;
+        let current = timeout(CHUNK_TIMEOUT, client.get::<PersistentVolume>("", &volume.name)).await;
+        let current = current.context("the API is not responding")??;
+        ensure!(restored_at(&current) == volume.restored, "the volume was restored while it was being copied");
+        let uid = volume.id.uid.clone();
+        let previous = held.iter().find(|old| old.copy.volume.uid == uid).map(|old| old.path.join(&old.copy.file));
         let manifest = Manifest {
             time,
             master: self.master.clone(),
@@ -251,6 +277,11 @@ impl Copier {
         let suffix: String = volume.id.uid.chars().filter(char::is_ascii_alphanumeric).take(12).collect();
         let (path, cluster) = (directory.join(manifest.name(&suffix).to_string()), cluster.to_owned());
         let new = blocking(move || {
+            let has_files = |archive: PathBuf| shared_directory::open(&archive).is_ok_and(|file| !peer_directory::is_empty(file));
+            ensure!(
+                has_files(archive) || !previous.is_some_and(has_files),
+                "the volume is now empty, so its last copy is kept: restore that copy, or release it with `forestay backups --give-up-volume {uid}`"
+            );
             let manifest = manifest.write(&unfinished)?;
             manifest.verify(&unfinished, &manifest.all_files())?;
             publish(&unfinished, &path)?;

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::Read,
     path::{Path, PathBuf},
 };
 
@@ -26,7 +27,7 @@ pub struct HeldCopy {
     pub manifest: Manifest,
     pub copy: VolumeCopy,
     pub bytes: u64,
-    /// When the master last saw the volume. This is the directory's modification time.
+    /// When the master last saw the volume while this was its newest copy. This is the directory's modification time.
     pub last_seen: Timestamp,
 }
 
@@ -41,6 +42,13 @@ pub fn list(backups: &Path, cluster: &str) -> Result<Vec<HeldCopy>> {
     let mut held: Vec<HeldCopy> = entries.flatten().filter_map(|entry| read(entry.path(), cluster)).collect();
     held.sort_by(|one, other| (other.copy.time, &one.path).cmp(&(one.copy.time, &other.path)));
     Ok(held)
+}
+
+/// Whether the archive of a volume is readable and has nothing but directories. Blocks.
+pub fn is_empty(archive: impl Read) -> bool {
+    let mut archive = tar::Archive::new(archive);
+    let Ok(mut entries) = archive.entries() else { return false };
+    entries.all(|entry| entry.is_ok_and(|entry| entry.header().entry_type().is_dir()))
 }
 
 /// Blocks.

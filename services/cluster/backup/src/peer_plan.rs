@@ -13,11 +13,22 @@ use crate::{
 };
 
 const FIRST_PERIOD_SECONDS: u64 = 64;
-const DELETED_RETENTION: SignedDuration = SignedDuration::from_hours(24);
+/// For the copy of a volume that was deleted or restored, or has shrunk.
+const RETENTION: SignedDuration = SignedDuration::from_hours(24);
 
-/// Changes when the volume moves to another node or directory.
+/// Changes when the volume moves to another node or directory, or is restored.
 pub fn fingerprint(volume: &Volume) -> String {
-    format!("{}/{}", volume.id.node_uid, volume.directory)
+    format!("{}/{}/{}", volume.id.node_uid, volume.directory, volume.restored.unwrap_or_default())
+}
+
+pub fn is_freshly_restored(volume: &Volume, now: Timestamp) -> bool {
+    volume.restored.is_some_and(|time| now.duration_since(time) <= RETENTION)
+}
+
+/// Whether the volume was restored, or lost more than half of its size, between two copies.
+fn may_lack_files(old: &HeldCopy, new: &HeldCopy) -> bool {
+    new.bytes < old.bytes / 2
+        || old.manifest.fingerprint.rsplit('/').next() != new.manifest.fingerprint.rsplit('/').next()
 }
 
 /// When the next copy is due, in Unix seconds.
@@ -64,6 +75,10 @@ pub fn is_lost(copy: &VolumeCopy, inventory: &Inventory) -> bool {
     !inventory.is_bound(&copy.claim, &copy.volume.uid) && !inventory.ready_nodes.contains(&copy.volume.node_uid)
 }
 
+pub fn is_deleted(copy: &VolumeCopy, inventory: &Inventory) -> bool {
+    !has_volume(copy, inventory) && !is_lost(copy, inventory)
+}
+
 /// Whether to delete `one` of the `held` copies.
 pub fn is_expired(
     one: &HeldCopy,
@@ -75,11 +90,12 @@ pub fn is_expired(
     let (copy, others) = (&one.copy, held.iter().map(|other| &other.copy));
     // A copy from a clock that was ahead counts as the oldest.
     let rank = |copy: &VolumeCopy| (copy.time <= now, copy.time);
-    let is_replaced = others.clone().any(|other| other.volume.uid == copy.volume.uid && rank(other) > rank(copy));
-    let is_deleted = !has_volume(copy, inventory) && !is_lost(copy, inventory);
-    is_replaced
+    let is_old = now.duration_since(one.last_seen) > RETENTION;
+    let mut newer =
+        held.iter().filter(|other| other.copy.volume.uid == copy.volume.uid && rank(&other.copy) > rank(copy));
+    newer.any(|new| is_old || copy.time > now || !may_lack_files(one, new))
         || releases.is_obsolete(copy, others)
-        || (is_deleted && now.duration_since(one.last_seen) > DELETED_RETENTION)
+        || (is_old && is_deleted(copy, inventory))
 }
 
 #[cfg(test)]
@@ -101,6 +117,19 @@ mod tests {
         assert_eq!(due(&volume, &[held(5, "other", 1)], hour, at(9)), 0);
         volume.id.node_uid = "other".into();
         assert_eq!(due(&volume, &[held(5, "a", 1)], hour, at(9)), 0);
+    }
+
+    #[test]
+    fn copy_outlasts_a_restore_or_a_shrunken_volume_by_a_day() {
+        let (inventory, mut restored) = (bound_to("a"), held(3, "a", 100));
+        let volume = Volume { restored: Some(at(2)), ..inventory.claims[CLAIM].clone() };
+        assert_eq!(due(&volume, &[held(1, "a", 100)], Duration::from_secs(3600), at(3)), 0);
+        restored.manifest.fingerprint = fingerprint(&volume);
+        for new in [restored, held(3, "a", 49)] {
+            let all = [new, held(1, "a", 100)];
+            let expired = [4, 100_000].map(|now| is_expired(&all[1], &all, &inventory, &Releases::default(), at(now)));
+            assert_eq!(expired, [false, true]);
+        }
     }
 
     #[test]

@@ -27,6 +27,8 @@ use proto::{
 use tokio::time::timeout;
 use tonic::Code;
 
+use crate::inventory::set_restored;
+
 /// For the API requests before the upload, and for those after it.
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
@@ -119,6 +121,9 @@ async fn finish(local: &LocalMachine, client: &Client, request: &Request<'_>, pl
     );
     // The old node may have returned during the upload.
     check_source_is_lost(local, client, &volume, request.node).await?;
+    if planned.needs_upload || local::node(&volume) != Some(request.node) {
+        set_restored(&mut volume);
+    }
     local::set_existing_location(&mut volume, &planned.target, format!("{}/{}", planned.root, planned.directory));
     volume.meta_mut().annotations.remove(RESTORING_TO_NODE);
     client.update(&volume).await.context("cannot update the volume")?;

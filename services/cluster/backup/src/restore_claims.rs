@@ -24,7 +24,7 @@ use crate::{
     contents::cluster_id,
     copy_choice::{self, Choice},
     flags::{Location, RestoreFlags},
-    inventory::Inventory,
+    inventory::{Inventory, record_restore},
     kubelets,
     last_copies::Release,
     manifest::{Manifest, VolumeCopy, copy_time},
@@ -309,6 +309,9 @@ async fn import(
             _ = timeout(KUBELET_TIMEOUT, kubelets::wait_for(local, &volume.node)).await;
         }
         upload(first).await.with_context(|| format!("node {}{hint}", volume.node))?;
+        if let Err(error) = record_restore(&client, &volume.name).await {
+            warn!(claim, error = format!("{error:#}"), "cannot request a new copy of the restored volume");
+        }
         format!("restored on node {}", volume.node)
     };
     if !is_sent {

@@ -20,6 +20,12 @@ pub fn check(folder: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Whether `path` may exist although this process finds nothing there. Blocks.
+pub fn hides(path: &Path) -> bool {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    is_private_tmp(&mounts, path)
+}
+
 /// Whether the mount that has `path` is one of `PrivateTmp=`.
 fn is_private_tmp(mountinfo: &str, path: &Path) -> bool {
     let mounts = mountinfo.lines().filter_map(|line| line.split(' ').nth(3).zip(line.split(' ').nth(4)));

@@ -23,7 +23,7 @@ use crate::{
     report::{self, Outcome},
     retention::Name,
     series::Series,
-    series_claims, space,
+    series_claims, space, stale_records,
     transfer::blocking,
 };
 
@@ -50,7 +50,7 @@ pub async fn run(options: BackupOptions, shutdown: Shutdown) {
             error!(error = format!("{error:#}"), "this master is not copying the volumes of other machines");
         }
     };
-    tokio::join!(backups, copies);
+    tokio::join!(backups, copies, Box::pin(stale_records::run(&options)));
 }
 
 async fn keep_backed_up(options: &BackupOptions, shutdown: &Shutdown) -> Result<()> {

@@ -23,14 +23,24 @@ async fn cluster(flags: &str) -> (Machine, Machine, Machine, PathBuf) {
     (master, home, spare, restored.join("rows"))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn volume_is_copied_to_the_master_and_restored_with_the_command_of_doctor() {
-    let (master, mut home, _spare, restored) = cluster(&format!("{OFTEN} --volume-copies=true")).await;
+async fn until_copied(master: &Machine) {
     eventually("the recorded copy has the file", || async {
         let list = master.stay("volume list");
         let path = list.split_once(" on m1 in ")?.1.lines().next()?;
         let archive = fs::read(format!("{path}/claim-1.tar")).ok()?;
         String::from_utf8_lossy(&archive).contains("saved rows").then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn volume_is_copied_to_the_master_and_restored_with_the_command_of_doctor() {
+    let (master, mut home, _spare, restored) = cluster(&format!("{OFTEN} --volume-copies=true")).await;
+    until_copied(&master).await;
+    let directory = restored.parent().unwrap().file_name().unwrap();
+    fs::remove_file(home.settings.directories().kubelet().join("volumes").join(directory).join("rows")).unwrap();
+    eventually("the empty volume is not copied", || async {
+        master.stay("doctor").contains("is now empty").then_some(())
     })
     .await;
     home.stop();
@@ -61,4 +71,16 @@ async fn manual_backup_outside_the_backup_directory_is_found() {
     assert!(!restored.exists());
     eventually("w2 accepts the claim", || async { master.run(restore).inspect_err(|it| eprint!("{it}")).ok() }).await;
     assert_eq!(fs::read_to_string(restored).unwrap(), "saved rows");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_proof_copies_are_deleted_when_the_disk_fills() {
+    let (mut master, _home, _spare, _) = cluster(&format!("{OFTEN} --volume-copies=true")).await;
+    until_copied(&master).await;
+    master.stop();
+    master.start("master --backup-interval=1s --backup-free-percent=99").await;
+    eventually("doctor reports the missing copy", || async {
+        master.stay("doctor").contains("it has no copy").then_some(())
+    })
+    .await;
 }

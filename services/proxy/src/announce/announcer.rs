@@ -337,6 +337,9 @@ impl Announcing<'_> {
                 known.claim.set_endpoints(endpoints.contains(self.node_name), has_others, now);
             }
             let was_held = known.claim.is_held();
+            if has_others {
+                known.claim.expect_holder(now);
+            }
             known.claim.set_bid(bid, now);
             known.claim.set_rank(rank, is_current, now);
             if was_held && !known.claim.is_held() {

@@ -44,6 +44,12 @@ const CONFLICT_PAUSE_MAX: Duration = Duration::from_secs(600);
 const STAGGER: Duration = Duration::from_millis(250);
 /// How long the previous holder keeps its connections.
 const RELAY_FOR: Duration = Duration::from_secs(30);
+/// The same for a holder that has lost nodes. Its clients must reconnect to reach them.
+const RELAY_TO_ISOLATED_FOR: Duration = Duration::from_secs(2);
+/// How long a new first candidate waits for a holder to answer.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long it leaves the address to that holder at least, while it installs the relay.
+const RELAY_SETUP: Duration = Duration::from_secs(1);
 
 /// A packet to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +105,8 @@ pub struct Claim {
     /// Silence does not lead to a takeover before this time.
     patient_until: Instant,
     relay_until: Instant,
+    /// When this node became one of several candidates.
+    joined_at: Option<Instant>,
 }
 
 impl Claim {
@@ -123,6 +131,7 @@ impl Claim {
             challenge_at: None,
             patient_until: now,
             relay_until: now,
+            joined_at: None,
         }
     }
 
@@ -176,6 +185,14 @@ impl Claim {
         }
     }
 
+    /// Makes a node that is about to become a candidate look for a holder first, whose connections it would otherwise reset.
+    pub fn expect_holder(&mut self, now: Instant) {
+        if self.rank.is_none() {
+            (self.joined_at, self.probed_at) = (Some(now), None);
+            (self.holder, self.holder_bid) = (None, None);
+        }
+    }
+
     /// Sets this node's place among the candidates. `is_current` tells whether it knows the cluster's present state.
     ///
     /// A holder that is no longer the first goes on until the first one claims the address. A first one whose endpoints
@@ -187,9 +204,10 @@ impl Claim {
         let is_delayed = rank == Some(0) && !self.is_held && now < self.preempt_at;
         self.rank = if is_delayed { Some(STANDBYS) } else { rank };
         let is_fit = self.bid.map(|bid| bid.fitness) >= self.holder_bid.map(|bid| bid.fitness);
+        let is_prepared = self.joined_at.is_none_or(|at| self.holder.is_some() && at + RELAY_SETUP <= now);
         match self.rank {
             None => (self.is_held, self.fitter_since, self.challenge_at) = (false, None, None),
-            Some(0) if is_current && is_fit && !self.is_held => self.take(now),
+            Some(0) if is_current && is_fit && is_prepared && !self.is_held => self.take(now),
             Some(_) => {}
         }
     }
@@ -297,6 +315,10 @@ impl Claim {
 
     /// Each standby gives the one before it time to take over.
     fn take_over_at(&self, rank: usize) -> Instant {
+        if rank == 0 && self.joined_at.is_some() && self.holder.is_none() {
+            // Counted from the probe, which a busy process may send late.
+            return self.probed_at.unwrap_or(self.heard_at + PROBE_INTERVAL * MISSING_ANSWERS) + DISCOVERY_TIMEOUT;
+        }
         let head_start = if rank == STANDBYS { PROBE_INTERVAL } else { Duration::ZERO };
         let grace = if self.holder_restarts { RESTART_GRACE } else { Duration::ZERO };
         let silence = probe_interval(rank) * MISSING_ANSWERS;
@@ -329,7 +351,11 @@ impl Claim {
         (self.fitter_since, self.challenge_at) = (None, None);
         // The clients of a failed holder recover sooner if their connections are reset.
         let is_alive = now < self.heard_at + PROBE_INTERVAL * MISSING_ANSWERS;
-        self.relay_until = if is_alive { now + RELAY_FOR } else { now };
+        let is_isolated = self.bid.zip(self.holder_bid).is_some_and(|(own, holder)| {
+            holder.fitness.is_running && holder.fitness.reachable_nodes < own.fitness.reachable_nodes
+        });
+        let relay_for = if is_isolated { RELAY_TO_ISOLATED_FOR } else { RELAY_FOR };
+        self.relay_until = if is_alive { now + relay_for } else { now };
         self.announce_again(now);
     }
 

@@ -210,6 +210,41 @@ fn pool_address_avoids_a_broken_link_until_it_is_repaired() {
 }
 
 #[test]
+fn isolated_holder_yields_once_and_loses_its_connections() {
+    let mut segment = Segment::of_masters();
+    for (at, reachable_nodes) in [(0, 1), (1, 2), (2, 2)] {
+        segment.set_fitness(at, Fitness { reachable_nodes, ..FIT });
+    }
+    assert_eq!(segment.holders_after(5.0), [1]);
+    assert_eq!(segment.nodes[1].claim.relay(segment.now), None);
+    for _ in 0..300 {
+        assert_eq!(segment.holders_after(0.1), [1]);
+    }
+    (0..3).for_each(|at| segment.set_fitness(at, FIT));
+    assert_eq!(segment.holders_after(30.0), [1]);
+}
+
+#[test]
+fn returning_node_relays_the_connections_of_the_holder() {
+    let mut segment = Segment::new(2);
+    let restart = |segment: &mut Segment| {
+        (segment.nodes[0].claim, segment.nodes[0].is_on) = (Claim::new(segment.now), true);
+        segment.nodes[0].claim.expect_holder(segment.now);
+        (0..2).for_each(|at| segment.set_fitness(at, FIT));
+        segment.rank();
+    };
+    restart(&mut segment);
+    assert_eq!(segment.holders_after(0.3), [0], "an address without a holder is taken promptly");
+    segment.switch(0, false);
+    segment.run(seconds(5.0));
+    restart(&mut segment);
+    assert_eq!(segment.holders_after(2.0), [1]);
+    segment.rank();
+    assert_eq!(segment.holders_after(0.1), [0]);
+    assert_eq!(segment.nodes[0].claim.relay(segment.now).map(|relay| relay.mac), Some(mac(1)));
+}
+
+#[test]
 fn paused_standby_probes_before_it_takes_over() {
     let mut segment = Segment::of_masters();
     let (claim, later) = (&mut segment.nodes[1].claim, segment.now + seconds(5.0));

@@ -3,10 +3,11 @@
 //! The new holder passes packets of connections that it does not know to the previous one, which replies to the client directly.
 //! Standbys install the rule in advance, so that it is in force when they announce the address.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use netfilter::{header, nft};
 use objects::ip_family::Family;
+use process_runtime::tick;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -14,6 +15,8 @@ use super::packet::Mac;
 
 /// The table for pool addresses.
 pub const POOL_TABLE: &str = "forestay_relay";
+/// How often to check that no firewall has flushed the table.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The other machine that has connections to an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,14 +46,31 @@ pub async fn install(table: &'static str, mut scripts: watch::Receiver<String>) 
     let removal =
         Family::ALL.map(header).map(|ip| format!("add table {ip} {table}\ndelete table {ip} {table}\n")).concat();
     let (mut is_open, mut has_warned) = (true, false);
+    let mut script = String::new();
     while is_open {
-        is_open = scripts.changed().await.is_ok();
-        let script = if is_open { scripts.borrow_and_update().clone() } else { String::new() };
+        is_open = tokio::select! {
+            changed = scripts.changed() => changed.is_ok(),
+            () = until_missing(table, &script) => true,
+        };
+        script = if is_open { scripts.borrow_and_update().clone() } else { String::new() };
         if let Err(error) = nft(&["--file", "-"], &format!("{removal}{script}")).await
             && is_open
             && !std::mem::replace(&mut has_warned, true)
         {
             warn!(error = format!("{error:#}"), "cannot relay connections: they will be reset when an address moves");
+        }
+    }
+}
+
+/// Completes when the first chain of `script` does not exist.
+async fn until_missing(table: &str, script: &str) {
+    let first = script.lines().find_map(|line| line.strip_prefix("add chain ")).unwrap_or_default();
+    let words: Vec<&str> = first.split(' ').collect();
+    let [ip, _, chain, ..] = words[..] else { return std::future::pending().await };
+    loop {
+        tick::sleep(CHECK_INTERVAL).await;
+        if nft(&["list", "chain", ip, table, chain], "").await.is_err() {
+            return;
         }
     }
 }

@@ -40,6 +40,7 @@ const BY_OWNER: &str = "gateway service";
 
 /// The namespace and name of the Gateway that gets the virtual addresses.
 const DEFAULT_GATEWAY: (&str, &str) = (gateway::SHARED_NAMESPACE, gateway::SHARED_NAME);
+const NOT_WITH_IPVS: &str = "the virtual address serves only the API in IPVS mode: start the masters with --proxy-mode nftables, or set load-balancer-addresses";
 
 pub struct GatewayEndpoints {
     pub virtual_addresses: Vec<IpAddr>,
@@ -107,10 +108,10 @@ impl Controller for GatewayEndpoints {
         } else if let Some(status) = &mut updated.status {
             status.conditions.retain(|condition| condition.r#type != GATEWAY_READY);
         }
-        assign_virtual_addresses(&mut updated, virtual_addresses, nodes, *now);
+        let unassigned = assign_virtual_addresses(&mut updated, virtual_addresses, nodes, *now);
         actions.extend(surplus.iter().map(|slice| Action::delete(&**slice)));
         actions.extend((updated != **service).then(|| Action::update_status(&updated)));
-        actions.extend(warning);
+        actions.extend(warning.into_iter().chain(unassigned));
         actions
     }
 }
@@ -119,19 +120,26 @@ fn uid(object: &impl Kind) -> Option<&String> {
     object.meta().labels.get(GATEWAY_LABEL)
 }
 
-/// Only masters hold the virtual addresses, so one of them must be a gateway node.
-fn assign_virtual_addresses(service: &mut Service, addresses: &[IpAddr], nodes: &[Candidate], now: Timestamp) {
+/// Only masters hold the virtual addresses, so one of them must be a gateway node. Returns a new warning.
+fn assign_virtual_addresses(
+    service: &mut Service,
+    addresses: &[IpAddr],
+    nodes: &[Candidate],
+    now: Timestamp,
+) -> Option<Action> {
     let (meta, families) = (service.meta(), families(service));
     let is_default =
         controller_of(meta).is_some_and(|it| (meta.namespace.as_str(), it.name.as_str()) == DEFAULT_GATEWAY);
     let usable = addresses.iter().filter(|address| families.contains(&Family::of(**address)));
     let summary = usable.map(IpAddr::to_string).collect::<Vec<_>>().join(" ");
-    if is_default && !summary.is_empty() && nodes.iter().any(|node| node.serves_virtual_address) {
-        Outcome { condition: VIRTUAL_ADDRESS, is_served: true, problems: Vec::new(), failure: "", summary }
+    let can_serve = nodes.iter().filter_map(|node| node.serves_virtual_address).max();
+    if let Some(is_served) = can_serve.filter(|_| is_default && !summary.is_empty()) {
+        let problems = if is_served { Vec::new() } else { vec![NOT_WITH_IPVS.to_owned()] };
+        return Outcome { condition: VIRTUAL_ADDRESS, is_served, problems, failure: "UnsupportedProxyMode", summary }
             .record(service, now);
-    } else if let Some(status) = &mut service.status {
-        status.conditions.retain(|condition| condition.r#type != VIRTUAL_ADDRESS);
     }
+    service.status.as_mut()?.conditions.retain(|condition| condition.r#type != VIRTUAL_ADDRESS);
+    None
 }
 
 fn readiness(uid: &str, nodes: &[Candidate]) -> Outcome {

@@ -22,8 +22,8 @@ pub struct Candidate {
     pub external: Vec<IpAddr>,
     pub is_ready: bool,
     pub is_excluded: bool,
-    /// Whether the node is on a master's machine, and can forward the virtual address to a Gateway.
-    pub serves_virtual_address: bool,
+    /// Whether the node can forward the virtual address to a Gateway. `None` unless it is on a master's machine and has reported this.
+    pub serves_virtual_address: Option<bool>,
     /// The holder of each requested port, such as `80/TCP`; empty if the port is free. The other keys are those of
     /// [`Candidate::exceeded_limit`].
     pub ports: BTreeMap<String, String>,
@@ -58,8 +58,11 @@ impl Candidate {
             external: addresses("ExternalIP"),
             is_ready: node.status.as_ref().is_some_and(|it| condition::is_true(&it.conditions, condition::READY)),
             is_excluded: meta.labels.contains_key(label::EXCLUDE_FROM_EXTERNAL_LOAD_BALANCERS) || is_deleting(meta),
-            serves_virtual_address: meta.labels.contains_key(label::CONTROL_PLANE_ROLE)
-                && meta.annotations.contains_key(VIRTUAL_ADDRESS_ANNOTATION),
+            serves_virtual_address: meta
+                .annotations
+                .get(VIRTUAL_ADDRESS_ANNOTATION)
+                .filter(|_| meta.labels.contains_key(label::CONTROL_PLANE_ROLE))
+                .map(|value| value == "true"),
             ports: report(PORTS_ANNOTATION),
             gateways: report(GATEWAYS_ANNOTATION),
         }

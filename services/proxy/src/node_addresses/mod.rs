@@ -280,12 +280,15 @@ async fn report(
     loop {
         let gateways: BTreeMap<String, String> =
             options.proxies.borrow_and_update().iter().map(|(uid, proxy)| (uid.clone(), proxy.error.clone())).collect();
-        let serves_virtual_address = !is_ipvs && !gateways.is_empty();
+        let node = reflector.cache::<Node>().get("", &name);
+        // The annotation stays, because a restarted process has no proxies at first, and the address must keep serving.
+        let is_annotated =
+            |node: &Node| node.meta().annotations.contains_key(load_balancer::VIRTUAL_ADDRESS_ANNOTATION);
+        let is_gateway_node = !gateways.is_empty() || node.as_deref().is_some_and(is_annotated);
         let reports = [(PORTS_ANNOTATION, ports.borrow_and_update().clone()), (GATEWAYS_ANNOTATION, gateways)];
         let mut wanted =
             BTreeMap::from(reports.map(|(key, report)| (key, (!report.is_empty()).then(|| json!(report).to_string()))));
-        wanted.insert(load_balancer::VIRTUAL_ADDRESS_ANNOTATION, serves_virtual_address.then(|| true.to_string()));
-        let node = reflector.cache::<Node>().get("", &name);
+        wanted.insert(load_balancer::VIRTUAL_ADDRESS_ANNOTATION, is_gateway_node.then(|| (!is_ipvs).to_string()));
         if node
             .is_some_and(|node| wanted.iter().any(|(key, value)| node.meta().annotations.get(*key) != value.as_ref()))
         {

@@ -174,10 +174,19 @@ def test_virtual_address_serves_the_gateway_and_old_addresses_remain(start_clust
     eventually(lambda: cluster.apply(ROUTE))
     with cluster.client() as client:
         eventually(lambda: status(client, "192.0.2.230") == status(client, cluster.address) == 302)
+        # The node is running and serves the gateway.
+        eventually(lambda: cluster.run("curl", "-sf", "127.0.0.1:10256/forestay/fitness").out.startswith("0101"))
         changes = ["virtual-address=192.0.2.231", "load-balancer-addresses=192.0.2.240"]
         cluster.forestay("settings", "set", *changes, "--data-dir", cluster.data_dir)
         eventually(lambda: status(client, "192.0.2.231") == status(client, "192.0.2.240") == 302)
         assert status(client, "192.0.2.230") == status(client, cluster.address) == 302
+
+        cluster.stop()
+        client.run("ip", "neigh", "flush", "all")
+        assert status(client, "192.0.2.231") == 302
+        cluster.start()
+        eventually(lambda: "192.0.2.231" not in cluster.run("ip", "address").out)
+        assert status(client, "192.0.2.231") == 302
 
 
 class Process:

@@ -257,6 +257,7 @@ async fn run_others(
         &local,
         context.current.subscribe(),
         |now| (now.addresses.virtual_addresses(), now.ports.proxy_health_port),
+        context.settings.keep_rules,
         &stop,
     );
     tokio::join!(running, holding).0

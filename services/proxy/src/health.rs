@@ -72,6 +72,7 @@ pub type HealthChecks = BTreeMap<u16, HealthCheck>;
 #[derive(Clone)]
 pub struct HealthState {
     pub checks: watch::Receiver<HealthChecks>,
+    pub is_cut_off: Arc<dyn Fn() -> bool + Send + Sync>,
     pub proxies: Option<watch::Receiver<Proxies>>,
     pub sync_status: watch::Receiver<SyncStatus>,
     pub nodes: Cache<Node>,
@@ -213,6 +214,7 @@ async fn gateway_health(State(health): State<HealthState>) -> Response {
     let is_healthy = is_proxy_healthy(*health.sync_status.borrow(), Instant::now());
     let proxies = health.proxies.as_ref().map(|proxies| proxies.borrow().clone()).unwrap_or_default();
     let problem = match health.nodes.get("", &health.node_name) {
+        _ if (health.is_cut_off)() => Some("the node cannot reach any other master or gateway node"),
         Some(node) if is_healthy => gateway_problem(&node, &proxies),
         _ => Some("the service proxy is not ready"),
     };

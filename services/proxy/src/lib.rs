@@ -24,6 +24,7 @@ mod health;
 pub mod iptables;
 pub mod ipvs;
 mod lost_endpoints;
+mod isolation;
 pub mod nftables;
 pub mod node_addresses;
 mod nodes;

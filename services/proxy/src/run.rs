@@ -33,6 +33,7 @@ use crate::{
     iptables::{self, Iptables},
     ipvs::{self, Ipvs},
     lost_endpoints,
+    isolation::Isolation,
     nftables::{self, Nftables, Ranges},
     node_addresses::{self, Monitor},
     nodes::OtherNodes,
@@ -90,8 +91,10 @@ pub async fn run(options: Options, client: Client, shutdown: Shutdown) -> anyhow
     let recorder = Recorder::start(client.clone(), "kube-proxy", &options.node_name, &tasks, shutdown.clone());
     let fitness = watch::Sender::new(None);
     if let Some(address) = options.health {
+        let isolation = Isolation::start(reflector.clone(), options.control_plane.clone(), &tasks, &shutdown);
         let health = HealthState {
             checks: checks.subscribe(),
+            is_cut_off: Arc::new(move || isolation.is_cut_off()),
             proxies: options.node_addresses.as_ref().map(|own| own.proxies.clone()),
             sync_status: sync_status.subscribe(),
             nodes: reflector.cache(),
@@ -210,6 +213,7 @@ pub async fn cleanup(state_dir: &Path) -> anyhow::Result<()> {
     announce::remove().await?;
     node_addresses::remove().await?;
     announce::virtual_address::release().await?;
+    announce::virtual_address::unpark().await?;
     Routes::open()?.remove(|_| false).await?;
     sysctl::restore(state_dir)
 }

@@ -362,6 +362,8 @@ impl Settings {
     /// The names and addresses for this machine's certificates.
     pub fn server_names(&self) -> ServerNames {
         let mut addresses = host::addresses();
+        // The only master has these on its interface during a restart.
+        addresses.retain(|address| !self.addresses.virtual_addresses().contains(address));
         for address in self.local().advertise_addresses().into_iter().chain([self.bind_address]) {
             if !address.is_unspecified() && !addresses.contains(&address) {
                 addresses.push(address);

@@ -22,12 +22,13 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::{fitness::Fitness, ping::Pinger};
+use super::{
+    fitness::Fitness,
+    ping::{Pinger, TARGETS_MAX},
+};
 use crate::{gateways::Proxies, node_addresses, nodes::NodeSummary, reconciler::SyncStatus};
 
 const ROUND: Duration = Duration::from_millis(500);
-/// In a larger cluster, all candidates ping the same sample of nodes.
-const TARGETS_MAX: usize = 64;
 /// On the proxy's health port.
 const PATH: &str = "/forestay/fitness";
 const RESPONSE_BYTES_MAX: u64 = 1024;

@@ -79,6 +79,10 @@ impl Interface {
         let mac = Mac(link.addr().with_context(|| format!("the interface {name} has no hardware address"))?);
         Ok(Self { name, mac, link })
     }
+
+    pub fn index(&self) -> u32 {
+        u32::try_from(self.link.ifindex()).unwrap_or_default()
+    }
 }
 
 /// The segment behind one interface.
@@ -157,7 +161,7 @@ impl Segment {
             })
             .collect();
         let Some(socket) = self.membership.as_ref().filter(|_| wanted != self.groups) else { return };
-        let index = u32::try_from(self.interface.link.ifindex()).unwrap_or_default();
+        let index = self.interface.index();
         let joined = wanted.difference(&self.groups).map(|group| (group, socket.join_multicast_v6(group, index)));
         let left = self.groups.difference(&wanted).map(|group| (group, socket.leave_multicast_v6(group, index)));
         for (group, outcome) in joined.chain(left) {

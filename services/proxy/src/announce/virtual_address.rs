@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use netfilter::{header, nft};
 use objects::ip_family::Family;
 use tokio::sync::{oneshot, watch};
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{
     claim::{Claim, Reaction},
@@ -22,7 +22,11 @@ use super::{
     relay,
     segment::{Interface, Segment},
 };
-pub use super::{fitness::Fitness, monitor::node_fitness};
+pub use super::{
+    fitness::Fitness,
+    monitor::node_fitness,
+    parking::{park, unpark},
+};
 use crate::node_addresses::publish;
 
 /// Exists on the holder. Otherwise this machine's own clients go to the holder.
@@ -168,6 +172,9 @@ async fn translate(mut held: watch::Receiver<Translations>) -> Result<()> {
         let addresses = held.wait_for(|held| !held.is_empty()).await?.clone();
         let rules = ["prerouting", "output"].map(|hook| script(TABLE, hook, "", &addresses)).concat();
         let ip = addresses.keys().next().map_or("ip", |address| header(Family::of(*address)));
+        if let Err(error) = unpark().await {
+            warn!(error = format!("{error:#}"), "cannot remove the virtual address from the interface; it will expire");
+        }
         while *held.borrow_and_update() == addresses {
             if nft(&["list", "chain", ip, TABLE, "output"], "").await.is_err() {
                 nft(&["--file", "-"], &rules).await?;

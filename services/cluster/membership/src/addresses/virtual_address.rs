@@ -19,7 +19,7 @@ use proto::{
     Kind as _,
     k8s::core::v1::{Namespace, Node},
 };
-use proxy::virtual_address::{Candidacy, Candidate, Fitness, Translations, node_fitness, release};
+use proxy::virtual_address::{Candidacy, Candidate, Fitness, Translations, node_fitness, park, release};
 use raft_store::Member;
 use tokio::sync::watch;
 use tracing::warn;
@@ -39,11 +39,12 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_millis(2500);
 const LINGER: Duration = Duration::from_secs(1);
 
 /// Takes part in holding the addresses that the settings name, and hands them over at `shutdown`. `addresses_in` also returns
-/// the service proxy's health port. A fault does not stop the master.
+/// the service proxy's health port. With `keeps_rules`, the gateway outlives the process. A fault does not stop the master.
 pub async fn hold<T>(
     local: &LocalMachine,
     mut current: watch::Receiver<T>,
     addresses_in: fn(&T) -> (Vec<IpAddr>, u16),
+    keeps_rules: bool,
     shutdown: &Shutdown,
 ) {
     let Some(store) = &local.store else { return };
@@ -76,7 +77,7 @@ pub async fn hold<T>(
             }
         };
         tokio::select! {
-            () = hand_over(store, &candidacy, held.subscribe(), shutdown) => {}
+            () = hand_over(store, &candidacy, held.subscribe(), keeps_rules, shutdown) => {}
             () = families_changed => {}
             () = local.until_moved() => {}
             never = standing_by => match never {},
@@ -106,16 +107,26 @@ async fn stand_by(
     }
 }
 
-/// Completes after `shutdown`, once another master has taken over or none is going to.
+/// Completes after `shutdown`, once another master has taken over or none is going to. The only master parks its addresses.
 async fn hand_over(
     store: &Member,
     candidacy: &watch::Sender<Candidacy>,
     mut held: watch::Receiver<Translations>,
+    keeps_rules: bool,
     shutdown: &Shutdown,
 ) {
     shutdown.triggered().await;
     candidacy.send_modify(|candidacy| candidacy.fitness.is_running = false);
-    if held.borrow().is_empty() || store.members().unwrap_or_default().len() < 2 {
+    let addresses = held.borrow().clone();
+    if addresses.is_empty() || store.members().unwrap_or_default().len() < 2 {
+        let keeps_serving = keeps_rules && candidacy.borrow().fitness.serves_gateway && store.members().is_ok();
+        if keeps_serving {
+            for (address, server) in addresses {
+                if let Err(error) = park(address, server.ip()).await {
+                    warn!(%address, error = format!("{error:#}"), "the virtual address is down until this master restarts");
+                }
+            }
+        }
         return;
     }
     let released = async { drop(held.wait_for(Translations::is_empty).await) };

@@ -74,7 +74,7 @@ pub use loadbalancer::{AddressRange, Family, RangeError};
 use loadbalancer::{GatewayEndpoints, LoadBalancers};
 use namespace::Namespaces;
 use node::Nodes;
-pub use node::failover::{FailoverOptions, MachineProbe};
+pub use node::failover::MachineProbe;
 use podcidr::PodCidrs;
 use podgc::PodGarbage;
 use replicas::Replicas;

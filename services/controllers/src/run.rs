@@ -36,7 +36,7 @@ use crate::{
     explain_service,
     node::{
         DeferredRenewals,
-        failover::{Failover, FailoverOptions},
+        failover::{Failover, MachineProbe},
     },
     podgc,
     resourceclaim::{taint_rules::DeviceTaintRuleStatuses, taints::DeviceTaintEviction},
@@ -74,7 +74,7 @@ pub struct Options {
     /// A pod on a node that is not ready is moved after this long, where it does not say itself how long it tolerates it.
     pub eviction_after: Duration,
     /// Enables fast failover.
-    pub failover: Option<FailoverOptions>,
+    pub failover: Option<MachineProbe>,
     /// The content of a deleted namespace is left alone for this long, so that a client which deletes it one by one finds it.
     pub namespace_deletion_grace: Duration,
     /// The authority of the API's certificate, given to every namespace as a ConfigMap.

@@ -1,13 +1,13 @@
 //! Connects fast failover to the API server of this process, which can reach the kubelets.
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
-use controllers::{FailoverOptions, MachineProbe};
+use controllers::MachineProbe;
 use tracing::warn;
 
 use super::ProcessContext;
 
-pub(super) fn options(context: &ProcessContext) -> Option<FailoverOptions> {
+pub(super) fn options(context: &ProcessContext) -> Option<MachineProbe> {
     if context.settings.fast_failover != Some(true) {
         return None;
     }
@@ -25,5 +25,5 @@ pub(super) fn options(context: &ProcessContext) -> Option<FailoverOptions> {
             apiserver::machine_probe::is_down(&api, &node, &observers).await
         })
     });
-    Some(FailoverOptions { is_down, started_at: Instant::now() })
+    Some(is_down)
 }

@@ -15,25 +15,24 @@ const VALIDITY: Duration = Duration::from_secs(5);
 pub struct Evidence {
     renew_time: Timestamp,
     renewed_at: Instant,
-    /// `None` if the node fell silent during an outage of the control plane: it may still be booting.
-    probe_at: Option<Instant>,
+    probe_at: Instant,
     /// The number of consecutive unanswered probes, and when the last one ended.
     silence: Option<(u32, Instant)>,
 }
 
 impl Evidence {
     /// For the first renewal that a leader sees. Only here does the node's clock matter, and a wrong one at most causes a probe.
-    pub fn new(renew_time: Timestamp, now: Timestamp, instant: Instant, uptime: Duration) -> Self {
+    pub fn new(renew_time: Timestamp, now: Timestamp, instant: Instant) -> Self {
         let age: Duration = now.duration_since(renew_time).try_into().unwrap_or_default();
-        let is_recent = age < DEFAULT_GRACE.min(uptime + OVERDUE);
-        let probe_at = is_recent.then(|| instant + OVERDUE.saturating_sub(age));
+        // After an outage of the control plane, the machine may still be booting.
+        let probe_at = instant + if age < DEFAULT_GRACE { OVERDUE.saturating_sub(age) } else { DEFAULT_GRACE };
         Self { renew_time, renewed_at: instant, probe_at, silence: None }
     }
 
     /// A new renewal discards all evidence.
     pub fn record_renewal(&mut self, renew_time: Timestamp, renewed_at: Instant) {
         if renew_time != self.renew_time {
-            *self = Self { renew_time, renewed_at, probe_at: Some(renewed_at + OVERDUE), silence: None };
+            *self = Self { renew_time, renewed_at, probe_at: renewed_at + OVERDUE, silence: None };
         }
     }
 
@@ -46,14 +45,14 @@ impl Evidence {
             Some((count, _)) if count < PROBES_TO_EVICT => PAUSE_WHILE_SILENT,
             Some(_) => VALIDITY / 2,
         };
-        self.probe_at = Some(ended + pause);
+        self.probe_at = ended + pause;
     }
 
     pub fn silent_probes(&self, instant: Instant) -> u32 {
         self.silence.filter(|(_, at)| instant.saturating_duration_since(*at) <= VALIDITY).map_or(0, |(count, _)| count)
     }
 
-    pub fn until_probe(&self, instant: Instant) -> Option<Duration> {
-        self.probe_at.map(|at| at.saturating_duration_since(instant))
+    pub fn until_probe(&self, instant: Instant) -> Duration {
+        self.probe_at.saturating_duration_since(instant)
     }
 }

@@ -19,9 +19,9 @@ use jiff::Timestamp;
 use objects::{
     condition,
     disruption::DISRUPTION_TARGET,
-    failover::{OVERDUE, PROBE_DURATION, TIMED_NODES_MAX, can_be_probed, is_replaceable},
+    failover::{OVERDUE, TIMED_NODES_MAX, can_be_probed, is_replaceable},
     meta::controller_of,
-    pod::{is_live, spec, status},
+    pod::{is_terminal, spec, status},
 };
 use parking_lot::Mutex;
 use plan::Snapshot;
@@ -39,28 +39,23 @@ use super::{BY_NODE, DeferredRenewals, LEASES, plan::is_unreachable, ready_statu
 
 /// Other nodes that are asked to probe a machine.
 const OBSERVERS_MAX: usize = 3;
+/// A read of Leases may first wait for the renewals of a master that is down.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether the machine of a node answers neither this master nor these other nodes.
 pub type MachineProbe = Arc<dyn Fn(Arc<Node>, Vec<Arc<Node>>) -> BoxFuture<'static, bool> + Send + Sync>;
 
-#[derive(Clone)]
-pub struct FailoverOptions {
-    pub is_down: MachineProbe,
-    /// When this master started.
-    pub started_at: Instant,
-}
-
 /// Runs beside the node controller, whose index of pods it uses.
 pub struct Failover {
     client: Client,
-    options: FailoverOptions,
+    is_down: MachineProbe,
     deferred_renewals: DeferredRenewals,
     evidence: Mutex<HashMap<String, Evidence>>,
 }
 
 impl Failover {
-    pub fn new(client: Client, options: FailoverOptions, deferred_renewals: DeferredRenewals) -> Self {
-        Self { client: client.with_timeout(PROBE_DURATION), options, deferred_renewals, evidence: Mutex::default() }
+    pub fn new(client: Client, is_down: MachineProbe, deferred_renewals: DeferredRenewals) -> Self {
+        Self { client: client.with_timeout(READ_TIMEOUT), is_down, deferred_renewals, evidence: Mutex::default() }
     }
 
     /// The node's newest `renewTime`, with its arrival if the API server knows that.
@@ -106,7 +101,7 @@ impl Controller for Failover {
     async fn fetch(&self, caches: &Reflector, key: &Key, now: Timestamp) {
         let Some(snapshot) = self.observe(caches, key, now).filter(|snapshot| snapshot.wake_at <= now) else { return };
         let began = Instant::now();
-        let probe = (self.options.is_down)(snapshot.node, observers(caches, &key.name));
+        let probe = (self.is_down)(snapshot.node, observers(caches, &key.name));
         let stored = if probe.await { self.stored_renewal(&key.name).await } else { None };
         if let Some(evidence) = self.evidence.lock().get_mut(&key.name) {
             evidence.record_probe(stored, began, Instant::now());
@@ -121,7 +116,7 @@ impl Controller for Failover {
         let ((renewal, arrived_at), instant) = (self.last_renewal(caches, &key.name)?, Instant::now());
         let (silent_probes, until_probe) = {
             let mut all = self.evidence.lock();
-            let first = || Evidence::new(renewal, now, instant, self.options.started_at.elapsed());
+            let first = || Evidence::new(renewal, now, instant);
             let evidence = all.entry(key.name.clone()).or_insert_with(first);
             evidence.record_renewal(renewal, arrived_at.unwrap_or(instant));
             (evidence.silent_probes(instant), evidence.until_probe(instant))
@@ -129,8 +124,7 @@ impl Controller for Failover {
         let pods = if is_unreachable(&node) { replaceable_pods(caches, &key.name) } else { Vec::new() };
         let has_work = if is_unreachable(&node) { !pods.is_empty() } else { has_timers(caches) };
         // No watch reports a deferred renewal, so look for one even if no probe is due.
-        let wait: Duration = until_probe.unwrap_or(OVERDUE).min(OVERDUE);
-        let wake_at = now.checked_add(wait).ok()?;
+        let wake_at = now.checked_add(until_probe.min(OVERDUE)).ok()?;
         has_work.then_some(Snapshot { node, pods, silent_probes, wake_at, now })
     }
 
@@ -165,6 +159,7 @@ fn replaceable_pods(caches: &Reflector, node: &str) -> Vec<Arc<Pod>> {
         Some(set.meta().uid == owner.uid && is_replaceable(pod, template))
     };
     let mut pods = caches.cache::<Pod>().by_index(BY_NODE, node);
-    pods.retain(|pod| is_live(pod) && check(pod) == Some(true));
+    let is_left = |pod: &Pod| !is_terminal(pod) && pod.meta().deletion_grace_period_seconds != Some(0);
+    pods.retain(|pod| is_left(pod) && check(pod) == Some(true));
     pods
 }

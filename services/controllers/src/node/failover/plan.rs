@@ -16,7 +16,7 @@ use crate::node::{eviction::evict, plan::unknown};
 #[derive(Debug)]
 pub struct Snapshot {
     pub node: Arc<Node>,
-    /// Its replaceable pods, once it is unreachable.
+    /// Its replaceable pods, including terminating ones, once it is unreachable.
     pub pods: Vec<Arc<Pod>>,
     pub silent_probes: u32,
     pub wake_at: Timestamp,
@@ -36,7 +36,13 @@ pub fn plan(Snapshot { node, pods, silent_probes, wake_at, now }: &Snapshot) -> 
         actions.push(Action::update_status(unknown.as_ref()).remark("Ready=Unknown"));
         actions.push(Action::event(unknown.as_ref(), NORMAL, reason::NODE_NOT_READY, message));
     } else if is_tainted && *silent_probes >= PROBES_TO_EVICT {
-        actions.extend(pods.iter().flat_map(|pod| evict(pod, *now)));
+        actions.extend(pods.iter().flat_map(|pod| remove(pod, *now)));
     }
     actions
+}
+
+/// Evicts without a grace period. A terminating pod would block quotas, anti-affinity and `Recreate` rollouts.
+fn remove(pod: &Pod, now: Timestamp) -> Vec<Action> {
+    let force = |action: Action| if matches!(action, Action::Delete(_)) { Action::remove(pod) } else { action };
+    evict(pod, now).into_iter().map(force).collect()
 }

@@ -12,17 +12,16 @@ fn seconds(count: u64) -> Duration {
 }
 
 #[test]
-fn new_leader_probes_only_nodes_that_fell_silent_while_the_cluster_ran() {
+fn new_leader_waits_for_nodes_that_fell_silent_during_an_outage() {
     let start = Instant::now();
-    let wait = |(age, uptime)| Evidence::new(now() - seconds(age), now(), start, seconds(uptime)).until_probe(start);
-    let waits = [(3, 900), (20, 900), (60, 900), (30, 5)].map(wait);
-    assert_eq!(waits, [Some(seconds(8)), Some(seconds(0)), None, None]);
+    let wait = |age| Evidence::new(now() - seconds(age), now(), start).until_probe(start);
+    assert_eq!([3, 20, 60].map(wait), [8, 0, 40].map(seconds));
 }
 
 #[test]
 fn any_sign_of_life_discards_the_evidence() {
     let (start, newer) = (Instant::now(), now() + seconds(10));
-    let mut evidence = Evidence::new(now(), now(), start, seconds(900));
+    let mut evidence = Evidence::new(now(), now(), start);
     let counts = [Some(now()), Some(now()), None, Some(now()), Some(newer), Some(now())].map(|stored| {
         evidence.record_probe(stored, start, start);
         evidence.silent_probes(start)
@@ -30,7 +29,7 @@ fn any_sign_of_life_discards_the_evidence() {
     assert_eq!(counts, [1, 2, 0, 1, 0, 1]);
     assert_eq!(evidence.silent_probes(start + seconds(6)), 0);
     evidence.record_renewal(newer, start);
-    assert_eq!((evidence.silent_probes(start), evidence.until_probe(start)), (0, Some(OVERDUE)));
+    assert_eq!((evidence.silent_probes(start), evidence.until_probe(start)), (0, OVERDUE));
 }
 
 #[test]
@@ -49,6 +48,12 @@ fn eviction_needs_two_silent_probes_and_the_taint() {
     let taint = Taint { key: taint::UNREACHABLE.into(), effect: taint::NO_EXECUTE.into(), ..Taint::default() };
     node.spec.get_or_insert_default().taints.push(taint);
     assert_eq!(plans(&node, DISRUPTION_TARGET), [false, false, true]);
+
+    let (mut marked, why) = (pod("a", &[]), "Taint manager: deleting due to NoExecute taint");
+    objects::disruption::mark_target(&mut marked, "DeletionByTaintManager", why, crate::time::api_time(now()));
+    let (node, pods) = (Arc::new(node), vec![Arc::new(marked)]);
+    let actions = Failover::plan(&Snapshot { node, pods, silent_probes: 2, wake_at: now(), now: now() });
+    assert!(matches!(actions.last(), Some(Action::Delete(it)) if it.options.grace_period_seconds == Some(0)));
 }
 
 #[test]

@@ -285,12 +285,13 @@ impl Images for FakeNode {
         request: Request<Streaming<node_api::LoadImagesRequest>>,
     ) -> Result<Response<node_api::LoadImagesResponse>, Status> {
         let chunks: Vec<_> = request.into_inner().collect().await;
+        let kept = chunks[0].as_ref().unwrap().all_nodes.then(node_api::ImageArchive::default);
         let archive = chunks.into_iter().map(|part| part.unwrap().chunk).collect::<Vec<_>>().concat();
         let mut archive = tar::Archive::new(archive.as_slice());
         let manifest = archive.entries().unwrap().next().unwrap().unwrap();
         let manifest: serde_json::Value = serde_json::from_reader(manifest).unwrap();
         let name = manifest[0]["RepoTags"][0].as_str().unwrap().to_owned();
-        Ok(Response::new(node_api::LoadImagesResponse { names: vec![name], ..Default::default() }))
+        Ok(Response::new(node_api::LoadImagesResponse { names: vec![name], archive: kept, ..Default::default() }))
     }
 
     async fn remove(

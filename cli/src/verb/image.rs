@@ -4,6 +4,7 @@ mod archive;
 mod layers;
 
 use std::{
+    collections::BTreeSet,
     io::{self, BufWriter, Write as _},
     path::{Path, PathBuf},
 };
@@ -11,6 +12,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use api_client::{Error, Selection};
 use futures::StreamExt as _;
+use objects::condition;
 use proto::{
     Kind as _,
     forestay::node::v1::{ListImagesRequest, LoadImagesRequest, LoadImagesResponse, RemoveImageRequest},
@@ -150,9 +152,70 @@ fn of_node(status: tonic::Status, node: &str) -> anyhow::Error {
     anyhow::Error::new(Error::from(status)).context(format!("node {node}"))
 }
 
+/// The context of an error from a node that did not answer.
+#[derive(Debug)]
+struct Unreachable(String);
+
+impl std::fmt::Display for Unreachable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "node {}", self.0)
+    }
+}
+
+/// The results of importing one archive.
+#[derive(Default)]
+struct Coverage<'a> {
+    /// The cluster copies the archive to all nodes of these architectures.
+    architectures: Vec<&'a str>,
+    failed: Vec<(&'a Node, anyhow::Error)>,
+}
+
+impl Coverage<'_> {
+    fn includes(&self, node: &Node) -> bool {
+        self.architectures.contains(&architecture(node))
+    }
+}
+
+fn architecture(node: &Node) -> &str {
+    node.status.as_ref().and_then(|status| status.node_info.as_ref()).map_or("", |info| info.architecture.as_str())
+}
+
+fn is_down(node: &Node) -> bool {
+    let ready = node.status.as_ref().and_then(|status| condition::find(&status.conditions, condition::READY));
+    ready.is_some_and(|ready| ready.status == condition::UNKNOWN)
+}
+
+fn postpone(streams: &mut Streams<'_>, node: &Node) -> io::Result<()> {
+    writeln!(streams.err, "Warning: node {} is unreachable; it will get the images when it returns", node.meta().name)
+}
+
 impl ImportImages {
+    /// Other nodes need all layers. An only node may instead pack its images when another joins, if the cluster trusts it.
+    async fn import_to(
+        &self,
+        session: &Session,
+        archive: &Archive,
+        node: &Node,
+        is_only_node: bool,
+    ) -> anyhow::Result<LoadImagesResponse> {
+        let all_nodes = self.nodes.nodes.is_empty();
+        if !all_nodes || is_only_node {
+            // Listing needs a separate permission. Without it, all layers are sent.
+            let listed = session.images_client()?.list(ListImagesRequest { node: node.meta().name.clone() }).await;
+            let present: BTreeSet<String> = listed.into_iter().flat_map(|it| it.into_inner().reusable_layers).collect();
+            if !present.is_empty() {
+                let response = import(session, archive, node, all_nodes, present).await?;
+                if response.archive.is_none() || response.warning.is_empty() {
+                    return Ok(response);
+                }
+            }
+        }
+        import(session, archive, node, all_nodes, BTreeSet::new()).await
+    }
+
     async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()> {
-        let nodes = self.nodes.read(session).await?;
+        let mut nodes = self.nodes.read(session).await?;
+        nodes.sort_by_key(is_down);
         let mut failures = Failures::default();
         for file in &self.files {
             let (path, name) = (file.clone(), self.name.clone());
@@ -161,8 +224,17 @@ impl ImportImages {
                 None => tokio::task::spawn_blocking(move || open(&path, name)).await?,
             };
             let archive = archive.with_context(|| format!("cannot read {}", file.display()))?;
+            let mut coverage = Coverage::default();
             for node in &nodes {
-                match import(session, &archive, node, self.nodes.nodes.is_empty()).await {
+                if coverage.includes(node) && is_down(node) {
+                    postpone(streams, node)?;
+                    continue;
+                }
+                let result = self.import_to(session, &archive, node, nodes.len() == 1).await;
+                if result.as_ref().is_ok_and(|response| response.archive.is_some() && response.warning.is_empty()) {
+                    coverage.architectures.push(architecture(node));
+                }
+                match result {
                     Ok(LoadImagesResponse { names, warning, .. }) => {
                         if !warning.is_empty() {
                             writeln!(streams.err, "Warning: node {}: {warning}", node.meta().name)?;
@@ -171,7 +243,14 @@ impl ImportImages {
                             writeln!(streams.out, "{name} imported to node {}", node.meta().name)?;
                         }
                     }
-                    Err(error) => failures.report(streams, &error)?,
+                    Err(error) => coverage.failed.push((node, error)),
+                }
+            }
+            for (node, error) in &coverage.failed {
+                if coverage.includes(node) && error.is::<Unreachable>() {
+                    postpone(streams, node)?;
+                } else {
+                    failures.report(streams, error)?;
                 }
             }
         }
@@ -211,17 +290,11 @@ async fn import(
     archive: &Archive,
     node: &Node,
     all_nodes: bool,
+    present: BTreeSet<String>,
 ) -> anyhow::Result<LoadImagesResponse> {
     let name = node.meta().name.clone();
-    let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
-    let architecture = info.map(|info| info.architecture.clone()).unwrap_or_default();
     let (sender, chunks) = mpsc::channel(QUEUED_MAX);
-    let source = archive.source(&architecture)?;
-    // Listing needs a separate permission. Without it, all layers are sent.
-    let listed = session.images_client()?.list(ListImagesRequest { node: name.clone() }).await;
-    // An archive that is kept for future nodes must be complete.
-    let present =
-        listed.into_iter().filter(|_| !all_nodes).flat_map(|answer| answer.into_inner().reusable_layers).collect();
+    let source = archive.source(architecture(node))?;
     let writing = tokio::task::spawn_blocking(move || {
         let mut writer = BufWriter::with_capacity(CHUNK_BYTES, ChannelWriter(sender));
         source.write_missing(&present, &mut writer)?;
@@ -234,6 +307,9 @@ async fn import(
     let written = writing.await?;
     match answer {
         Ok(answer) => written.map(|()| answer.into_inner()),
+        Err(status) if status.code() == tonic::Code::Unavailable => {
+            Err(anyhow::Error::new(Error::from(status)).context(Unreachable(name)))
+        }
         Err(status) => Err(of_node(status, &name)),
     }
 }
@@ -285,6 +361,23 @@ metadata: {name: hollow}
         for file in ["-", "", "./web", "/tmp/web", "web.tar", "a/../b", "web?x"] {
             assert_eq!(super::docker_name(file), None, "{file}");
         }
+    }
+
+    #[tokio::test]
+    async fn import_succeeds_with_a_node_down() {
+        let (fixture, folder) = (Fixture::new().await, tempfile::tempdir().unwrap());
+        let down = "{name: down}
+status:
+  conditions: [{type: Ready, status: Unknown}]
+  daemonEndpoints: {kubeletEndpoint: {Port: 10250}}
+  nodeInfo: {architecture: amd64}";
+        fixture.create(&NODES.replace("{name: hollow}", down)).await;
+        super::archive::tests::layout(folder.path(), Some("web:2.0"));
+        let expected = expect![[r#"
+            web:2.0 imported to node n1
+            stderr: Warning: node down is unreachable; it will get the images when it returns
+        "#]];
+        fixture.check(&format!("image import {}", folder.path().display()), expected).await;
     }
 
     #[tokio::test]

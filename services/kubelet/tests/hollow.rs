@@ -31,6 +31,8 @@ use proto::{
 mod config_maps;
 #[path = "device_plugin/mod.rs"]
 mod device_plugin;
+#[path = "hollow/imports.rs"]
+mod imports;
 #[path = "hollow/node_rules.rs"]
 mod node_rules;
 

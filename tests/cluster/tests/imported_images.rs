@@ -21,7 +21,7 @@ async fn imported_image_reaches_a_node_that_joins_later() {
     let directory = tempfile::tempdir().unwrap();
     let (path, archive) = (directory.path(), directory.path().join("image.tar"));
     // The fake runtime loads any archive as "loaded:1".
-    fs::write(path.join("manifest.json"), "[]").unwrap();
+    fs::write(path.join("manifest.json"), r#"[{"RepoTags": ["loaded:1"]}]"#).unwrap();
     assert!(
         Command::new("tar").args(["cf", "image.tar", "manifest.json"]).current_dir(path).status().unwrap().success()
     );

@@ -8,14 +8,13 @@ use futures::StreamExt;
 use parking_lot::Mutex;
 use proto::forestay::node::{v1 as wire, v1::images_client::ImagesClient};
 use proto::k8s::core::v1::Node;
-use sha2::{Digest, Sha256};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
 use super::{
     node::{authorize_all_nodes, authorize_node, until_end},
     response::status,
 };
-use crate::imported_images::{architecture, catalog};
+use crate::imported_images::{architecture, catalog, inspection::Inspection, is_on_a_master};
 
 /// Names of one image that a removal records.
 const NAMES_MAX: usize = 16;
@@ -56,14 +55,13 @@ impl wire::images_server::Images for ImagesService {
         let is_denied = first.all_nodes && authorize_all_nodes(&self.api, &state, Verb::Create).await.is_err();
         first.all_nodes &= !is_denied;
         let (name, is_shared) = (first.node.clone(), first.all_nodes);
+        let node: Node = self.api.connections.backends.read("", &name).await.map_err(status)?;
         // The node is not trusted to report what it received.
-        let forwarded = Arc::new(Mutex::new((Sha256::new(), 0_u64)));
+        let forwarded = Arc::new(Mutex::new(Inspection::default()));
         let measured = forwarded.clone();
         let measure = move |request: wire::LoadImagesRequest| {
             if is_shared {
-                let mut measured = measured.lock();
-                measured.0.update(&request.chunk);
-                measured.1 += request.chunk.len() as u64;
+                measured.lock().push(&request.chunk);
             }
             request
         };
@@ -72,16 +70,13 @@ impl wire::images_server::Images for ImagesService {
         if is_denied {
             response.warning = "copying images to future nodes requires permission for nodes/proxy of all nodes".into();
         } else if is_shared && let Some(reported) = &response.archive {
-            let node: Node = self.api.connections.backends.read("", &name).await.map_err(status)?;
-            let (hash, size_bytes) = forwarded.lock().clone();
-            let archive = wire::ImageArchive {
-                digest: hex::encode(hash.finalize()),
-                size_bytes,
-                names: reported.names.clone(),
-                architecture: architecture(&node).to_owned(),
-                is_adopted: false,
-            };
-            catalog::update(&self.api, &|stored| catalog::add(stored, &archive)).await?;
+            let mut archive = forwarded.lock().archive(&reported.names);
+            archive.architecture = architecture(&node).to_owned();
+            if catalog::is_complete(&archive) || is_on_a_master(&self.api, &name, &node).await.map_err(status)? {
+                catalog::update(&self.api, &|stored| catalog::add(stored, &archive)).await?;
+            } else {
+                response.warning = "copying images to future nodes requires an archive with all layers".into();
+            }
         }
         Ok(Response::new(response))
     }
@@ -94,9 +89,12 @@ impl wire::images_server::Images for ImagesService {
             return kubelet.remove(request).await;
         }
         let (name, mut aliases) = (request.image.clone(), Vec::new());
+        let node: Node = self.api.connections.backends.read("", &request.node).await.map_err(status)?;
+        let is_trusted = is_on_a_master(&self.api, &request.node, &node).await.map_err(status)?;
         let before = image_names(&mut kubelet).await?;
         let response = kubelet.remove(request).await;
         match &response {
+            Ok(_) if !is_trusted => {}
             Ok(_) => {
                 // The request may have an ID, and some runtimes remove all names of an image.
                 let after = image_names(&mut kubelet).await?;

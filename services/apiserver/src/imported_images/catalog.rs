@@ -51,19 +51,25 @@ pub async fn update(api: &Api, change: &(dyn Fn(&mut ImageCatalog) + Sync)) -> R
     }
 }
 
-/// Earlier archives of the same architecture lose the names of this one. An adopted archive takes no name that is known.
+/// False for an import that omitted layers. Its node packs the images when another node needs them.
+pub fn is_complete(archive: &ImageArchive) -> bool {
+    archive.size_bytes > 0
+}
+
+/// Earlier archives of the same architecture lose the names of this one. An adopted archive replaces only an incomplete import.
 pub fn add(catalog: &mut ImageCatalog, archive: &ImageArchive) {
-    let rivals = catalog.archives.iter().filter(|other| other.architecture == archive.architecture);
-    let is_known =
-        rivals.flat_map(|other| &other.names).chain(&catalog.removed_names).any(|name| archive.names.contains(name));
+    let overlaps = |names: &[String]| names.iter().any(|name| archive.names.contains(name));
+    let rival = catalog.archives.iter().find(|it| it.architecture == archive.architecture && overlaps(&it.names));
+    let is_known = rival.is_some_and(is_complete) || overlaps(&catalog.removed_names);
     if (archive.is_adopted && is_known) || archive.encoded_len() > BYTES_MAX / 8 {
         return;
     }
+    let is_adopted = archive.is_adopted && rival.is_none();
     for other in catalog.archives.iter_mut().filter(|other| other.architecture == archive.architecture) {
         other.names.retain(|name| !archive.names.contains(name));
     }
     catalog.removed_names.retain(|name| !archive.names.contains(name));
-    catalog.archives.push(archive.clone());
+    catalog.archives.push(ImageArchive { is_adopted, ..archive.clone() });
     trim(catalog);
 }
 
@@ -94,9 +100,10 @@ fn trim(catalog: &mut ImageCatalog) {
 }
 
 /// Adds the default registry and tag.
-fn full_name(name: &str) -> String {
+pub fn full_name(name: &str) -> String {
     let has_registry = |(first, _): &(&str, &str)| first.contains(['.', ':']) || *first == "localhost";
     let (registry, path) = name.split_once('/').filter(has_registry).unwrap_or(("docker.io", name));
+    let registry = if registry == "index.docker.io" { "docker.io" } else { registry };
     let library = if registry == "docker.io" && !path.contains('/') { "library/" } else { "" };
     let tag = if path.contains(':') { "" } else { ":latest" };
     format!("{registry}/{library}{path}{tag}")
@@ -108,7 +115,13 @@ mod tests {
 
     fn archive(digest: &str, architecture: &str) -> ImageArchive {
         let names = vec!["docker.io/library/web:latest".to_owned()];
-        ImageArchive { digest: digest.into(), architecture: architecture.into(), names, ..ImageArchive::default() }
+        ImageArchive {
+            digest: digest.into(),
+            architecture: architecture.into(),
+            names,
+            size_bytes: 1,
+            ..ImageArchive::default()
+        }
     }
 
     #[test]
@@ -124,5 +137,9 @@ mod tests {
         assert_eq!((catalog.archives.len(), catalog.removed_names.len()), (0, 1));
         add(&mut catalog, &imports[0]);
         assert_eq!((catalog.archives.len(), catalog.removed_names.len()), (1, 0));
+
+        add(&mut catalog, &ImageArchive { size_bytes: 0, ..archive("incomplete", "amd64") });
+        add(&mut catalog, &adopted);
+        assert_eq!(catalog.archives, [archive("adopted", "amd64")]);
     }
 }

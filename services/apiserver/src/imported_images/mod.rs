@@ -3,17 +3,20 @@
 //! A node is checked when it or the catalog changes. Archives pass through this server, so nodes need no access to each other.
 
 pub(crate) mod catalog;
+pub(crate) mod inspection;
 mod transfer;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
+    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
-use apiserver_storage::keys::prefix_end;
+use apiserver_request::status_error::StatusError;
+use apiserver_storage::keys::{MASTER_LEASES, prefix_end};
 use apiserver_verbs::Api;
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use proto::{
@@ -42,6 +45,15 @@ type Update<'a> = BoxFuture<'a, (Arc<str>, Result<()>)>;
 
 pub(crate) fn architecture(node: &Node) -> &str {
     node.status.as_ref().and_then(|status| status.node_info.as_ref()).map_or("", |info| info.architecture.as_str())
+}
+
+/// Only the reports of such a node may change the catalog.
+pub(crate) async fn is_on_a_master(api: &Api, name: &str, node: &Node) -> Result<bool, StatusError> {
+    let keys = api.objects.keys(MASTER_LEASES).await?;
+    let masters = keys.iter().filter_map(|key| key.strip_prefix(MASTER_LEASES)?.parse::<SocketAddr>().ok());
+    let mut ips = masters.map(|master| master.ip()).chain(api.options.advertise.map(|(ip, _)| ip));
+    let address = api.connections.backends.kubelets.address(name, node);
+    Ok(objects::failover::can_be_probed(node) && address.is_ok_and(|address| ips.any(|ip| ip == address.ip())))
 }
 
 /// One API server of the cluster should run this.

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result, anyhow};
 use apiserver_verbs::Api;
 use futures::{StreamExt, future::BoxFuture, stream};
-use objects::{condition, failover::can_be_probed, node::serves_grpc};
+use objects::{condition, node::serves_grpc};
 use parking_lot::Mutex;
 use proto::{
     forestay::node::v1::{
@@ -20,7 +20,7 @@ use proto::{
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming, transport::Channel};
 
-use super::{architecture, catalog};
+use super::{architecture, catalog, is_on_a_master};
 
 /// A source that sends nothing for this long is abandoned.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -56,7 +56,7 @@ pub async fn update_node(api: &Api, holders: &Holders, name: &Arc<str>, has_peer
                 needed.push(archive);
             }
         }
-        if report.can_adopt && has_peers && is_on_this_machine(api, name, &node) {
+        if report.can_adopt && has_peers && is_on_a_master(api, name, &node).await? {
             let mut archive = kubelet.adopt(AdoptImageRequest {}).await?.into_inner();
             archive.architecture = architecture(&node).to_owned();
             catalog::update(api, &|stored| catalog::add(stored, &archive)).await?;
@@ -83,12 +83,6 @@ async fn connect(api: &Api, name: &str) -> Result<Option<(Node, ImageArchivesCli
     let Some(node) = node.filter(serves_grpc).filter(is_ready) else { return Ok(None) };
     let channel = api.connections.backends.kubelets.channel(name, &node)?;
     Ok(Some((node, ImageArchivesClient::new(channel))))
-}
-
-/// Only such a node is trusted to vouch for an image.
-fn is_on_this_machine(api: &Api, name: &str, node: &Node) -> bool {
-    let address = api.connections.backends.kubelets.address(name, node).ok();
-    can_be_probed(node) && address.zip(api.options.advertise).is_some_and(|(address, (own, _))| address.ip() == own)
 }
 
 async fn copy_from_any(

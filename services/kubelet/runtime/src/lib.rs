@@ -731,11 +731,11 @@ pub trait Runtime: Send + Sync + 'static {
     fn reusable_layers(&self) -> BTreeSet<String> {
         BTreeSet::new()
     }
-    /// Full names of the images that are known to be imported. A runtime that other software also uses reports none.
-    fn imported_names(&self) -> BTreeSet<String> {
-        BTreeSet::new()
+    /// Names of the images that may have been imported. `used` has the images of this node's pods.
+    async fn imported_names(&self, _used: &[String]) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
     }
-    /// Writes one of the [`Runtime::imported_names`] as an archive for [`Runtime::load_images`].
+    /// Writes an image as an archive for [`Runtime::load_images`].
     async fn save_image(&self, name: &str, _target: std::fs::File) -> Result<(), Error> {
         Err(Error::Refused(format!("this runtime cannot save image {name}")))
     }

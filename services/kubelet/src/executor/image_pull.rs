@@ -1,6 +1,6 @@
 //! Image pull.
 
-use std::{path::PathBuf, sync::Arc, time::Instant};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Instant};
 
 use kubelet_host::duration::go_duration;
 use objects::reason;
@@ -37,8 +37,8 @@ pub struct ImagePulls {
     pub credentials_file: PathBuf,
     /// Plugins that give more credentials of the node.
     pub providers: Arc<CredentialProviders>,
-    /// Notified when images were imported.
-    pub arrived: Arc<tokio::sync::Notify>,
+    /// The IDs of the images that this process has imported, by full name.
+    pub arrived: tokio::sync::watch::Sender<BTreeMap<String, String>>,
 }
 
 /// A CRI runtime may start its error with a more specific reason.
@@ -105,7 +105,16 @@ impl PodExecutor {
             self.pull(pod, name, &reference, provided.clone(), &report)
         };
         let registry = reference.repository.split('/').next().unwrap_or_default();
-        let image = self.image_pulls.slots.run(&key(pod).namespace, registry, attempt).await.map_err(|error| {
+        let namespace = key(pod).namespace;
+        let pulled = tokio::select! {
+            biased;
+            image = Box::pin(self.wait_for_import(name, &reference)), if policy != PullPolicy::Always => {
+                start.add("Pulled", format!("Container image \"{name}\" was imported"));
+                return Ok(image);
+            }
+            pulled = self.image_pulls.slots.run(&namespace, registry, attempt) => pulled,
+        };
+        let image = pulled.map_err(|error| {
             let message = format!("Failed to pull image \"{name}\": {error}");
             fail(events::FAILED, pull_failure(&error), message)
         })?;
@@ -118,6 +127,24 @@ impl PodExecutor {
         );
         self.events.container(pod, container, "Pulled", &message);
         Ok(image)
+    }
+
+    /// A pull of an image that exists in no registry can take long to fail.
+    async fn wait_for_import(&self, name: &str, reference: &Reference) -> Image {
+        let ImagePulls { records, verification, arrived, .. } = &self.image_pulls;
+        let mut arrived = arrived.subscribe();
+        loop {
+            let id = arrived.borrow_and_update().get(&reference.full_name()).cloned();
+            if let Some(id) = id
+                && let Ok(Some(image)) = self.runtime.image(name).await
+                && image.id == id
+                && records.may_use_imported(verification, &image, reference)
+            {
+                return image;
+            }
+            // This executor keeps the channel open.
+            let _ = arrived.changed().await;
+        }
     }
 
     /// Whether the pod may use a present image without asking the registry.

@@ -172,6 +172,11 @@ impl PullRecords {
         records.may_use(policy, image, name, credentials)
     }
 
+    /// Whether any pod may use an image that is known to be imported, even while its name is being pulled.
+    pub fn may_use_imported(&self, policy: &Verification, image: &Image, name: &Reference) -> bool {
+        !policy.is_needed(&name.repository, self.records.lock().is_pulled_as(image, name))
+    }
+
     /// Whether the kubelet has pulled this image.
     pub fn was_pulled(&self, id: &str) -> bool {
         self.records.lock().images.contains_key(id)

@@ -1,5 +1,6 @@
 //! Keeps the archives of images that were imported for all nodes, and follows the cluster's catalog of them (design 0104).
 
+mod adoption;
 mod archives;
 #[cfg(test)]
 mod tests;
@@ -18,16 +19,19 @@ use files::Durability;
 use futures::{StreamExt, stream::BoxStream};
 use kubelet_host::state_file;
 use parking_lot::Mutex;
-use proto::forestay::node::v1::{ImageArchive, ImageCatalog, LoadImagesResponse, ReconcileImagesResponse};
+use proto::{
+    forestay::node::v1::{ImageArchive, ImageCatalog, LoadImagesResponse, ReconcileImagesResponse},
+    k8s::core::v1::Pod,
+};
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Notify, RwLock, mpsc};
+use tokio::sync::{RwLock, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::{info, warn};
 
 use crate::{
     eviction::Threshold,
-    image::reference::Reference,
+    image::{pull_records::PullRecords, reference::Reference},
     runtime::{Error, Runtime},
 };
 
@@ -46,12 +50,28 @@ pub enum Scope {
 struct State {
     /// The archive from which each name was last loaded. It is not loaded again, so changes on this node persist.
     loaded: BTreeMap<String, String>,
-    /// Names of `loaded` that were since imported for this node only. The catalog does not remove them.
+    /// Names that were last imported for this node only. They are neither adopted nor removed by the catalog.
     overridden: BTreeSet<String>,
     /// Imported by an earlier release, and not in the catalog.
     adoptable: BTreeSet<String>,
+    /// Whether the runtime was searched for `adoptable` images.
+    is_searched: bool,
+    /// The images that lacked an archive at the last reconciliation, the newest last.
+    #[serde(skip)]
+    unpacked: Vec<String>,
+    /// Images that could not be packed are tried again after a restart or an import.
+    #[serde(skip)]
+    failed: BTreeSet<String>,
     #[serde(skip)]
     unrecorded: Option<(String, Instant)>,
+}
+
+/// The parts of the kubelet that use images.
+pub struct ImageUsers {
+    pub pods: Box<dyn Fn() -> Vec<Arc<Pod>> + Send + Sync>,
+    pub pulls: Arc<PullRecords>,
+    /// Receives the IDs of loaded images, by full name.
+    pub arrived: watch::Sender<BTreeMap<String, String>>,
 }
 
 pub struct ImportedImages {
@@ -61,18 +81,17 @@ pub struct ImportedImages {
     state: Mutex<State>,
     /// Imports share it, and reconciliation holds it exclusively.
     turn: RwLock<()>,
-    arrived: Arc<Notify>,
+    users: ImageUsers,
 }
 
 impl ImportedImages {
-    /// `arrived` is notified whenever images were loaded.
-    pub fn open(root: &Path, runtime: Arc<dyn Runtime>, thresholds: Vec<Threshold>, arrived: Arc<Notify>) -> Self {
+    pub fn open(root: &Path, runtime: Arc<dyn Runtime>, thresholds: Vec<Threshold>, users: ImageUsers) -> Self {
         let archives = Archives { directory: root.join("image-archives"), thresholds };
         archives.remove_drafts();
         let state_path = root.join("imported-images.json");
         let state: Option<State> = state_file::read(&state_path).ok().flatten();
-        let state = state.unwrap_or_else(|| State { adoptable: runtime.imported_names(), ..State::default() });
-        Self { runtime, archives, state_path, state: Mutex::new(state), turn: RwLock::new(()), arrived }
+        let state = state.unwrap_or_default();
+        Self { runtime, archives, state_path, state: Mutex::new(state), turn: RwLock::new(()), users }
     }
 
     /// Loads a user's archive. It is kept for other nodes if it is meant for them and there is room.
@@ -81,17 +100,26 @@ impl ImportedImages {
         if scope == Scope::AllNodes {
             return self.import_and_keep(content).await;
         }
-        let names = self.runtime.load_images(content).await?;
+        let names = self.load_images(content).await?;
         self.change(|state| {
             for name in full_names(&names) {
                 state.adoptable.remove(&name);
-                if state.loaded.contains_key(&name) {
-                    state.overridden.insert(name);
-                }
+                state.overridden.insert(name);
             }
         });
-        self.arrived.notify_one();
         Ok(LoadImagesResponse { names, ..LoadImagesResponse::default() })
+    }
+
+    /// Also starts the pods that wait for these images.
+    async fn load_images(&self, content: BoxStream<'static, Bytes>) -> Result<Vec<String>, Error> {
+        let (names, mut ids) = (self.runtime.load_images(content).await?, Vec::new());
+        for name in &names {
+            if let (Ok(Some(image)), Ok(reference)) = (self.runtime.image(name).await, Reference::parse(name)) {
+                ids.push((reference.full_name(), image.id));
+            }
+        }
+        self.users.arrived.send_modify(|arrived| arrived.extend(ids));
+        Ok(names)
     }
 
     async fn import_and_keep(&self, content: BoxStream<'static, Bytes>) -> Result<LoadImagesResponse, Error> {
@@ -105,14 +133,13 @@ impl ImportedImages {
             }
         };
         let receiving = self.archives.receive(content.then(forward).boxed(), self.archives.room_bytes());
-        let loading = self.runtime.load_images(ReceiverStream::new(receiver).boxed());
+        let loading = self.load_images(ReceiverStream::new(receiver).boxed());
         let ((mut archive, draft), names) = tokio::join!(receiving, loading);
         let names = names?;
         archive.names = full_names(&names);
         let kept = draft.and_then(|draft| self.archives.keep(&draft, &archive.digest));
         let warning = kept.err().map(|error| format!("cannot keep the archive for nodes that join later: {error}"));
         self.record_new(&archive);
-        self.arrived.notify_one();
         Ok(LoadImagesResponse { names, archive: Some(archive), warning: warning.unwrap_or_default() })
     }
 
@@ -123,11 +150,13 @@ impl ImportedImages {
         if !self.is_current(catalog) {
             return Err(busy());
         }
-        let is_listed = |digest: &String| catalog.archives.iter().any(|archive| archive.digest == *digest);
+        self.find_earlier_imports().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let complete: Vec<&ImageArchive> = catalog.archives.iter().filter(|archive| is_complete(archive)).collect();
+        let is_listed = |digest: &String| complete.iter().any(|archive| archive.digest == *digest);
         let (stored, unlisted): (Vec<String>, Vec<String>) = self.archives.digests().into_iter().partition(is_listed);
         unlisted.iter().try_for_each(|digest| self.archives.remove(digest))?;
-        let (mut missing, mut has_loaded) = (Vec::new(), false);
-        for archive in &catalog.archives {
+        let mut missing = Vec::new();
+        for archive in complete {
             if self.is_loaded(archive) {
                 continue;
             }
@@ -136,8 +165,6 @@ impl ImportedImages {
             } else if let Err(error) = self.load(archive).await {
                 warn!(error = format!("{error:#}"), names = ?archive.names, "cannot load imported images, retrying");
                 missing.push(archive.digest.clone());
-            } else {
-                has_loaded = true;
             }
         }
         for name in &catalog.removed_names {
@@ -148,10 +175,7 @@ impl ImportedImages {
                 warn!(%error, image = %name, "cannot remove an image that was removed from the cluster");
             }
         }
-        if has_loaded {
-            self.arrived.notify_one();
-        }
-        let can_adopt = missing.is_empty() && !self.state.lock().adoptable.is_empty();
+        let can_adopt = self.find_unpacked(catalog);
         Ok(ReconcileImagesResponse { stored, missing, can_adopt })
     }
 
@@ -163,7 +187,7 @@ impl ImportedImages {
         };
         if !is_present {
             let content = self.download(&archive.digest)?;
-            let loaded = self.runtime.load_images(content).await?;
+            let loaded = self.load_images(content).await?;
             info!(?names, "loaded imported images");
             names.extend(full_names(&loaded));
         }
@@ -183,24 +207,6 @@ impl ImportedImages {
             return Err(Status::data_loss("the archive does not match the digest of its import"));
         }
         Ok(self.archives.keep(&draft?, &received.digest)?)
-    }
-
-    /// Creates the archive of one adoptable image. Each image is tried once.
-    pub async fn adopt(&self) -> anyhow::Result<ImageArchive> {
-        let _turn = self.turn.read().await;
-        let name = self.state.lock().adoptable.pop_first().unwrap_or_default();
-        anyhow::ensure!(self.runtime.imported_names().contains(&name), "{name:?} is no longer an imported image");
-        let image = self.runtime.image(&name).await?.unwrap_or_default();
-        self.check_room(image.size_bytes.unsigned_abs())?;
-        let (room_bytes, mut saved) = (self.archives.room_bytes(), self.archives.draft()?);
-        let file = saved.file().try_clone()?;
-        self.runtime.save_image(&name, file).await?;
-        let content = archives::read(saved.path())?;
-        let (archive, draft) = self.archives.receive(content, room_bytes).await;
-        self.archives.keep(&draft?, &archive.digest)?;
-        let archive = ImageArchive { names: vec![name], is_adopted: true, ..archive };
-        self.record_new(&archive);
-        Ok(archive)
     }
 
     fn check_room(&self, bytes: u64) -> Result<(), Status> {
@@ -234,6 +240,7 @@ impl ImportedImages {
             for name in names {
                 state.loaded.insert(name.clone(), digest.to_owned());
                 state.overridden.remove(name);
+                state.failed.remove(name);
                 state.adoptable.remove(name);
             }
         });
@@ -243,7 +250,7 @@ impl ImportedImages {
     fn forget(&self, name: &str) -> bool {
         let mut state = self.state.lock();
         let was_known = state.loaded.remove(name).is_some() | state.adoptable.remove(name);
-        let was_overridden = state.overridden.remove(name);
+        let was_overridden = state.overridden.contains(name);
         if was_known {
             self.save(&state);
         }
@@ -261,6 +268,11 @@ impl ImportedImages {
             warn!(%error, "cannot save the list of imported images; they may be loaded again after a restart");
         }
     }
+}
+
+/// The catalog has no size for an import that omitted layers.
+fn is_complete(archive: &ImageArchive) -> bool {
+    archive.size_bytes > 0
 }
 
 /// Omits the IDs of images without a name.

@@ -1,4 +1,3 @@
-use futures::FutureExt;
 use tempfile::TempDir;
 use tonic::Code;
 
@@ -7,7 +6,9 @@ use crate::runtime::fake::Fake;
 
 fn node() -> (ImportedImages, TempDir) {
     let root = tempfile::tempdir().unwrap();
-    (ImportedImages::open(root.path(), Arc::new(Fake::default()), Vec::new(), Arc::default()), root)
+    let pulls = Arc::new(PullRecords::open(None));
+    let users = ImageUsers { pods: Box::new(Vec::new), pulls, arrived: Default::default() };
+    (ImportedImages::open(root.path(), Arc::new(Fake::default()), Vec::new(), users), root)
 }
 
 fn content(text: &'static str) -> BoxStream<'static, Bytes> {
@@ -29,8 +30,9 @@ async fn later_node_loads_only_the_imported_bytes_and_only_once() {
 
     later.upload(archive, first.download(&archive.digest).unwrap()).await.unwrap();
     for is_loaded in [true, false] {
+        let arrived = later.users.arrived.subscribe();
         assert!(later.reconcile(&catalog).await.unwrap().missing.is_empty());
-        assert_eq!(later.arrived.notified().now_or_never().is_some(), is_loaded);
+        assert_eq!(arrived.has_changed().unwrap(), is_loaded);
     }
     assert!(first.download("../imported-images.json").is_err());
 }
@@ -42,4 +44,31 @@ async fn outdated_catalog_does_not_revert_an_import() {
     assert_eq!(node.reconcile(&old).await.unwrap_err().code(), Code::Aborted);
     node.reconcile(&new).await.unwrap();
     assert_eq!(Vec::from_iter(node.archives.digests()), [new.archives[0].digest.as_str()]);
+}
+
+#[tokio::test]
+async fn import_without_all_layers_takes_no_space_until_it_is_packed() {
+    let (node, _root) = node();
+    let mut catalog = import(&node, "one layer").await;
+    catalog.archives[0].size_bytes = 0;
+    assert!(node.reconcile(&catalog).await.unwrap().can_adopt);
+    assert!(node.archives.digests().is_empty());
+    catalog.archives = vec![node.adopt().await.unwrap()];
+    let report = node.reconcile(&catalog).await.unwrap();
+    assert_eq!((report.can_adopt, report.stored.len()), (false, 1));
+}
+
+#[tokio::test]
+async fn earlier_imports_are_adopted_but_not_pulls_or_imports_for_one_node() {
+    for origin in ["earlier release", "pull", "this node"] {
+        let (node, _root) = node();
+        node.runtime.load_images(content("image")).await.unwrap();
+        match origin {
+            "pull" => node.users.pulls.pulled("docker.io/library/loaded:1", "docker.io/library/loaded", None),
+            "this node" => _ = node.import(content("image"), Scope::ThisNode).await.unwrap(),
+            _ => {}
+        }
+        let report = node.reconcile(&ImageCatalog::default()).await.unwrap();
+        assert_eq!(report.can_adopt, origin == "earlier release", "{origin}");
+    }
 }

@@ -149,7 +149,7 @@ impl PodWorkers {
         self.relist(is_synced).await;
         let mut relist = tokio::time::interval(self.timings.relist_interval);
         relist.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let images_arrived = self.executor.image_pulls.arrived.clone();
+        let mut images_arrived = self.executor.image_pulls.arrived.subscribe();
         let mut resync_at = tick::deadline(RESYNC_INTERVAL);
         loop {
             self.start_preemptors();
@@ -172,7 +172,7 @@ impl PodWorkers {
                     Event::Pod { uid } => self.wake(&uid, Trigger::RuntimeChanged),
                     Event::Resync => self.wake_all(),
                 },
-                () = images_arrived.notified() => self.workers.values().for_each(|worker| worker.wake(Trigger::ImagesArrived)),
+                Ok(()) = images_arrived.changed() => self.workers.values().for_each(|worker| worker.wake(Trigger::ImagesArrived)),
                 // It is in the status of each pod.
                 () = node_ips.changed() => self.wake_all(),
                 Some(uid) = sources.config_changes.recv() => self.wake(&uid, Trigger::ConfigChanged),

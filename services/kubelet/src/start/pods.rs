@@ -58,7 +58,7 @@ pub async fn start_executor(
         slots: PullSlots::new(options.images.pulls_max),
         credentials_file: options.root_dir.join("config.json"),
         providers: options.credential_providers.clone(),
-        arrived: Arc::default(),
+        arrived: Default::default(),
     };
 
     let config_watcher = ConfigWatcher::new(client.clone());

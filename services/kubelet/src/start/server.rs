@@ -11,7 +11,7 @@ use super::Context;
 use crate::{
     Options,
     executor::PodExecutor,
-    imported_images::ImportedImages,
+    imported_images::{ImageUsers, ImportedImages},
     server::{
         NodeService,
         claim_usage::ClaimMeter,
@@ -44,9 +44,14 @@ pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, p
         NodeService::new(runtime.clone(), executor.node_config.clone(), pods.clone(), options.tls.is_some())
             .with_volumes(data, meter.clone(), options.eviction.thresholds.clone())
             .with_dns(options.dns());
-    let (thresholds, arrived) = (options.eviction.thresholds.clone(), executor.image_pulls.arrived.clone());
-    service =
-        service.with_imported_images(ImportedImages::open(&options.root_dir, runtime.clone(), thresholds, arrived));
+    let node_pods = pods.clone();
+    let users = ImageUsers {
+        pods: Box::new(move || node_pods.list()),
+        pulls: executor.image_pulls.records.clone(),
+        arrived: executor.image_pulls.arrived.clone(),
+    };
+    let images = ImportedImages::open(&options.root_dir, runtime.clone(), options.eviction.thresholds.clone(), users);
+    service = service.with_imported_images(images);
     if let Some(deleted_pods) = executor.deleted_pods.clone() {
         let sampler = UsageSampler {
             node: options.node_name.clone(),

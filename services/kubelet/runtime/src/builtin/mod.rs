@@ -291,9 +291,9 @@ impl Runtime for Builtin {
         names.iter().try_for_each(|name| self.0.docker.release(name)).map(|()| names)
     }
 
-    fn imported_names(&self) -> BTreeSet<String> {
+    async fn imported_names(&self, _used: &[String]) -> Result<Vec<String>, Error> {
         let images = self.0.store.images().into_iter().map(|image| self.0.describe(image));
-        images.filter(|image| image.digests.is_empty() && !image.is_copy).flat_map(|image| image.names).collect()
+        Ok(images.filter(|image| image.digests.is_empty() && !image.is_copy).flat_map(|image| image.names).collect())
     }
 
     async fn save_image(&self, name: &str, target: std::fs::File) -> Result<(), Error> {

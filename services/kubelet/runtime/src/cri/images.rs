@@ -56,6 +56,20 @@ impl Cri {
         Ok(names)
     }
 
+    pub(super) async fn export(&self, name: &str, target: std::fs::File) -> Result<(), Error> {
+        self.need_containerd("saving an image")?;
+        let failed = |error: io::Error| Error::Refused(format!("cannot run `ctr`: {error}"));
+        let mut ctr = Command::new("ctr");
+        ctr.arg("--address").arg(&self.client.socket).args(["--namespace", NAMESPACE, "images", "export"]);
+        ctr.args((!self.version.trim_start_matches('v').starts_with("1.")).then_some("--local")).args(["-", name]);
+        ctr.stdin(Stdio::null()).stdout(target).stderr(Stdio::piped()).kill_on_drop(true);
+        let output = ctr.spawn().map_err(failed)?.wait_with_output().await.map_err(failed)?;
+        if !output.status.success() {
+            return Err(Error::Refused(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
+        }
+        Ok(())
+    }
+
     /// The last part of the folder of images is named after it.
     async fn snapshotter(&self) -> Result<String, Error> {
         let folder = self.image_dir().await?;

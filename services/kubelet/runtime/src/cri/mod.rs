@@ -414,6 +414,15 @@ impl Runtime for Cri {
         image_mount::mount(id, &self.layers(id).await?, target)
     }
 
+    async fn imported_names(&self, used: &[String]) -> Result<Vec<String>, Error> {
+        let without_origin = self.images().await?.into_iter().filter(|image| image.digests.is_empty());
+        Ok(without_origin.flat_map(|image| image.names).chain(used.iter().cloned()).collect())
+    }
+
+    async fn save_image(&self, name: &str, target: std::fs::File) -> Result<(), Error> {
+        self.export(name, target).await
+    }
+
     async fn load_images(&self, archive: BoxStream<'static, Bytes>) -> Result<Vec<String>, Error> {
         let names = self.import(archive).await?;
         // CRI learns of them a moment later.

@@ -29,9 +29,10 @@ use bollard::{
     auth::DockerCredentials,
     models::{ContainerInspectResponse, ImageInspect, SystemInfoCgroupDriverEnum},
     query_parameters::{
-        CreateContainerOptions, CreateImageOptions, EventsOptions, ImportImageOptions, InspectContainerOptions,
-        InspectImageOptions, ListContainersOptions, ListImagesOptions, LogsOptions, RemoveContainerOptions,
-        RemoveImageOptions, StartContainerOptions, StatsOptions, StopContainerOptions, WaitContainerOptions,
+        CreateContainerOptions, CreateImageOptions, EventsOptions, ExportImageOptions, ImportImageOptions,
+        InspectContainerOptions, InspectImageOptions, ListContainersOptions, ListImagesOptions, LogsOptions,
+        RemoveContainerOptions, RemoveImageOptions, StartContainerOptions, StatsOptions, StopContainerOptions,
+        WaitContainerOptions,
     },
 };
 use bytes::Bytes;
@@ -625,6 +626,19 @@ impl Runtime for Docker {
 
     async fn mount_image(&self, id: &str, target: &Path) -> Result<(), Error> {
         image_mount::mount(id, &self.layers(id).await?, target)
+    }
+
+    /// Other images may be private to the host.
+    async fn imported_names(&self, used: &[String]) -> Result<Vec<String>, Error> {
+        Ok(used.to_vec())
+    }
+
+    async fn save_image(&self, name: &str, target: std::fs::File) -> Result<(), Error> {
+        let engine = self.engine().with_timeout(Duration::from_mins(30));
+        let chunks = engine.export_image(name, None::<ExportImageOptions>).map_err(std::io::Error::other).boxed();
+        let (mut source, mut target) = (tokio_util::io::StreamReader::new(chunks), tokio::fs::File::from_std(target));
+        let copied = tokio::io::copy_buf(&mut source, &mut target).await;
+        copied.map(drop).map_err(|error| Error::Refused(format!("cannot save image {name}: {error}")))
     }
 
     async fn load_images(&self, archive: BoxStream<'static, Bytes>) -> Result<Vec<String>, Error> {

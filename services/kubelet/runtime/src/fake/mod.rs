@@ -545,10 +545,19 @@ impl Runtime for Fake {
         Ok(())
     }
 
+    async fn imported_names(&self, _used: &[String]) -> Result<Vec<String>, Error> {
+        Ok(self.images().await?.into_iter().flat_map(|image| image.names).collect())
+    }
+
+    async fn save_image(&self, name: &str, mut target: std::fs::File) -> Result<(), Error> {
+        std::io::Write::write_all(&mut target, name.as_bytes()).map_err(|error| Error::Refused(error.to_string()))
+    }
+
     async fn load_images(&self, archive: BoxStream<'static, Bytes>) -> Result<Vec<String>, Error> {
         let size_bytes = archive.fold(0, async |size, chunk| size + chunk.len()).await;
         let size_bytes = i64::try_from(size_bytes).unwrap_or(i64::MAX);
         let names = vec!["loaded:1".to_owned()];
+        self.add_image("loaded:1");
         self.put_image(Image { id: "loaded".into(), names: names.clone(), size_bytes, ..Default::default() });
         Ok(names)
     }

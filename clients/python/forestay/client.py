@@ -3,49 +3,36 @@
 from __future__ import annotations
 
 import codecs
-import json
-import socket
+import logging
 import threading
 import time
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar
 
 import grpc
 from google.protobuf.message import Message
 
-from .config import Config, ConfigError
+from .channel import open_channel
+from .config import Config
 from .errors import ApiError, api_error
-from .json import resource_of, to_json
-from .meta.v1 import DeleteOptions
+from .kinds import AnyObject, K, reader
 from .proto.forestay.api.v1 import history_pb2 as past
 from .proto.forestay.api.v1 import objects_pb2 as api
 from .proto.forestay.api.v1.object_pb2 import Object
+from .proto.forestay.api.v1.transactions_pb2 import CommitRequest, CommitResponse
 from .proto.forestay.node.v1 import node_pb2 as node
-from .watch import Backoff, Event, WatchState, metadata
+from .requests import Patch, PatchType, Propagation, Requests
+from .transaction import Transaction
+from .watch import Backoff, Event, WatchState
 
-K = TypeVar("K", bound=Message)
 Answer = TypeVar("Answer", bound=Message)
 Result = TypeVar("Result")
 
 CALL_SECONDS = 60.0
 # The server sends a message on a watch at least every 10 s.
 SILENCE_SECONDS = 30.0
-# In the certificate of every API server.
-API_NAME = "kubernetes.default.svc"
-_OPTIONS = [
-    ("grpc.max_receive_message_length", 256 << 20),
-    ("grpc.max_send_message_length", 256 << 20),
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.min_reconnect_backoff_ms", 3000),
-    ("grpc.max_reconnect_backoff_ms", 5000),
-    ("grpc.keepalive_time_ms", 10000),
-    ("grpc.keepalive_timeout_ms", 10000),
-    ("grpc.http2.max_pings_without_data", 0),
-    # So that a new channel has a new connection.
-    ("grpc.use_local_subchannel_pool", 1),
-]
 
 
 class ObjectList(list[K]):
@@ -66,9 +53,11 @@ class Client:
         """`field_manager` owns the fields that this client writes."""
         self.namespace = config.namespace
         self.field_manager = field_manager
+        # Receives the server's warnings, and one message for each outage that a watch waits out.
+        self.on_warning: Callable[[str], None] = logging.getLogger("forestay").warning
         self._is_closed = False
         self._config = config
-        self._channel = _channel(config)
+        self._channel = open_channel(config)
 
     @classmethod
     def from_kubeconfig(cls, path: str | None = None, context: str | None = None) -> Client:
@@ -96,9 +85,14 @@ class Client:
         self._is_closed = True
         self._channel.close()
 
+    @property
+    def channel(self) -> grpc.Channel:
+        """The authenticated connection, for generated stubs."""
+        return self._channel
+
     def get(self, kind: type[K], name: str, namespace: str | None = None) -> K:
         request = api.GetRequest(target=self._target(kind, namespace, name))
-        return _read(kind)(self._call("Get", request, Object, is_read=True))
+        return reader(kind)(self._call("Get", request, Object, is_read=True))
 
     def list(self, kind: type[K], namespace: str | None = None, labels: str = "", fields: str = "") -> ObjectList[K]:
         """All objects that match: `labels="app=web"`, `fields="spec.nodeName=n1"`."""
@@ -109,7 +103,7 @@ class Client:
             found: ObjectList[K] = ObjectList([], 0)
             for chunk in self._stream("forestay.api.v1.Objects/List", request, api.ListResponse, CALL_SECONDS):
                 found.revision = chunk.revision
-                found.extend(map(_read(kind), chunk.items))
+                found.extend(map(reader(kind), chunk.items))
             return found
 
         return _twice(read)
@@ -125,20 +119,25 @@ class Client:
     ) -> Iterator[Event[K]]:
         """Changes since that list of the same selection, or else first an ADDED for each object. It goes on when a
         connection, a server or the revision is lost, and misses no object's change of state. It ends after `timeout`
-        seconds, if given, and raises what trying again cannot mend."""
-        state = WatchState(since.revision if since is not None else 0, since or (), _read(kind))
+        seconds, if given, but raises if the initial state has not arrived. Errors that a retry cannot fix are raised at once."""
+        state = WatchState(since.revision if since is not None else 0, since or (), reader(kind))
         selection = api.Selection(labels=labels, fields=fields)
         target, backoff = self._target(kind, namespace), Backoff()
         deadline = None if timeout is None else time.monotonic() + timeout
+        is_synced = since is not None
+        failure: ApiError | None = None
         while not self._is_closed:
             left = None if deadline is None else deadline - time.monotonic()
             if left is not None and left <= 0:
+                if failure is not None and not is_synced:
+                    raise failure
                 return
             watched = api.WatchSet(target=target, selection=selection, from_revision=state.open())
             request = api.WatchRequest(sets=[watched])
             try:
                 for response in self._stream("forestay.api.v1.Objects/Watch", request, api.WatchResponse, left, SILENCE_SECONDS):
-                    backoff.failures = 0
+                    backoff.failures, failure = 0, None
+                    is_synced |= response.synced
                     if response.revision < state.revision:
                         # The store was restored from a backup.
                         state.expire()
@@ -149,41 +148,91 @@ class Client:
                     state.expire()
                 elif not error.is_transient:
                     raise
+                elif failure is None and not self._is_closed:
+                    failure = error
+                    if error.code != 504:
+                        self.on_warning(f"the watch of {target.resource} failed and will be retried: {error}")
             wait = backoff.wait()
             time.sleep(wait if deadline is None else max(0.0, min(wait, deadline - time.monotonic())))
 
-    def create(self, object: K) -> K:
-        request = api.CreateRequest(target=self._target_of(object), object=_wrap(object), options=self._options())
-        return _read(type(object))(self._call("Create", request, Object))
+    def create(self, object: K, *, dry_run: bool = False) -> K:
+        return reader(type(object))(self._call("Create", self._requests(dry_run).create(object), Object))
 
-    def update(self, object: K) -> K:
+    def update(self, object: K, *, dry_run: bool = False) -> K:
         """Replaces all but the status. If the object has a resource_version, it must be the newest."""
-        request = api.UpdateRequest(target=self._target_of(object), object=_wrap(object), options=self._options())
-        return _read(type(object))(self._call("Update", request, Object))
+        return reader(type(object))(self._call("Update", self._requests(dry_run).update(object), Object))
 
-    def update_status(self, object: K) -> K:
-        request = api.UpdateRequest(target=self._target_of(object), object=_wrap(object), options=self._options())
-        return _read(type(object))(self._call("UpdateStatus", request, Object))
+    def update_status(self, object: K, *, dry_run: bool = False) -> K:
+        return reader(type(object))(self._call("UpdateStatus", self._requests(dry_run).update(object), Object))
 
-    def apply(self, object: K, force: bool = False) -> K:
-        """Server-side apply: creates the object or sets these fields. `force` takes over fields of other managers."""
-        request = api.PatchRequest(
-            target=self._target_of(object),
-            type=api.PatchRequest.APPLY,
-            patch=json.dumps(to_json(object)).encode(),
-            options=self._options(),
-            force=force,
-        )
-        return _read(type(object))(self._call("Patch", request, Object))
+    def apply(self, object: K, force: bool = False, *, status: bool = False, dry_run: bool = False) -> K:
+        """Server-side apply: creates the object or sets these fields, even to False, 0 or "".
 
-    def delete(self, kind: type[K], name: str, namespace: str | None = None, grace_seconds: int | None = None) -> bool:
-        """Whether the object is gone already: a grace period or finalizers may keep it for a while."""
-        options = DeleteOptions(grace_period_seconds=grace_seconds)
-        request = api.DeleteRequest(target=self._target(kind, namespace, name), options=options)
+        `force` takes over fields of other managers. `status` writes the status subresource."""
+        return reader(type(object))(self._call("Patch", self._requests(dry_run).apply(object, force, status), Object))
+
+    def patch(
+        self,
+        kind: type[K],
+        name: str,
+        patch: Patch,
+        namespace: str | None = None,
+        *,
+        type: PatchType | None = None,
+        force: bool = False,
+        status: bool = False,
+        dry_run: bool = False,
+    ) -> K:
+        """`patch` uses JSON names. By default, a list is a JSON patch, and a dictionary is a strategic merge patch or,
+        for custom objects, a merge patch."""
+        request = self._requests(dry_run).patch(kind, name, patch, namespace, type, force, status)
+        return reader(kind)(self._call("Patch", request, Object))
+
+    def delete(
+        self,
+        kind: type[K],
+        name: str,
+        namespace: str | None = None,
+        grace_seconds: int | None = None,
+        *,
+        propagation: Propagation | None = None,
+        uid: str | None = None,
+        resource_version: str | None = None,
+        dry_run: bool = False,
+    ) -> bool:
+        """Whether the object is gone already: a grace period or finalizers may keep it for a while.
+
+        By default, dependents are deleted in the background. `uid` and `resource_version` are preconditions."""
+        request = self._requests(dry_run).delete(kind, name, namespace, grace_seconds, propagation, uid, resource_version)
         return self._call("Delete", request, api.DeleteResponse).gone
 
+    def delete_collection(
+        self,
+        kind: type[K],
+        namespace: str | None = None,
+        labels: str = "",
+        fields: str = "",
+        *,
+        grace_seconds: int | None = None,
+        propagation: Propagation | None = None,
+        dry_run: bool = False,
+    ) -> int:
+        """Deletes all objects that match, and returns their number."""
+        each = self._requests(dry_run).delete(kind, "", namespace, grace_seconds, propagation)
+        selection = api.Selection(labels=labels, fields=fields)
+        request = api.DeleteCollectionRequest(target=each.target, selection=selection, options=each.options)
+        return self._call("DeleteCollection", request, api.DeleteCollectionResponse).deleted
+
+    def transaction(self) -> Transaction:
+        """Starts a set of atomic writes: `client.transaction().create(first).update(second).commit()`."""
+
+        def send(request: CommitRequest) -> CommitResponse:
+            return self._call("Commit", request, CommitResponse, service="Transactions")
+
+        return Transaction(self._requests(), send, self.on_warning)
+
     def history(
-        self, kind: type[Message] | None = None, name: str = "", namespace: str | None = None, since: datetime | None = None
+        self, kind: type[AnyObject] | None = None, name: str = "", namespace: str | None = None, since: datetime | None = None
     ) -> Iterator[past.Change]:
         """Who changed what, newest first: of an object, a kind, or a namespace."""
         target = self._target(kind, namespace, name) if kind else api.Target(namespace=self._namespace(namespace), name=name)
@@ -201,7 +250,7 @@ class Client:
         answer = self._call("GetPast", request, past.GetPastResponse, is_read=True, service="History")
         for warning in answer.warnings:
             warnings.warn(warning, stacklevel=2)
-        return [_read(kind)(one) for one in answer.objects]
+        return [reader(kind)(one) for one in answer.objects]
 
     def logs(
         self,
@@ -226,23 +275,16 @@ class Client:
     def _namespace(self, namespace: str | None) -> str:
         return self.namespace if namespace is None else namespace
 
-    def _target(self, kind: type[Message], namespace: str | None, name: str = "") -> api.Target:
-        resource = resource_of(kind)
-        if not resource.plural:
-            raise TypeError(f"{kind.__name__} is not an API kind")
-        return api.Target(
-            group=resource.group,
-            version=resource.version,
-            resource=resource.plural,
-            namespace=self._namespace(namespace) if resource.namespaced else "",
-            name=name,
-        )
+    def _target(self, kind: type[K], namespace: str | None, name: str = "") -> api.Target:
+        return self._requests().target(kind, namespace, name)
 
-    def _target_of(self, object: Message) -> api.Target:
-        return self._target(type(object), metadata(object).namespace or None, metadata(object).name)
+    def _requests(self, dry_run: bool = False) -> Requests:
+        return Requests(self.namespace, self.field_manager, dry_run)
 
-    def _options(self) -> api.WriteOptions:
-        return api.WriteOptions(field_manager=self.field_manager)
+    def _report_warnings(self, call: Any) -> None:
+        for key, value in call.initial_metadata() or ():
+            if key == "warning":
+                self.on_warning(value)
 
     def _call(
         self, method: str, request: Message, answer: type[Answer], is_read: bool = False, service: str = "Objects"
@@ -255,9 +297,11 @@ class Client:
 
         def once() -> Answer:
             try:
-                return call(request, timeout=CALL_SECONDS)
+                response, ended = call.with_call(request, timeout=CALL_SECONDS)
             except grpc.RpcError as error:
                 raise api_error(error) from None
+            self._report_warnings(ended)
+            return response
 
         # A write may have happened although its connection broke.
         return _twice(once) if is_read else once()
@@ -274,7 +318,7 @@ class Client:
         def leave() -> None:
             # The server hangs, and its connection does not break: the next calls use another one.
             if self._channel is channel and not self._is_closed:
-                self._channel = _channel(self._config)
+                self._channel = open_channel(self._config)
             call.cancel()
 
         guard = _Guard(leave, silence) if silence is not None else None
@@ -326,68 +370,3 @@ def _twice(read: Callable[[], Result]) -> Result:
 
 def _serialize(message: Message) -> bytes:
     return message.SerializeToString()
-
-
-# The field of `Object` for each kind.
-_FIELDS = {
-    field.message_type.full_name: field.name
-    for field in Object.DESCRIPTOR.oneofs_by_name["object"].fields
-    if field.message_type is not None
-}
-
-
-def _wrap(object: Message) -> Object:
-    fields: dict[str, Any] = {_FIELDS[object.DESCRIPTOR.full_name]: object}
-    return Object(**fields)
-
-
-def _read(kind: type[K]) -> Callable[[Object], K]:
-    field = _FIELDS[kind.DESCRIPTOR.full_name]
-    return lambda object: cast(K, getattr(object, field))
-
-
-def _channel(config: Config) -> grpc.Channel:
-    credentials = grpc.ssl_channel_credentials(config.ca, config.key, config.certificate)
-    if config.token is not None:
-        credentials = grpc.composite_channel_credentials(credentials, grpc.metadata_call_credentials(_Bearer(config.token)))
-    options: list[tuple[str, Any]] = list(_OPTIONS)
-    addresses, name = config.addresses(), config.server_name
-    if len(addresses) == 1:
-        target = "dns:///" + _authority(*addresses[0])
-    else:
-        # gRPC tries a list of addresses in turn, and verifies one name for all.
-        target, name = _address_list(addresses), name or API_NAME
-    if name:
-        options += [("grpc.ssl_target_name_override", name), ("grpc.default_authority", name)]
-    return grpc.secure_channel(target, credentials, options)
-
-
-class _Bearer(grpc.AuthMetadataPlugin):
-    def __init__(self, token: Callable[[], str]) -> None:
-        self.token = token
-
-    def __call__(self, _context: grpc.AuthMetadataContext, callback: grpc.AuthMetadataPluginCallback) -> None:
-        try:
-            callback((("authorization", f"Bearer {self.token()}"),), None)
-        except Exception as error:  # noqa: BLE001 - gRPC reports it to the caller
-            callback((), error)
-
-
-def _authority(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
-def _address_list(addresses: list[tuple[str, int]]) -> str:
-    found: list[tuple[str, int]] = []
-    problem = ""
-    for host, port in addresses:
-        try:
-            found += [(str(info[4][0]), port) for info in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)]
-        except OSError as error:
-            problem = f"look up {host}: {error}"
-    if not found:
-        raise ConfigError(problem)
-    if not any(":" in host for host, _ in found):
-        return "ipv4:" + ",".join(_authority(*address) for address in found)
-    mapped = ((host if ":" in host else f"::ffff:{host}", port) for host, port in found)
-    return "ipv6:" + ",".join(_authority(*address) for address in mapped)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import grpc
 from google.rpc import status_pb2
 
@@ -24,6 +26,8 @@ _REASONS = {
     grpc.StatusCode.UNKNOWN: (503, "ServiceUnavailable"),
     grpc.StatusCode.DEADLINE_EXCEEDED: (504, "Timeout"),
 }
+# gRPC reports a rejected certificate with the same code as an outage, so only the text tells them apart.
+_CERTIFICATE_ERROR = re.compile("certificate|unknown.ca|hostname verification|create security handshaker", re.I)
 
 
 class ApiError(Exception):
@@ -40,7 +44,15 @@ class ApiError(Exception):
     @property
     def is_transient(self) -> bool:
         """Whether the same call may succeed later."""
-        return self.code in (429, 500, 503, 504)
+        return self.code in (429, 500, 503, 504) and not (self.is_broken and _CERTIFICATE_ERROR.search(self.status.message))
+
+
+class TransactionError(ApiError):
+    """Nothing was stored. `failures` has the error of each rejected write by index; `reason` is that of the first."""
+
+    def __init__(self, failures: dict[int, ApiError]) -> None:
+        super().__init__(next(iter(failures.values())).status)
+        self.failures = failures
 
 
 def api_error(error: grpc.RpcError) -> ApiError:

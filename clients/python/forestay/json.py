@@ -3,35 +3,51 @@
 from __future__ import annotations
 
 import base64
+import copy
 import json
 from datetime import datetime, timedelta, timezone
+from functools import cache
 from typing import Any, cast
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
 
+from .custom import CustomObject
 from .proto.k8s import options_pb2 as options
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
 
-def resource_of(kind: type[Message] | Message) -> options.Resource:
+def resource_of(kind: type[Message | CustomObject] | Message | CustomObject) -> options.Resource:
     """Group, version and plural of a kind. Other messages have no plural."""
-    return _schema(kind).resource
+    kind = kind if isinstance(kind, type) else type(kind)
+    return kind.resource if issubclass(kind, CustomObject) else _schema(kind).resource
 
 
-def to_json(message: Message) -> Any:
+def api_version(resource: options.Resource) -> str:
+    return f"{resource.group}/{resource.version}" if resource.group else resource.version
+
+
+def to_json(message: Message | CustomObject) -> Any:
     """As in YAML and over REST: apiVersion, kind, and the fields that are set."""
-    resource, value = resource_of(message), _value(message)
-    if not resource.plural:
-        return value
-    version = f"{resource.group}/{resource.version}" if resource.group else resource.version
-    return {"apiVersion": version, "kind": resource.kind, **value}
+    if isinstance(message, CustomObject):
+        value = {"metadata": _value(message.metadata), **copy.deepcopy(message.content)}
+    else:
+        value = _value(message)
+    resource = resource_of(message)
+    return {"apiVersion": api_version(resource), "kind": resource.kind, **value} if resource.plural else value
 
 
 def _schema(kind: type[Message] | Message) -> options.MessageSchema:
-    extensions: Any = kind.DESCRIPTOR.GetOptions().Extensions
-    return cast(options.MessageSchema, extensions[options.message])
+    return cast(options.MessageSchema, _option(kind.DESCRIPTOR, options.message))
+
+
+@cache
+def _option(descriptor: Any, extension: Any) -> Any:
+    """Parses the options again, because they may belong to another descriptor pool than the extension."""
+    holder: Any = GetMessageClass(extension.containing_type)
+    return holder.FromString(descriptor.GetOptions().SerializeToString()).Extensions[extension]
 
 
 def _value(message: Any) -> Any:
@@ -57,7 +73,7 @@ def _value(message: Any) -> Any:
         return [_value(schema) for schema in message.j_son_schemas] if form == options.SCHEMA_OR_ARRAY else list(message.property)
     fields: dict[str, Any] = {}
     for field, value in message.ListFields():
-        if field.GetOptions().Extensions[options.field].inlined:
+        if _option(field, options.field).inlined:
             fields.update(_value(value))
         else:
             fields[field.json_name] = _field(field, value)

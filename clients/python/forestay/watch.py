@@ -5,15 +5,11 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import Generic, Literal, TypeVar, cast
+from typing import Generic, Literal
 
-from google.protobuf.message import Message
-
-from .meta.v1 import ObjectMeta
+from .kinds import AnyObject, K, metadata
 from .proto.forestay.api.v1.object_pb2 import Object
 from .proto.forestay.api.v1.objects_pb2 import WatchEvent, WatchResponse
-
-K = TypeVar("K", bound=Message)
 
 
 @dataclass(frozen=True)
@@ -24,11 +20,7 @@ class Event(Generic[K]):
     object: K
 
 
-def metadata(object: Message) -> ObjectMeta:
-    return cast(ObjectMeta, getattr(object, "metadata"))  # noqa: B009 - not every Message has it
-
-
-def _key(object: Message) -> tuple[str, str]:
+def _key(object: AnyObject) -> tuple[str, str]:
     return metadata(object).namespace, metadata(object).name
 
 

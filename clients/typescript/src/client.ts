@@ -3,19 +3,22 @@ import { isIP } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import {
-  create, type DescMessage, type DescMethodServerStreaming, type DescMethodUnary, fromBinary, type Message, type MessageInitShape,
+  create, type DescMessage, type DescMethodServerStreaming, type DescMethodUnary, fromBinary, type MessageInitShape,
   type MessageShape, toBinary,
 } from "@bufbuild/protobuf";
 import grpc from "@grpc/grpc-js";
 
 import { addressesOf, authority, type Config, ConfigError, configFromKubeconfig, configInPod } from "./config.js";
-import { ApiError, apiError } from "./errors.js";
-import { resourceOf, toJson } from "./json.js";
+import { ApiError, apiError, failure } from "./errors.js";
+import { warnOfUnsent } from "./json.js";
+import { reader } from "./kinds.js";
 import { type Change, History } from "./proto/forestay/api/v1/history_pb.js";
-import { type Object$, ObjectSchema } from "./proto/forestay/api/v1/object_pb.js";
-import { Objects, PatchRequest_Type, type Target, TargetSchema } from "./proto/forestay/api/v1/objects_pb.js";
+import { Objects, TargetSchema } from "./proto/forestay/api/v1/objects_pb.js";
+import { Transactions } from "./proto/forestay/api/v1/transactions_pb.js";
 import { Node } from "./proto/forestay/node/v1/node_pb.js";
-import { Backoff, type Event, metadataOf, WatchState } from "./watch.js";
+import { type ApplyOptions, type DeleteOptions, type PatchOptions, Requests, type WriteOptions } from "./requests.js";
+import { Transaction } from "./transaction.js";
+import { Backoff, type Event, WatchState } from "./watch.js";
 
 const CALL_MS = 60_000;
 /** The server sends a message on a watch at least every 10 s. */
@@ -69,10 +72,14 @@ interface CallOptions {
 /** A client of the masters of one cluster. It connects when it is first used. */
 export class Client {
   readonly namespace: string;
+  /** Receives the server's warnings, and one message for each outage that a watch waits out. */
+  onWarning: (warning: string) => void = (warning) => process.emitWarning(warning);
+  private readonly requests: Requests;
   private readonly closing = new AbortController();
 
-  private constructor(private readonly connection: grpc.Client, config: Config, private readonly fieldManager: string) {
+  private constructor(private readonly connection: grpc.Client, config: Config, fieldManager: string) {
     this.namespace = config.namespace ?? "default";
+    this.requests = new Requests(this.namespace, fieldManager);
   }
 
   /** `fieldManager` owns the fields that this client writes. */
@@ -111,14 +118,14 @@ export class Client {
   }
 
   async get<S extends DescMessage>(kind: S, name: string, options: { namespace?: string } = {}): Promise<MessageShape<S>> {
-    const target = this.target(kind, options.namespace, name);
+    const target = this.requests.target(kind, options.namespace, name);
     return reader(kind)(await twice(() => this.call(Objects.method.get, { target })));
   }
 
   /** All objects that match. */
   async list<S extends DescMessage>(kind: S, options: ListOptions = {}): Promise<ObjectList<MessageShape<S>>> {
     const { namespace, labels, fields } = options;
-    const request = { target: this.target(kind, namespace), selection: selection(labels, fields) };
+    const request = { target: this.requests.target(kind, namespace), selection: selection(labels, fields) };
     return twice(async () => {
       const found: MessageShape<S>[] = [];
       let revision = 0n;
@@ -126,24 +133,30 @@ export class Client {
         revision = chunk.revision;
         for (const item of chunk.items) found.push(reader(kind)(item));
       }
+      if (this.closing.signal.aborted) throw failure(503, "ServiceUnavailable", "the client was closed before the list was complete");
       return Object.assign(found, { revision });
     });
   }
 
   /**
    * Changes of the objects that match. It goes on when a connection, a server or the revision is lost, and misses no
-   * object's change of state. It throws what trying again cannot mend.
+   * object's change of state. It throws errors that a retry cannot fix, and also if `signal` times out before the initial state has arrived.
    */
   async *watch<S extends DescMessage>(kind: S, options: WatchOptions<MessageShape<S>> = {}): AsyncGenerator<Event<MessageShape<S>>, void, undefined> {
     const { namespace, labels, fields, since, signal } = options;
     const state = new WatchState<MessageShape<S>>(since?.revision ?? 0n, since ?? [], reader(kind));
-    const target = this.target(kind, namespace);
+    const target = this.requests.target(kind, namespace);
     const backoff = new Backoff();
+    let isSynced = since !== undefined;
+    let outage: ApiError | undefined;
+    if (signal?.aborted) return;
     while (!this.closing.signal.aborted && !signal?.aborted) {
       const sets = [{ target, selection: selection(labels, fields), fromRevision: state.open() }];
       try {
         for await (const response of this.stream(Objects.method.watch, { sets }, { silence: SILENCE_MS, signal })) {
           backoff.failures = 0;
+          isSynced ||= response.synced;
+          outage = undefined;
           if (response.revision < state.revision) {
             // The store was restored from a backup.
             state.expire();
@@ -155,48 +168,67 @@ export class Client {
         if (!(error instanceof ApiError)) throw error;
         if (error.code === 410) state.expire();
         else if (!error.isTransient) throw error;
+        else if (!outage) {
+          outage = error;
+          this.onWarning(`the watch of ${target.resource} failed and will be retried: ${error.message}`);
+        }
       }
       await sleep(backoff.wait(), undefined, { signal }).catch(() => {});
     }
+    if (!isSynced && (signal?.reason as Error | undefined)?.name === "TimeoutError") {
+      throw outage ?? failure(504, "Timeout", `the watch of ${target.resource} timed out before its initial state arrived`);
+    }
   }
 
-  async create<S extends DescMessage>(kind: S, object: MessageInitShape<S>): Promise<MessageShape<S>> {
-    return reader(kind)(await this.call(Objects.method.create, this.written(kind, object)));
+  async create<S extends DescMessage>(kind: S, object: MessageInitShape<S>, options: WriteOptions = {}): Promise<MessageShape<S>> {
+    return reader(kind)(await this.call(Objects.method.create, this.requests.write(kind, object, options)));
   }
 
   /** Replaces all but the status. If the object has a resourceVersion, it must be the newest. */
-  async update<S extends DescMessage>(kind: S, object: MessageInitShape<S>): Promise<MessageShape<S>> {
-    return reader(kind)(await this.call(Objects.method.update, this.written(kind, object)));
+  async update<S extends DescMessage>(kind: S, object: MessageInitShape<S>, options: WriteOptions = {}): Promise<MessageShape<S>> {
+    return reader(kind)(await this.call(Objects.method.update, this.requests.write(kind, object, options)));
   }
 
-  async updateStatus<S extends DescMessage>(kind: S, object: MessageInitShape<S>): Promise<MessageShape<S>> {
-    return reader(kind)(await this.call(Objects.method.updateStatus, this.written(kind, object)));
+  async updateStatus<S extends DescMessage>(kind: S, object: MessageInitShape<S>, options: WriteOptions = {}): Promise<MessageShape<S>> {
+    return reader(kind)(await this.call(Objects.method.updateStatus, this.requests.write(kind, object, options)));
   }
 
-  /** Server-side apply: creates the object or sets these fields. `force` takes over fields of other managers. */
-  async apply<S extends DescMessage>(kind: S, object: MessageInitShape<S>, options: { force?: boolean } = {}): Promise<MessageShape<S>> {
-    const message = create(kind, object);
-    const request = {
-      target: this.targetOf(kind, message),
-      type: PatchRequest_Type.APPLY,
-      patch: Buffer.from(JSON.stringify(toJson(kind, message))),
-      options: { fieldManager: this.fieldManager },
-      force: options.force ?? false,
-    };
-    return reader(kind)(await this.call(Objects.method.patch, request));
+  /**
+   * Server-side apply: creates the object or sets these fields. Every property of a plain object is sent, even false, 0, "" or [].
+   * In a message (an object with `$typeName`), such values count as unset, except in optional fields.
+   */
+  async apply<S extends DescMessage>(kind: S, object: MessageInitShape<S>, options: ApplyOptions = {}): Promise<MessageShape<S>> {
+    const stored = reader(kind)(await this.call(Objects.method.patch, this.requests.apply(kind, object, options)));
+    warnOfUnsent(kind, object, stored, this.onWarning);
+    return stored;
+  }
+
+  /** `patch` uses Kubernetes' JSON names and values. */
+  async patch<S extends DescMessage>(kind: S, name: string, patch: object, options: PatchOptions = {}): Promise<MessageShape<S>> {
+    return reader(kind)(await this.call(Objects.method.patch, this.requests.patch(kind, name, patch, options)));
   }
 
   /** Whether the object is gone already: a grace period or finalizers may keep it for a while. */
-  async delete(kind: DescMessage, name: string, options: { namespace?: string; graceSeconds?: number } = {}): Promise<boolean> {
-    const { namespace, graceSeconds } = options;
-    const deletion = graceSeconds === undefined ? {} : { gracePeriodSeconds: BigInt(graceSeconds) };
-    return (await this.call(Objects.method.delete, { target: this.target(kind, namespace, name), options: deletion })).gone;
+  async delete(kind: DescMessage, name: string, options: DeleteOptions = {}): Promise<boolean> {
+    return (await this.call(Objects.method.delete, this.requests.delete(kind, name, options))).gone;
+  }
+
+  /** Deletes all objects that match, and returns their number. */
+  async deleteCollection(kind: DescMessage, options: ListOptions & Omit<DeleteOptions, "uid" | "resourceVersion"> = {}): Promise<number> {
+    const { target, options: each } = this.requests.delete(kind, "", options);
+    const request = { target, options: each, selection: selection(options.labels, options.fields) };
+    return Number((await this.call(Objects.method.deleteCollection, request)).deleted);
+  }
+
+  /** Starts a set of atomic writes: `await client.transaction().create(Kind, first).update(Kind, second).commit()`. */
+  transaction(): Transaction {
+    return new Transaction(this.requests, (request) => this.call(Transactions.method.commit, request), this.onWarning);
   }
 
   /** Who changed what, newest first: of an object, a kind, or a namespace. */
   async *history(kind?: DescMessage, options: { name?: string; namespace?: string; since?: Date } = {}): AsyncGenerator<Change, void, undefined> {
     const { name = "", namespace = this.namespace, since } = options;
-    const target = kind ? this.target(kind, namespace, name) : create(TargetSchema, { namespace, name });
+    const target = kind ? this.requests.target(kind, namespace, name) : create(TargetSchema, { namespace, name });
     const request = { target, since: BigInt(since?.getTime() ?? 0), beforeRevision: 0n };
     do {
       const page = await twice(() => this.call(History.method.list, request));
@@ -207,7 +239,7 @@ export class Client {
 
   /** The objects as they were declared then, without their status. Warns of what the history lacks. */
   async listAt<S extends DescMessage>(kind: S, when: Date, options: { name?: string; namespace?: string } = {}): Promise<MessageShape<S>[]> {
-    const request = { target: this.target(kind, options.namespace, options.name), time: BigInt(when.getTime()) };
+    const request = { target: this.requests.target(kind, options.namespace, options.name), time: BigInt(when.getTime()) };
     const { objects, warnings } = await twice(() => this.call(History.method.getPast, request));
     for (const warning of warnings) process.emitWarning(warning);
     return objects.map(reader(kind));
@@ -228,26 +260,8 @@ export class Client {
     if (rest) yield rest;
   }
 
-  private target(kind: DescMessage, namespace?: string, name = ""): Target {
-    const resource = resourceOf(kind);
-    if (!resource) throw new TypeError(`${kind.typeName} is not an API kind`);
-    const { group, version, plural, namespaced } = resource;
-    return create(TargetSchema, { group, version, resource: plural, namespace: namespaced ? (namespace ?? this.namespace) : "", name });
-  }
-
-  private targetOf(kind: DescMessage, object: Message): Target {
-    const metadata = metadataOf(object);
-    return this.target(kind, metadata?.namespace || undefined, metadata?.name);
-  }
-
-  private written<S extends DescMessage>(kind: S, init: MessageInitShape<S>) {
-    const value = create(kind, init);
-    const object = create(ObjectSchema);
-    object.object = { case: fieldOf(kind), value } as unknown as Object$["object"];
-    return { target: this.targetOf(kind, value), object, options: { fieldManager: this.fieldManager } };
-  }
-
-  private call<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, request: MessageInitShape<I>): Promise<MessageShape<O>> {
+  /** Calls any unary method, such as one from generated code. */
+  call<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, request: MessageInitShape<I>): Promise<MessageShape<O>> {
     return new Promise((resolve, reject) => {
       this.connection.makeUnaryRequest(
         pathOf(method),
@@ -257,13 +271,13 @@ export class Client {
         new grpc.Metadata(),
         { deadline: Date.now() + CALL_MS },
         (error, answer) => (answer === undefined ? reject(apiError(error)) : resolve(answer)),
-      );
+      ).on("metadata", (headers: grpc.Metadata) => headers.get("warning").forEach((warning) => this.onWarning(String(warning))));
     });
   }
 
   /** The answers, until the server or the signal ends them, or the server is silent for too long. */
-  private async *stream<I extends DescMessage, O extends DescMessage>(
-    method: DescMethodServerStreaming<I, O>, request: MessageInitShape<I>, options: CallOptions,
+  async *stream<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodServerStreaming<I, O>, request: MessageInitShape<I>, options: CallOptions = {},
   ): AsyncGenerator<MessageShape<O>, void, undefined> {
     const { timeout, silence } = options;
     const signal = AbortSignal.any([this.closing.signal, ...(options.signal ? [options.signal] : [])]);
@@ -313,23 +327,6 @@ async function twice<Answer>(read: () => Promise<Answer>): Promise<Answer> {
     if (!(error instanceof ApiError && error.isBroken)) throw error;
     return read();
   }
-}
-
-/** The field of `Object` for each kind. */
-const FIELDS = new Map(ObjectSchema.oneofs[0]?.fields.map((field) => [field.message?.typeName, field.localName]));
-
-function fieldOf(kind: DescMessage): string {
-  const field = FIELDS.get(kind.typeName);
-  if (!field) throw new TypeError(`${kind.typeName} is not an API kind`);
-  return field;
-}
-
-function reader<S extends DescMessage>(kind: S): (object: Object$) => MessageShape<S> {
-  const field = fieldOf(kind);
-  return ({ object }) => {
-    if (object.case !== field) throw new TypeError(`the server sent ${object.case ?? "nothing"} instead of ${field}`);
-    return object.value as Message as MessageShape<S>;
-  };
 }
 
 function credentialsOf({ ca, certificate, key, token }: Config): grpc.ChannelCredentials {

@@ -21,6 +21,8 @@ const REASONS: Partial<Record<Code, [number, string]>> = {
   [Code.UNKNOWN]: [503, "ServiceUnavailable"],
   [Code.DEADLINE_EXCEEDED]: [504, "Timeout"],
 };
+/** gRPC reports a rejected certificate with the same code as an outage, so only the text tells them apart. */
+const CERTIFICATE_ERROR = /certificate|unknown.ca/i;
 
 /** A refused or failed call. `reason` is Kubernetes': "NotFound", "Conflict", "AlreadyExists", "Invalid", ... */
 export class ApiError extends Error {
@@ -37,8 +39,19 @@ export class ApiError extends Error {
 
   /** Whether the same call may succeed later. */
   get isTransient(): boolean {
-    return [429, 500, 503, 504].includes(this.code);
+    return [429, 500, 503, 504].includes(this.code) && !(this.isBroken && CERTIFICATE_ERROR.test(this.status.message));
   }
+}
+
+/** Nothing was stored. `failures` has the error of each rejected write by index; `reason` is that of the first. */
+export class TransactionError extends ApiError {
+  constructor(readonly failures: Map<number, ApiError>) {
+    super([...failures.values()][0]?.status ?? create(StatusSchema));
+  }
+}
+
+export function failure(code: number, reason: string, message: string, isBroken = false): ApiError {
+  return new ApiError(create(StatusSchema, { status: "Failure", code, reason, message }), isBroken);
 }
 
 /** The Kubernetes Status inside a gRPC error, or one made of its code. Other errors stay as they are. */
@@ -50,5 +63,5 @@ export function apiError(error: unknown): unknown {
     if (found) return new ApiError(fromBinary(StatusSchema, found.value));
   }
   const [number, reason] = REASONS[code] ?? [500, "InternalError"];
-  return new ApiError(create(StatusSchema, { status: "Failure", code: number, reason, message: details }), code === Code.UNAVAILABLE);
+  return failure(number, reason, details, code === Code.UNAVAILABLE);
 }

@@ -1,17 +1,13 @@
 import type { Message } from "@bufbuild/protobuf";
 
+import { metadataOf } from "./kinds.js";
 import type { Object$ } from "./proto/forestay/api/v1/object_pb.js";
 import { WatchEvent_Type, type WatchResponse } from "./proto/forestay/api/v1/objects_pb.js";
-import type { ObjectMeta } from "./proto/k8s/api/meta/v1_pb.js";
 
 /** A change of one object. DELETED has its last state. */
 export interface Event<K> {
   type: "ADDED" | "MODIFIED" | "DELETED";
   object: K;
-}
-
-export function metadataOf(object: Message): ObjectMeta | undefined {
-  return (object as { metadata?: ObjectMeta }).metadata;
 }
 
 function keyOf(object: Message): string {

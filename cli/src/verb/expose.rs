@@ -1,5 +1,6 @@
 //! `stay expose`: creates a Service for a workload, a pod or another Service.
 
+mod image_ports;
 mod route;
 mod wait;
 
@@ -43,7 +44,7 @@ pub struct Expose {
     /// With --host, the maximum time to wait; 0 waits indefinitely
     #[arg(long, requires = "host", value_name = "SPAN", default_value = "2m", value_parser = duration::limit)]
     pub timeout: Duration,
-    /// Service port [default: the container ports]
+    /// Service port [default: the container ports, or else the ports that the images declare]
     #[arg(long, value_delimiter = ',')]
     pub port: Vec<u16>,
     /// Target port on the pods, by number or name [default: the Service port]
@@ -103,7 +104,7 @@ impl Expose {
     }
 
     async fn expose(&self, object: &ResourceObject, session: &Session) -> anyhow::Result<super::create::Created> {
-        let manifest = Manifest::generated(self.service(object)?, session)?;
+        let manifest = Manifest::generated(self.service(object, session).await?, session)?;
         self.flags.create(session, &manifest).await
     }
 
@@ -111,15 +112,19 @@ impl Expose {
         self.name.clone().unwrap_or_else(|| exposed.chars().take(NAME_LENGTH_MAX).collect())
     }
 
-    fn service(&self, object: &ResourceObject) -> anyhow::Result<Value> {
+    async fn service(&self, object: &ResourceObject, session: &Session) -> anyhow::Result<Value> {
         let (value, meta) = (object.value()?, object.meta()?);
         let name = self.service_name(&meta.name);
         let selector = match self.selector.is_empty() {
             true => selector(&qualified_kind(object.info), &value)?,
             false => pairs::labels(&self.selector)?,
         };
-        let ports = self.ports(ports(&value))?;
-        if ports.is_empty() && self.cluster_ip.as_deref() != Some("None") {
+        let (mut found, needs_port) = (ports(&value), self.cluster_ip.as_deref() != Some("None"));
+        if found.is_empty() && self.port.is_empty() && needs_port {
+            found = image_ports::declared(&value, session).await;
+        }
+        let ports = self.ports(found)?;
+        if ports.is_empty() && needs_port {
             bail!("couldn't find port via --port flag or introspection");
         }
         let mut spec = json!({"selector": selector});
@@ -206,14 +211,17 @@ fn ports(value: &Value) -> Vec<Port> {
     let mut ports: Vec<Port> = Vec::new();
     for (number, port) in all {
         let Some(number) = number.as_u64().and_then(|number| u16::try_from(number).ok()) else { continue };
-        let protocol = port["protocol"].as_str().unwrap_or("TCP").to_owned();
-        match ports.iter_mut().find(|(known, _)| *known == number) {
-            Some((_, protocols)) if protocols.contains(&protocol) => {}
-            Some((_, protocols)) => protocols.push(protocol),
-            None => ports.push((number, vec![protocol])),
-        }
+        add_port(&mut ports, number, port["protocol"].as_str().unwrap_or("TCP").to_owned());
     }
     ports
+}
+
+fn add_port(ports: &mut Vec<Port>, number: u16, protocol: String) {
+    match ports.iter_mut().find(|(known, _)| *known == number) {
+        Some((_, protocols)) if protocols.contains(&protocol) => {}
+        Some((_, protocols)) => protocols.push(protocol),
+        None => ports.push((number, vec![protocol])),
+    }
 }
 
 #[cfg(test)]

@@ -274,6 +274,7 @@ impl Images for FakeNode {
             names: vec!["web:1.0".into()],
             size_bytes: 3 << 19,
             in_use: true,
+            exposed_ports: vec!["8080/tcp".into()],
         };
         let old = node_api::Image { id: "sha256:ffff".into(), ..Default::default() };
         Ok(Response::new(node_api::ListImagesResponse { images: vec![web, old], ..Default::default() }))

@@ -83,7 +83,7 @@ impl Expose {
         let name = self.service_name(&meta.name);
         let named = manifest(json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}}))?;
         let Some(service) = existing(&named, session).await? else {
-            return Ok((manifest(self.service(object)?)?, true));
+            return Ok((manifest(self.service(object, session).await?)?, true));
         };
         let service = service.value()?;
         ensure!(

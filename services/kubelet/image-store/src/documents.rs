@@ -17,6 +17,7 @@ const LAYERS_MAX: usize = 170;
 /// The settings of all images stay in memory, and each volume is a copy for each container.
 const SETTINGS_BYTES_MAX: usize = 256 << 10;
 const VOLUMES_MAX: usize = 32;
+const EXPOSED_PORTS_MAX: usize = 32;
 
 #[derive(Clone, Debug, Deserialize)]
 pub struct Descriptor {
@@ -75,6 +76,9 @@ pub struct RunSettings {
     pub stop_signal: String,
     /// Its keys are the folders that are not on a container's overlay.
     pub volumes: BTreeMap<String, Option<Empty>>,
+    /// Its keys are ports, as "80/tcp".
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub exposed_ports: BTreeMap<String, Empty>,
 }
 
 impl<'de> Deserialize<'de> for RunSettings {
@@ -104,6 +108,14 @@ impl<'de> Visitor<'de> for SettingsVisitor {
                 "workingdir" => settings.working_dir = map.next_value::<Option<_>>()?.unwrap_or_default(),
                 "stopsignal" => settings.stop_signal = map.next_value::<Option<_>>()?.unwrap_or_default(),
                 "volumes" => settings.volumes = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                "exposedports" => {
+                    let ports = map.next_value::<Option<BTreeMap<String, IgnoredAny>>>()?.unwrap_or_default();
+                    // Builders expand a range to one key per port. Such a list is of no use as a default for a Service.
+                    if ports.len() <= EXPOSED_PORTS_MAX {
+                        let ports = ports.into_keys().filter(|port| port.len() <= "65535/sctp".len());
+                        settings.exposed_ports = ports.map(|port| (port, Empty {})).collect();
+                    }
+                }
                 _ => _ = map.next_value::<IgnoredAny>()?,
             }
         }

@@ -739,6 +739,11 @@ pub trait Runtime: Send + Sync + 'static {
     async fn save_image(&self, name: &str, _target: std::fs::File) -> Result<(), Error> {
         Err(Error::Refused(format!("this runtime cannot save image {name}")))
     }
+
+    /// The ports that an image declares, as "80/tcp". Empty if the runtime does not report them.
+    fn exposed_ports(&self, _image_id: &str) -> Vec<String> {
+        Vec::new()
+    }
     /// Pulls an image, anonymously without credentials. Reports how far it is, if that takes long.
     async fn pull_image(
         &self,

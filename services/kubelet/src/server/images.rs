@@ -18,6 +18,7 @@ impl Images for NodeService {
         let in_use = self.runtime.images_in_use().await.map_err(|error| to_status(&error))?;
         let images = images.into_iter().map(|image| Image {
             in_use: in_use.contains(&image.id),
+            exposed_ports: self.runtime.exposed_ports(&image.id),
             id: image.id,
             names: image.names,
             size_bytes: image.size_bytes,

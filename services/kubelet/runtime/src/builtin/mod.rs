@@ -301,6 +301,10 @@ impl Runtime for Builtin {
         self.0.store.save(image, name.to_owned(), target).await.map_err(images::refused)
     }
 
+    fn exposed_ports(&self, image_id: &str) -> Vec<String> {
+        self.0.store.image(image_id).into_iter().flat_map(|image| image.settings.exposed_ports.into_keys()).collect()
+    }
+
     fn reusable_layers(&self) -> BTreeSet<String> {
         self.0.store.images().iter().flat_map(|image| &image.layers).map(ToString::to_string).collect()
     }

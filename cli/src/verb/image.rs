@@ -241,6 +241,7 @@ impl ImportImages {
                         }
                         for name in names {
                             writeln!(streams.out, "{name} imported to node {}", node.meta().name)?;
+                            warn_if_always_pulled(&name, session);
                         }
                     }
                     Err(error) => coverage.failed.push((node, error)),
@@ -255,6 +256,14 @@ impl ImportImages {
             }
         }
         failures.into_result()
+    }
+}
+
+fn warn_if_always_pulled(image: &str, session: &Session) {
+    if image.ends_with(":latest") {
+        session.warn(format!(
+            "pods pull {image} from its registry by default, because its tag is latest: use another tag, or set imagePullPolicy: IfNotPresent"
+        ));
     }
 }
 

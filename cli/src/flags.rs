@@ -82,7 +82,7 @@ impl Connection {
 /// Manifests to read.
 #[derive(Clone, Debug, Default, ClapArgs)]
 pub struct Filenames {
-    /// Manifest files or directories; use - for standard input
+    /// Manifest files, directories or URLs; use - for standard input
     #[arg(short = 'f', long = "filename", value_name = "FILE", value_delimiter = ',')]
     pub filenames: Vec<String>,
     /// Process directories recursively

@@ -1,5 +1,6 @@
 //! Reads manifests from files, folders and standard input, and validates all of them before anything is written.
 
+mod download;
 mod files;
 
 use std::collections::{BTreeSet, HashMap};
@@ -159,8 +160,8 @@ async fn read_all(
         bail!("must specify one of -f and -k");
     }
     let documents = match validate {
-        Validate::Ignore => files::documents(filenames, &mut std::io::sink())?,
-        Validate::Strict | Validate::Warn => files::documents(filenames, warnings)?,
+        Validate::Ignore => files::documents(filenames, &mut std::io::sink()).await?,
+        Validate::Strict | Validate::Warn => files::documents(filenames, warnings).await?,
     };
     let documents: Vec<_> = documents.into_iter().flat_map(expand_lists).collect();
     let resources = resources(&documents, session).await?;

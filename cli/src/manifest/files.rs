@@ -1,4 +1,4 @@
-//! The documents of `-f` and `-k`: files, folders, standard input, and what kustomize builds.
+//! The documents of `-f` and `-k`: files, folders, URLs, standard input, and what kustomize builds.
 
 use std::{
     fs,
@@ -11,6 +11,7 @@ use anyhow::{Context as _, bail};
 use objects::yaml::Document;
 use user_files::path::{MANIFEST_EXTENSIONS, Selection, select};
 
+use super::download::{download, is_url};
 use crate::flags::Filenames;
 
 /// Programs that build a kustomization, each with its command; the first one that is installed is used.
@@ -20,7 +21,7 @@ const BUILDERS: [(&str, &str); 2] = [("kustomize", "build"), ("kubectl", "kustom
 ///
 /// # Errors
 /// A file cannot be read or has a syntax error, or kustomize fails.
-pub fn documents(files: &Filenames, warnings: &mut dyn Write) -> anyhow::Result<Vec<Document>> {
+pub async fn documents(files: &Filenames, warnings: &mut dyn Write) -> anyhow::Result<Vec<Document>> {
     if let Some(folder) = &files.kustomize {
         if !files.filenames.is_empty() || files.recursive {
             bail!("the -k flag can't be used with -f or -R");
@@ -29,6 +30,11 @@ pub fn documents(files: &Filenames, warnings: &mut dyn Write) -> anyhow::Result<
     }
     let mut documents = Vec::new();
     for name in &files.filenames {
+        if is_url(name) {
+            let (source, text) = Box::pin(download(name)).await?;
+            documents.extend(parse(&text, &source, warnings)?);
+            continue;
+        }
         for file in files_of(name, files.recursive, warnings)? {
             let source = if name == "-" { "STDIN".to_owned() } else { file.display().to_string() };
             let text = user_files::text::decode(&content(&file)?).with_context(|| format!("cannot read {source}"))?;
@@ -79,9 +85,6 @@ fn kustomized(folder: &str, builders: &[(&str, &str)]) -> anyhow::Result<String>
 }
 
 fn files_of(name: &str, is_recursive: bool, warnings: &mut dyn Write) -> anyhow::Result<Vec<PathBuf>> {
-    if name.starts_with("http://") || name.starts_with("https://") {
-        bail!("{name} is a URL: fetch it first, for example `curl -sL {name} | stay apply -f -`");
-    }
     let (path, mut files) = (Path::new(name), Vec::new());
     if name == "-" || !fs::metadata(path).with_context(|| format!("cannot read the path {name:?}"))?.is_dir() {
         return Ok(vec![path.to_owned()]);

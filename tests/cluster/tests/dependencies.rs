@@ -432,6 +432,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "diagnosis",
             "files",
             "health",
+            "http-client",
             "manual",
             "model",
             "objects",

@@ -44,7 +44,13 @@ pub fn parse(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Re
     let shown = || own_flags_only(grammar());
     let with_help = HELP.grammar_for(&words, shown).unwrap_or_else(shown);
     let matches = templates::with_values(with_help, &words).try_get_matches_from(&words);
-    let mut args = Args::from_arg_matches(&matches.map_err(|error| refused::explain(error, &grammar(), &words))?)?;
+    let matches = matches.map_err(|error| refused::explain(error, &grammar(), &words))?;
+    let mut args = Args::from_arg_matches(&matches)?;
+    if let Verb::Config(config) = &mut args.verb
+        && matches.value_source("insecure_skip_tls_verify") == Some(clap::parser::ValueSource::CommandLine)
+    {
+        config.insecure = Some(args.connection.insecure_skip_tls_verify);
+    }
     if matches!(&args.verb, Verb::Create(create) if create.binds_users()) {
         // Here `--user` is a subject of the binding, not a user of the kubeconfig.
         args.connection.user = None;

@@ -23,7 +23,7 @@ const ROOT_ONLY: &str = "run this command with sudo. To give your user full acce
                          `sudo stay config view --raw --flatten | install -D -m 600 /dev/stdin ~/.kube/config`";
 
 /// The lists of a kubeconfig, each with the key of an entry's settings and all settings that it may have.
-const SETTINGS: [(&str, &str, &str); 3] = [
+pub const SETTINGS: [(&str, &str, &str); 3] = [
     (
         "clusters",
         "cluster",

@@ -1,5 +1,7 @@
 //! `stay config`: shows and changes kubeconfig files.
 
+mod edit;
+
 use std::{
     fs,
     io::Write as _,
@@ -36,6 +38,9 @@ const FILES: [&str; 3] = ["certificate-authority", "client-certificate", "client
 pub struct Config {
     #[command(subcommand)]
     pub action: Action,
+    /// The value of --insecure-skip-tls-verify, if it was passed.
+    #[arg(skip)]
+    pub insecure: Option<bool>,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -55,6 +60,31 @@ pub enum Action {
         name: String,
     },
     SetContext(SetContext),
+    SetCluster(edit::SetCluster),
+    SetCredentials(edit::SetCredentials),
+    Set(edit::SetProperty),
+    /// Remove one property or entry
+    Unset {
+        /// Path of the property, such as contexts.home.namespace
+        property: String,
+    },
+    /// Rename a context
+    RenameContext {
+        /// Name of the context
+        name: String,
+        /// New name of the context
+        new_name: String,
+    },
+    /// Delete a cluster from the kubeconfig
+    DeleteCluster {
+        /// Name of the cluster
+        name: String,
+    },
+    /// Delete a user from the kubeconfig
+    DeleteUser {
+        /// Name of the user
+        name: String,
+    },
     /// Delete a context
     DeleteContext {
         /// Name of the context
@@ -139,6 +169,17 @@ impl Config {
                 files.change(Some(&name), |file| set_context(file, &name, connection))?;
                 writeln!(streams.out, "Context {name:?} {}.", if exists { "modified" } else { "created" })?;
             }
+            Action::SetCluster(cluster) => {
+                writeln!(streams.out, "{}", cluster.run(&files, connection, self.insecure)?)?
+            }
+            Action::SetCredentials(user) => writeln!(streams.out, "{}", user.run(&files, connection)?)?,
+            Action::Set(property) => writeln!(streams.out, "{}", property.run(&files)?)?,
+            Action::Unset { property } => writeln!(streams.out, "{}", edit::unset(&files, &property)?)?,
+            Action::RenameContext { name, new_name } => {
+                writeln!(streams.out, "{}", edit::rename_context(&files, &name, &new_name)?)?
+            }
+            Action::DeleteCluster { name } => writeln!(streams.out, "{}", edit::delete(&files, "clusters", &name)?)?,
+            Action::DeleteUser { name } => writeln!(streams.out, "{}", edit::delete(&files, "users", &name)?)?,
             Action::DeleteContext { name } => {
                 files
                     .find("contexts", &name)
@@ -197,8 +238,11 @@ impl Files {
 
     /// Changes and saves one file: the one with this context, else the first that exists.
     pub(super) fn change(&self, context: Option<&str>, change: impl FnOnce(&mut Value)) -> anyhow::Result<()> {
-        let with_context = context.and_then(|name| self.find("contexts", name));
-        let is_meant = |path: &Path, file: &Value| !file.is_null() && with_context.is_none_or(|meant| meant == path);
+        self.change_file(context.and_then(|name| self.find("contexts", name)), change)
+    }
+
+    fn change_file(&self, wanted: Option<&Path>, change: impl FnOnce(&mut Value)) -> anyhow::Result<()> {
+        let is_meant = |path: &Path, file: &Value| !file.is_null() && wanted.is_none_or(|meant| meant == path);
         let (path, mut file) = match self.merged.documents().find(|(path, file)| is_meant(path, file)) {
             Some((path, file)) => (path, file.clone()),
             None => {
@@ -206,6 +250,7 @@ impl Files {
                 (first, json!({"apiVersion": "v1", "kind": "Config"}))
             }
         };
+        anyhow::ensure!(file.is_object(), "{} is not a kubeconfig file", path.display());
         change(&mut file);
         save(path, &file)
     }
